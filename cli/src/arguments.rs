@@ -10,8 +10,8 @@ use crate::commands::{
     leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
     status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
-use crate::target::{Said, environment};
-use cluster_install::Successor;
+use crate::target::{TargetSelection, env_var};
+use cluster_install::UpgradeSupervisor;
 
 /// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
@@ -60,9 +60,9 @@ impl Arguments {
     }
 
     /// Returns the host or context selected by flags or environment variables, if any.
-    pub(crate) fn said(&self) -> Result<Said, Failure> {
+    pub(crate) fn target_selection(&self) -> Result<TargetSelection, Failure> {
         let host = self.long_host.clone().or_else(|| self.host.clone());
-        Said::by(host, self.context.clone(), environment)
+        TargetSelection::from_flags_or_env(host, self.context.clone(), env_var)
     }
 }
 
@@ -185,7 +185,7 @@ pub(crate) enum Command {
     Dial,
     /// Supervise an upgrade on this host (started by the daemon)
     #[command(hide = true)]
-    Successor(Successor),
+    Successor(UpgradeSupervisor),
     /// Stop the daemon and its containers, keeping their files (run when the package is removed)
     #[command(hide = true)]
     Halt,
@@ -208,7 +208,7 @@ mod tests {
     use clap::CommandFactory;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn the_command_line_definition_is_valid() {
         super::Arguments::command().debug_assert();
     }
 }

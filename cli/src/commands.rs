@@ -3,6 +3,7 @@
 
 pub(crate) mod attach;
 pub(crate) mod backup;
+pub(crate) mod batch;
 pub(crate) mod certificate;
 pub(crate) mod commit;
 pub(crate) mod completions;
@@ -12,7 +13,6 @@ pub(crate) mod cp;
 pub(crate) mod daemon;
 pub(crate) mod dial;
 pub(crate) mod doctor;
-pub(crate) mod each;
 pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod image;
@@ -45,6 +45,6 @@ pub(crate) mod unlock;
 pub(crate) mod unlock_key;
 pub(crate) mod update;
 pub(crate) mod upgrade;
-pub(crate) mod value;
+pub(crate) mod versioned_file;
 pub(crate) mod volume;
 pub(crate) mod why;

@@ -25,7 +25,7 @@ pub(crate) struct Context {
 /// The serialized form of a context.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct ContextFile {
     host: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token: Option<String>,
@@ -41,14 +41,14 @@ pub(crate) struct Contexts {
 
 impl Contexts {
     /// Locates the current user's contexts.
-    pub(crate) fn own() -> Result<Self, Failure> {
+    pub(crate) fn for_current_user() -> Result<Self, Failure> {
         let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let folder = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")));
         let missing = || Failure::usage("cannot locate contexts: neither $XDG_CONFIG_HOME nor $HOME is set");
-        folder.map(|folder| Self::below(&folder)).ok_or_else(missing)
+        folder.map(|folder| Self::in_config_dir(&folder)).ok_or_else(missing)
     }
 
-    fn below(folder: &Path) -> Self {
+    fn in_config_dir(folder: &Path) -> Self {
         Self { folder: folder.join("cluster/contexts"), used: folder.join("cluster/context") }
     }
 
@@ -56,9 +56,9 @@ impl Contexts {
     pub(crate) fn names(&self) -> Result<Vec<String>, Failure> {
         let files = match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            files => files.and_then(Iterator::collect).map_err(failed(&self.folder))?,
+            files => files.and_then(Iterator::collect).map_err(io_failure(&self.folder))?,
         };
-        let name = |file: fs::DirEntry| file.file_name().into_string().ok().filter(|name| check(name).is_ok());
+        let name = |file: fs::DirEntry| file.file_name().into_string().ok().filter(|name| validate_name(name).is_ok());
         let mut names: Vec<String> = files.into_iter().filter_map(name).chain([DEFAULT.to_owned()]).collect();
         names.sort();
         Ok(names)
@@ -69,13 +69,13 @@ impl Contexts {
         if name == DEFAULT {
             return Ok(Context::default());
         }
-        let path = self.folder.join(check(name)?);
-        let text = read(&path)?.ok_or_else(|| self.missing(name))?;
+        let path = self.folder.join(validate_name(name)?);
+        let text = read(&path)?.ok_or_else(|| self.not_found(name))?;
         let damaged = |why: String| {
             let failure = Failure::new("E0902", format!("the context `{name}` is corrupt: {}", path.display())).cause(why);
             failure.fix(format!("remove it, then create it again: cluster context rm --force {name}"))
         };
-        let written: Written = serde_json::from_str(&text).map_err(|error| damaged(error.to_string()))?;
+        let written: ContextFile = serde_json::from_str(&text).map_err(|error| damaged(error.to_string()))?;
         let token = written.token.map(|token| token.parse::<AccessToken>()).transpose();
         Ok(Context { host: written.host.parse().map_err(damaged)?, token: token.map_err(|error| damaged(error.to_string()))? })
     }
@@ -86,22 +86,22 @@ impl Contexts {
             let failure = Failure::new(code::NAME_TAKEN, format!("a context named `{name}` already exists")).exit(Exit::Conflict);
             Err(failure.fix(fix).note("Nothing was changed."))
         };
-        let path = self.folder.join(check(name)?);
+        let path = self.folder.join(validate_name(name)?);
         if name == DEFAULT {
             return taken("choose another name: this one is reserved for the local daemon");
         }
-        let written = Written { host: context.host.to_string(), token: context.token.as_ref().map(ToString::to_string) };
+        let written = ContextFile { host: context.host.to_string(), token: context.token.as_ref().map(ToString::to_string) };
         let text = serde_json::to_string(&written).map_err(io::Error::other)?;
         match write(&path, &text, true) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => taken(&format!("remove it first: cluster context rm {name}")),
-            kept => kept.map_err(failed(&path)),
+            kept => kept.map_err(io_failure(&path)),
         }
     }
 
     /// Removes a context. Removing the current one requires `force` and switches to the default
     /// context.
     pub(crate) fn remove(&self, name: &str, force: bool) -> Result<(), Failure> {
-        let used = self.used()?.as_deref() == Some(name);
+        let used = self.current()?.as_deref() == Some(name);
         if name == DEFAULT || (used && !force) {
             let failure = Failure::new(
                 code::PRECONDITION,
@@ -113,35 +113,35 @@ impl Contexts {
                 failure
             });
         }
-        let path = self.folder.join(check(name)?);
+        let path = self.folder.join(validate_name(name)?);
         match fs::remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(self.missing(name)),
-            removed => removed.map_err(failed(&path))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(self.not_found(name)),
+            removed => removed.map_err(io_failure(&path))?,
         }
-        if used { self.set_used(DEFAULT) } else { Ok(()) }
+        if used { self.set_current(DEFAULT) } else { Ok(()) }
     }
 
     /// Returns the name of the current context, or `None` if it is the default.
-    pub(crate) fn used(&self) -> Result<Option<String>, Failure> {
+    pub(crate) fn current(&self) -> Result<Option<String>, Failure> {
         Ok(read(&self.used)?.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty() && name != DEFAULT))
     }
 
     /// Sets the current context. It must exist, but may be corrupt.
-    pub(crate) fn set_used(&self, name: &str) -> Result<(), Failure> {
+    pub(crate) fn set_current(&self, name: &str) -> Result<(), Failure> {
         if !self.names()?.iter().any(|known| known == name) {
-            return Err(self.missing(name));
+            return Err(self.not_found(name));
         }
-        write(&self.used, name, false).map_err(failed(&self.used))
+        write(&self.used, name, false).map_err(io_failure(&self.used))
     }
 
-    fn missing(&self, name: &str) -> Failure {
+    fn not_found(&self, name: &str) -> Failure {
         let failure = Failure::new(code::NOT_FOUND, format!("there is no context `{name}`")).exit(Exit::NotFound);
-        suggest::name(failure, name, self.names().unwrap_or_default(), "list contexts: cluster context ls")
+        suggest::with_suggestions(failure, name, self.names().unwrap_or_default(), "list contexts: cluster context ls")
     }
 }
 
 /// Checks that a name is safe as a file name and as a command-line argument.
-fn check(name: &str) -> Result<&str, Failure> {
+fn validate_name(name: &str) -> Result<&str, Failure> {
     let letters = name.len() <= 64 && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     if letters && name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return Ok(name);
@@ -151,7 +151,7 @@ fn check(name: &str) -> Result<&str, Failure> {
     )))
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> Failure {
+fn io_failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
     move |error| Failure::new("E0902", format!("{}: {error}", path.display()))
 }
 
@@ -160,9 +160,9 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> Failure {
 fn read(path: &Path) -> Result<Option<String>, Failure> {
     let mut file = match fs::File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file.map_err(failed(path))?,
+        file => file.map_err(io_failure(path))?,
     };
-    let mode = file.metadata().map_err(failed(path))?.permissions().mode() & 0o777;
+    let mode = file.metadata().map_err(io_failure(path))?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
         let failure =
             Failure::new(code::DENIED, format!("{} is accessible by other users (mode {mode:o})", path.display())).exit(Exit::Denied);
@@ -171,7 +171,7 @@ fn read(path: &Path) -> Result<Option<String>, Failure> {
             .fix(format!("chmod 600 {}", path.display())));
     }
     let mut text = String::new();
-    file.read_to_string(&mut text).map_err(failed(path))?;
+    file.read_to_string(&mut text).map_err(io_failure(path))?;
     Ok(Some(text))
 }
 
@@ -189,30 +189,30 @@ mod tests {
 
     fn store() -> (tempfile::TempDir, Contexts) {
         let home = tempfile::tempdir().unwrap();
-        let contexts = Contexts::below(home.path());
+        let contexts = Contexts::in_config_dir(home.path());
         (home, contexts)
     }
 
     fn context() -> Context {
-        let token = AccessToken { access: cluster_types::Access::Deploy, ca_digest: [7; 32], secret: 9 };
+        let token = AccessToken { access: cluster_types::AccessLevel::Deploy, ca_digest: [7; 32], secret: 9 };
         Context { host: "10.0.0.1".parse().unwrap(), token: Some(token) }
     }
 
     #[test]
     fn a_context_is_kept_found_used_and_removed() {
         let (_home, contexts) = store();
-        assert_eq!((contexts.names().unwrap(), contexts.used().unwrap()), (vec!["default".to_owned()], None));
+        assert_eq!((contexts.names().unwrap(), contexts.current().unwrap()), (vec!["default".to_owned()], None));
         contexts.create("prod", &context()).unwrap();
         assert_eq!(contexts.get("prod").unwrap(), context());
         assert_eq!(contexts.create("prod", &Context::default()).unwrap_err().exit, Exit::Conflict);
         assert_eq!(contexts.create("default", &context()).unwrap_err().exit, Exit::Conflict);
-        contexts.set_used("prod").unwrap();
-        assert_eq!(contexts.used().unwrap().as_deref(), Some("prod"));
-        let missing = contexts.set_used("prdo").unwrap_err();
+        contexts.set_current("prod").unwrap();
+        assert_eq!(contexts.current().unwrap().as_deref(), Some("prod"));
+        let missing = contexts.set_current("prdo").unwrap_err();
         assert_eq!((missing.exit, missing.fixes), (Exit::NotFound, vec!["did you mean `prod`?".to_owned()]));
         assert!(contexts.remove("prod", false).unwrap_err().what.ends_with("is in use"));
         contexts.remove("prod", true).unwrap();
-        assert_eq!((contexts.names().unwrap(), contexts.used().unwrap()), (vec!["default".to_owned()], None));
+        assert_eq!((contexts.names().unwrap(), contexts.current().unwrap()), (vec!["default".to_owned()], None));
         for wrong in ["", "../x", ".x", "-f", "a b", "a/b"] {
             assert_eq!(contexts.create(wrong, &context()).unwrap_err().exit, Exit::Usage, "{wrong}");
         }
@@ -222,9 +222,9 @@ mod tests {
     fn what_others_may_read_or_change_is_refused() {
         let (_home, contexts) = store();
         contexts.create("prod", &context()).unwrap();
-        contexts.set_used("prod").unwrap();
+        contexts.set_current("prod").unwrap();
         for (path, look) in [(contexts.folder.join("prod"), true), (contexts.used.clone(), false)] {
-            let refused = || if look { contexts.get("prod").map(drop) } else { contexts.used().map(drop) };
+            let refused = || if look { contexts.get("prod").map(drop) } else { contexts.current().map(drop) };
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
             for mode in [0o640, 0o602] {
                 fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();

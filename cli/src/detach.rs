@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 /// A key sequence in Docker's syntax, such as `ctrl-p,ctrl-q`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Keys(Vec<u8>);
+pub(crate) struct DetachKeys(Vec<u8>);
 
-impl FromStr for Keys {
+impl FromStr for DetachKeys {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -22,20 +22,20 @@ impl FromStr for Keys {
 }
 
 /// Scans input for the detach sequence.
-pub(crate) struct Typed {
-    keys: Keys,
+pub(crate) struct DetachScanner {
+    keys: DetachKeys,
     /// Input that matches a prefix of the sequence. It is held back until the next key decides.
     held: Vec<u8>,
 }
 
-impl Typed {
-    pub(crate) fn new(keys: Keys) -> Self {
+impl DetachScanner {
+    pub(crate) fn new(keys: DetachKeys) -> Self {
         Self { keys, held: Vec::new() }
     }
 
     /// Returns the input to forward, and whether the sequence is complete. Input after the sequence
     /// is discarded.
-    pub(crate) fn pass(&mut self, typed: &[u8]) -> (Vec<u8>, bool) {
+    pub(crate) fn feed(&mut self, typed: &[u8]) -> (Vec<u8>, bool) {
         let mut passed = Vec::with_capacity(typed.len());
         for byte in typed {
             self.held.push(*byte);
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn keys_are_written_as_docker_has_them() {
-        let keys = |text: &str| text.parse::<Keys>().map(|keys| keys.0);
+        let keys = |text: &str| text.parse::<DetachKeys>().map(|keys| keys.0);
         assert_eq!(keys("ctrl-p,ctrl-q"), Ok(vec![16, 17]));
         assert_eq!(keys("ctrl-],a,ctrl-@"), Ok(vec![29, b'a', 0]));
         for wrong in ["", "ctrl-", "ctrl-P", "ab", "ctrl-p,", "alt-x"] {
@@ -71,9 +71,9 @@ mod tests {
         /// everything before that is forwarded.
         #[test]
         fn the_keys_are_found_wherever_they_are(typed in "[ab]{0,12}", keys in "[ab]{1,3}", cut in 1_usize..5) {
-            let (mut watch, mut passed, mut found) = (Typed::new(Keys(keys.clone().into_bytes())), Vec::new(), false);
+            let (mut watch, mut passed, mut found) = (DetachScanner::new(DetachKeys(keys.clone().into_bytes())), Vec::new(), false);
             for piece in typed.as_bytes().chunks(cut) {
-                let (more, all) = watch.pass(piece);
+                let (more, all) = watch.feed(piece);
                 passed.extend(more);
                 found = all;
                 if all {

@@ -3,89 +3,89 @@
 
 /// The equivalent of a Docker command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Here {
+pub(crate) enum Equivalent {
     /// The same command under another name. If there are several entries, the first that accepts
     /// the remaining arguments is used.
-    As(&'static str),
+    Renamed(&'static str),
     /// There is no equivalent. The message explains this and suggests an alternative.
-    Missing(&'static str),
+    Unsupported(&'static str),
 }
 
-use Here::{As, Missing};
+use Equivalent::{Renamed, Unsupported};
 
-const CONTAINERS: Here =
-    Missing("this command does not manage standalone containers: create a service with `cluster service create IMAGE`");
-const CONTEXTS: Here = Missing("contexts are files in ~/.config/cluster/contexts: copy the file and keep its mode 0600");
-const PLUGINS: Here = Missing("plugins are not supported");
+const CONTAINERS: Equivalent =
+    Unsupported("this command does not manage standalone containers: create a service with `cluster service create IMAGE`");
+const CONTEXTS: Equivalent = Unsupported("contexts are files in ~/.config/cluster/contexts: copy the file and keep its mode 0600");
+const PLUGINS: Equivalent = Unsupported("plugins are not supported");
 
 /// Docker's commands, keyed by their leading words. The longest match wins.
-const COMMANDS: &[(&str, Here)] = &[
-    ("swarm init", As("init")),
-    ("swarm join", As("join")),
-    ("swarm join-token", As("join-token")),
-    ("swarm leave", As("leave")),
-    ("swarm ca", Missing("rotating the cluster's root CA certificate is not supported yet")),
-    ("swarm unlock", As("unlock")),
-    ("swarm unlock-key", As("unlock-key")),
-    ("swarm update", As("update")),
-    ("swarm", Missing("Docker's `swarm` subcommands are top-level commands here: `cluster init`, `cluster join`, `cluster leave`")),
-    ("compose", Missing("for Compose files, use cluster deploy, plan and down")),
-    ("volume update", Missing("a volume's options cannot be changed after it is created")),
+const COMMANDS: &[(&str, Equivalent)] = &[
+    ("swarm init", Renamed("init")),
+    ("swarm join", Renamed("join")),
+    ("swarm join-token", Renamed("join-token")),
+    ("swarm leave", Renamed("leave")),
+    ("swarm ca", Unsupported("rotating the cluster's root CA certificate is not supported yet")),
+    ("swarm unlock", Renamed("unlock")),
+    ("swarm unlock-key", Renamed("unlock-key")),
+    ("swarm update", Renamed("update")),
+    ("swarm", Unsupported("Docker's `swarm` subcommands are top-level commands here: `cluster init`, `cluster join`, `cluster leave`")),
+    ("compose", Unsupported("for Compose files, use cluster deploy, plan and down")),
+    ("volume update", Unsupported("a volume's options cannot be changed after it is created")),
     ("plugin", PLUGINS),
-    ("context update", Missing("a context cannot be updated: run `cluster context rm NAME`, then `cluster context create`")),
+    ("context update", Unsupported("a context cannot be updated: run `cluster context rm NAME`, then `cluster context create`")),
     ("context export", CONTEXTS),
     ("context import", CONTEXTS),
-    ("service exec", As("exec")),
-    ("container exec", As("exec")),
-    ("container attach", As("attach")),
-    ("service attach", As("attach")),
-    ("container cp", As("cp")),
-    ("container stats", As("stats")),
-    ("container top", Missing("list a container's processes from inside it: `cluster exec NAME ps`")),
-    ("events", Missing("use `cluster events`, or `cluster service ps NAME` for the task history of a service")),
-    ("buildx build", As("image build")),
-    ("buildx", Missing("build images with `cluster image build`, which builds for the host's platform")),
-    ("build", As("image build")),
-    ("push", As("image push")),
-    ("save", As("image save")),
-    ("tag", As("image tag")),
-    ("history", As("image history")),
-    ("container commit", As("commit")),
-    ("buildx du", As("system df")),
+    ("service exec", Renamed("exec")),
+    ("container exec", Renamed("exec")),
+    ("container attach", Renamed("attach")),
+    ("service attach", Renamed("attach")),
+    ("container cp", Renamed("cp")),
+    ("container stats", Renamed("stats")),
+    ("container top", Unsupported("list a container's processes from inside it: `cluster exec NAME ps`")),
+    ("events", Unsupported("use `cluster events`, or `cluster service ps NAME` for the task history of a service")),
+    ("buildx build", Renamed("image build")),
+    ("buildx", Unsupported("build images with `cluster image build`, which builds for the host's platform")),
+    ("build", Renamed("image build")),
+    ("push", Renamed("image push")),
+    ("save", Renamed("image save")),
+    ("tag", Renamed("image tag")),
+    ("history", Renamed("image history")),
+    ("container commit", Renamed("commit")),
+    ("buildx du", Renamed("system df")),
     (
         "network connect",
-        Missing("networks are attached to services, not containers: `cluster service update --network-add NETWORK SERVICE`"),
+        Unsupported("networks are attached to services, not containers: `cluster service update --network-add NETWORK SERVICE`"),
     ),
     (
         "network disconnect",
-        Missing("networks are attached to services, not containers: `cluster service update --network-rm NETWORK SERVICE`"),
+        Unsupported("networks are attached to services, not containers: `cluster service update --network-rm NETWORK SERVICE`"),
     ),
-    ("network prune", Missing("removing all unused networks is not supported yet: `cluster network rm NAME` removes one")),
-    ("container ls", As("node ps")),
-    ("container logs", As("service logs")),
+    ("network prune", Unsupported("removing all unused networks is not supported yet: `cluster network rm NAME` removes one")),
+    ("container ls", Renamed("node ps")),
+    ("container logs", Renamed("service logs")),
     ("container", CONTAINERS),
     ("start", CONTAINERS),
-    ("stop", Missing("to stop a service, scale it to zero: `cluster service scale NAME=0`")),
-    ("kill", Missing("to stop a service, scale it to zero: `cluster service scale NAME=0`")),
-    ("run", As("service create")),
+    ("stop", Unsupported("to stop a service, scale it to zero: `cluster service scale NAME=0`")),
+    ("kill", Unsupported("to stop a service, scale it to zero: `cluster service scale NAME=0`")),
+    ("run", Renamed("service create")),
     ("run", CONTAINERS),
-    ("ps", As("service ps")),
-    ("ps", As("node ps")),
-    ("inspect", As("service inspect")),
-    ("rm", As("service rm")),
-    ("restart", As("service restart")),
-    ("update", As("service update")),
-    ("create", As("service create")),
-    ("images", As("image ls")),
-    ("pull", As("image pull")),
-    ("load", As("image load")),
-    ("import", As("image load")),
-    ("rmi", As("image rm")),
-    ("info", As("status")),
-    ("system info", As("status")),
-    ("system prune", Missing("`cluster image prune` removes unused images; unneeded containers are removed automatically")),
-    ("system", Missing("`cluster status` shows the status of this host and its cluster")),
-    ("version", As("--version")),
+    ("ps", Renamed("service ps")),
+    ("ps", Renamed("node ps")),
+    ("inspect", Renamed("service inspect")),
+    ("rm", Renamed("service rm")),
+    ("restart", Renamed("service restart")),
+    ("update", Renamed("service update")),
+    ("create", Renamed("service create")),
+    ("images", Renamed("image ls")),
+    ("pull", Renamed("image pull")),
+    ("load", Renamed("image load")),
+    ("import", Renamed("image load")),
+    ("rmi", Renamed("image rm")),
+    ("info", Renamed("status")),
+    ("system info", Renamed("status")),
+    ("system prune", Unsupported("`cluster image prune` removes unused images; unneeded containers are removed automatically")),
+    ("system", Unsupported("`cluster status` shows the status of this host and its cluster")),
+    ("version", Renamed("--version")),
 ];
 
 /// Docker flags that are not supported, with the reason. Those for services and networks are in
@@ -125,16 +125,16 @@ const FLAGS: &[(&str, &str, &str)] = &[
 
 /// Returns the length of the longest prefix of `words` that is a Docker command, and that command's
 /// equivalents.
-pub(crate) fn command(words: &[&str]) -> (usize, Vec<Here>) {
+pub(crate) fn equivalents(words: &[&str]) -> (usize, Vec<Equivalent>) {
     let of = |count: usize| {
         let path = words.get(..count)?.join(" ");
-        let found: Vec<Here> = COMMANDS.iter().filter(|(known, _)| *known == path).map(|(_, here)| *here).collect();
+        let found: Vec<Equivalent> = COMMANDS.iter().filter(|(known, _)| *known == path).map(|(_, here)| *here).collect();
         (!found.is_empty()).then_some((count, found))
     };
     of(2).or_else(|| of(1)).unwrap_or_default()
 }
 
 /// Returns the reason why `command` does not support Docker's `flag`.
-pub(crate) fn flag(command: &str, flag: &str) -> Option<&'static str> {
+pub(crate) fn unsupported_flag_reason(command: &str, flag: &str) -> Option<&'static str> {
     FLAGS.iter().find(|(of, known, _)| (*of, *known) == (command, flag)).map(|(.., why)| *why)
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use cluster_client::{Exit, Failure, Look, Picture};
+use cluster_client::{Exit, Failure, UsagePoller, UsageSample};
 
 use crate::print;
-use crate::render::plain::plain;
+use crate::render::sanitize::sanitize;
 
 /// Redraws the table with a new sample every `period`.
-pub(crate) async fn watch(mut look: Look<'_>, period: Duration, text: impl Fn(&Picture) -> String) -> Result<(), Failure> {
+pub(crate) async fn watch(mut look: UsagePoller<'_>, period: Duration, text: impl Fn(&UsageSample) -> String) -> Result<(), Failure> {
     let mut shown = String::new();
     loop {
         match look.next().await {
@@ -26,8 +26,8 @@ pub(crate) async fn watch(mut look: Look<'_>, period: Duration, text: impl Fn(&P
 
 /// Prints a sample's warnings about missing nodes. Call it after the table, where they will be
 /// noticed.
-pub(crate) fn warn(picture: &Picture) {
-    picture.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
+pub(crate) fn print_warnings(picture: &UsageSample) {
+    picture.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
 }
 
 /// Draws the table over the previous one.
@@ -35,13 +35,13 @@ fn redraw(table: &str, warnings: &[String]) -> Result<(), Failure> {
     let size = terminal_size::terminal_size_of(std::io::stdout());
     let (width, height) = size.map_or((usize::MAX, usize::MAX), |(width, height)| (width.0.into(), height.0.into()));
     // Move to the top left, overwrite each old line, and clear the rest of the screen.
-    print::data(&format!("\x1b[H{}\x1b[K\n\x1b[J", fit(table, warnings, width, height).join("\x1b[K\n")))
+    print::data(&format!("\x1b[H{}\x1b[K\n\x1b[J", fit_to_terminal(table, warnings, width, height).join("\x1b[K\n")))
 }
 
 /// Truncates the table to the terminal's size. The warnings and the number of omitted rows are
 /// always included.
-fn fit(table: &str, warnings: &[String], width: usize, height: usize) -> Vec<String> {
-    let warnings = warnings.iter().map(|warning| format!("warning: {}", plain(warning)));
+fn fit_to_terminal(table: &str, warnings: &[String], width: usize, height: usize) -> Vec<String> {
+    let warnings = warnings.iter().map(|warning| format!("warning: {}", sanitize(warning)));
     // The last line is reserved for the cursor.
     let room = height.saturating_sub(warnings.len() + 1);
     let mut lines: Vec<String> = table.lines().map(str::to_owned).collect();
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn a_terminal_gets_what_it_has_room_for() {
         let warnings = ["w1 is not connected".to_owned()];
-        assert_eq!(fit("NAME\nweb\napi\n", &warnings, 80, 5), ["NAME", "web", "api", "warning: w1 is not connected"]);
-        assert_eq!(fit("NAME\nweb\napi\n", &[], 3, 3), ["NAM", "… 2"], "web and api do not fit");
+        assert_eq!(fit_to_terminal("NAME\nweb\napi\n", &warnings, 80, 5), ["NAME", "web", "api", "warning: w1 is not connected"]);
+        assert_eq!(fit_to_terminal("NAME\nweb\napi\n", &[], 3, 3), ["NAM", "… 2"], "web and api do not fit");
     }
 }

@@ -1,13 +1,13 @@
 //! The `cluster` binary. Parses the command line, runs one command, prints any error and sets the
 //! exit code.
 
-mod archive;
 mod arguments;
+mod backup_file;
+mod command_line;
 mod commands;
 mod contexts;
 mod detach;
 mod docker;
-mod line;
 mod live;
 mod print;
 mod render;
@@ -29,24 +29,24 @@ use cluster_daemon::router;
 use zeroizing_alloc::ZeroAlloc;
 
 use crate::arguments::{Arguments, Command};
-use crate::target::Said;
+use crate::target::TargetSelection;
 
 /// The hidden subcommand with which the runtime starts this binary as the parent process of its
 /// containers.
-const SHIM: &str = "shim";
+const SHIM_COMMAND: &str = "shim";
 
 /// Zeroes memory when it is freed, including memory that libraries allocate, so that secrets do not
 /// linger on the heap.
 #[global_allocator]
-static MEMORY: ZeroAlloc<System> = ZeroAlloc(System);
+static ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 
 fn main() -> ExitCode {
     // The shim forks, so it must start before any thread is spawned.
-    if std::env::args_os().nth(1).is_some_and(|word| word == SHIM) {
+    if std::env::args_os().nth(1).is_some_and(|word| word == SHIM_COMMAND) {
         cluster_runtime::shim::shim_main();
     }
-    if std::env::args_os().nth(1).is_some_and(|word| word == router::WORD) {
-        return router::main(cluster_runtime::allocator::trim).map_or_else(|error| report(&error.into()), |()| ExitCode::SUCCESS);
+    if std::env::args_os().nth(1).is_some_and(|word| word == router::SUBCOMMAND) {
+        return router::main(cluster_runtime::allocator::trim).map_or_else(|error| report_failure(&error.into()), |()| ExitCode::SUCCESS);
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -54,12 +54,12 @@ fn main() -> ExitCode {
     };
     match run(arguments) {
         Ok(exit) => ExitCode::from(exit.code()),
-        Err(failure) => report(&failure),
+        Err(failure) => report_failure(&failure),
     }
 }
 
 /// Prints an error and returns its exit code.
-fn report(failure: &Failure) -> ExitCode {
+fn report_failure(failure: &Failure) -> ExitCode {
     // The exit code of a program in a container is passed through without an error message.
     if !matches!(failure.exit, Exit::Done | Exit::Program(_)) {
         print::failure(failure);
@@ -70,27 +70,27 @@ fn report(failure: &Failure) -> ExitCode {
 /// Runs the command. Connects to the daemon or manager first if the command needs a client.
 fn run(arguments: Arguments) -> Result<Exit, Failure> {
     arguments.check()?;
-    let (said, identity) = (arguments.said()?, arguments.identity);
-    let target = |said: Said| said.target(identity.as_deref());
+    let (said, identity) = (arguments.target_selection()?, arguments.identity);
+    let target = |said: TargetSelection| said.target(identity.as_deref());
     match arguments.command {
         Command::Daemon(daemon) => daemon.run()?,
         Command::Completions(completions) => completions.run()?,
         Command::Bench(bench) => bench.run(&target(said)?)?,
         Command::Context(context) => context.run(&said, identity.as_deref())?,
-        Command::Config(config) if config.prints() => config.print()?,
+        Command::Config(config) if config.prints_compose_file() => config.print()?,
         Command::Dial => runtime()?.block_on(commands::dial::run(said))?,
         Command::Setup => runtime()?.block_on(commands::setup::run()),
         Command::Successor(successor) => runtime()?.block_on(successor.run())?,
         Command::Halt => runtime()?.block_on(cluster_install::halt())?,
         Command::StopContainers { data_dir } => runtime()?.block_on(cluster_install::stop_containers(data_dir))?,
         Command::Uninstall(uninstall) => runtime()?.block_on(uninstall.run())?,
-        Command::Init(init) if init.machine.is_some() => runtime()?.block_on(init.run_on())?,
+        Command::Init(init) if init.machine.is_some() => runtime()?.block_on(init.run_remote())?,
         command => {
             return runtime()?.block_on(async {
-                let client = Client::open(&target(said)?, print::words).await?;
-                match talk(command, &client).await {
+                let client = Client::open(&target(said)?, print::status).await?;
+                match run_with_client(command, &client).await {
                     Ok(()) => Ok(client.exit()),
-                    Err(failure) => Err(client.elsewhere(failure).await),
+                    Err(failure) => Err(client.add_worker_hint(failure).await),
                 }
             });
         }
@@ -102,7 +102,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?)
 }
 
-async fn talk(command: Command, client: &Client) -> Result<(), Failure> {
+async fn run_with_client(command: Command, client: &Client) -> Result<(), Failure> {
     match command {
         Command::Init(init) => init.run(client).await,
         Command::Join(join) => join.run(client).await,

@@ -5,9 +5,9 @@ use std::io::Write;
 
 use cluster_client::{Exit, Failure};
 
+use crate::render::color::Colors;
 use crate::render::error;
-use crate::render::paint::Paint;
-use crate::render::plain::plain;
+use crate::render::sanitize::sanitize;
 
 /// Writes text to stdout.
 pub(crate) fn data(text: &str) -> Result<(), Failure> {
@@ -17,11 +17,11 @@ pub(crate) fn data(text: &str) -> Result<(), Failure> {
 /// Writes raw bytes to stdout.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = std::io::stdout().lock();
-    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(broken)
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(stdout_failure)
 }
 
 /// Converts an error from writing to stdout. A closed pipe becomes a silent, successful exit.
-pub(crate) fn broken(error: std::io::Error) -> Failure {
+pub(crate) fn stdout_failure(error: std::io::Error) -> Failure {
     if error.kind() == std::io::ErrorKind::BrokenPipe {
         Failure::usage(String::new()).exit(Exit::Done)
     } else {
@@ -30,13 +30,13 @@ pub(crate) fn broken(error: std::io::Error) -> Failure {
 }
 
 /// Writes status lines to stderr, escaping control characters.
-pub(crate) fn words(text: &str) {
-    text.lines().for_each(|line| raw_words(&plain(line)));
+pub(crate) fn status(text: &str) {
+    text.lines().for_each(|line| raw_status(&sanitize(line)));
 }
 
 /// Writes an error to stderr.
 pub(crate) fn failure(failure: &Failure) {
-    raw_words(error::error(failure, Paint::stderr()).trim_end());
+    raw_status(error::error(failure, Colors::stderr()).trim_end());
 }
 
 /// Writes a prompt to stderr, without a newline.
@@ -46,7 +46,7 @@ pub(crate) fn prompt(question: &str) {
 }
 
 /// Writes a line that is already escaped to stderr.
-pub(crate) fn raw_words(line: &str) {
+pub(crate) fn raw_status(line: &str) {
     // A failure to write to stderr cannot be reported anywhere.
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use cluster_api::Credentials;
 use cluster_api::status::code;
-use cluster_client::{Exit, Failure, Host, Proof, Target};
+use cluster_client::{Authentication, Exit, Failure, Host, Target};
 use cluster_host::config::DEFAULT_DATA_DIR;
 use cluster_membership::{IdentityStore, Keyring};
 use cluster_types::AccessToken;
@@ -15,18 +15,22 @@ use crate::contexts::{Context, Contexts, DEFAULT};
 
 /// The target that the user selected.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum TargetSelection {
     /// An explicit address.
     Host(Host),
     /// A named context.
     Context(String),
     /// Nothing was specified, so the current context is used.
-    Nothing,
+    CurrentContext,
 }
 
-impl Said {
+impl TargetSelection {
     /// Reads the selection from the flags, or else from the environment.
-    pub(crate) fn by(host: Option<Host>, context: Option<String>, set: impl Fn(&str) -> Option<String>) -> Result<Self, Failure> {
+    pub(crate) fn from_flags_or_env(
+        host: Option<Host>,
+        context: Option<String>,
+        set: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, Failure> {
         match (host, context) {
             (Some(_), Some(_)) => Err(Failure::usage("-H and --context cannot be used together")),
             (Some(host), None) => Ok(Self::Host(host)),
@@ -34,7 +38,7 @@ impl Said {
             (None, None) => match (set("CLUSTER_HOST"), set("CLUSTER_CONTEXT")) {
                 (Some(host), _) => host.parse().map(Self::Host).map_err(|error: String| Failure::usage(format!("CLUSTER_HOST: {error}"))),
                 (None, Some(name)) => Ok(Self::Context(name)),
-                (None, None) => Ok(Self::Nothing),
+                (None, None) => Ok(Self::CurrentContext),
             },
         }
     }
@@ -45,9 +49,14 @@ impl Said {
             Self::Host(_) => Ok(None),
             Self::Context(name) => Ok(Some(name.clone())),
             // A user without a home directory has no contexts.
-            Self::Nothing => {
-                Ok(Some(Contexts::own().ok().map(|contexts| contexts.used()).transpose()?.flatten().unwrap_or_else(|| DEFAULT.to_owned())))
-            }
+            Self::CurrentContext => Ok(Some(
+                Contexts::for_current_user()
+                    .ok()
+                    .map(|contexts| contexts.current())
+                    .transpose()?
+                    .flatten()
+                    .unwrap_or_else(|| DEFAULT.to_owned()),
+            )),
         }
     }
 
@@ -55,21 +64,21 @@ impl Said {
     pub(crate) fn target(self, identity: Option<&Path>) -> Result<Target, Failure> {
         let name = self.context()?.filter(|name| name != DEFAULT);
         let Context { host, token } = match (self, &name) {
-            (Self::Host(host), _) => Context { host, token: environment("CLUSTER_TOKEN").as_deref().map(access_token).transpose()? },
-            (_, Some(name)) => Contexts::own()?.get(name)?,
+            (Self::Host(host), _) => Context { host, token: env_var("CLUSTER_TOKEN").as_deref().map(access_token).transpose()? },
+            (_, Some(name)) => Contexts::for_current_user()?.get(name)?,
             (_, None) => Context::default(),
         };
         let proof = match (&host, token) {
             (Host::Socket(_) | Host::Ssh(_), _) => None,
-            (Host::Manager(_), Some(token)) => Some(Proof::Token(token)),
-            (Host::Manager(_), None) => Some(Proof::Certificate(credentials(identity.unwrap_or(Path::new(DEFAULT_DATA_DIR)))?)),
+            (Host::Manager(_), Some(token)) => Some(Authentication::Token(token)),
+            (Host::Manager(_), None) => Some(Authentication::Certificate(credentials(identity.unwrap_or(Path::new(DEFAULT_DATA_DIR)))?)),
         };
         Ok(Target { host, proof, name })
     }
 }
 
 /// Returns an environment variable, treating an empty value as unset.
-pub(crate) fn environment(name: &str) -> Option<String> {
+pub(crate) fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
@@ -106,14 +115,19 @@ mod tests {
             move |name: &str| set.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
         let host = |text: &str| text.parse::<Host>().unwrap();
-        let (there, prod) = (Said::Host(host("m1")), Said::Context("prod".to_owned()));
+        let (there, prod) = (TargetSelection::Host(host("m1")), TargetSelection::Context("prod".to_owned()));
         let both = environment(&[("CLUSTER_HOST", "m1"), ("CLUSTER_CONTEXT", "prod")]);
-        assert_eq!(Said::by(None, None, both), Ok(there.clone()));
-        assert_eq!(Said::by(None, Some("prod".to_owned()), both), Ok(prod.clone()));
-        assert_eq!(Said::by(Some(host("m2")), None, both), Ok(Said::Host(host("m2"))));
-        assert_eq!(Said::by(None, None, environment(&[("CLUSTER_CONTEXT", "prod")])), Ok(prod));
-        assert_eq!(Said::by(None, None, environment(&[])), Ok(Said::Nothing));
-        assert!(Said::by(Some(host("m2")), Some("prod".to_owned()), both).is_err());
-        assert!(Said::by(None, None, environment(&[("CLUSTER_HOST", "ftp://m1")])).unwrap_err().what.starts_with("CLUSTER_HOST: "));
+        assert_eq!(TargetSelection::from_flags_or_env(None, None, both), Ok(there.clone()));
+        assert_eq!(TargetSelection::from_flags_or_env(None, Some("prod".to_owned()), both), Ok(prod.clone()));
+        assert_eq!(TargetSelection::from_flags_or_env(Some(host("m2")), None, both), Ok(TargetSelection::Host(host("m2"))));
+        assert_eq!(TargetSelection::from_flags_or_env(None, None, environment(&[("CLUSTER_CONTEXT", "prod")])), Ok(prod));
+        assert_eq!(TargetSelection::from_flags_or_env(None, None, environment(&[])), Ok(TargetSelection::CurrentContext));
+        assert!(TargetSelection::from_flags_or_env(Some(host("m2")), Some("prod".to_owned()), both).is_err());
+        assert!(
+            TargetSelection::from_flags_or_env(None, None, environment(&[("CLUSTER_HOST", "ftp://m1")]))
+                .unwrap_err()
+                .what
+                .starts_with("CLUSTER_HOST: ")
+        );
     }
 }

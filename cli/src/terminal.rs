@@ -5,22 +5,22 @@ use std::io::{IsTerminal as _, Read as _};
 
 use cluster_api::pb;
 use cluster_api::pb::to_node::Item as Say;
-use cluster_client::{CHUNK, Client, Failure, Speaker};
+use cluster_client::{Client, Failure, MAX_CHUNK_BYTES, RelaySender};
 use nix::sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-use crate::detach::{Keys, Typed};
+use crate::detach::{DetachKeys, DetachScanner};
 
 use crate::print;
 
 /// Keeps the terminal in raw mode until dropped. Ctrl-C is then an ordinary key.
-pub(crate) struct Raw(Termios);
+pub(crate) struct RawMode(Termios);
 
-impl Raw {
+impl RawMode {
     /// Enables raw mode. Returns `None` if stdin is not a terminal.
-    pub(crate) fn take() -> Option<Self> {
+    pub(crate) fn enable() -> Option<Self> {
         let before = tcgetattr(std::io::stdin()).ok()?;
         let mut raw = before.clone();
         cfmakeraw(&mut raw);
@@ -29,7 +29,7 @@ impl Raw {
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawMode {
     fn drop(&mut self) {
         // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0);
@@ -37,13 +37,13 @@ impl Drop for Raw {
 }
 
 /// Asks a yes-or-no question. The prompt names the target unless it is the local daemon.
-pub(crate) fn agrees(client: &Client, question: &str) -> Result<bool, Failure> {
-    let place = client.place().map(|place| format!("{place}: ")).unwrap_or_default();
-    Ok(matches!(line(&format!("{place}{question} [y/N] "))?.as_str(), "y" | "Y" | "yes"))
+pub(crate) fn confirm(client: &Client, question: &str) -> Result<bool, Failure> {
+    let place = client.target_description().map(|place| format!("{place}: ")).unwrap_or_default();
+    Ok(matches!(read_line(&format!("{place}{question} [y/N] "))?.as_str(), "y" | "Y" | "yes"))
 }
 
 /// Prompts for a line of input.
-pub(crate) fn line(question: &str) -> Result<String, Failure> {
+pub(crate) fn read_line(question: &str) -> Result<String, Failure> {
     print::prompt(question);
     let mut line = String::new();
     std::io::stdin().read_line(&mut line)?;
@@ -51,14 +51,14 @@ pub(crate) fn line(question: &str) -> Result<String, Failure> {
 }
 
 /// Reads all of stdin, such as a password piped from another program.
-pub(crate) fn piped() -> Result<String, Failure> {
+pub(crate) fn read_stdin() -> Result<String, Failure> {
     let mut text = String::new();
     std::io::stdin().lock().read_to_string(&mut text)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 /// Prompts for a line of input without echoing it.
-pub(crate) fn secret(question: &str) -> Result<String, Failure> {
+pub(crate) fn read_secret(question: &str) -> Result<String, Failure> {
     let stdin = std::io::stdin();
     let shown = tcgetattr(&stdin).map_err(std::io::Error::from)?;
     let mut hidden = shown.clone();
@@ -74,7 +74,7 @@ pub(crate) fn secret(question: &str) -> Result<String, Failure> {
 }
 
 /// Returns whether stdin is a terminal.
-pub(crate) fn is_input() -> bool {
+pub(crate) fn stdin_is_terminal() -> bool {
     std::io::stdin().is_terminal()
 }
 
@@ -85,22 +85,22 @@ pub(crate) fn size() -> pb::TerminalSize {
 }
 
 /// Forwards terminal resizes until the stream is closed.
-pub(crate) async fn send_sizes(to: Speaker) {
+pub(crate) async fn send_sizes(to: RelaySender) {
     let Ok(mut changes) = signal(SignalKind::window_change()) else { return };
-    while changes.recv().await.is_some() && to.say(Say::Size(size())).await {}
+    while changes.recv().await.is_some() && to.send(Say::Size(size())).await {}
 }
 
 /// Forwards the current size and later resizes. It first sends a different size, so that the remote
 /// program redraws its screen.
-pub(crate) async fn redraw(to: Speaker) {
+pub(crate) async fn redraw(to: RelaySender) {
     let now = size();
-    to.say(Say::Size(pb::TerminalSize { rows: now.rows + 1, ..now })).await;
-    to.say(Say::Size(now)).await;
+    to.send(Say::Size(pb::TerminalSize { rows: now.rows + 1, ..now })).await;
+    to.send(Say::Size(now)).await;
     send_sizes(to).await;
 }
 
 /// Forwards signals to the remote process instead of handling them locally.
-pub(crate) fn send_signals(to: &Speaker) -> std::io::Result<()> {
+pub(crate) fn send_signals(to: &RelaySender) -> std::io::Result<()> {
     let kinds = [
         ("SIGHUP", SignalKind::hangup()),
         ("SIGINT", SignalKind::interrupt()),
@@ -111,7 +111,7 @@ pub(crate) fn send_signals(to: &Speaker) -> std::io::Result<()> {
     ];
     for (name, kind) in kinds {
         let (mut signals, to) = (signal(kind)?, to.clone());
-        tokio::spawn(async move { while signals.recv().await.is_some() && to.say(Say::Signal(name.to_owned())).await {} });
+        tokio::spawn(async move { while signals.recv().await.is_some() && to.send(Say::Signal(name.to_owned())).await {} });
     }
     Ok(())
 }
@@ -120,18 +120,18 @@ pub(crate) fn send_signals(to: &Speaker) -> std::io::Result<()> {
 /// typed.
 ///
 /// This runs on a detached thread, because a read from a terminal cannot be canceled.
-pub(crate) fn send_input(to: Speaker, keys: Option<Keys>) -> oneshot::Receiver<()> {
-    let (runtime, mut typed) = (Handle::current(), keys.map(Typed::new));
+pub(crate) fn send_input(to: RelaySender, keys: Option<DetachKeys>) -> oneshot::Receiver<()> {
+    let (runtime, mut typed) = (Handle::current(), keys.map(DetachScanner::new));
     let (detaches, detached) = oneshot::channel();
     std::thread::spawn(move || {
-        let mut chunk = vec![0; CHUNK];
+        let mut chunk = vec![0; MAX_CHUNK_BYTES];
         let mut stdin = std::io::stdin().lock();
         while let Ok(count @ 1..) = stdin.read(&mut chunk) {
             let (bytes, leaves) = match &mut typed {
-                Some(typed) => typed.pass(&chunk[..count]),
+                Some(typed) => typed.feed(&chunk[..count]),
                 None => (chunk[..count].to_vec(), false),
             };
-            if !runtime.block_on(to.input(bytes.into())) {
+            if !runtime.block_on(to.send_input(bytes.into())) {
                 return;
             }
             if leaves {
@@ -140,7 +140,7 @@ pub(crate) fn send_input(to: Speaker, keys: Option<Keys>) -> oneshot::Receiver<(
                 return;
             }
         }
-        runtime.block_on(to.end());
+        runtime.block_on(to.close_input());
     });
     detached
 }

@@ -1,10 +1,10 @@
 //! Upgrades: sends a new binary to a host through the cluster, and waits until the host is healthy
 //! again.
 
-mod build;
-mod builds;
+mod binaries;
+mod binary;
 mod host;
 
-pub(crate) use build::Build;
-pub(crate) use builds::Builds;
-pub(crate) use host::Host;
+pub(crate) use binaries::Binaries;
+pub(crate) use binary::Binary;
+pub(crate) use host::HostUpgrade;

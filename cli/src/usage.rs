@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use cluster_client::Exit;
 
-use crate::line::Line;
+use crate::command_line::CommandLine;
 use crate::suggest;
 
 /// Prints the help, the version or the error, and returns the exit code.
 pub(crate) fn report(error: &clap::Error) -> ExitCode {
-    if let Some(failure) = suggest::line(&Line::own(), error) {
-        return crate::report(&failure);
+    if let Some(failure) = suggest::explain_parse_error(&CommandLine::from_env(), error) {
+        return crate::report_failure(&failure);
     }
     // Ignore write errors, such as a closed pipe.
     let _ = error.print();

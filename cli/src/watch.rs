@@ -21,21 +21,21 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
-use crate::render::age::took;
-use progress::{Goal, Progress, Step, Verdict};
-use screen::{Report, Screen};
+use crate::render::age::format_elapsed;
+use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
+use screen::{ProgressReporter, Screen};
 
 /// How long the goal must hold before it counts, so that a container that exits immediately is not
 /// a success.
-const SETTLE: Duration = Duration::from_millis(500);
+const STABLE_PERIOD: Duration = Duration::from_millis(500);
 /// The delay after a change notification, so that a burst of changes causes only one poll.
-const GATHER: Duration = Duration::from_millis(50);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
 /// The interval of polls without a notification, in case one was missed.
-pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(2);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval of "still at" messages when there is no live progress bar.
-const HEARTBEAT: Duration = Duration::from_secs(30);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The flags of every command that waits.
 #[derive(Debug, Clone, Args)]
@@ -60,9 +60,9 @@ impl WaitFlags {
 }
 
 /// Waits for the accepted changes unless `--detach` is set, then reports the rejected ones.
-pub(crate) async fn wait_for_each(client: &Client, goals: Vec<Goal>, each: Each, flags: &WaitFlags) -> Result<(), Failure> {
+pub(crate) async fn wait_for_each(client: &Client, goals: Vec<WaitGoal>, each: BatchResults, flags: &WaitFlags) -> Result<(), Failure> {
     let waited = if flags.detached() || goals.is_empty() { Ok(()) } else { wait(client, goals, flags).await };
-    match (each.end(), waited) {
+    match (each.finish(), waited) {
         (Ok(()), waited) => waited,
         (Err(refused), Err(failed)) => {
             print::failure(&failed);
@@ -74,7 +74,7 @@ pub(crate) async fn wait_for_each(client: &Client, goals: Vec<Goal>, each: Each,
 
 /// Waits for all goals concurrently. Once all have finished, returns the earliest error, because
 /// later ones may only be its consequences.
-pub(crate) async fn wait(client: &Client, goals: Vec<Goal>, flags: &WaitFlags) -> Result<(), Failure> {
+pub(crate) async fn wait(client: &Client, goals: Vec<WaitGoal>, flags: &WaitFlags) -> Result<(), Failure> {
     let screen = Screen::choose(flags.quiet);
     let names = goals.iter().map(|goal| goal.name.as_str()).collect::<Vec<_>>().join(" ");
     let awaited = RefCell::new(goals.iter().map(|goal| goal.name.clone()).collect());
@@ -98,13 +98,13 @@ fn interrupted(names: &str) -> Failure {
 struct Waiter {
     client: Client,
     progress: Progress,
-    report: Report,
+    report: ProgressReporter,
     started: Instant,
     deadline: Option<Instant>,
 }
 
 impl Waiter {
-    fn new(client: Client, goal: Goal, screen: &Screen, flags: &WaitFlags) -> Self {
+    fn new(client: Client, goal: WaitGoal, screen: &Screen, flags: &WaitFlags) -> Self {
         let started = Instant::now();
         let deadline = (!flags.timeout.is_zero()).then(|| started + flags.timeout);
         Self { client, report: screen.report(&goal.name), progress: Progress::new(goal), started, deadline }
@@ -119,53 +119,56 @@ impl Waiter {
     }
 
     async fn follow(mut self, awaited: &RefCell<BTreeSet<String>>) -> Result<(), Failure> {
-        let mut changes = Changes::new(self.client.clone(), self.progress.name().to_owned());
+        let mut changes = ChangeWatcher::new(self.client.clone(), self.progress.name().to_owned());
         let mut reached: Option<Duration> = None;
-        let mut heartbeat = Instant::now() + HEARTBEAT;
+        let mut heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
             let elapsed = self.started.elapsed();
-            let step = self.look(awaited, elapsed).await?;
+            let step = self.poll(awaited, elapsed).await?;
             self.report.step(&step);
             match &step.verdict {
-                Verdict::Reached if elapsed.saturating_sub(*reached.get_or_insert(elapsed)) >= SETTLE.max(self.progress.settle()) => {
-                    self.report.done(&ok(self.progress.name(), &step, reached.unwrap_or(elapsed)), None);
+                WaitOutcome::Reached
+                    if elapsed.saturating_sub(*reached.get_or_insert(elapsed)) >= STABLE_PERIOD.max(self.progress.stable_period()) =>
+                {
+                    self.report.done(&success_message(self.progress.name(), &step, reached.unwrap_or(elapsed)), None);
                     return Ok(());
                 }
-                Verdict::Reached => {}
-                Verdict::Ended(end, next) => {
+                WaitOutcome::Reached => {}
+                WaitOutcome::Finished(end, next) => {
                     self.report.done(end, next.as_deref());
                     return Ok(());
                 }
-                Verdict::Going => reached = None,
-                Verdict::Cannot(failure) => return self.give_up(failure.clone()),
+                WaitOutcome::InProgress => reached = None,
+                WaitOutcome::Failed(failure) => return self.give_up(failure.clone()),
             }
             if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                let failure = self.progress.late(&step, elapsed);
+                let failure = self.progress.timeout_failure(&step, elapsed);
                 return self.give_up(failure);
             }
             if Instant::now() >= heartbeat {
                 self.report.heartbeat(&step, elapsed);
-                heartbeat = Instant::now() + HEARTBEAT;
+                heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
             }
-            let pause = if reached.is_some() { SETTLE } else { LOOK_AGAIN };
-            changes.next(self.until(pause)).await;
+            let pause = if reached.is_some() { STABLE_PERIOD } else { POLL_INTERVAL };
+            changes.next(self.next_poll_at(pause)).await;
         }
     }
 
     /// Returns the time of the next poll: after `pause`, or at the deadline if that is earlier.
-    fn until(&self, pause: Duration) -> Instant {
+    fn next_poll_at(&self, pause: Duration) -> Instant {
         let next = Instant::now() + pause;
         self.deadline.map_or(next, |deadline| deadline.min(next))
     }
 
     /// Polls the service once. A temporarily unavailable cluster is not an error.
-    async fn look(&mut self, awaited: &RefCell<BTreeSet<String>>, elapsed: Duration) -> Result<Step, Failure> {
-        match self.picture().await {
+    async fn poll(&mut self, awaited: &RefCell<BTreeSet<String>>, elapsed: Duration) -> Result<ProgressUpdate, Failure> {
+        match self.fetch().await {
             Ok((service, tasks)) => {
-                self.progress.waits(service.spec().depends_on.iter().any(|other| awaited.borrow().contains(&other.service)));
-                Ok(self.progress.look(&service, &tasks, elapsed))
+                self.progress
+                    .set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| awaited.borrow().contains(&other.service)));
+                Ok(self.progress.observe(&service, &tasks, elapsed))
             }
-            Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.blind(&failure)),
+            Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),
             Err(failure) if failure.exit == Exit::NotFound => {
                 self.report.close();
                 Err(Failure::new("E0304", format!("{} was removed before it was ready", self.progress.name())).exit(Exit::NotFound))
@@ -177,7 +180,7 @@ impl Waiter {
         }
     }
 
-    async fn picture(&self) -> Result<(ServiceView, Vec<TaskView>), Failure> {
+    async fn fetch(&self) -> Result<(ServiceView, Vec<TaskView>), Failure> {
         let service = self.client.one::<ServiceView>(self.progress.name()).await?;
         let tasks = self.client.tasks_of(&service).await?;
         Ok((service, tasks))
@@ -190,18 +193,18 @@ impl Waiter {
 }
 
 /// Formats the final line, such as `web is at 5/5 after 1.2 s`, followed by any remark.
-fn ok(name: &str, step: &Step, after: Duration) -> String {
-    format!("{name} is at {}/{} after {}{}", step.running, step.goal, took(after), step.remark)
+fn success_message(name: &str, step: &ProgressUpdate, after: Duration) -> String {
+    format!("{name} is at {}/{} after {}{}", step.running, step.goal, format_elapsed(after), step.remark)
 }
 
 /// Notifications of changes to a service. Falls back to polling while the stream is broken.
-pub(crate) struct Changes {
+pub(crate) struct ChangeWatcher {
     client: Client,
     service: String,
     stream: Option<tonic::Streaming<pb::WatchResponse>>,
 }
 
-impl Changes {
+impl ChangeWatcher {
     pub(crate) fn new(client: Client, service: String) -> Self {
         Self { client, service, stream: None }
     }
@@ -222,7 +225,7 @@ impl Changes {
             return tokio::time::sleep_until(until.min(Instant::now() + Duration::from_millis(300))).await;
         };
         match timeout_at(until, stream.next()).await {
-            Ok(Some(Ok(_))) => tokio::time::sleep(GATHER).await,
+            Ok(Some(Ok(_))) => tokio::time::sleep(DEBOUNCE_DELAY).await,
             Ok(Some(Err(_)) | None) => self.stream = None,
             Err(_) => {}
         }

@@ -12,7 +12,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 const FILES: [&str; 8] = ["options", "types", "relay", "control", "images", "local", "node", "raft"];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
-const SECRET: [&str; 12] = [
+const REDACTED_MESSAGES: [&str; 12] = [
     "ImportCertificateRequest",
     "SetIssuerRequest",
     "InitResponse",
@@ -34,12 +34,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     compiler.include_imports(true).open_files(&files)?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("callers.rs"), callers(&compiler.descriptor_pool())?)?;
-    std::fs::write(out.join("places.rs"), places(&compiler.descriptor_pool())?)?;
+    std::fs::write(out.join("places.rs"), rpc_targets(&compiler.descriptor_pool())?)?;
     // Use `Bytes`, so that relayed data is not copied at each hop and network views are not copied
     // for each node.
     let shared = [".cluster.v1.ToNode", ".cluster.v1.FromNode", ".cluster.v1.NetworkPiece"];
     let config = shared.into_iter().fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
-    let config = config.skip_debug(SECRET.map(|message| format!(".cluster.v1.{message}")));
+    let config = config.skip_debug(REDACTED_MESSAGES.map(|message| format!(".cluster.v1.{message}")));
     config.emit_rerun_if_changed(false).compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }
@@ -80,14 +80,14 @@ fn caller(number: i32) -> Result<String, String> {
 
 /// Generates the table from method path to handling manager, as Rust source. Unlisted methods are
 /// handled by the manager that receives them.
-fn places(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
+fn rpc_targets(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
     let option = pool.get_extension_by_name("cluster.v1.place").ok_or("options.proto has no `place`")?;
     let mut source = String::from("&[\n");
     for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
         let options = method.options();
         let place = options.has_extension(&option).then(|| options.get_extension(&option).as_enum_number()).flatten();
         if method.parent_service().name() == "Control" {
-            check(&method, place)?;
+            check_rpc_target(&method, place)?;
         }
         let name = match place {
             None | Some(0) => continue,
@@ -96,7 +96,7 @@ fn places(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
             Some(3) => "LeaderOrOld",
             Some(number) => return Err(format!("place {number} is not known to build.rs").into()),
         };
-        writeln!(source, "    (\"/{}/{}\", Place::{name}),", method.parent_service().full_name(), method.name())?;
+        writeln!(source, "    (\"/{}/{}\", RpcTarget::{name}),", method.parent_service().full_name(), method.name())?;
     }
     source.push_str("]\n");
     Ok(source)
@@ -104,7 +104,7 @@ fn places(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
 
 /// Checks a `Control` method's `place` option. Methods that change state have a `request_id` and
 /// need the leader. All others must work without a leader, unless they return a stream.
-fn check(method: &MethodDescriptor, place: Option<i32>) -> Result<(), String> {
+fn check_rpc_target(method: &MethodDescriptor, place: Option<i32>) -> Result<(), String> {
     let name = method.full_name();
     let changes = method.input().get_field_by_name("request_id").is_some();
     match place {

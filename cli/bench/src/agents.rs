@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Target, answer, request_id};
+use cluster_client::{Client, Failure, Target, call_with_timeout, request_id};
 use cluster_types::{ContainerSpec, Placement, ServiceMode, ServiceSpec, TaskSpec};
 use serde_json::json;
 
-use crate::failed;
+use crate::bench_failure;
 use crate::fleet::Fleet;
-use crate::meter::{Meter, line};
+use crate::meter::{Meter, print_result};
 
 /// Arguments of `cluster bench agents`.
 #[derive(Debug, Args)]
@@ -37,7 +37,7 @@ impl Agents {
         let joined = joining.read();
         crate::status(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
         let meter = Meter::start();
-        let measured = run_tasks(&client, &fleet, &label, Wanted { tasks: self.tasks, patience: self.patience }, async || Ok(())).await;
+        let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, patience: self.patience }, async || Ok(())).await;
         let reading = meter.read();
         fleet.leave().await?;
         measured?;
@@ -47,12 +47,12 @@ impl Agents {
             "nodes": self.nodes, "tasks": self.tasks, "seconds": reading.seconds, "tasks_per_second": rate.round(),
             "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds,
         });
-        line("agents", figures)
+        print_result("agents", figures)
     }
 }
 
 /// The number of tasks to run on the simulated nodes, and the timeout for starting them.
-pub(crate) struct Wanted {
+pub(crate) struct Workload {
     pub(crate) tasks: u64,
     pub(crate) patience: Duration,
 }
@@ -63,7 +63,7 @@ pub(crate) async fn run_tasks(
     client: &Client,
     fleet: &Fleet,
     label: &str,
-    wanted: Wanted,
+    wanted: Workload,
     then: impl AsyncFnOnce() -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let constraint = format!("node.labels.bench=={label}");
@@ -71,19 +71,19 @@ pub(crate) async fn run_tasks(
         name: format!("bench-{label}"),
         task: TaskSpec {
             container: ContainerSpec { image: "bench".to_owned(), ..ContainerSpec::default() },
-            placement: Placement { constraints: vec![constraint.parse().map_err(failed)?], ..Placement::default() },
+            placement: Placement { constraints: vec![constraint.parse().map_err(bench_failure)?], ..Placement::default() },
             ..TaskSpec::default()
         },
         mode: ServiceMode::Replicated { replicas: wanted.tasks },
         ..ServiceSpec::default()
     };
     let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), ..Default::default() };
-    answer(client.control().create_service(request)).await?;
+    call_with_timeout(client.control().create_service(request)).await?;
     let done = match fleet.agents.acknowledged_tasks(wanted.tasks, wanted.patience).await {
         Ok(_) => then().await,
-        Err(late) => Err(failed(late)),
+        Err(late) => Err(bench_failure(late)),
     };
     let request = pb::RemoveServiceRequest { reference: spec.name, request_id: request_id() };
-    answer(client.control().remove_service(request)).await?;
+    call_with_timeout(client.control().remove_service(request)).await?;
     done
 }

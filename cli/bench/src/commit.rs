@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Target, answer, request_id};
+use cluster_client::{Client, Failure, Target, call_with_timeout, request_id};
 use cluster_types::{ContainerSpec, ServiceMode, ServiceSpec, TaskSpec};
 use serde_json::json;
 
-use crate::meter::{Meter, line, percentiles};
+use crate::meter::{Meter, percentiles, print_result};
 
 /// The key of the label that the writers update.
 const LABEL: &str = "bench";
@@ -44,7 +44,7 @@ impl Commit {
         let writing: Vec<_> = writers.into_iter().map(|writer| tokio::spawn(writer.write_until(end))).collect();
         let mut outcomes = Vec::new();
         for writer in writing {
-            outcomes.push(writer.await.map_err(super::failed)?);
+            outcomes.push(writer.await.map_err(super::bench_failure)?);
         }
         let reading = meter.read();
         let mut times = Vec::new();
@@ -59,7 +59,7 @@ impl Commit {
             "connections": self.connections, "streams": self.streams, "writes": times.len(), "seconds": reading.seconds,
             "writes_per_second": rate.round(), "median_ms": median, "p99_ms": worst, "client_cpu_seconds": reading.cpu_seconds,
         });
-        line("commit", figures)
+        print_result("commit", figures)
     }
 }
 
@@ -81,7 +81,7 @@ impl Writer {
             ..ServiceSpec::default()
         };
         let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id, ..Default::default() };
-        let service = answer(client.control().create_service(request)).await?.service.unwrap_or_default();
+        let service = call_with_timeout(client.control().create_service(request)).await?.service.unwrap_or_default();
         Ok(Self { client, service })
     }
 
@@ -92,7 +92,7 @@ impl Writer {
         spec.labels.insert(LABEL.to_owned(), request_id.clone());
         let request =
             pb::UpdateServiceRequest { reference: self.service.id.clone(), expect: 0, spec: Some(spec), request_id, ..Default::default() };
-        answer(self.client.control().update_service(request)).await.map(|_| ())
+        call_with_timeout(self.client.control().update_service(request)).await.map(|_| ())
     }
 
     async fn write_until(mut self, end: Instant) -> (Self, Result<Vec<Duration>, Failure>) {
@@ -110,6 +110,6 @@ impl Writer {
     /// Removes the service.
     pub(crate) async fn remove(self) -> Result<(), Failure> {
         let request = pb::RemoveServiceRequest { reference: self.service.id, request_id: request_id() };
-        answer(self.client.control().remove_service(request)).await.map(|_| ())
+        call_with_timeout(self.client.control().remove_service(request)).await.map(|_| ())
     }
 }

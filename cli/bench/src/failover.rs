@@ -8,12 +8,12 @@ use cluster_client::{Client, Failure, Target};
 use serde_json::json;
 
 use crate::commit::Writer;
-use crate::meter::{Meter, line};
+use crate::meter::{Meter, print_result};
 
 /// A write is retried after this timeout, because its connection may lead to the killed manager.
-const GIVE_UP: Duration = Duration::from_millis(250);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long to write before the kill.
-const BEFORE: Duration = Duration::from_secs(1);
+const WARMUP: Duration = Duration::from_secs(1);
 
 /// Arguments of `cluster bench failover`.
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ impl Failover {
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let mut writer = Writer::new(Client::open(target, crate::status).await?).await?;
         let meter = Meter::start();
-        let before = longest_gap(&mut writer, BEFORE).await;
+        let before = longest_gap(&mut writer, WARMUP).await;
         if let Some(pid) = self.pid {
             super::kill(pid)?;
         }
@@ -43,7 +43,7 @@ impl Failover {
             "killed": self.pid, "writes": before.1 + after.1, "longest_gap_before_ms": before.0.as_secs_f64() * 1e3,
             "longest_gap_ms": after.0.as_secs_f64() * 1e3, "seconds": reading.seconds, "client_cpu_seconds": reading.cpu_seconds,
         });
-        line("failover", figures)
+        print_result("failover", figures)
     }
 }
 
@@ -52,7 +52,7 @@ async fn longest_gap(writer: &mut Writer, time: Duration) -> (Duration, u64) {
     let (begun, mut last) = (Instant::now(), Instant::now());
     let (mut longest, mut writes) = (Duration::ZERO, 0);
     while begun.elapsed() < time {
-        match tokio::time::timeout(GIVE_UP, writer.write()).await {
+        match tokio::time::timeout(WRITE_TIMEOUT, writer.write()).await {
             Ok(Ok(())) => {
                 longest = longest.max(last.elapsed());
                 last = Instant::now();

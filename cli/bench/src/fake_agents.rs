@@ -10,16 +10,16 @@ use cluster_fake_runtime::FakeRuntime;
 use cluster_types::{NodeDescription, NodeId, Platform, Reservation};
 use futures::StreamExt as _;
 
-use cluster_agent::{Agent, AgentConfig, Dial, LedgerError, Presence};
+use cluster_agent::{Agent, AgentConfig, Dial, SessionState, TaskStoreError};
 
 /// The number of agents that start concurrently. It is limited because handshakes are expensive for
 /// the managers.
-const STARTING: usize = 64;
+const MAX_CONCURRENT_STARTS: usize = 64;
 /// The minimum interval at which the fleet's progress is polled.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The sleep between polls is at least this multiple of the time that a poll takes, which limits
 /// the CPU usage of polling.
-const SHARE: u32 = 50;
+const POLL_SLEEP_FACTOR: u32 = 50;
 
 /// A fake node with its own identity and certificate.
 #[derive(Clone)]
@@ -63,9 +63,9 @@ impl FakeFleet {
     ///
     /// # Errors
     /// Fails if [`Agent::start`] fails for any node.
-    pub(crate) async fn start(nodes: Vec<FleetNode>, managers: Vec<String>) -> Result<Self, LedgerError> {
+    pub(crate) async fn start(nodes: Vec<FleetNode>, managers: Vec<String>) -> Result<Self, TaskStoreError> {
         let starting = nodes.into_iter().enumerate().map(|(number, node)| start_one(number, node, managers.clone()));
-        let started: Vec<_> = futures::stream::iter(starting).buffer_unordered(STARTING).collect().await;
+        let started: Vec<_> = futures::stream::iter(starting).buffer_unordered(MAX_CONCURRENT_STARTS).collect().await;
         Ok(Self { agents: started.into_iter().collect::<Result<_, _>>()? })
     }
 
@@ -81,7 +81,7 @@ impl FakeFleet {
     }
 
     fn is_open(&self, agent: &Agent) -> bool {
-        matches!(agent.status().presence, Presence::Open { .. })
+        matches!(agent.status().presence, SessionState::Open { .. })
     }
 
     fn acknowledged(&self) -> u64 {
@@ -94,7 +94,7 @@ impl FakeFleet {
     /// Fails if the timeout `patience` expires first.
     pub(crate) async fn connected(&self, patience: Duration) -> Result<Duration, FleetTimeout> {
         let all = || self.agents.iter().all(|(agent, _)| self.is_open(agent));
-        self.until(all, self.agents.len() as u64, patience).await
+        self.wait_until(all, self.agents.len() as u64, patience).await
     }
 
     /// Waits until `tasks` tasks have been acknowledged as running since the fleet started, and
@@ -103,10 +103,10 @@ impl FakeFleet {
     /// # Errors
     /// Fails if the timeout `patience` expires first.
     pub(crate) async fn acknowledged_tasks(&self, tasks: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
-        self.until(|| self.acknowledged() >= tasks, tasks, patience).await
+        self.wait_until(|| self.acknowledged() >= tasks, tasks, patience).await
     }
 
-    async fn until(&self, reached: impl Fn() -> bool, wanted: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
+    async fn wait_until(&self, reached: impl Fn() -> bool, wanted: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
         let begun = Instant::now();
         loop {
             let looked = Instant::now();
@@ -116,7 +116,7 @@ impl FakeFleet {
             if begun.elapsed() > patience {
                 return Err(FleetTimeout { waited: begun.elapsed(), wanted, progress: self.progress() });
             }
-            tokio::time::sleep(LOOK.max(looked.elapsed() * SHARE)).await;
+            tokio::time::sleep(POLL_INTERVAL.max(looked.elapsed() * POLL_SLEEP_FACTOR)).await;
         }
     }
 
@@ -126,7 +126,7 @@ impl FakeFleet {
     }
 }
 
-async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Result<(Agent, Arc<FakeRuntime>), LedgerError> {
+async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Result<(Agent, Arc<FakeRuntime>), TaskStoreError> {
     let runtime = Arc::new(FakeRuntime::new());
     let describe = move || NodeDescription {
         hostname: format!("fake-{number}"),
@@ -137,7 +137,7 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
         data_address: data_address(number),
         generic: std::collections::BTreeMap::new(),
         registry: None,
-        format: cluster_types::Format::NEWEST,
+        format: cluster_types::FormatVersion::NEWEST,
     };
     // Network views cost the managers as much as they do for real nodes. There is no data path, so
     // the agent acknowledges them without decoding them.

@@ -15,8 +15,8 @@ mod place;
 mod runtime;
 mod scale;
 mod start;
+mod test_service;
 mod top;
-mod trial;
 
 use std::future::Future;
 use std::io::Write as _;
@@ -78,14 +78,14 @@ fn block_on(measure: impl Future<Output = Result<(), Failure>>) -> Result<(), Fa
 }
 
 /// Returns the error for a benchmark that could not be completed.
-fn failed(what: impl std::fmt::Display) -> Failure {
+fn bench_failure(what: impl std::fmt::Display) -> Failure {
     Failure::new("E0903", format!("the benchmark failed: {what}"))
 }
 
 /// Sends SIGKILL to a process.
 fn kill(pid: u32) -> Result<(), Failure> {
-    let pid = i32::try_from(pid).map_err(failed)?;
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).map_err(failed)
+    let pid = i32::try_from(pid).map_err(bench_failure)?;
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).map_err(bench_failure)
 }
 
 /// Prints a progress line to standard error.

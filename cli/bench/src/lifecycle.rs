@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Target, answer, request_id};
+use cluster_client::{Client, Failure, Target, call_with_timeout, request_id};
 use cluster_types::{TaskId, TaskState};
 use futures::StreamExt;
 use serde_json::json;
 
-use crate::meter::{line, spread};
-use crate::{failed, kill, trial};
+use crate::meter::{latency_summary, print_result};
+use crate::{bench_failure, kill, test_service};
 
 /// Arguments of `cluster bench lifecycle`.
 #[derive(Debug, Args)]
@@ -29,7 +29,7 @@ pub struct Lifecycle {
 }
 
 /// A running replica and the PID of its container.
-struct Running {
+struct RunningReplica {
     task: TaskId,
     pid: u32,
 }
@@ -42,20 +42,20 @@ impl Lifecycle {
         for _ in 0..self.rounds {
             let name = format!("bench-{}", request_id());
             let measured = self.round(&client, &name).await;
-            trial::remove(&client, name, self.patience).await?;
+            test_service::remove(&client, name, self.patience).await?;
             let (create, replace) = measured?;
             created.push(create);
             replaced.push(replace);
         }
-        line(
+        print_result(
             "lifecycle",
-            json!({ "rounds": self.rounds, "create_to_running": spread(&mut created), "killed_to_replaced": spread(&mut replaced) }),
+            json!({ "rounds": self.rounds, "create_to_running": latency_summary(&mut created), "killed_to_replaced": latency_summary(&mut replaced) }),
         )
     }
 
     async fn round(&self, client: &Client, name: &str) -> Result<(Duration, Duration), Failure> {
         let begun = Instant::now();
-        trial::create(client, name, &self.image, 1).await?;
+        test_service::create(client, name, &self.image, 1).await?;
         let first = self.until_running(client, name, None).await?;
         let create = begun.elapsed();
         let begun = Instant::now();
@@ -65,24 +65,24 @@ impl Lifecycle {
     }
 
     /// Waits for a running replica other than `before`.
-    async fn until_running(&self, client: &Client, name: &str, before: Option<TaskId>) -> Result<Running, Failure> {
+    async fn until_running(&self, client: &Client, name: &str, before: Option<TaskId>) -> Result<RunningReplica, Failure> {
         let waiting = async {
-            let mut changes = answer(client.control().watch(pb::WatchRequest { service: name.to_owned() })).await?;
+            let mut changes = call_with_timeout(client.control().watch(pb::WatchRequest { service: name.to_owned() })).await?;
             while let Some(change) = changes.next().await {
-                change.map_err(failed)?;
-                if let Some(running) = running(client, name, before).await? {
+                change.map_err(bench_failure)?;
+                if let Some(running) = find_running(client, name, before).await? {
                     return Ok(running);
                 }
             }
-            Err(failed("the leader changed"))
+            Err(bench_failure("the leader changed"))
         };
-        let late = |_| Err(failed(format!("{name} is not running after {:?}", self.patience)));
+        let late = |_| Err(bench_failure(format!("{name} is not running after {:?}", self.patience)));
         tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
     }
 }
 
-async fn running(client: &Client, name: &str, before: Option<TaskId>) -> Result<Option<Running>, Failure> {
+async fn find_running(client: &Client, name: &str, before: Option<TaskId>) -> Result<Option<RunningReplica>, Failure> {
     let tasks = client.tasks(pb::ListTasksRequest { service: name.to_owned(), ..Default::default() }).await?;
     let runs = tasks.into_iter().find(|view| view.task.status.state == TaskState::Running && Some(view.task.id) != before);
-    Ok(runs.and_then(|view| Some(Running { task: view.task.id, pid: view.task.status.container.as_ref()?.pid? })))
+    Ok(runs.and_then(|view| Some(RunningReplica { task: view.task.id, pid: view.task.status.container.as_ref()?.pid? })))
 }

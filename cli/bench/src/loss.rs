@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, NodeView, Target, TaskView, answer, request_id};
+use cluster_client::{Client, Failure, NodeView, Target, TaskView, call_with_timeout, request_id};
 use cluster_types::{ContainerSpec, NodeId, NodeState, Placement, ServiceMode, ServiceSpec, TaskSpec, TaskState};
 use serde_json::json;
 
-use crate::failed;
-use crate::meter::{line, spread};
+use crate::bench_failure;
+use crate::meter::{latency_summary, print_result};
 
 /// The interval between checks of the tasks.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Arguments of `cluster bench loss`.
 #[derive(Debug, Args)]
@@ -50,12 +50,12 @@ impl Loss {
         let name = format!("bench-{}", request_id());
         let request =
             pb::CreateServiceRequest { spec: Some((&self.service(&name)).into()), request_id: request_id(), ..Default::default() };
-        answer(client.control().create_service(request)).await?;
+        call_with_timeout(client.control().create_service(request)).await?;
         let measured = self.rounds(&client, &name, node).await;
         let request = pb::RemoveServiceRequest { reference: name, request_id: request_id() };
-        answer(client.control().remove_service(request)).await?;
-        let figures = json!({ "rounds": self.rounds, "replicas": self.replicas, "cut_to_replaced": spread(&mut measured?) });
-        line("loss", figures)
+        call_with_timeout(client.control().remove_service(request)).await?;
+        let figures = json!({ "rounds": self.rounds, "replicas": self.replicas, "cut_to_replaced": latency_summary(&mut measured?) });
+        print_result("loss", figures)
     }
 
     fn service(&self, name: &str) -> ServiceSpec {
@@ -74,17 +74,20 @@ impl Loss {
     async fn rounds(&self, client: &Client, name: &str, node: NodeId) -> Result<Vec<Duration>, Failure> {
         let mut times = Vec::new();
         for _ in 0..self.rounds {
-            let ready = self.until("all tasks are running, some of them on the node", async || {
-                let on = placed(client, name, node).await?;
+            let ready = self.wait_until("all tasks are running, some of them on the node", async || {
+                let on = count_running(client, name, node).await?;
                 Ok(on.0 > 0 && on.0 + on.1 == self.replicas)
             });
             ready.await?;
             shell(&self.cut)?;
             let cut = Instant::now();
-            self.until("all tasks are running on other nodes", async || Ok(placed(client, name, node).await?.1 == self.replicas)).await?;
+            self.wait_until("all tasks are running on other nodes", async || {
+                Ok(count_running(client, name, node).await?.1 == self.replicas)
+            })
+            .await?;
             times.push(cut.elapsed());
             shell(&self.heal)?;
-            self.until("the node is ready again", async || {
+            self.wait_until("the node is ready again", async || {
                 Ok(client.one::<NodeView>(&self.node).await?.node.status.state == NodeState::Ready)
             })
             .await?;
@@ -92,28 +95,28 @@ impl Loss {
         Ok(times)
     }
 
-    async fn until(&self, what: &str, mut check: impl AsyncFnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
+    async fn wait_until(&self, what: &str, mut check: impl AsyncFnMut() -> Result<bool, Failure>) -> Result<(), Failure> {
         let waiting = async {
             while !check().await? {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Ok(())
         };
-        let late = |_| Err(failed(format!("timed out after {:?} waiting until {what}", self.patience)));
+        let late = |_| Err(bench_failure(format!("timed out after {:?} waiting until {what}", self.patience)));
         tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
     }
 }
 
 /// Returns the number of a service's tasks that are running on `node`, and the number on other
 /// nodes.
-async fn placed(client: &Client, name: &str, node: NodeId) -> Result<(u64, u64), Failure> {
+async fn count_running(client: &Client, name: &str, node: NodeId) -> Result<(u64, u64), Failure> {
     let tasks = client.tasks(pb::ListTasksRequest { service: name.to_owned(), ..Default::default() }).await?;
-    let runs = |view: &&TaskView| view.task.is_wanted() && view.task.status.state == TaskState::Running;
+    let runs = |view: &&TaskView| view.task.should_run() && view.task.status.state == TaskState::Running;
     let (here, elsewhere): (Vec<_>, Vec<_>) = tasks.iter().filter(runs).partition(|view| view.task.node == Some(node));
     Ok((here.len() as u64, elsewhere.len() as u64))
 }
 
 fn shell(command: &str) -> Result<(), Failure> {
-    let ended = Command::new("sh").args(["-c", command]).status().map_err(failed)?;
-    if ended.success() { Ok(()) } else { Err(failed(format!("`{command}` failed with {ended}"))) }
+    let ended = Command::new("sh").args(["-c", command]).status().map_err(bench_failure)?;
+    if ended.success() { Ok(()) } else { Err(bench_failure(format!("`{command}` failed with {ended}"))) }
 }

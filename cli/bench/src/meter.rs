@@ -24,28 +24,28 @@ pub(crate) struct Reading {
 
 impl Meter {
     pub(crate) fn start() -> Self {
-        Self { begun: Instant::now(), cpu: cpu() }
+        Self { begun: Instant::now(), cpu: process_cpu_seconds() }
     }
 
     pub(crate) fn read(&self) -> Reading {
-        Reading { seconds: self.begun.elapsed().as_secs_f64().max(1e-9), cpu_seconds: cpu() - self.cpu }
+        Reading { seconds: self.begun.elapsed().as_secs_f64().max(1e-9), cpu_seconds: process_cpu_seconds() - self.cpu }
     }
 }
 
 /// Returns the user and system CPU time of this process in seconds, or zero if `/proc` cannot be
 /// read.
-fn cpu() -> f64 {
+fn process_cpu_seconds() -> f64 {
     /// Clock ticks per second (`USER_HZ`), the unit of these fields on Linux.
-    const TICKS: f64 = 100.0;
+    const TICKS_PER_SECOND: f64 = 100.0;
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     // Skip the process name, which may contain spaces. The next field is field 3 (state), so
     // `utime` (field 14) is the 12th.
     let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace().skip(11).take(2);
-    fields.filter_map(|field| field.parse::<f64>().ok()).sum::<f64>() / TICKS
+    fields.filter_map(|field| field.parse::<f64>().ok()).sum::<f64>() / TICKS_PER_SECOND
 }
 
 /// Prints the results as one line of JSON, adding the load average, the CPU count and the version.
-pub(crate) fn line(name: &str, mut figures: Value) -> Result<(), Failure> {
+pub(crate) fn print_result(name: &str, mut figures: Value) -> Result<(), Failure> {
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     figures["bench"] = json!(name);
     figures["load"] = json!(load.split(' ').next().and_then(|load| load.parse::<f64>().ok()));
@@ -63,7 +63,7 @@ pub(crate) fn percentiles(times: &mut [Duration]) -> (f64, f64) {
 }
 
 /// Returns the median, 99th percentile and minimum of `times` as JSON.
-pub(crate) fn spread(times: &mut [Duration]) -> Value {
+pub(crate) fn latency_summary(times: &mut [Duration]) -> Value {
     let (median, worst) = percentiles(times);
     json!({ "median_ms": median, "p99_ms": worst, "min_ms": times.first().map(|time| time.as_secs_f64() * 1e3) })
 }

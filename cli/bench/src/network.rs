@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use crate::data_path::{Figures, Plan, measure};
-use crate::runtime::machine_cpu;
+use crate::data_path::{BenchConfig, BenchResults, measure};
+use crate::runtime::host_cpu_time;
 use clap::Args;
 use cluster_client::Failure;
 use serde_json::{Value, json};
 
-use crate::failed;
-use crate::meter::{Meter, line, percentiles};
+use crate::bench_failure;
+use crate::meter::{Meter, percentiles, print_result};
 
 /// Arguments of `cluster bench network`.
 #[derive(Debug, Args)]
@@ -29,11 +29,11 @@ pub struct Network {
 impl Network {
     /// Runs the benchmark and prints the result.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let plan = Plan { services: self.services, endpoints: usize::from(self.endpoints), connections: self.connections };
-        let (meter, busy) = (Meter::start(), machine_cpu().as_secs_f64());
-        let measured = measure(plan).map_err(failed)?;
-        let (reading, busy) = (meter.read(), machine_cpu().as_secs_f64() - busy);
-        let mut figures = figures(measured);
+        let plan = BenchConfig { services: self.services, endpoints: usize::from(self.endpoints), connections: self.connections };
+        let (meter, busy) = (Meter::start(), host_cpu_time().as_secs_f64());
+        let measured = measure(plan).map_err(bench_failure)?;
+        let (reading, busy) = (meter.read(), host_cpu_time().as_secs_f64() - busy);
+        let mut figures = results_json(measured);
         figures["services"] = json!(self.services);
         figures["endpoints"] = json!(self.endpoints);
         figures["connections"] = json!(self.connections);
@@ -42,11 +42,11 @@ impl Network {
         // This includes the CPU time of `nft` and of every other process on the machine.
         figures["machine_cpu_seconds"] = json!(busy);
         figures["optimised"] = json!(!cfg!(debug_assertions));
-        line("network", figures)
+        print_result("network", figures)
     }
 }
 
-fn figures(mut measured: Figures) -> Value {
+fn results_json(mut measured: BenchResults) -> Value {
     let (direct, direct_p99) = microseconds(&mut measured.direct);
     let (service, service_p99) = microseconds(&mut measured.service);
     let (published, published_p99) = microseconds(&mut measured.published);

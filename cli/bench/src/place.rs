@@ -13,7 +13,7 @@ use cluster_types::{
 };
 use serde_json::json;
 
-use crate::meter::{Meter, line};
+use crate::meter::{Meter, print_result};
 
 const NOW: Timestamp = Timestamp(1_000_000);
 
@@ -55,7 +55,7 @@ impl Place {
             "nodes": self.nodes, "tasks": self.tasks, "services": self.services, "placed": placed,
             "seconds": seconds, "cpu_seconds": cpu_seconds, "decisions_per_second": rate.round(),
         });
-        line("place", figures)
+        print_result("place", figures)
     }
 
     fn cluster(&self) -> State {

@@ -8,7 +8,7 @@
 
 mod bundle;
 mod embedded;
-mod tool;
+mod external;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub(crate) struct StartBench {
 
 /// The results for one runtime.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub(crate) struct StartFigures {
+pub(crate) struct StartBenchResult {
     /// `cluster`, `runc` or `crun`.
     pub(crate) runtime: String,
     /// The number of containers started.
@@ -53,12 +53,12 @@ pub(crate) struct StartFigures {
 ///
 /// # Errors
 /// Fails if the embedded runtime cannot run the container.
-pub(crate) async fn start(bench: &StartBench) -> Result<Vec<StartFigures>, RuntimeError> {
+pub(crate) async fn start(bench: &StartBench) -> Result<Vec<StartBenchResult>, RuntimeError> {
     let mut all = vec![embedded::measure(bench).await?];
     for name in ["runc", "crun"] {
-        if let Some(program) = installed(name) {
-            let failed = |error| StartFigures { error: Some(error), ..figures(bench, name, Duration::ZERO, Duration::ZERO) };
-            all.push(tool::measure(bench, name, &program).await.unwrap_or_else(failed));
+        if let Some(program) = find_installed(name) {
+            let failed = |error| StartBenchResult { error: Some(error), ..figures(bench, name, Duration::ZERO, Duration::ZERO) };
+            all.push(external::measure(bench, name, &program).await.unwrap_or_else(failed));
         }
     }
     Ok(all)
@@ -66,22 +66,22 @@ pub(crate) async fn start(bench: &StartBench) -> Result<Vec<StartFigures>, Runti
 
 /// Returns the total busy time of the host's CPUs, or zero if `/proc/stat` cannot be read.
 #[must_use]
-pub(crate) fn machine_cpu() -> Duration {
+pub(crate) fn host_cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let ticks: Vec<u64> = text.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
     // Sum user, nice, system, irq and softirq. Skip idle and iowait.
     Duration::from_millis([0, 1, 2, 5, 6].iter().filter_map(|field| ticks.get(*field)).sum::<u64>() * 10)
 }
 
-fn installed(name: &str) -> Option<PathBuf> {
+fn find_installed(name: &str) -> Option<PathBuf> {
     let dirs = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
     dirs.iter().map(|dir| PathBuf::from(dir).join(name)).find(|file| file.exists())
 }
 
-fn figures(bench: &StartBench, runtime: &str, wall: Duration, cpu: Duration) -> StartFigures {
+fn figures(bench: &StartBench, runtime: &str, wall: Duration, cpu: Duration) -> StartBenchResult {
     let count = f64::from(bench.containers);
     let per_second = if wall.is_zero() { 0.0 } else { count / wall.as_secs_f64() };
-    StartFigures {
+    StartBenchResult {
         runtime: runtime.to_owned(),
         containers: bench.containers,
         parallel: bench.parallel,

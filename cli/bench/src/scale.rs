@@ -7,18 +7,18 @@
 
 use std::time::{Duration, Instant};
 
-use crate::runtime::machine_cpu;
+use crate::runtime::host_cpu_time;
 use clap::Args;
 use cluster_client::{Client, Failure, ServiceView, Target, request_id};
 use serde_json::json;
 
-use crate::meter::{line, percentiles};
-use crate::{failed, trial};
+use crate::meter::{percentiles, print_result};
+use crate::{bench_failure, test_service};
 
 /// The minimum interval between checks of the number of running replicas.
-const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait after each phase, so that deferred work is included in the CPU time.
-const REST: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// Arguments of `cluster bench scale`.
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ pub struct Scale {
 
 /// The wall-clock and CPU times of one phase (scaling up or down), one entry per round.
 #[derive(Default)]
-struct Way {
+struct PhaseSamples {
     times: Vec<Duration>,
     cpu: Vec<Duration>,
 }
@@ -49,40 +49,40 @@ impl Scale {
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         // On a busy machine, managers may be slow to confirm a read, so allow stale reads. They can
         // only make the results worse.
-        let client = Client::open(target, crate::status).await?.showing();
-        let (mut up, mut down) = (Way::default(), Way::default());
+        let client = Client::open(target, crate::status).await?.allow_stale();
+        let (mut up, mut down) = (PhaseSamples::default(), PhaseSamples::default());
         for _ in 0..self.rounds {
             let name = format!("bench-{}", request_id());
             let started = up.measure(self.start(&client, &name)).await;
-            down.measure(trial::remove(&client, name, self.patience)).await.and(started)?;
+            down.measure(test_service::remove(&client, name, self.patience)).await.and(started)?;
         }
-        let (up, down) = (up.figures(self.replicas), down.figures(self.replicas));
-        line("scale", json!({ "replicas": self.replicas, "rounds": self.rounds, "started": up, "ended": down }))
+        let (up, down) = (up.summary(self.replicas), down.summary(self.replicas));
+        print_result("scale", json!({ "replicas": self.replicas, "rounds": self.rounds, "started": up, "ended": down }))
     }
 
     async fn start(&self, client: &Client, name: &str) -> Result<Duration, Failure> {
         let begun = Instant::now();
-        trial::create(client, name, &self.image, self.replicas.into()).await?;
+        test_service::create(client, name, &self.image, self.replicas.into()).await?;
         while client.one::<ServiceView>(name).await?.running < self.replicas.into() {
             if begun.elapsed() > self.patience {
-                return Err(failed(format!("not all replicas of {name} are running after {:?}", self.patience)));
+                return Err(bench_failure(format!("not all replicas of {name} are running after {:?}", self.patience)));
             }
-            tokio::time::sleep(LOOK_AGAIN.max(begun.elapsed() / 50)).await;
+            tokio::time::sleep(POLL_INTERVAL.max(begun.elapsed() / 50)).await;
         }
         Ok(begun.elapsed())
     }
 }
 
-impl Way {
+impl PhaseSamples {
     async fn measure(&mut self, step: impl Future<Output = Result<Duration, Failure>>) -> Result<(), Failure> {
-        let before = machine_cpu();
+        let before = host_cpu_time();
         self.times.push(step.await?);
-        tokio::time::sleep(REST).await;
-        self.cpu.push(machine_cpu().saturating_sub(before));
+        tokio::time::sleep(SETTLE_TIME).await;
+        self.cpu.push(host_cpu_time().saturating_sub(before));
         Ok(())
     }
 
-    fn figures(mut self, replicas: u32) -> serde_json::Value {
+    fn summary(mut self, replicas: u32) -> serde_json::Value {
         let ((median, worst), (cpu, _), count) = (percentiles(&mut self.times), percentiles(&mut self.cpu), f64::from(replicas));
         json!({ "per_second": count * 1e3 / median, "median_ms": median, "worst_ms": worst, "machine_cpu_ms_each": cpu / count })
     }

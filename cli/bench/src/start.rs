@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::runtime::{StartBench, StartFigures, start};
+use crate::runtime::{StartBench, StartBenchResult, start};
 use clap::Args;
 use cluster_client::Failure;
 use cluster_runtime::spec::ImageSettings;
-use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, ImageHold, ImageSource, LocalImage, LogLimits, RuntimeError, ShimCommand};
+use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, ImageLease, ImageSource, LocalImage, LogLimits, RuntimeError, ShimCommand};
 use serde_json::{Value, json};
 
-use crate::failed;
-use crate::meter::line;
+use crate::bench_failure;
+use crate::meter::print_result;
 
 /// Arguments of `cluster bench start`.
 #[derive(Debug, Args)]
@@ -39,21 +39,26 @@ pub struct Start {
 impl Start {
     /// Benchmarks each runtime in turn.
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        std::fs::create_dir(&self.dir).map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
+        std::fs::create_dir(&self.dir).map_err(|error| bench_failure(format!("{}: {error}", self.dir.display())))?;
         let measured = self.measure().await;
-        std::fs::remove_dir_all(&self.dir).map_err(|error| failed(format!("{}: {error}", self.dir.display())))?;
-        line("start", measured?)
+        std::fs::remove_dir_all(&self.dir).map_err(|error| bench_failure(format!("{}: {error}", self.dir.display())))?;
+        print_result("start", measured?)
     }
 
     async fn measure(&self) -> Result<Value, Failure> {
         let root = self.dir.join("rootfs");
         std::fs::create_dir_all(root.join("bin"))?;
-        std::fs::copy(&self.busybox, root.join("bin/busybox")).map_err(|error| failed(format!("{}: {error}", self.busybox.display())))?;
+        std::fs::copy(&self.busybox, root.join("bin/busybox"))
+            .map_err(|error| bench_failure(format!("{}: {error}", self.busybox.display())))?;
         let (runtime, command) = (self.runtime(&root).await?, ["/bin/busybox", "true"].map(str::to_owned).to_vec());
         let bench = StartBench { runtime, image: "bench".to_owned(), command, containers: self.containers, parallel: self.parallel };
-        let mut turns: BTreeMap<String, Vec<StartFigures>> = BTreeMap::new();
+        let mut turns: BTreeMap<String, Vec<StartBenchResult>> = BTreeMap::new();
         for _ in 0..self.rounds {
-            start(&bench).await.map_err(failed)?.into_iter().for_each(|turn| turns.entry(turn.runtime.clone()).or_default().push(turn));
+            start(&bench)
+                .await
+                .map_err(bench_failure)?
+                .into_iter()
+                .for_each(|turn| turns.entry(turn.runtime.clone()).or_default().push(turn));
         }
         let mut figures = json!({ "containers": self.containers, "parallel": self.parallel, "rounds": self.rounds });
         turns.into_iter().for_each(|(runtime, turns)| figures[runtime] = medians(&turns));
@@ -65,22 +70,22 @@ impl Start {
             data_dir: self.dir.join("runtime"),
             volumes_dir: self.dir.join("volumes"),
             tag: "bench".to_owned(),
-            images: Arc::new(OneImage(root.to_owned())),
+            images: Arc::new(SingleImageSource(root.to_owned())),
             network: None,
             shim: ShimCommand::default(),
             log: LogLimits::default(),
             docker: None,
         };
-        EmbeddedRuntime::open(config).await.map_err(failed)
+        EmbeddedRuntime::open(config).await.map_err(bench_failure)
     }
 }
 
 /// Returns the median results of one runtime, or its first error.
-fn medians(turns: &[StartFigures]) -> Value {
+fn medians(turns: &[StartBenchResult]) -> Value {
     if let Some(error) = turns.iter().find_map(|turn| turn.error.as_ref()) {
         return json!({ "error": error });
     }
-    let median = |figure: fn(&StartFigures) -> f64| {
+    let median = |figure: fn(&StartBenchResult) -> f64| {
         let mut all: Vec<f64> = turns.iter().map(figure).collect();
         all.sort_by(f64::total_cmp);
         all.get(all.len() / 2).copied()
@@ -89,11 +94,11 @@ fn medians(turns: &[StartFigures]) -> Value {
 }
 
 /// An image source that serves one root file system for every image name.
-struct OneImage(PathBuf);
+struct SingleImageSource(PathBuf);
 
 #[tonic::async_trait]
-impl ImageSource for OneImage {
-    async fn ensure(&self, _: &str) -> Result<(LocalImage, ImageHold), RuntimeError> {
+impl ImageSource for SingleImageSource {
+    async fn ensure(&self, _: &str) -> Result<(LocalImage, ImageLease), RuntimeError> {
         Ok((
             LocalImage {
                 id: "bench".to_owned(),
@@ -105,7 +110,7 @@ impl ImageSource for OneImage {
         ))
     }
 
-    fn hold(&self, _: &str) -> Option<ImageHold> {
+    fn hold(&self, _: &str) -> Option<ImageLease> {
         Some(Box::new(()))
     }
 }

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Look, Target, request_id};
+use cluster_client::{Client, Failure, Target, UsagePoller, request_id};
 use serde_json::json;
 
-use crate::agents::{Wanted, run_tasks};
+use crate::agents::{Workload, run_tasks};
 use crate::fleet::Fleet;
-use crate::meter::{Meter, line};
+use crate::meter::{Meter, print_result};
 
 /// Arguments of `cluster bench top`.
 #[derive(Debug, Args)]
@@ -36,10 +36,10 @@ impl Top {
         let label = request_id()[..8].to_owned();
         let fleet = Fleet::join(&client, self.nodes, &label).await?;
         let (mut times, mut seen) = (Vec::new(), self.tasks);
-        let wanted = Wanted { tasks: self.tasks, patience: self.patience };
+        let wanted = Workload { tasks: self.tasks, patience: self.patience };
         let measured = run_tasks(&client, &fleet, &label, wanted, async || {
             for _ in 0..self.rounds {
-                let (seconds, tasks) = look(&client).await?;
+                let (seconds, tasks) = sample_usage(&client).await?;
                 times.push(seconds);
                 seen = seen.min(tasks);
             }
@@ -54,15 +54,15 @@ impl Top {
             "nodes": self.nodes, "tasks": self.tasks, "rounds": self.rounds,
             "fewest_seen": seen, "median_ms": milliseconds(times.len() / 2), "longest_ms": milliseconds(times.len() - 1),
         });
-        line("top", figures)
+        print_result("top", figures)
     }
 }
 
 /// Collects the usage once. Returns the elapsed seconds and the number of tasks reported, which can
 /// be too low because simulated nodes drop out on a busy machine.
-async fn look(client: &Client) -> Result<(f64, u64), Failure> {
+async fn sample_usage(client: &Client) -> Result<(f64, u64), Failure> {
     let meter = Meter::start();
-    let picture = Look::begin(client, pb::UsageRequest::default()).await?.next().await?;
+    let picture = UsagePoller::start(client, pb::UsageRequest::default()).await?.next().await?;
     let seconds = meter.read().seconds;
     Ok((seconds, picture.tasks.iter().filter(|task| task.load.cpus.is_some()).count() as u64))
 }

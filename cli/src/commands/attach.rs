@@ -3,10 +3,10 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{Call, Client, Failure};
+use cluster_client::{Client, Failure, RelayStream};
 
-use super::exec::{ended, show};
-use crate::detach::Keys;
+use super::exec::{exit_with_code, forward_output};
+use crate::detach::DetachKeys;
 use crate::{print, terminal};
 
 /// Arguments of `cluster attach`.
@@ -14,7 +14,7 @@ use crate::{print, terminal};
 pub(crate) struct Attach {
     /// Key sequence for detaching from a container that has a TTY
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
-    detach_keys: Keys,
+    detach_keys: DetachKeys,
     /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
@@ -31,33 +31,33 @@ impl Attach {
     /// Runs until the container exits, passing its exit code through, or until the user types the
     /// detach keys.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let mut call = Call::open(client, &self.reference, What::Attach(pb::Attach {})).await?;
+        let mut call = RelayStream::open(client, &self.reference, What::Attach(pb::Attach {})).await?;
         let pb::Reached { tty, interactive, .. } = call.reached;
         let types = interactive && !self.no_stdin;
-        if types && tty && !terminal::is_input() {
+        if types && tty && !terminal::stdin_is_terminal() {
             return Err(Failure::usage("the input device is not a TTY, but the container uses one")
                 .fix("add --no-stdin to attach to the output only"));
         }
         if tty {
-            tokio::spawn(terminal::redraw(call.speaker()));
+            tokio::spawn(terminal::redraw(call.sender()));
         } else if self.sig_proxy {
-            terminal::send_signals(&call.speaker())?;
+            terminal::send_signals(&call.sender())?;
         }
         if !types {
-            call.speaker().end().await;
-            return ended(show(&mut call).await);
+            call.sender().close_input().await;
+            return exit_with_code(forward_output(&mut call).await);
         }
-        let raw = if tty { terminal::Raw::take() } else { None };
-        let detached = terminal::send_input(call.speaker(), Some(self.detach_keys).filter(|_| tty));
+        let raw = if tty { terminal::RawMode::enable() } else { None };
+        let detached = terminal::send_input(call.sender(), Some(self.detach_keys).filter(|_| tty));
         let code = tokio::select! {
-            code = show(&mut call) => code,
+            code = forward_output(&mut call) => code,
             Ok(()) = detached => {
                 drop(raw);
-                print::words(&format!("detached; {} is still running", call.reached.task_name));
+                print::status(&format!("detached; {} is still running", call.reached.task_name));
                 return Ok(());
             }
         };
         drop(raw);
-        ended(code)
+        exit_with_code(code)
     }
 }

@@ -10,7 +10,7 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::{Client, Failure};
 
-use crate::archive::{Archive, Passphrase};
+use crate::backup_file::{BackupFile, Passphrase};
 use crate::print;
 
 /// Arguments of `cluster backup`.
@@ -40,30 +40,31 @@ impl Backup {
     /// Writes the backup, and prints what it contains and how to restore it.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         refuse_existing(&self.file)?;
-        let passphrase = if self.encrypt { Some(Passphrase::ask_twice()?) } else { self.passphrase.read()? };
+        let passphrase = if self.encrypt { Some(Passphrase::prompt_new()?) } else { self.passphrase.read()? };
         let mut control = client.control();
         let mut pieces = control.backup(pb::BackupRequest {}).await?;
-        let stale = pieces.metadata().contains_key(cluster_api::place::OLD);
+        let stale = pieces.metadata().contains_key(cluster_api::rpc_routing::STALE_HEADER);
         let mut state = Vec::new();
         while let Some(piece) = pieces.get_mut().message().await? {
             state.extend(piece.piece);
         }
         let sealed = passphrase.is_some();
-        let bytes = Archive { state }.write(passphrase.as_deref())?;
-        keep(&self.file, &bytes).map_err(|error| Failure::new("E0902", format!("cannot write {}: {error}", self.file.display())))?;
+        let bytes = BackupFile { state }.write(passphrase.as_deref())?;
+        write_atomically(&self.file, &bytes)
+            .map_err(|error| Failure::new("E0902", format!("cannot write {}: {error}", self.file.display())))?;
         if stale {
-            print::words(
+            print::status(
                 "warning: the cluster has no quorum; the backup contains this manager's \
                  copy of the state and may lack the latest changes",
             );
         }
         let (file, size) = (self.file.display(), bytes.len().div_ceil(1024));
-        print::words(&format!(
+        print::status(&format!(
             "ok  saved the cluster state to {file} ({size} KiB), without volume data or \
              image content. To restore it: cluster recover --from {file}"
         ));
         let secret = "the backup contains the CA private key; anyone who can read it can join as a manager";
-        print::words(&if sealed {
+        print::status(&if sealed {
             format!("{secret}, if they also have the passphrase")
         } else {
             format!("warning: {secret}. Use --encrypt to protect it")
@@ -81,11 +82,11 @@ fn refuse_existing(file: &Path) -> Result<(), Failure> {
 }
 
 /// Creates `file` atomically: even after a power failure, it is either complete or absent.
-fn keep(file: &Path, bytes: &[u8]) -> io::Result<()> {
+fn write_atomically(file: &Path, bytes: &[u8]) -> io::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = file.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
     let partial = folder.join(format!(".{name}.{}", std::process::id()));
-    let written = write(&partial, bytes).and_then(|()| put(&partial, file));
+    let written = write_synced(&partial, bytes).and_then(|()| link_into_place(&partial, file));
     // The temporary name is no longer needed, whether or not the write succeeded.
     let _ = fs::remove_file(&partial);
     written.and_then(|()| File::open(folder)?.sync_all())
@@ -94,7 +95,7 @@ fn keep(file: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Gives the temporary file its final name. Uses a hard link because, unlike a rename, it never
 /// replaces an existing file. Falls back to a rename on file systems without hard links, such as
 /// those of some USB drives.
-fn put(partial: &Path, file: &Path) -> io::Result<()> {
+fn link_into_place(partial: &Path, file: &Path) -> io::Result<()> {
     match fs::hard_link(partial, file) {
         Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) && !file.exists() => {
             fs::rename(partial, file)
@@ -103,7 +104,7 @@ fn put(partial: &Path, file: &Path) -> io::Result<()> {
     }
 }
 
-fn write(partial: &Path, bytes: &[u8]) -> io::Result<()> {
+fn write_synced(partial: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(partial)?;
     file.write_all(bytes)?;
     file.sync_all()
@@ -116,13 +117,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_backup_is_private_whole_and_takes_no_others_place() {
+    fn a_backup_is_private_and_never_overwrites_a_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("b");
         assert!(refuse_existing(&file).is_ok());
-        keep(&file, b"one").unwrap();
+        write_atomically(&file, b"one").unwrap();
         assert!(refuse_existing(&file).is_err());
-        assert_eq!(keep(&file, b"two").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        assert_eq!(write_atomically(&file, b"two").unwrap_err().kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(fs::read(&file).unwrap(), b"one");
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left behind");

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use cluster_api::pb;
-use cluster_client::{CertificateView, Client, Failure, answer, request_id};
+use cluster_client::{CertificateView, Client, Failure, call_with_timeout, request_id};
 
-use super::each::remove_each;
+use super::batch::remove_each;
 use crate::print;
 use crate::render::output::ListFlags;
 
 /// The maximum number of bytes read from a file, which is more than any certificate chain needs.
-const BYTES: u64 = 256 << 10;
+const MAX_PEM_BYTES: u64 = 256 << 10;
 
 /// Subcommands of `cluster certificate`.
 #[derive(Debug, Subcommand)]
@@ -61,19 +61,28 @@ impl Certificate {
     /// Runs the subcommand.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
-            answer(client.control().remove_certificate(pb::RemoveNamedRequest { reference, request_id: request_id() })).await.map(drop)
+            call_with_timeout(client.control().remove_certificate(pb::RemoveNamedRequest { reference, request_id: request_id() }))
+                .await
+                .map(drop)
         };
         let written = match self {
-            Self::Ls(list) => return ls(&client.showing(), &list).await,
+            Self::Ls(list) => return ls(&client.allow_stale(), &list).await,
             Self::Rm { names } => return remove_each::<CertificateView>(client, names, remove).await,
             Self::Issuer(issuer) => return issuer.run(client).await,
             Self::Import { chain, key } => {
-                let (chain, key) = (read(&chain)?, key.as_deref().map(read).transpose()?.unwrap_or_default());
-                answer(client.control().import_certificate(pb::ImportCertificateRequest { request_id: request_id(), chain, key })).await?
+                let (chain, key) = (read_pem(&chain)?, key.as_deref().map(read_pem).transpose()?.unwrap_or_default());
+                call_with_timeout(client.control().import_certificate(pb::ImportCertificateRequest {
+                    request_id: request_id(),
+                    chain,
+                    key,
+                }))
+                .await?
             }
             Self::Renew { name } => {
-                answer(client.control().renew_certificate(pb::RenewCertificateRequest { request_id: request_id(), reference: name }))
-                    .await?
+                call_with_timeout(
+                    client.control().renew_certificate(pb::RenewCertificateRequest { request_id: request_id(), reference: name }),
+                )
+                .await?
             }
         };
         print::data(&format!("{}\n", written.name))
@@ -86,11 +95,11 @@ async fn ls(client: &Client, list: &ListFlags) -> Result<(), Failure> {
     list.show(&all)
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
+fn read_pem(path: &Path) -> Result<String, Failure> {
     let mut text = String::new();
     let read = match path.to_str() {
-        Some("-") => std::io::stdin().take(BYTES).read_to_string(&mut text),
-        _ => std::fs::File::open(path).and_then(|file| file.take(BYTES).read_to_string(&mut text)),
+        Some("-") => std::io::stdin().take(MAX_PEM_BYTES).read_to_string(&mut text),
+        _ => std::fs::File::open(path).and_then(|file| file.take(MAX_PEM_BYTES).read_to_string(&mut text)),
     };
     read.map_err(|error| Failure::usage(format!("cannot read {} as text", path.display())).cause(error.to_string()))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())

@@ -4,7 +4,7 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::answer::What as Answer;
 use cluster_api::pb::errand::What;
-use cluster_client::{Call, Client, Failure};
+use cluster_client::{Client, Failure, RelayStream};
 use cluster_types::ImageRef;
 
 use super::image::publish;
@@ -36,11 +36,11 @@ pub(crate) struct Commit {
     reference: String,
     /// Name under which the image is published to all nodes. Without a name, it stays on the
     /// container's node
-    #[arg(value_name = "NAME[:TAG]", value_parser = name)]
+    #[arg(value_name = "NAME[:TAG]", value_parser = parse_image_name)]
     name: Option<ImageRef>,
 }
 
-fn name(text: &str) -> Result<ImageRef, String> {
+fn parse_image_name(text: &str) -> Result<ImageRef, String> {
     let name: ImageRef = text.parse().map_err(|error: cluster_types::image::InvalidImageRef| error.to_string())?;
     if name.digest.is_some() { Err("the name of a new image cannot include a digest: use NAME or NAME:TAG".to_owned()) } else { Ok(name) }
 }
@@ -51,15 +51,15 @@ impl Commit {
         let Self { author, message, change: changes, no_pause: goes_on, reference, name } = self;
         let full = name.as_ref().map(ToString::to_string).unwrap_or_default();
         let wanted = What::Commit(pb::Commit { name: full, author, message, changes, goes_on });
-        let (reached, answer) = Call::ask(client, &reference, wanted).await?;
+        let (reached, answer) = RelayStream::query(client, &reference, wanted).await?;
         let Answer::Committed(made) = answer else { return Err(Failure::new("E0901", "unexpected response from the node")) };
         let pb::Reached { task_name, node_hostname, .. } = reached;
         match name {
             Some(name) => {
                 publish(client, &name, &made.digest).await?;
-                print::words(&format!("created {} from {task_name} on {node_hostname}", name.familiar()));
+                print::status(&format!("created {} from {task_name} on {node_hostname}", name.familiar()));
             }
-            None => print::words(&format!("created an unnamed image from {task_name}; it exists only on {node_hostname}")),
+            None => print::status(&format!("created an unnamed image from {task_name}; it exists only on {node_hostname}")),
         }
         print::data(&format!("{}\n", made.id))
     }

@@ -8,21 +8,21 @@ use clap::{Args, Subcommand};
 use cluster_client::{self as client, Client, Failure};
 
 use super::stack::print::Print;
-use super::value::{create::Create, inspect::Inspect, ls::Ls, rm::Rm, update::Update};
+use super::versioned_file::{create::Create, inspect::Inspect, ls::Ls, rm::Rm, update::Update};
 
 /// Arguments of `cluster config`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Config {
     #[command(subcommand)]
-    verb: Option<Verb>,
+    verb: Option<ConfigCommand>,
     #[command(flatten)]
     print: Print,
 }
 
 /// Subcommands of `cluster config`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum ConfigCommand {
     /// Create a config from a file or standard input
     #[command(after_help = "\
 Examples:
@@ -52,7 +52,7 @@ Examples:
 
 impl Config {
     /// Returns true if no subcommand was given. Printing the Compose file needs no daemon.
-    pub(crate) fn prints(&self) -> bool {
+    pub(crate) fn prints_compose_file(&self) -> bool {
         self.verb.is_none()
     }
 
@@ -65,13 +65,13 @@ impl Config {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self.verb {
             None => self.print.run(),
-            Some(Verb::Create(create)) => create.run::<client::Config>(client).await,
-            Some(Verb::Update(update)) => update.run::<client::Config>(client).await,
-            Some(Verb::Ls(ls)) => ls.run::<client::Config>(client).await,
-            Some(Verb::Inspect(inspect)) => inspect.run::<client::Config>(client).await,
-            Some(Verb::Cat(cat)) => cat.run(client).await,
-            Some(Verb::Diff(diff)) => diff.run(client).await,
-            Some(Verb::Rm(rm)) => rm.run::<client::Config>(client).await,
+            Some(ConfigCommand::Create(create)) => create.run::<client::Config>(client).await,
+            Some(ConfigCommand::Update(update)) => update.run::<client::Config>(client).await,
+            Some(ConfigCommand::Ls(ls)) => ls.run::<client::Config>(client).await,
+            Some(ConfigCommand::Inspect(inspect)) => inspect.run::<client::Config>(client).await,
+            Some(ConfigCommand::Cat(cat)) => cat.run(client).await,
+            Some(ConfigCommand::Diff(diff)) => diff.run(client).await,
+            Some(ConfigCommand::Rm(rm)) => rm.run::<client::Config>(client).await,
         }
     }
 }

@@ -13,7 +13,7 @@ use cluster_client::Failure;
 
 use crate::contexts::Contexts;
 use crate::print;
-use crate::target::Said;
+use crate::target::TargetSelection;
 
 /// Subcommands of `cluster context`.
 #[derive(Debug, Subcommand)]
@@ -24,7 +24,7 @@ pub(crate) enum Context {
     #[command(visible_alias = "list")]
     Ls(ls::Ls),
     /// Set the current context
-    Use(Name),
+    Use(UseArgs),
     /// Print the name of the current context
     Show,
     /// Show contexts as JSON, without their access tokens
@@ -39,7 +39,7 @@ pub(crate) enum Context {
 
 /// Arguments of `cluster context use`.
 #[derive(Debug, Args)]
-pub(crate) struct Name {
+pub(crate) struct UseArgs {
     /// Name of the context, or `default` for the local daemon
     name: String,
 }
@@ -47,19 +47,19 @@ pub(crate) struct Name {
 impl Context {
     /// Runs the subcommand. `said` is the host or context selected by flags or the environment, and
     /// `identity` is the local daemon's data directory.
-    pub(crate) fn run(self, said: &Said, identity: Option<&Path>) -> Result<(), Failure> {
+    pub(crate) fn run(self, said: &TargetSelection, identity: Option<&Path>) -> Result<(), Failure> {
         match self {
             Self::Create(create) => create.run(),
-            Self::Ls(ls) => ls.run(used(said)?.as_deref()),
-            Self::Use(Name { name }) => {
-                Contexts::own()?.set_used(&name)?;
-                if *said != Said::Nothing {
-                    print::words("warning: CLUSTER_HOST and CLUSTER_CONTEXT override the current context; unset them to use it");
+            Self::Ls(ls) => ls.run(current_context(said)?.as_deref()),
+            Self::Use(UseArgs { name }) => {
+                Contexts::for_current_user()?.set_current(&name)?;
+                if *said != TargetSelection::CurrentContext {
+                    print::status("warning: CLUSTER_HOST and CLUSTER_CONTEXT override the current context; unset them to use it");
                 }
                 print::data(&format!("{name}\n"))
             }
-            Self::Show => used(said)?.map_or(Ok(()), |name| print::data(&format!("{name}\n"))),
-            Self::Inspect(inspect) => inspect.run(used(said)?.as_deref()),
+            Self::Show => current_context(said)?.map_or(Ok(()), |name| print::data(&format!("{name}\n"))),
+            Self::Inspect(inspect) => inspect.run(current_context(said)?.as_deref()),
             Self::Rm(rm) => rm.run(),
             Self::Docker(docker) => docker.run(said, identity),
         }
@@ -68,9 +68,9 @@ impl Context {
 
 /// Returns the name of the context in effect. If a host is set explicitly, prints a warning and
 /// returns `None`.
-fn used(said: &Said) -> Result<Option<String>, Failure> {
-    if let Said::Host(host) = said {
-        print::words(&format!("warning: CLUSTER_HOST overrides all contexts; commands are sent to {host}"));
+fn current_context(said: &TargetSelection) -> Result<Option<String>, Failure> {
+    if let TargetSelection::Host(host) = said {
+        print::status(&format!("warning: CLUSTER_HOST overrides all contexts; commands are sent to {host}"));
     }
     said.context()
 }

@@ -79,8 +79,8 @@ enum Format {
 impl Daemon {
     /// Runs the daemon until it is stopped.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let file = Settings::read(self.config.as_deref()).map_err(wrong)?;
-        let config = self.settings().over(file).complete().map_err(wrong)?;
+        let file = Settings::read(self.config.as_deref()).map_err(config_failure)?;
+        let config = self.settings().over(file).complete().map_err(config_failure)?;
         cluster_daemon::run(config).map_err(|error| match error {
             DaemonError::Lacks { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix).note("The daemon was not started."),
             error => Failure::new("E0204", format!("the daemon exited with an error: {error}")),
@@ -97,8 +97,8 @@ impl Daemon {
             Format::Json => LogFormat::Json,
         };
         Settings {
-            data_dir: self.data_dir.map(whole),
-            socket: self.socket.map(whole),
+            data_dir: self.data_dir.map(absolute_path),
+            socket: self.socket.map(absolute_path),
             listen_addr: self.listen_addr,
             advertise_addr: self.advertise_addr,
             runtime: self.runtime.map(runtime),
@@ -116,10 +116,10 @@ impl Daemon {
 
 /// Makes a path absolute, because the daemon's child processes may have a different working
 /// directory.
-fn whole(path: PathBuf) -> PathBuf {
+fn absolute_path(path: PathBuf) -> PathBuf {
     std::path::absolute(&path).unwrap_or(path)
 }
 
-fn wrong(error: cluster_host::config::ConfigError) -> Failure {
+fn config_failure(error: cluster_host::config::ConfigError) -> Failure {
     Failure::new("E0203", error.to_string().trim_end()).note("The daemon was not started.")
 }

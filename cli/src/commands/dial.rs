@@ -2,17 +2,17 @@
 //! this hidden command on the remote host. It ignores contexts, because the remote user's current
 //! context could point to another cluster.
 
-use cluster_client::{Failure, GREETING, Host, no_daemon};
+use cluster_client::{Failure, GREETING, Host, daemon_connect_error};
 use tokio::io::{AsyncWriteExt as _, copy, stdin, stdout};
 use tokio::net::UnixStream;
 
-use crate::target::Said;
+use crate::target::TargetSelection;
 
 /// Copies data in both directions until one side closes.
-pub(crate) async fn run(said: Said) -> Result<(), Failure> {
-    let host = if let Said::Host(host) = said { host } else { Host::default() };
+pub(crate) async fn run(said: TargetSelection) -> Result<(), Failure> {
+    let host = if let TargetSelection::Host(host) = said { host } else { Host::default() };
     let Host::Socket(path) = host else { return Err(Failure::usage("dial requires a daemon socket: -H unix:///PATH")) };
-    let mut daemon = UnixStream::connect(&path).await.map_err(|error| no_daemon(&path, &error))?;
+    let mut daemon = UnixStream::connect(&path).await.map_err(|error| daemon_connect_error(&path, &error))?;
     // Each tokio stdout handle writes in the background, so writes stay in order only if they use
     // the same handle.
     let (mut said, mut hears) = (stdin(), stdout());

@@ -9,7 +9,7 @@ use tonic::Code;
 
 use crate::print;
 use crate::render::output::Format;
-use crate::render::plain::plain;
+use crate::render::sanitize::sanitize;
 
 /// Arguments of `cluster doctor`.
 #[derive(Debug, Args)]
@@ -43,9 +43,9 @@ impl Doctor {
             response => response?.into_inner(),
         };
         print::data(&match self.format {
-            Format::Table => report.checks.iter().map(lines).collect(),
+            Format::Table => report.checks.iter().map(check_text).collect(),
             Format::Json => {
-                format!("{}\n", json!({ "Hostname": report.hostname, "Checks": report.checks.iter().map(object).collect::<Vec<_>>() }))
+                format!("{}\n", json!({ "Hostname": report.hostname, "Checks": report.checks.iter().map(check_json).collect::<Vec<_>>() }))
             }
         })?;
         let failed = report.checks.iter().filter(|check| check.outcome() == CheckOutcome::Failed);
@@ -58,7 +58,7 @@ impl Doctor {
     }
 }
 
-fn word(outcome: CheckOutcome) -> &'static str {
+fn outcome_label(outcome: CheckOutcome) -> &'static str {
     match outcome {
         CheckOutcome::Passed => "ok",
         CheckOutcome::Skipped => "skip",
@@ -67,12 +67,12 @@ fn word(outcome: CheckOutcome) -> &'static str {
     }
 }
 
-fn lines(check: &pb::HostCheck) -> String {
+fn check_text(check: &pb::HostCheck) -> String {
     let label = if check.outcome() == CheckOutcome::Passed { "run" } else { "fix" };
-    let fixes: String = check.fixes.iter().map(|fix| format!("{:<22}{label}: {}\n", "", plain(fix))).collect();
-    format!("{:<5} {:<15} {}\n{fixes}", word(check.outcome()), plain(&check.name), plain(&check.detail))
+    let fixes: String = check.fixes.iter().map(|fix| format!("{:<22}{label}: {}\n", "", sanitize(fix))).collect();
+    format!("{:<5} {:<15} {}\n{fixes}", outcome_label(check.outcome()), sanitize(&check.name), sanitize(&check.detail))
 }
 
-fn object(check: &pb::HostCheck) -> Value {
-    json!({ "Name": check.name, "Result": word(check.outcome()), "Detail": check.detail, "Fixes": check.fixes })
+fn check_json(check: &pb::HostCheck) -> Value {
+    json!({ "Name": check.name, "Result": outcome_label(check.outcome()), "Detail": check.detail, "Fixes": check.fixes })
 }

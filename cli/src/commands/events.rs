@@ -5,15 +5,15 @@ use std::time::Duration;
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::events_request::Since;
+use cluster_client::spec::timestamp::TimeArg;
 use cluster_client::spec::value;
-use cluster_client::spec::when::When;
-use cluster_client::{Client, Events as Stream, Failure, event_json, read_place};
+use cluster_client::{Client, Events as Stream, Failure, event_json, parse_event_cursor};
 
 use crate::print;
 use crate::render::age;
 use crate::render::output::filters;
-use crate::render::plain::plain;
-use crate::render::template::{Shape, shape};
+use crate::render::sanitize::sanitize;
+use crate::render::template::{OutputFormat, parse_format};
 
 /// Arguments of `cluster events`.
 #[derive(Debug, Args)]
@@ -31,19 +31,19 @@ Examples:
 pub(crate) struct Events {
     /// Show events since a relative time (10m), a timestamp (2026-11-23T17:00:00Z) or an event
     /// index
-    #[arg(long, value_name = "TIME", value_parser = beginning)]
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Since>,
     /// Stop at this time: now, a relative time (10m, meaning 10 minutes ago) or a timestamp
     #[arg(long, value_name = "TIME")]
-    until: Option<When>,
+    until: Option<TimeArg>,
     /// Filter events by type, event, node, service, task or network, such as type=node or
     /// event=failed. Repeat a key to match any of its values
     #[arg(short, long, value_name = "KEY=VALUE", value_parser = value::pair)]
     filter: Vec<(String, String)>,
     /// Output format: json, or a template such as '{{.Index}} {{.Message}}' [default: one line per
     /// event]
-    #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
-    format: Shape,
+    #[arg(long, value_parser = parse_format, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
+    format: OutputFormat,
     /// Stream new events; this is the default, and the flag is accepted for consistency with `logs`
     #[arg(long, hide = true, conflicts_with = "until")]
     follow: bool,
@@ -53,40 +53,40 @@ pub(crate) struct Events {
 const FILTERS: &[&str] = &["type", "event", "node", "service", "task", "network"];
 
 /// Parses `--since` as an event index or a time.
-fn beginning(text: &str) -> Result<Since, String> {
-    match read_place(text) {
+fn parse_since(text: &str) -> Result<Since, String> {
+    match parse_event_cursor(text) {
         Some(place) => Ok(Since::After(place)),
-        None => text.parse().map(|when: When| Since::SinceMs(when.from(age::now()).0)),
+        None => text.parse().map(|when: TimeArg| Since::SinceMs(when.resolve(age::now()).0)),
     }
 }
 
 impl Events {
     /// Prints events as they arrive.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        if let Shape::Template(template) = &self.format {
+        if let OutputFormat::Template(template) = &self.format {
             template.check(&event_json(&pb::Event::default()))?;
             if template.is_table() {
                 return Err(Failure::usage("events are streamed and cannot be formatted as a table").fix("remove `table` from --format"));
             }
         }
         // `--until now` does not use the local clock, which may be behind the managers' clocks.
-        let past_only = self.until == Some(When::Ago(Duration::ZERO));
+        let past_only = self.until == Some(TimeArg::Ago(Duration::ZERO));
         let request = pb::EventsRequest {
             since: self.since,
-            until_ms: self.until.map(|until| until.from(age::now()).0).filter(|_| !past_only),
+            until_ms: self.until.map(|until| until.resolve(age::now()).0).filter(|_| !past_only),
             past_only,
-            filter: Some(filter(&self.filter)?),
+            filter: Some(event_filter(&self.filter)?),
         };
-        let mut stream = Stream::open(&client.showing(), request).await?;
+        let mut stream = Stream::open(&client.allow_stale(), request).await?;
         while let Some(events) = stream.next().await? {
-            print::data(&text(&self.format, &events))?;
+            print::data(&format_events(&self.format, &events))?;
         }
         Ok(())
     }
 }
 
 /// Groups the `--filter` values by key.
-fn filter(given: &[(String, String)]) -> Result<pb::EventFilter, Failure> {
+fn event_filter(given: &[(String, String)]) -> Result<pb::EventFilter, Failure> {
     let mut given = filters(given, FILTERS)?;
     let mut take = |key| given.remove(key).unwrap_or_default().into_iter().map(str::to_owned).collect();
     Ok(pb::EventFilter {
@@ -99,21 +99,21 @@ fn filter(given: &[(String, String)]) -> Result<pb::EventFilter, Failure> {
     })
 }
 
-fn text(format: &Shape, events: &[pb::Event]) -> String {
+fn format_events(format: &OutputFormat, events: &[pb::Event]) -> String {
     match format {
-        Shape::Table => events.iter().map(line).collect(),
-        Shape::Json => events.iter().map(|event| format!("{}\n", event_json(event))).collect(),
-        Shape::Template(template) => template.print(&events.iter().map(event_json).collect::<Vec<_>>()),
+        OutputFormat::Table => events.iter().map(format_event).collect(),
+        OutputFormat::Json => events.iter().map(|event| format!("{}\n", event_json(event))).collect(),
+        OutputFormat::Template(template) => template.print(&events.iter().map(event_json).collect::<Vec<_>>()),
     }
 }
 
 /// Formats an event as a line such as
 /// `2026-11-23T17:00:00.123Z task web.3 failed on m2: exit code 1`.
-fn line(event: &pb::Event) -> String {
+fn format_event(event: &pb::Event) -> String {
     let words = [&event.r#type, &event.name, &event.words];
     let words: Vec<&str> = words.into_iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     let at = i64::try_from(event.at_ms).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok()).unwrap_or_default();
-    format!("{at:.3} {}\n", plain(&words.join(" ")))
+    format!("{at:.3} {}\n", sanitize(&words.join(" ")))
 }
 
 #[cfg(test)]
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_a_line_and_what_a_container_says_in_it_does_not_act() {
+    fn an_event_is_one_line_with_control_characters_escaped() {
         let event = |at_ms, name: &str, words: &str| pb::Event {
             at_ms,
             r#type: "task".into(),
@@ -131,6 +131,6 @@ mod tests {
         };
         let events = [event(1_764_000_000_120, "web.3", "failed on m2: exit code 1"), event(0, "", "\u{1b}[2J\nmissed")];
         let expected = "2025-11-24T16:00:00.120Z task web.3 failed on m2: exit code 1\n1970-01-01T00:00:00.000Z task \\x1b[2J\\x0amissed\n";
-        assert_eq!(text(&Shape::Table, &events), expected);
+        assert_eq!(format_events(&OutputFormat::Table, &events), expected);
     }
 }

@@ -8,9 +8,9 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
 use cluster_api::pb::to_node::Item as Say;
-use cluster_client::{Call, Client, Failure, Heard};
+use cluster_client::{Client, Failure, RelayMessage, RelayStream};
 
-use crate::detach::Keys;
+use crate::detach::DetachKeys;
 use crate::spec::env;
 use crate::{print, terminal};
 
@@ -36,7 +36,7 @@ pub(crate) struct Exec {
     /// Key sequence for detaching. The command keeps running until it exits or its node's daemon
     /// restarts
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
-    detach_keys: Keys,
+    detach_keys: DetachKeys,
     /// Run the command in the background
     #[arg(short, long, conflicts_with_all = ["interactive", "tty", "all"])]
     detach: bool,
@@ -68,7 +68,7 @@ pub(crate) struct Exec {
 impl Exec {
     /// Runs the command and passes its exit code through.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        if self.interactive && self.tty && !terminal::is_input() {
+        if self.interactive && self.tty && !terminal::stdin_is_terminal() {
             return Err(Failure::usage("the input device is not a TTY").fix("omit -t; -i is enough to forward piped input"));
         }
         let wanted = What::Exec(pb::Exec {
@@ -82,45 +82,45 @@ impl Exec {
         if self.all {
             return all::run(client, &self.reference, wanted).await;
         }
-        let mut call = Call::open(client, &self.reference, wanted).await?;
+        let mut call = RelayStream::open(client, &self.reference, wanted).await?;
         if self.tty {
-            tokio::spawn(terminal::send_sizes(call.speaker()));
+            tokio::spawn(terminal::send_sizes(call.sender()));
         }
         if !self.interactive {
-            call.speaker().end().await;
-            return ended(show(&mut call).await);
+            call.sender().close_input().await;
+            return exit_with_code(forward_output(&mut call).await);
         }
-        let raw = if self.tty { terminal::Raw::take() } else { None };
-        let detached = terminal::send_input(call.speaker(), Some(self.detach_keys).filter(|_| self.tty && !call.is_old));
+        let raw = if self.tty { terminal::RawMode::enable() } else { None };
+        let detached = terminal::send_input(call.sender(), Some(self.detach_keys).filter(|_| self.tty && !call.is_old));
         let code = tokio::select! {
-            code = show(&mut call) => code,
+            code = forward_output(&mut call) => code,
             Ok(()) = detached => {
-                call.speaker().say(Say::Detach(pb::Detach {})).await;
-                show(&mut call).await
+                call.sender().send(Say::Detach(pb::Detach {})).await;
+                forward_output(&mut call).await
             }
         };
         drop(raw);
-        ended(code)
+        exit_with_code(code)
     }
 }
 
 /// Converts the exit code of the remote program into the result of this command.
-pub(super) fn ended(code: Result<u8, Failure>) -> Result<(), Failure> {
+pub(super) fn exit_with_code(code: Result<u8, Failure>) -> Result<(), Failure> {
     match code? {
         0 => Ok(()),
-        code => Err(Failure::of_program(code)),
+        code => Err(Failure::from_exit_code(code)),
     }
 }
 
 /// Copies the remote program's output to stdout and stderr, and returns its exit code.
-pub(super) async fn show(call: &mut Call) -> Result<u8, Failure> {
+pub(super) async fn forward_output(call: &mut RelayStream) -> Result<u8, Failure> {
     loop {
         match call.next().await? {
-            Heard::Output(bytes) => print::bytes(&bytes)?,
+            RelayMessage::Stdout(bytes) => print::bytes(&bytes)?,
             // A failed write to stderr cannot be reported anywhere.
-            Heard::Errors(bytes) => drop(std::io::stderr().lock().write_all(&bytes)),
-            Heard::OutputEnds => {}
-            Heard::Exited(code) => return Ok(code),
+            RelayMessage::Stderr(bytes) => drop(std::io::stderr().lock().write_all(&bytes)),
+            RelayMessage::OutputClosed => {}
+            RelayMessage::Exited(code) => return Ok(code),
         }
     }
 }

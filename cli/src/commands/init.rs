@@ -2,13 +2,13 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Destination, Failure, outcome};
+use cluster_client::{Client, Destination, Failure, call_without_timeout};
 use cluster_types::Subnet;
 
-use super::unlock_key::advice;
+use super::unlock_key::storage_advice;
 use crate::print;
-use crate::setup::{Access, Machines};
-use cluster_client::setup::{Ask, First, Part, Standing};
+use crate::setup::{Machines, SshFlags};
+use cluster_client::setup::{HostState, NewCluster, SetupRequest, SetupRole};
 
 /// Arguments of `cluster init`.
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ pub(crate) struct Init {
     #[arg(value_name = "USER@HOST")]
     pub(crate) machine: Option<Destination>,
     #[command(flatten)]
-    access: Access,
+    access: SshFlags,
     /// Display name of the cluster [default: generated]
     #[arg(long)]
     name: Option<String>,
@@ -58,26 +58,26 @@ impl Init {
         if self.access.is_given() {
             return Err(Failure::usage("-i and --binary apply only to a remote host").fix("specify the host: cluster init USER@HOST"));
         }
-        let made = outcome(client.local()?.init(pb::InitRequest::from(self.wanted()))).await?;
-        print::words(&words(&made));
-        print::words(&key(&made.unlock_key));
+        let made = call_without_timeout(client.local()?.init(pb::InitRequest::from(self.first_node_options()))).await?;
+        print::status(&local_summary(&made));
+        print::status(&unlock_key_message(&made.unlock_key));
         print::data(&format!("{}\n", made.node_id))
     }
 
     /// Installs the daemon on a remote host over ssh and creates the cluster there.
-    pub(crate) async fn run_on(self) -> Result<(), Failure> {
+    pub(crate) async fn run_remote(self) -> Result<(), Failure> {
         let Some(to) = &self.machine else { return Ok(()) };
-        let part = Part::First(self.wanted());
-        let machines = Machines::reach(std::slice::from_ref(to), &self.access).await?;
+        let part = SetupRole::First(self.first_node_options());
+        let machines = Machines::connect(std::slice::from_ref(to), &self.access).await?;
         for mut machine in machines.check(&part).await? {
             let made = async {
-                let made = machine.ask(&Ask::Enter(part.clone(), machine.link.via())).await?;
-                machine.ask(&Ask::Keep).await.map(|_| made)
+                let made = machine.request(&SetupRequest::Enter(part.clone(), machine.link.via())).await?;
+                machine.request(&SetupRequest::Keep).await.map(|_| made)
             };
             match made.await {
                 Ok(made) => {
-                    print::words(&words_on(to, &made));
-                    print::words(&key(&made.unlock_key));
+                    print::status(&remote_summary(to, &made));
+                    print::status(&unlock_key_message(&made.unlock_key));
                     print::data(&format!("{}\n", made.node))?;
                 }
                 Err(failure) => return Err(machine.abandon(failure).await),
@@ -87,8 +87,8 @@ impl Init {
     }
 
     /// Returns the cluster options. The daemon replaces empty and zero values with defaults.
-    fn wanted(&self) -> First {
-        First {
+    fn first_node_options(&self) -> NewCluster {
+        NewCluster {
             name: self.name.clone().unwrap_or_default(),
             advertise: self.advertise_addr.clone().unwrap_or_default(),
             pool: self.addr_pool.map(|pool| pool.to_string()).unwrap_or_default(),
@@ -100,13 +100,13 @@ impl Init {
 }
 
 /// Formats the unlock key. Returns an empty string if autolock is off.
-fn key(unlock_key: &str) -> String {
-    if unlock_key.is_empty() { String::new() } else { format!("\nUnlock key:     {unlock_key}\n{}", advice()) }
+fn unlock_key_message(unlock_key: &str) -> String {
+    if unlock_key.is_empty() { String::new() } else { format!("\nUnlock key:     {unlock_key}\n{}", storage_advice()) }
 }
 
 /// Formats the result and the next steps after setting up a remote host.
-fn words_on(to: &Destination, made: &Standing) -> String {
-    let Standing { hostname, cluster, address, reason, was_member, .. } = made;
+fn remote_summary(to: &Destination, made: &HostState) -> String {
+    let HostState { hostname, cluster, address, reason, was_member, .. } = made;
     let begin = if *was_member {
         format!("Cluster {cluster} already exists, with {hostname} as a manager. Nothing was changed.")
     } else {
@@ -123,7 +123,7 @@ fn words_on(to: &Destination, made: &Standing) -> String {
 }
 
 /// Formats the result and the next steps after initializing this host.
-pub(crate) fn words(made: &pb::InitResponse) -> String {
+pub(crate) fn local_summary(made: &pb::InitResponse) -> String {
     let pb::InitResponse { cluster_name, advertise_address, advertise_reason, worker_token, address_pool, .. } = made;
     let reason = if advertise_reason.is_empty() { String::new() } else { format!(" ({advertise_reason})") };
     // Older daemons do not report their address pool.

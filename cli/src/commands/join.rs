@@ -43,10 +43,10 @@ impl Join {
         while let Some(check) = checks.next().await {
             let check = check?;
             if !check.check.is_empty() {
-                print::words(&line(&check));
+                print::status(&format_check(&check));
             }
             if !check.node_id.is_empty() {
-                print::words(&format!("ok  this host joined the cluster as a {}", role(check.role)));
+                print::status(&format!("ok  this host joined the cluster as a {}", role_name(check.role)));
                 return print::data(&format!("{}\n", check.node_id));
             }
         }
@@ -57,13 +57,13 @@ impl Join {
 }
 
 /// Formats a check as a line such as `  ok    reach 10.0.0.1:4740        3 ms`.
-fn line(check: &pb::JoinResponse) -> String {
+fn format_check(check: &pb::JoinResponse) -> String {
     let word = if check.skipped { "skip" } else { "ok" };
     format!("  {word:<5} {:<28} {}", check.check, check.result).trim_end().to_owned()
 }
 
 /// Returns the name of a protobuf role value.
-pub(crate) fn role(number: i32) -> &'static str {
+pub(crate) fn role_name(number: i32) -> &'static str {
     match pb::Role::try_from(number) {
         Ok(pb::Role::ManagerNode) => "manager",
         Ok(pb::Role::WorkerNode) => "worker",

@@ -2,7 +2,7 @@
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 
 use crate::print;
 
@@ -44,15 +44,15 @@ impl JoinToken {
             Role::Manager => (pb::Role::ManagerNode, "manager"),
         };
         let request = pb::GetJoinTokenRequest { role: role.into(), rotate: self.rotate, request_id: request_id() };
-        let found = answer(client.control().get_join_token(request)).await?;
+        let found = call_with_timeout(client.control().get_join_token(request)).await?;
         if self.quiet {
             return print::data(&format!("{}\n", found.token));
         }
         if self.rotate {
-            print::words(&format!("The {noun} join token was rotated. The old token is no longer valid."));
+            print::status(&format!("The {noun} join token was rotated. The old token is no longer valid."));
         }
         let address = found.addresses.first().map_or("HOST:4740", String::as_str);
-        print::words(&format!("To add a {noun}, start the daemon on the new host and run:"));
+        print::status(&format!("To add a {noun}, start the daemon on the new host and run:"));
         print::data(&format!("cluster join --token {} {address}\n", found.token))
     }
 }

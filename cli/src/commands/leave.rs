@@ -4,9 +4,9 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::status::code;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 
-use super::unlock::started;
+use super::unlock::wait_until_started;
 use crate::print;
 
 /// Arguments of `cluster leave`.
@@ -20,18 +20,18 @@ pub(crate) struct Leave {
 impl Leave {
     /// Leaves the cluster.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let left = answer(client.local()?.leave(pb::LeaveRequest { force: self.force })).await;
+        let left = call_with_timeout(client.local()?.leave(pb::LeaveRequest { force: self.force })).await;
         match left {
             Err(failure) if self.force && failure.code.as_deref() == Some(code::LOCKED) => {
-                answer(client.lock()?.abandon(pb::AbandonRequest {})).await?;
-                started(client).await?;
-                print::words(
+                call_with_timeout(client.lock()?.abandon(pb::AbandonRequest {})).await?;
+                wait_until_started(client).await?;
+                print::status(
                     "The cluster was not notified. If it has other managers, run this on one of them: cluster node rm --force HOST",
                 );
             }
             left => _ = left?,
         }
-        print::words("ok  this host has left the cluster, and its service containers were removed");
+        print::status("ok  this host has left the cluster, and its service containers were removed");
         Ok(())
     }
 }

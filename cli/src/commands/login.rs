@@ -4,13 +4,13 @@
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_types::DEFAULT_REGISTRY;
 
 use crate::{print, terminal};
 
 /// Alternative hostnames of Docker Hub.
-const DOCKER: [&str; 3] = ["index.docker.io", "registry-1.docker.io", "hub.docker.com"];
+const DOCKER_HUB_ALIASES: [&str; 3] = ["index.docker.io", "registry-1.docker.io", "hub.docker.com"];
 
 /// Arguments of `cluster login`.
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(crate) struct Login {
 impl Login {
     /// Sends the credentials to the managers, which verify and store them.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let registry = host(&self.registry);
+        let registry = registry_host(&self.registry);
         let mut request = pb::SetLoginRequest { registry: registry.clone(), request_id: request_id(), ..Default::default() };
         let done = if let Some(helper) = self.credential_helper {
             request.helper.clone_from(&helper);
@@ -49,34 +49,34 @@ impl Login {
             (request.user, request.password) = self.read_credentials(&registry)?;
             format!("ok  logged in as {} at {registry}; all nodes can now run its images", request.user)
         };
-        let token_server = answer(client.images().set_login(request)).await?.token_server;
+        let token_server = call_with_timeout(client.images().set_login(request)).await?.token_server;
         if !token_server.is_empty() {
-            print::words(&format!("note: {registry} uses the token server {token_server}, which will receive the password"));
+            print::status(&format!("note: {registry} uses the token server {token_server}, which will receive the password"));
         }
-        print::words(&done);
+        print::status(&done);
         Ok(())
     }
 
     fn read_credentials(self, registry: &str) -> Result<(String, String), Failure> {
-        let asks = terminal::is_input() && !self.password_stdin;
+        let asks = terminal::stdin_is_terminal() && !self.password_stdin;
         let user = match self.username {
             Some(user) => user,
-            None if asks => terminal::line("Username: ")?,
+            None if asks => terminal::read_line("Username: ")?,
             None => {
                 return Err(
                     Failure::usage("no username was provided").fix(format!("cluster login -u USER --password-stdin {registry} <FILE"))
                 );
             }
         };
-        Ok((user, if asks { terminal::secret("Password: ")? } else { terminal::piped()? }))
+        Ok((user, if asks { terminal::read_secret("Password: ")? } else { terminal::read_stdin()? }))
     }
 }
 
 /// Returns the registry host as it appears in image names. Also accepts a URL, as `docker login`
 /// does.
-pub(super) fn host(text: &str) -> String {
+pub(super) fn registry_host(text: &str) -> String {
     let host = text.trim_start_matches("https://").split('/').next().unwrap_or_default();
-    if DOCKER.contains(&host) { DEFAULT_REGISTRY.to_owned() } else { host.to_owned() }
+    if DOCKER_HUB_ALIASES.contains(&host) { DEFAULT_REGISTRY.to_owned() } else { host.to_owned() }
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
             ("ghcr.io/shop", "ghcr.io"),
             ("https://registry.example:5000/", "registry.example:5000"),
         ] {
-            assert_eq!(host(text), expected, "{text}");
+            assert_eq!(registry_host(text), expected, "{text}");
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_types::DEFAULT_REGISTRY;
 
-use super::login::host;
+use super::login::registry_host;
 use crate::print;
 
 /// Arguments of `cluster logout`.
@@ -19,10 +19,10 @@ pub(crate) struct Logout {
 impl Logout {
     /// Removes the credentials. Images that were already pulled remain on the nodes.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let registry = host(&self.registry);
+        let registry = registry_host(&self.registry);
         let request = pb::RemoveNamedRequest { reference: registry.clone(), request_id: request_id() };
-        answer(client.images().remove_login(request)).await?;
-        print::words(&format!("ok  the cluster is logged out of {registry}"));
+        call_with_timeout(client.images().remove_login(request)).await?;
+        print::status(&format!("ok  the cluster is logged out of {registry}"));
         Ok(())
     }
 }

@@ -5,16 +5,16 @@ mod style;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::spec::when::When;
-use cluster_client::{Client, Failure, Printed, ServiceView};
+use cluster_client::spec::timestamp::TimeArg;
+use cluster_client::{Client, Failure, LogCursor, ServiceView};
 use cluster_types::Timestamp;
 use futures::StreamExt;
 use tonic::Streaming;
 
-use super::stack::files::Files;
+use super::stack::files::ComposeFiles;
 use crate::print;
 use crate::render::age;
-use style::{Open, Style};
+use style::{PartialLine, Style};
 
 /// Arguments of `cluster logs`.
 #[derive(Debug, Args)]
@@ -34,13 +34,13 @@ pub(crate) struct Logs {
     #[arg(value_name = "STACK|SERVICE")]
     references: Vec<String>,
     #[command(flatten)]
-    shown: Shown,
+    shown: LogOptions,
 }
 
 impl Logs {
     /// Prints the merged logs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let here = || Files::default().load().map(|loaded| vec![loaded.project.name]);
+        let here = || ComposeFiles::default().load().map(|loaded| vec![loaded.project.name]);
         let references = if self.references.is_empty() {
             here().map_err(|failure| failure.fix("specify a stack or service: cluster logs NAME"))?
         } else {
@@ -52,7 +52,7 @@ impl Logs {
 
 /// The flags that select and format log lines.
 #[derive(Debug, Args)]
-pub(crate) struct Shown {
+pub(crate) struct LogOptions {
     /// Follow the log output
     #[arg(short, long)]
     follow: bool,
@@ -60,11 +60,11 @@ pub(crate) struct Shown {
     #[arg(long)]
     requests: bool,
     /// Number of lines to show from the end of each task's log, or all
-    #[arg(short = 'n', long, value_name = "N", value_parser = tail, default_value = "all")]
+    #[arg(short = 'n', long, value_name = "N", value_parser = parse_tail, default_value = "all")]
     tail: Tail,
     /// Show logs since a relative time (10m) or a timestamp (2026-11-23T17:00:00Z)
     #[arg(long, value_name = "TIME")]
-    since: Option<When>,
+    since: Option<TimeArg>,
     /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
@@ -82,18 +82,18 @@ pub(crate) struct Shown {
 #[derive(Debug, Clone, Copy)]
 struct Tail(Option<u64>);
 
-fn tail(text: &str) -> Result<Tail, String> {
+fn parse_tail(text: &str) -> Result<Tail, String> {
     match text {
         "all" => Ok(Tail(None)),
         text => text.parse().map(|lines| Tail(Some(lines))).map_err(|_| format!("expected a number or `all`, got `{text}`")),
     }
 }
 
-impl Shown {
+impl LogOptions {
     /// Prints the lines in timestamp order. Lines from a container's stderr go to stderr.
     pub(crate) async fn print(&self, client: &Client, mut references: Vec<String>) -> Result<(), Failure> {
         let begun = age::now().0;
-        let since_ms = self.since.map(|since| since.from(Timestamp(begun)).0);
+        let since_ms = self.since.map(|since| since.resolve(Timestamp(begun)).0);
         let more = references.split_off(1);
         let reference = references.concat();
         let asked = pb::LogsRequest {
@@ -104,7 +104,7 @@ impl Shown {
             more,
             requests: self.requests,
         };
-        let (mut printed, mut open) = (Printed::default(), Open::default());
+        let (mut printed, mut open) = (LogCursor::default(), PartialLine::default());
         let mut items = match client.control().logs(asked.clone()).await {
             Ok(items) => items.into_inner(),
             Err(status) if asked.more.is_empty() => return Err(client.suggest::<ServiceView>(&reference, status.into()).await),
@@ -112,26 +112,26 @@ impl Shown {
         };
         // The stream breaks when the leader changes or its host is lost, so resume it after the
         // last printed line.
-        while self.pass_on(&mut items, &mut printed, &mut open).await?.is_some() {
-            let rest = printed.go_on(&asked, begun);
+        while self.print_stream(&mut items, &mut printed, &mut open).await?.is_some() {
+            let rest = printed.resume_request(&asked, begun);
             let open = async || Ok(client.control().logs(rest.clone()).await?.into_inner());
-            items = client.again(self.follow, open).await?;
+            items = client.reconnect(self.follow, open).await?;
         }
         Ok(())
     }
 
     /// Prints lines until the stream ends. Returns the status if the stream failed.
-    async fn pass_on(
+    async fn print_stream(
         &self,
         items: &mut Streaming<pb::LogsResponse>,
-        printed: &mut Printed,
-        open: &mut Open,
+        printed: &mut LogCursor,
+        open: &mut PartialLine,
     ) -> Result<Option<tonic::Status>, Failure> {
         let style = Style { timestamps: self.timestamps, raw: self.raw, ids: !self.no_task_ids, no_trunc: self.no_trunc };
         while let Some(item) = items.next().await {
             match item.map(|item| item.item) {
-                Ok(Some(pb::logs_response::Item::Line(line))) if printed.take(&line) => style.write(&line, open)?,
-                Ok(Some(pb::logs_response::Item::Notice(notice))) => print::words(&format!("! {}: {}", notice.node, notice.text)),
+                Ok(Some(pb::logs_response::Item::Line(line))) if printed.record(&line) => style.write(&line, open)?,
+                Ok(Some(pb::logs_response::Item::Notice(notice))) => print::status(&format!("! {}: {}", notice.node, notice.text)),
                 Ok(Some(pb::logs_response::Item::Line(_)) | None) => {}
                 Err(status) => return Ok(Some(status)),
             }

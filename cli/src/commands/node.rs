@@ -58,7 +58,7 @@ async fn resolve(client: &Client, reference: &str) -> Result<cluster_client::Nod
     if reference != "self" {
         return client.one::<NodeView>(reference).await;
     }
-    let own = client.own_node().await;
+    let own = client.local_node_id().await;
     if own.is_empty() {
         Err(Failure::usage("cannot determine this host's node; specify a node by hostname or ID"))
     } else {

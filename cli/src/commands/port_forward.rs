@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{Call, Client, Failure};
+use cluster_client::{Client, Failure, RelayStream};
 use futures::future::try_join_all;
 use tokio::net::TcpListener;
 
@@ -29,12 +29,12 @@ pub(crate) struct PortForward {
     #[arg(value_name = "SERVICE")]
     reference: String,
     /// Container port, optionally with a different local port; 0:PORT picks a free local port
-    #[arg(required = true, value_name = "[LOCAL:]PORT", value_parser = ports)]
+    #[arg(required = true, value_name = "[LOCAL:]PORT", value_parser = parse_ports)]
     ports: Vec<(u16, u16)>,
 }
 
 /// Parses `LOCAL:PORT`, or a single port that is used on both sides.
-fn ports(text: &str) -> Result<(u16, u16), String> {
+fn parse_ports(text: &str) -> Result<(u16, u16), String> {
     let (local, remote) = text.split_once(':').unwrap_or((text, text));
     let wrong = || format!("invalid port `{text}`: expected PORT or LOCAL:PORT, such as 80 or 8080:80");
     let (local, remote) = (local.parse().map_err(|_| wrong())?, remote.parse().map_err(|_| wrong())?);
@@ -56,7 +56,7 @@ impl PortForward {
         // Connect once up front, so that an unknown name or a service without containers is
         // reported immediately.
         let port = self.ports.first().map_or(0, |(_, remote)| u32::from(*remote));
-        let first = Call::open(client, &self.reference, What::Connect(pb::Connect { port })).await?.reached.clone();
+        let first = RelayStream::open(client, &self.reference, What::Connect(pb::Connect { port })).await?.reached.clone();
         for (listener, remote) in &listeners {
             let here = listener.local_addr()?;
             print::data(&format!("{here} -> {}:{remote} ({} on {})\n", self.reference, first.task_name, first.node_hostname))?;
@@ -71,10 +71,11 @@ async fn serve(client: &Client, reference: &str, listener: TcpListener, port: u1
         let (connection, _) = listener.accept().await?;
         let (client, reference) = (client.clone(), reference.to_owned());
         tokio::spawn(async move {
-            let forward =
-                async { Call::open(&client, &reference, What::Connect(pb::Connect { port: port.into() })).await?.join(connection).await };
+            let forward = async {
+                RelayStream::open(&client, &reference, What::Connect(pb::Connect { port: port.into() })).await?.proxy(connection).await
+            };
             if let Err(failure) = forward.await {
-                print::words(&format!("! {failure}"));
+                print::status(&format!("! {failure}"));
             }
         });
     }
@@ -82,13 +83,13 @@ async fn serve(client: &Client, reference: &str, listener: TcpListener, port: u1
 
 #[cfg(test)]
 mod tests {
-    use super::ports;
+    use super::parse_ports;
 
     #[test]
     fn a_port_is_the_same_here_unless_another_is_named() {
-        assert_eq!((ports("80"), ports("8080:80"), ports("0:80")), (Ok((80, 80)), Ok((8080, 80)), Ok((0, 80))));
+        assert_eq!((parse_ports("80"), parse_ports("8080:80"), parse_ports("0:80")), (Ok((80, 80)), Ok((8080, 80)), Ok((0, 80))));
         for wrong in ["", "x", "80:", ":80", "80:0", "0", "70000", "1:2:3"] {
-            assert!(ports(wrong).is_err(), "{wrong}");
+            assert!(parse_ports(wrong).is_err(), "{wrong}");
         }
     }
 }

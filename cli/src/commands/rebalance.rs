@@ -3,7 +3,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView, answer, request_id};
+use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id};
 use serde_json::json;
 
 use crate::print;
@@ -36,18 +36,18 @@ impl Rebalance {
     /// limits.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::RebalanceRequest { service: self.service.clone(), dry_run: self.dry_run, request_id: request_id() };
-        let moves = match answer(client.control().rebalance(request)).await {
+        let moves = match call_with_timeout(client.control().rebalance(request)).await {
             Ok(planned) => planned.moves,
             Err(failure) if self.service.is_empty() => return Err(failure),
             Err(failure) => return Err(client.suggest::<ServiceView>(&self.service, failure).await),
         };
         match self.format {
-            Format::Json => print::data(&moves.iter().map(|of| format!("{}\n", object(of))).collect::<String>())?,
+            Format::Json => print::data(&moves.iter().map(|of| format!("{}\n", move_json(of))).collect::<String>())?,
             Format::Table if moves.is_empty() => {}
             Format::Table => print::data(&table(&["TASK", "FROM", "TO"], &moves.iter().map(row).collect::<Vec<_>>()))?,
         }
         let tasks = if moves.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", moves.len()) };
-        print::words(&match (moves.is_empty(), self.dry_run) {
+        print::status(&match (moves.is_empty(), self.dry_run) {
             (true, _) => "ok  nothing to move: the tasks are spread evenly".to_owned(),
             (false, true) => format!("{tasks} would move. To apply: cluster rebalance {}", self.service).trim_end().to_owned(),
             (false, false) => {
@@ -62,6 +62,6 @@ fn row(of: &pb::Move) -> Vec<String> {
     vec![of.task_name.clone(), of.from_hostname.clone(), of.to_hostname.clone()]
 }
 
-fn object(of: &pb::Move) -> serde_json::Value {
+fn move_json(of: &pb::Move) -> serde_json::Value {
     json!({ "TaskID": of.task, "Task": of.task_name, "From": of.from_hostname, "To": of.to_hostname })
 }

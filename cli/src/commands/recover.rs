@@ -8,12 +8,12 @@ use cluster_api::pb;
 use cluster_client::{Client, Failure};
 use cluster_types::Timestamp;
 
-use crate::archive::{Archive, Passphrase};
+use crate::backup_file::{BackupFile, Passphrase};
 use crate::render::age;
 use crate::{print, terminal};
 
 /// The size of one chunk of a backup.
-const PIECE: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 
 /// Arguments of `cluster recover`.
 #[derive(Debug, Args)]
@@ -49,43 +49,43 @@ impl Recover {
     /// Fetches the recovery plan from the daemon, asks the user for confirmation, and runs the
     /// recovery.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let backup = self.backup()?;
-        let plan = self.ask(client, &backup, false).await?;
-        print::words(&checklist(&plan, age::now()));
+        let backup = self.read_backup()?;
+        let plan = self.send_request(client, &backup, false).await?;
+        print::status(&recovery_summary(&plan, age::now()));
         if !plan.objection.is_empty() && !self.force {
             let failure = Failure::new("E0420", plan.objection).note("Nothing was changed.");
             return Err(failure.fix("check the managers with `cluster node ls`, or use --force to recover anyway"));
         }
-        if !self.yes && !agreed(client)? {
+        if !self.yes && !confirm(client)? {
             return Err(Failure::new("E0420", "recovery canceled").note("Nothing was changed."));
         }
-        self.ask(client, &backup, true).await?;
-        print::words(&format!("ok  recovered {}: this host is its only manager, at {}", plan.cluster_name, plan.advertise_address));
-        print::words("    Next, check the nodes with `cluster node ls` and add managers with `cluster node promote NODE`");
+        self.send_request(client, &backup, true).await?;
+        print::status(&format!("ok  recovered {}: this host is its only manager, at {}", plan.cluster_name, plan.advertise_address));
+        print::status("    Next, check the nodes with `cluster node ls` and add managers with `cluster node promote NODE`");
         Ok(())
     }
 
-    fn backup(&self) -> Result<Vec<u8>, Failure> {
+    fn read_backup(&self) -> Result<Vec<u8>, Failure> {
         let Some(file) = &self.from else { return Ok(Vec::new()) };
         let bytes = std::fs::read(file).map_err(|error| Failure::usage(format!("cannot read {}: {error}", file.display())))?;
-        Archive::read(&bytes, || self.passphrase.read_or_ask()).map(|archive| archive.state)
+        BackupFile::read(&bytes, || self.passphrase.read_or_prompt()).map(|archive| archive.state)
     }
 
-    async fn ask(&self, client: &Client, backup: &[u8], confirmed: bool) -> Result<pb::RecoverResponse, Failure> {
+    async fn send_request(&self, client: &Client, backup: &[u8], confirmed: bool) -> Result<pb::RecoverResponse, Failure> {
         let advertise_address = self.advertise_addr.clone().unwrap_or_default();
         let first = pb::RecoverRequest { confirmed, force: self.force, advertise_address, backup: Vec::new() };
-        let pieces = backup.chunks(PIECE).map(|piece| pb::RecoverRequest { backup: piece.to_vec(), ..pb::RecoverRequest::default() });
+        let pieces = backup.chunks(CHUNK_BYTES).map(|piece| pb::RecoverRequest { backup: piece.to_vec(), ..pb::RecoverRequest::default() });
         let request: Vec<_> = std::iter::once(first).chain(pieces).collect();
         Ok(client.local()?.recover(tokio_stream::iter(request)).await?.into_inner())
     }
 }
 
 /// Formats the consequences of a recovery for the confirmation prompt.
-fn checklist(plan: &pb::RecoverResponse, now: Timestamp) -> String {
+fn recovery_summary(plan: &pb::RecoverResponse, now: Timestamp) -> String {
     let pb::RecoverResponse { cluster_name, advertise_address, log_index, nodes, services, tasks, .. } = plan;
     let many = |count: &u32, noun: &str| format!("{count} {noun}{}", if *count == 1 { "" } else { "s" });
     let (services, tasks, nodes) = (many(services, "service"), many(tasks, "task"), many(nodes, "node"));
-    let written = age::words(now.since(Timestamp(plan.written_ms))).to_lowercase();
+    let written = age::humanize(now.since(Timestamp(plan.written_ms))).to_lowercase();
     let mut lines = vec![
         format!("This host, at {advertise_address}, will become the only manager of the cluster {cluster_name}."),
         format!("  kept      {services}, {tasks} and {nodes}, as of log index {log_index}, written {written} ago"),
@@ -99,13 +99,13 @@ fn checklist(plan: &pb::RecoverResponse, now: Timestamp) -> String {
     lines.join("\n")
 }
 
-fn agreed(client: &Client) -> Result<bool, Failure> {
-    if !terminal::is_input() {
+fn confirm(client: &Client) -> Result<bool, Failure> {
+    if !terminal::stdin_is_terminal() {
         return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal")
             .fix("skip the prompt: cluster recover --yes")
             .note("Nothing was changed."));
     }
-    terminal::agrees(client, "Continue?")
+    terminal::confirm(client, "Continue?")
 }
 
 #[cfg(test)]
@@ -126,7 +126,7 @@ mod tests {
             given_up: vec![given_up("m2", false), given_up("m3", true)],
             objection: String::new(),
         };
-        insta::assert_snapshot!(checklist(&plan, Timestamp(121_000)), @r"
+        insta::assert_snapshot!(recovery_summary(&plan, Timestamp(121_000)), @r"
         This host, at 10.0.0.1:4740, will become the only manager of the cluster lab.
           kept      3 services, 12 tasks and 5 nodes, as of log index 1234, written 2 minutes ago
           lost      all later changes

@@ -2,13 +2,13 @@
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView, answer, answered, request_id};
+use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
 use crate::render::age;
 use crate::render::pretty;
-use crate::watch::progress::Goal;
+use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
 
 /// Subcommands of `cluster rollout`.
@@ -19,9 +19,9 @@ pub(crate) enum Rollout {
     /// Pause a rolling update
     Pause(Pause),
     /// Resume a paused update and reset its failure count
-    Resume(Steer),
+    Resume(ContinueArgs),
     /// Promote a canary update to the remaining replicas
-    Promote(Steer),
+    Promote(ContinueArgs),
 }
 
 /// Arguments of `cluster rollout status`.
@@ -51,7 +51,7 @@ pub(crate) struct Pause {
 
 /// Arguments of `cluster rollout resume` and `cluster rollout promote`.
 #[derive(Debug, Args)]
-pub(crate) struct Steer {
+pub(crate) struct ContinueArgs {
     /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
@@ -73,7 +73,7 @@ impl Rollout {
 
 impl Status {
     async fn run(self, client: &Client) -> Result<(), Failure> {
-        let view = client.showing().one::<ServiceView>(&self.service).await?;
+        let view = client.allow_stale().one::<ServiceView>(&self.service).await?;
         print::data(&pretty::rollout(&view, age::now()))?;
         let over = view.service.update.as_ref().is_none_or(|update| update.state.is_completed());
         if self.watch && !over { follow(client, view, &self.wait).await } else { Ok(()) }
@@ -82,42 +82,42 @@ impl Status {
 
 impl Pause {
     async fn run(self, client: &Client) -> Result<(), Failure> {
-        let mut each = Each::default();
+        let mut each = BatchResults::default();
         for reference in &self.services {
-            if let Some(view) = each.note(steer(client, reference, pb::Steer::PauseRollout).await) {
-                print::words(&format!("ok  paused the update of {0}. To resume it: cluster rollout resume {0}", view.name()));
+            if let Some(view) = each.record(send_action(client, reference, pb::Steer::PauseRollout).await) {
+                print::status(&format!("ok  paused the update of {0}. To resume it: cluster rollout resume {0}", view.name()));
             }
         }
-        each.end()
+        each.finish()
     }
 }
 
-impl Steer {
+impl ContinueArgs {
     async fn run(self, client: &Client, how: pb::Steer) -> Result<(), Failure> {
-        let view = steer(client, &self.service, how).await?;
+        let view = send_action(client, &self.service, how).await?;
         if self.wait.detached() { Ok(()) } else { follow(client, view, &self.wait).await }
     }
 }
 
-async fn steer(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
+async fn send_action(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
     let request = pb::SteerUpdateRequest { reference: reference.to_owned(), steer: how.into(), request_id: request_id() };
-    match answer(client.control().steer_update(request)).await {
-        Ok(steered) => answered(steered.service),
+    match call_with_timeout(client.control().steer_update(request)).await {
+        Ok(steered) => service_from_response(steered.service),
         Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
     }
 }
 
 /// Waits for the service's current update to finish.
 async fn follow(client: &Client, view: ServiceView, flags: &WaitFlags) -> Result<(), Failure> {
-    let ended = client.ended(&view).await?;
+    let ended = client.ended_task_ids(&view).await?;
     let update = view.service.update.as_ref();
-    let goal = Goal {
+    let goal = WaitGoal {
         name: view.name().to_owned(),
         version: view.service.spec_version,
         floor: update.map(|update| update.target),
         ended,
         rollback: update.is_some_and(|update| update.state.is_rollback()),
-        ..Goal::default()
+        ..WaitGoal::default()
     };
     wait(client, vec![goal], flags).await
 }

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use cluster_client::{self as client, Client, Failure};
 
-use super::value::{create::Create, inspect::Inspect, ls::Ls, rm::Rm, update::Update};
+use super::versioned_file::{create::Create, inspect::Inspect, ls::Ls, rm::Rm, update::Update};
 
 /// Subcommands of `cluster secret`.
 #[derive(Debug, Subcommand)]

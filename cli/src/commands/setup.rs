@@ -5,7 +5,7 @@ use crate::render::error;
 
 /// Handles requests from standard input until it is closed, and exits.
 pub(crate) async fn run() -> ! {
-    if let Err(failure) = cluster_install::serve(error::said).await {
+    if let Err(failure) = cluster_install::serve(error::message_and_causes).await {
         print::failure(&failure);
     }
     // A read of standard input cannot be cancelled, and the async runtime would wait for it.

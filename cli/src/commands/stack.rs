@@ -9,8 +9,8 @@ pub(crate) mod files;
 mod health;
 pub(crate) mod plan;
 pub(crate) mod print;
+mod prune;
 mod resolve;
-mod sweep;
 mod table;
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use clap::{Args, Subcommand};
 use cluster_client::{Client, Failure, ServiceView};
 use cluster_types::stack_of;
 
-use self::files::Files;
+use self::files::ComposeFiles;
 use crate::render::output::ListFlags;
 use crate::render::row::StackRow;
 
@@ -52,7 +52,7 @@ pub(crate) struct Deploy {
     #[arg(short = 'c', long, value_name = "FILE", required = true)]
     compose_file: Vec<String>,
     #[command(flatten)]
-    how: deploy::How,
+    how: deploy::DeployOptions,
     /// Name of the stack
     #[arg(value_name = "STACK")]
     name: String,
@@ -96,7 +96,7 @@ impl Stack {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Deploy(Deploy { compose_file, how, name }) => {
-                deploy::deploy(client, Files::of(compose_file, Some(name)).stack()?, &how).await
+                deploy::deploy(client, ComposeFiles::new(compose_file, Some(name)).stack()?, &how).await
             }
             Self::Ls(ls) => ls.run(client).await,
             Self::Services(Services { name, list }) => table::show(client, &name, &list).await,
@@ -106,7 +106,7 @@ impl Stack {
                 }
                 Ok(())
             }
-            Self::Config(Config { compose_file }) => print::Print::of(Files::of(compose_file, None)).run(),
+            Self::Config(Config { compose_file }) => print::Print::new(ComposeFiles::new(compose_file, None)).run(),
         }
     }
 }
@@ -114,7 +114,7 @@ impl Stack {
 impl Ls {
     async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut stacks: BTreeMap<String, usize> = BTreeMap::new();
-        for view in client.showing().all::<ServiceView>().await? {
+        for view in client.allow_stale().all::<ServiceView>().await? {
             if let Some(name) = stack_of(&view.spec().labels) {
                 *stacks.entry(name.to_owned()).or_default() += 1;
             }

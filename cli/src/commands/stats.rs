@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Look, Picture, ServiceView, TaskLoad};
+use cluster_client::{Client, Failure, ServiceView, TaskLoad, UsagePoller, UsageSample};
 
 use crate::live;
 use crate::render::output::ListFlags;
 use crate::render::row::StatsRow;
-use crate::render::template::{Shape, shape};
+use crate::render::template::{OutputFormat, parse_format};
 
 /// The refresh interval, which is the same as Docker's.
-const PERIOD: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Arguments of `cluster stats`.
 #[derive(Debug, Args)]
@@ -26,8 +26,8 @@ pub(crate) struct Stats {
     #[arg(long)]
     no_stream: bool,
     /// Output format: table, json, or a template such as '{{.Name}}'
-    #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
-    format: Shape,
+    #[arg(long, value_parser = parse_format, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
+    format: OutputFormat,
     /// Do not truncate the output
     #[arg(long)]
     no_trunc: bool,
@@ -37,22 +37,22 @@ impl Stats {
     /// Prints the usage, and keeps refreshing it on a terminal.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::UsageRequest { references: self.references.clone(), ..pb::UsageRequest::default() };
-        let mut look = match Look::begin(client, request).await {
+        let mut look = match UsagePoller::start(client, request).await {
             Ok(look) => look,
-            Err(failure) => return Err(self.suggested(client, failure).await),
+            Err(failure) => return Err(self.add_suggestions(client, failure).await),
         };
         let list = ListFlags { format: self.format.clone(), no_trunc: self.no_trunc, ..ListFlags::default() };
         if !self.no_stream && std::io::stdout().is_terminal() {
-            return live::watch(look, PERIOD, |picture| list.text(&rows(picture), None)).await;
+            return live::watch(look, REFRESH_INTERVAL, |picture| list.text(&rows(picture), None)).await;
         }
         let picture = look.next().await?;
         list.show(&rows(&picture))?;
-        live::warn(&picture);
+        live::print_warnings(&picture);
         Ok(())
     }
 
     /// Adds similar names to the error for an unknown name.
-    async fn suggested(&self, client: &Client, failure: Failure) -> Failure {
+    async fn add_suggestions(&self, client: &Client, failure: Failure) -> Failure {
         let missing = self.references.iter().find(|reference| failure.what.contains(&format!("`{reference}`")));
         match missing {
             Some(reference) => client.suggest::<ServiceView>(reference, failure).await,
@@ -62,7 +62,7 @@ impl Stats {
 }
 
 /// Returns the rows in natural name order, so that `web.2` precedes `web.10`.
-fn rows(picture: &Picture) -> Vec<StatsRow> {
+fn rows(picture: &UsageSample) -> Vec<StatsRow> {
     let mut tasks = picture.tasks.clone();
     tasks.sort_by_cached_key(|TaskLoad { usage, .. }| (usage.service_name.clone(), usage.task_name.len(), usage.task_name.clone()));
     tasks.into_iter().map(StatsRow).collect()

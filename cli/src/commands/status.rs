@@ -2,11 +2,11 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, NodeView, answer, rfc3339};
+use cluster_client::{Client, Failure, NodeView, call_with_timeout, rfc3339};
 use cluster_types::Timestamp;
 use serde_json::json;
 
-use super::join::role;
+use super::join::role_name;
 use super::node::ls::fault_warnings;
 use crate::print;
 use crate::render::age;
@@ -32,21 +32,21 @@ impl Status {
     /// Prints the status of the host and the cluster. When connected to a manager port, there is no
     /// local daemon, so only the cluster is shown.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let Ok(mut local) = client.local() else { return self.cluster_alone(&client.showing()).await };
-        let client = &client.beside();
-        let host = answer(local.status(pb::StatusRequest {})).await?;
+        let Ok(mut local) = client.local() else { return self.print_cluster_only(&client.allow_stale()).await };
+        let client = &client.for_supplementary_reads();
+        let host = call_with_timeout(local.status(pb::StatusRequest {})).await?;
         let member = !host.node_id.is_empty();
         // This request fails on a worker, and on a manager that has no leader.
         let cluster = if member { Some(client.read(client.control().get_cluster(pb::GetClusterRequest {})).await) } else { None };
         let known = cluster.as_ref().and_then(|cluster| cluster.as_ref().ok());
         let nodes = if known.is_some() { client.all::<NodeView>().await.unwrap_or_default() } else { Vec::new() };
-        self.print(object(&host, known), &text(&host, cluster.as_ref(), age::now()), &nodes)
+        self.print(status_json(&host, known), &status_text(&host, cluster.as_ref(), age::now()), &nodes)
     }
 
-    async fn cluster_alone(self, client: &Client) -> Result<(), Failure> {
+    async fn print_cluster_only(self, client: &Client) -> Result<(), Failure> {
         let cluster = client.read(client.control().get_cluster(pb::GetClusterRequest {})).await?;
         let nodes = client.all::<NodeView>().await.unwrap_or_default();
-        self.print(json!({ "Cluster": whole(&cluster) }), &columns(&of_cluster(&cluster)), &nodes)
+        self.print(json!({ "Cluster": cluster_json(&cluster) }), &columns(&cluster_rows(&cluster)), &nodes)
     }
 
     /// Prints the status as text or JSON, including the nodes with network failures.
@@ -64,13 +64,13 @@ impl Status {
 }
 
 /// Formats the status as human-readable text.
-pub(crate) fn text(host: &pb::StatusResponse, cluster: Option<&Result<pb::GetClusterResponse, Failure>>, now: Timestamp) -> String {
+pub(crate) fn status_text(host: &pb::StatusResponse, cluster: Option<&Result<pb::GetClusterResponse, Failure>>, now: Timestamp) -> String {
     let mut lines = vec![("daemon", format!("{}, runtime {}", host.version, host.runtime)), ("host", host.hostname.clone())];
     if host.node_id.is_empty() {
         lines.push(("cluster", "none; create one with `cluster init` or join one with `cluster join`".to_owned()));
         return columns(&lines);
     }
-    lines.push(("node", format!("{}, {} at {}", host.node_id, role(host.role), host.advertise_address)));
+    lines.push(("node", format!("{}, {} at {}", host.node_id, role_name(host.role), host.advertise_address)));
     lines.push(("containers", host.containers.to_string()));
     let session = match (host.session_open, host.trouble.as_str()) {
         (true, _) => "open".to_owned(),
@@ -86,18 +86,18 @@ pub(crate) fn text(host: &pb::StatusResponse, cluster: Option<&Result<pb::GetClu
         (false, "") => "unknown".to_owned(),
         (false, address) => address.to_owned(),
     };
-    lines.push((if role(host.role) == "manager" { "leader" } else { "manager" }, leader));
+    lines.push((if role_name(host.role) == "manager" { "leader" } else { "manager" }, leader));
     let expires = Timestamp(host.certificate_expires_ms);
-    lines.push(("certificate", format!("expires in {}, on {}", age::words(expires.since(now)).to_lowercase(), rfc3339(expires))));
+    lines.push(("certificate", format!("expires in {}, on {}", age::humanize(expires.since(now)).to_lowercase(), rfc3339(expires))));
     match cluster {
-        Some(Ok(cluster)) => lines.extend(of_cluster(cluster)),
+        Some(Ok(cluster)) => lines.extend(cluster_rows(cluster)),
         Some(Err(failure)) => lines.push(("cluster", format!("{}: {}", host.cluster_id, failure.what))),
         None => {}
     }
     columns(&lines)
 }
 
-fn of_cluster(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)> {
+fn cluster_rows(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)> {
     let mut lines = vec![("cluster", format!("{} ({})", cluster.name, cluster.id))];
     let pb::GetClusterResponse { nodes, managers, services, tasks, log_index, .. } = cluster;
     let many = |count: &u32, noun: &str| format!("{count} {noun}{}", if *count == 1 { "" } else { "s" });
@@ -107,12 +107,12 @@ fn of_cluster(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)> {
     if let Some(warning) = quorum::warning(cluster.managers as usize, cluster.managers_present as usize) {
         lines.push(("warning", warning));
     }
-    lines.push(("encryption", encryption(cluster.encryption()).to_owned()));
+    lines.push(("encryption", describe_encryption(cluster.encryption()).to_owned()));
     lines
 }
 
 /// Describes the encryption at rest of the managers' state, which includes the CA private key.
-fn encryption(encryption: pb::Encryption) -> &'static str {
+fn describe_encryption(encryption: pb::Encryption) -> &'static str {
     match encryption {
         pb::Encryption::None => {
             "off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]"
@@ -125,10 +125,10 @@ fn encryption(encryption: pb::Encryption) -> &'static str {
 }
 
 fn columns(lines: &[(&str, String)]) -> String {
-    lines.iter().map(|(label, value)| format!("{label:<12} {}\n", crate::render::plain::plain(value))).collect()
+    lines.iter().map(|(label, value)| format!("{label:<12} {}\n", crate::render::sanitize::sanitize(value))).collect()
 }
 
-fn object(host: &pb::StatusResponse, cluster: Option<&pb::GetClusterResponse>) -> serde_json::Value {
+fn status_json(host: &pb::StatusResponse, cluster: Option<&pb::GetClusterResponse>) -> serde_json::Value {
     let mut object = json!({
         "NodeID": host.node_id,
         "ClusterID": host.cluster_id,
@@ -143,19 +143,19 @@ fn object(host: &pb::StatusResponse, cluster: Option<&pb::GetClusterResponse>) -
         "Managers": host.manager_addresses,
     });
     if !host.node_id.is_empty() {
-        object["Role"] = json!(role(host.role));
+        object["Role"] = json!(role_name(host.role));
         object["CertificateExpires"] = json!(rfc3339(Timestamp(host.certificate_expires_ms)));
     }
     if !host.network_trouble.is_empty() {
         object["NetworkTrouble"] = json!(host.network_trouble);
     }
     if let Some(cluster) = cluster {
-        object["Cluster"] = whole(cluster);
+        object["Cluster"] = cluster_json(cluster);
     }
     object
 }
 
-fn whole(cluster: &pb::GetClusterResponse) -> serde_json::Value {
+fn cluster_json(cluster: &pb::GetClusterResponse) -> serde_json::Value {
     json!({
         "ID": cluster.id,
         "Name": cluster.name,

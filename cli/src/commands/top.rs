@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Load, Look, Picture, RouteKey, RouteLoad, TaskLoad};
+use cluster_client::{Client, Failure, Load, RouteKey, RouteLoad, TaskLoad, UsagePoller, UsageSample};
 
 use crate::live;
 use crate::render::output::ListFlags;
-use crate::render::row::{LoadRow, Row};
+use crate::render::row::{Row, UsageRow};
 
 /// The refresh interval for `--watch`.
-const PERIOD: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Arguments of `cluster top`.
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ Examples:
 pub(crate) struct Top {
     /// Type of resource to show
     #[arg(value_enum, default_value_t, value_name = "RESOURCE")]
-    what: What,
+    what: TopResource,
     /// Refresh every two seconds
     #[arg(short, long)]
     watch: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Top {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-enum What {
+enum TopResource {
     #[default]
     Nodes,
     Services,
@@ -64,44 +64,47 @@ impl Top {
     /// Prints the table once, or repeatedly with `--watch`.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.filters(FILTERS)?;
-        let request =
-            pb::UsageRequest { nodes: self.what == What::Nodes, routes: self.what == What::Routes, ..pb::UsageRequest::default() };
-        let look = Look::begin(client, request).await?;
-        if self.what == What::Routes {
+        let request = pb::UsageRequest {
+            nodes: self.what == TopResource::Nodes,
+            routes: self.what == TopResource::Routes,
+            ..pb::UsageRequest::default()
+        };
+        let look = UsagePoller::start(client, request).await?;
+        if self.what == TopResource::Routes {
             let filters = self.list.filters(&["name"])?;
-            return self.show(look, |picture| routes(picture, filters.get("name"), self.sort)).await;
+            return self.show(look, |picture| route_rows(picture, filters.get("name"), self.sort)).await;
         }
-        let rows = |picture: &Picture| {
+        let rows = |picture: &UsageSample| {
             let mut rows = rows(self.what, picture);
             rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| matches(row, key, value))));
-            arrange(&mut rows, self.sort);
+            sort_rows(&mut rows, self.sort);
             rows
         };
         self.show(look, rows).await
     }
 
-    async fn show<R: Row>(&self, mut look: Look<'_>, rows: impl Fn(&Picture) -> Vec<R>) -> Result<(), Failure> {
+    async fn show<R: Row>(&self, mut look: UsagePoller<'_>, rows: impl Fn(&UsageSample) -> Vec<R>) -> Result<(), Failure> {
         if self.watch {
-            return live::watch(look, PERIOD, |picture| self.list.text(&rows(picture), None)).await;
+            return live::watch(look, REFRESH_INTERVAL, |picture| self.list.text(&rows(picture), None)).await;
         }
         let picture = look.next().await?;
         self.list.show(&rows(&picture))?;
-        live::warn(&picture);
+        live::print_warnings(&picture);
         Ok(())
     }
 }
 
-fn rows(what: What, picture: &Picture) -> Vec<LoadRow> {
+fn rows(what: TopResource, picture: &UsageSample) -> Vec<UsageRow> {
     match what {
-        What::Nodes => picture.nodes.iter().map(|(answer, load)| node(answer, *load)).collect(),
-        What::Services => services(&picture.tasks),
-        What::Tasks => picture.tasks.iter().map(task).collect(),
-        What::Routes => Vec::new(),
+        TopResource::Nodes => picture.nodes.iter().map(|(answer, load)| node_row(answer, *load)).collect(),
+        TopResource::Services => service_rows(&picture.tasks),
+        TopResource::Tasks => picture.tasks.iter().map(task_row).collect(),
+        TopResource::Routes => Vec::new(),
     }
 }
 
 /// Returns the route rows, busiest first. Idle revisions are omitted, except for the newest.
-fn routes(picture: &Picture, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
+fn route_rows(picture: &UsageSample, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
     let is_named =
         |(service, route, _): &RouteKey| names.is_none_or(|names| names.iter().any(|it| service.starts_with(it) || route.contains(it)));
     let is_newest = |key: &RouteKey| picture.routes.range(key..).nth(1).is_none_or(|(next, _)| (&next.0, &next.1) != (&key.0, &key.1));
@@ -113,9 +116,9 @@ fn routes(picture: &Picture, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(Rout
     rows
 }
 
-fn node(answer: &pb::UsageResponse, load: Load) -> LoadRow {
+fn node_row(answer: &pb::UsageResponse, load: Load) -> UsageRow {
     let capacity = answer.capacity.unwrap_or_default();
-    LoadRow {
+    UsageRow {
         id: answer.node.clone(),
         name: answer.node_hostname.clone(),
         tasks: Some(answer.tasks_held.into()),
@@ -123,34 +126,34 @@ fn node(answer: &pb::UsageResponse, load: Load) -> LoadRow {
         limits: pb::Limits { nano_cpus: capacity.nano_cpus, memory: capacity.memory, pids: 0 },
         reserved: answer.reserved.unwrap_or_default(),
         disk: Some((answer.disk_used, answer.disk_size)),
-        ..LoadRow::default()
+        ..UsageRow::default()
     }
 }
 
-fn task(task: &TaskLoad) -> LoadRow {
-    LoadRow {
+fn task_row(task: &TaskLoad) -> UsageRow {
+    UsageRow {
         id: task.usage.task.clone(),
         name: task.usage.task_name.clone(),
         node: task.node_hostname.clone(),
         load: task.load,
         limits: task.usage.limits.unwrap_or_default(),
         reserved: task.usage.reserved.unwrap_or_default(),
-        ..LoadRow::default()
+        ..UsageRow::default()
     }
 }
 
 /// Sums the usage of the tasks of each service.
-fn services(tasks: &[TaskLoad]) -> Vec<LoadRow> {
-    let mut services: BTreeMap<&str, LoadRow> = BTreeMap::new();
+fn service_rows(tasks: &[TaskLoad]) -> Vec<UsageRow> {
+    let mut services: BTreeMap<&str, UsageRow> = BTreeMap::new();
     for one in tasks {
-        let row = task(one);
-        let service = services.entry(&one.usage.service).or_insert_with(|| LoadRow {
+        let row = task_row(one);
+        let service = services.entry(&one.usage.service).or_insert_with(|| UsageRow {
             id: one.usage.service.clone(),
             name: one.usage.service_name.clone(),
-            ..LoadRow::default()
+            ..UsageRow::default()
         });
         service.tasks = Some(service.tasks.unwrap_or_default() + 1);
-        service.load = service.load.and(row.load);
+        service.load = service.load.combine(row.load);
         service.limits.nano_cpus += row.limits.nano_cpus;
         service.limits.memory += row.limits.memory;
         service.reserved.nano_cpus += row.reserved.nano_cpus;
@@ -160,25 +163,25 @@ fn services(tasks: &[TaskLoad]) -> Vec<LoadRow> {
 }
 
 /// Sorts by descending usage, then by name.
-fn arrange(rows: &mut [LoadRow], sort: Sort) {
+fn sort_rows(rows: &mut [UsageRow], sort: Sort) {
     let moved = |one: Option<f64>, other: Option<f64>| one.unwrap_or_default() + other.unwrap_or_default();
-    let used = |row: &LoadRow| match sort {
+    let used = |row: &UsageRow| match sort {
         Sort::Cpu => row.load.cpus.unwrap_or_default(),
         Sort::Memory => row.load.now.memory as f64,
         Sort::Network => moved(row.load.received, row.load.sent),
         Sort::Disk => moved(row.load.read, row.load.written),
         Sort::Name => 0.0,
     };
-    rows.sort_by(|one, other| used(other).total_cmp(&used(one)).then_with(|| by_name(one).cmp(&by_name(other))));
+    rows.sort_by(|one, other| used(other).total_cmp(&used(one)).then_with(|| name_sort_key(one).cmp(&name_sort_key(other))));
 }
 
 /// Returns a key for natural name order, so that `web.2` precedes `web.10`.
-fn by_name(row: &LoadRow) -> (&str, usize, &str) {
+fn name_sort_key(row: &UsageRow) -> (&str, usize, &str) {
     let service = row.name.split('.').next().unwrap_or_default();
     (service, row.name.len(), &row.name)
 }
 
-fn matches(row: &LoadRow, key: &str, value: &str) -> bool {
+fn matches(row: &UsageRow, key: &str, value: &str) -> bool {
     match key {
         "id" => row.id.starts_with(value),
         "name" => row.name.starts_with(value),

@@ -3,10 +3,10 @@
 use clap::Args;
 use cluster_client::{Destination, Failure};
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
-use crate::setup::{Access, Machines};
-use cluster_client::setup::Ask;
+use crate::setup::{Machines, SshFlags};
+use cluster_client::setup::SetupRequest;
 
 /// Arguments of `cluster uninstall`.
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ pub(crate) struct Uninstall {
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]
-    access: Access,
+    access: SshFlags,
 }
 
 impl Uninstall {
@@ -33,15 +33,15 @@ impl Uninstall {
     /// have left.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (here, there): (Vec<_>, Vec<_>) = self.machines.into_iter().partition(|machine| machine.host == "here");
-        let mut each = Each::default();
-        for mut machine in Machines::reach(&there, &self.access).await?.unchecked() {
-            let removed = machine.ask(&Ask::Remove { force: self.force }).await;
-            each.note(removed.map_err(|failure| machine.name(failure)));
+        let mut each = BatchResults::default();
+        for mut machine in Machines::connect(&there, &self.access).await?.unchecked() {
+            let removed = machine.request(&SetupRequest::Remove { force: self.force }).await;
+            each.record(removed.map_err(|failure| machine.with_host_prefix(failure)));
             machine.link.close().await;
         }
         if !here.is_empty() {
-            each.note(cluster_install::uninstall(self.force, &|line| print::words(&line.text(""))).await);
+            each.record(cluster_install::uninstall(self.force, &|line| print::status(&line.text(""))).await);
         }
-        each.end()
+        each.finish()
     }
 }

@@ -4,7 +4,7 @@ use std::io::BufRead as _;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 
 use crate::{print, terminal};
 
@@ -22,21 +22,21 @@ pub(crate) struct Unlock {}
 impl Unlock {
     /// Reads the key without echoing it, unlocks the manager and waits until it has started.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let key = if terminal::is_input() { terminal::secret("Unlock key: ")? } else { piped()? };
-        answer(client.lock()?.unlock(pb::UnlockRequest { key })).await?;
-        started(client).await?;
-        print::words("ok  this manager is unlocked");
+        let key = if terminal::stdin_is_terminal() { terminal::read_secret("Unlock key: ")? } else { read_piped_key()? };
+        call_with_timeout(client.lock()?.unlock(pb::UnlockRequest { key })).await?;
+        wait_until_started(client).await?;
+        print::status("ok  this manager is unlocked");
         Ok(())
     }
 }
 
 /// Waits until a daemon that is no longer locked has finished starting.
-pub(super) async fn started(client: &Client) -> Result<(), Failure> {
-    client.again(true, async || answer(client.local()?.status(pb::StatusRequest {})).await).await.map(drop)
+pub(super) async fn wait_until_started(client: &Client) -> Result<(), Failure> {
+    client.reconnect(true, async || call_with_timeout(client.local()?.status(pb::StatusRequest {})).await).await.map(drop)
 }
 
 /// Reads the key from the first line of standard input.
-fn piped() -> Result<String, Failure> {
+fn read_piped_key() -> Result<String, Failure> {
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line)?;
     if line.trim().is_empty() {

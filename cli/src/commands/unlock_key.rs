@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 
 use crate::print;
 
@@ -18,7 +18,7 @@ pub(crate) struct UnlockKey {
 }
 
 /// Returns the advice that is printed with an unlock key.
-pub(super) fn advice() -> &'static str {
+pub(super) fn storage_advice() -> &'static str {
     "Store this key safely, and not on a manager's disk. To unlock a manager, run this on its host: cluster unlock"
 }
 
@@ -26,15 +26,15 @@ impl UnlockKey {
     /// Prints the key.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::GetUnlockKeyRequest { rotate: self.rotate, request_id: request_id() };
-        let found = answer(client.control().get_unlock_key(request)).await?;
+        let found = call_with_timeout(client.control().get_unlock_key(request)).await?;
         if self.rotate && !self.quiet {
-            print::words(
+            print::status(
                 "The unlock key was rotated. Keep the old key until every manager has \
              been online, because offline managers still need it.",
             );
         }
         if !self.quiet {
-            print::words(advice());
+            print::status(storage_advice());
         }
         print::data(&format!("{}\n", found.unlock_key))
     }

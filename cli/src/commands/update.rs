@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 
-use super::unlock_key::advice;
+use super::unlock_key::storage_advice;
 use crate::print;
 
 /// Arguments of `cluster update`.
@@ -40,15 +40,15 @@ impl Update {
             return Err(failure.fix("upgrade them first: cluster upgrade FILE").note("Nothing was changed."));
         }
         let request = pb::UpdateClusterRequest { autolock: self.autolock, node_timeout_ms, request_id: request_id() };
-        let updated = answer(client.control().update_cluster(request)).await?;
+        let updated = call_with_timeout(client.control().update_cluster(request)).await?;
         if node_timeout_ms.is_some() {
-            print::words(&format!("ok  a node is now marked as down after {:?} without a heartbeat", node_timeout(client).await?));
+            print::status(&format!("ok  a node is now marked as down after {:?} without a heartbeat", node_timeout(client).await?));
         }
         match (self.autolock, updated.unlock_key.as_str()) {
             (None, _) => {}
-            (Some(_), "") => print::words("ok  the managers encrypt their state at rest, and restart without an unlock key"),
+            (Some(_), "") => print::status("ok  the managers encrypt their state at rest, and restart without an unlock key"),
             (Some(_), key) => {
-                print::words(&format!("ok  autolock is enabled: a restarted manager must be unlocked\n{}", advice()));
+                print::status(&format!("ok  autolock is enabled: a restarted manager must be unlocked\n{}", storage_advice()));
                 print::data(&format!("{key}\n"))?;
             }
         }

@@ -8,8 +8,8 @@ use cluster_client::{Client, Failure, NodeView};
 use cluster_types::NodeState;
 
 use crate::print;
-use crate::render::paint::Paint;
-use crate::upgrade::{Build, Builds, Host};
+use crate::render::color::Colors;
+use crate::upgrade::{Binaries, Binary, HostUpgrade};
 
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, Args)]
@@ -37,19 +37,19 @@ impl Upgrade {
     /// Upgrades the workers, then the managers, and the leader last. Stops at the first node that
     /// does not become healthy.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let builds = Builds::read(&self.files)?;
+        let builds = Binaries::read(&self.files)?;
         let nodes = self.nodes(client).await?;
-        let chosen = choose(&nodes, &builds)?;
+        let chosen = choose_binaries(&nodes, &builds)?;
         let count = nodes.len();
         for (done, (node, build)) in nodes.into_iter().zip(chosen).enumerate() {
             let name = node.node.description.hostname.clone();
-            if let Err(failure) = Host::new(client, node).upgrade(build).await {
+            if let Err(failure) = HostUpgrade::new(client, node).upgrade(build).await {
                 let left = count - done - 1;
                 let note = format!("{done} of {count} nodes were upgraded; {left} were not attempted.");
                 return Err(Failure { what: format!("{name}: {}", failure.what), ..failure }.note(note));
             }
         }
-        print::raw_words(&format!("{}  {count} nodes are running the binary {}", Paint::stderr().good("ok"), builds.digests()));
+        print::raw_status(&format!("{}  {count} nodes are running the binary {}", Colors::stderr().success("ok"), builds.digests()));
         Ok(())
     }
 
@@ -62,20 +62,20 @@ impl Upgrade {
         if self.nodes.is_empty() {
             nodes = client.all().await?;
         }
-        nodes.sort_by_key(order);
+        nodes.sort_by_key(upgrade_order);
         Ok(nodes)
     }
 }
 
 /// Returns the sort key for the upgrade. Workers go first, so that a bad version fails there. The
 /// leader goes last, so that leadership changes only once.
-fn order(view: &NodeView) -> (bool, bool, String) {
+fn upgrade_order(view: &NodeView) -> (bool, bool, String) {
     (view.leader, view.node.is_manager(), view.node.description.hostname.clone())
 }
 
 /// Selects the binary for each node. Fails before anything is changed if a node is not ready or no
 /// binary matches its architecture.
-fn choose<'b>(nodes: &[NodeView], builds: &'b Builds) -> Result<Vec<&'b Build>, Failure> {
+fn choose_binaries<'b>(nodes: &[NodeView], builds: &'b Binaries) -> Result<Vec<&'b Binary>, Failure> {
     let name = |view: &NodeView| view.node.description.hostname.clone();
     let missing: Vec<String> = nodes.iter().filter(|view| view.node.status.state != NodeState::Ready).map(name).collect();
     if !missing.is_empty() {

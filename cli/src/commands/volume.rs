@@ -52,6 +52,6 @@ impl Volume {
 }
 
 /// Returns `NAME@NODE` if a node is given, and otherwise `NAME`.
-fn on(volume: &str, node: Option<&str>) -> String {
+fn qualified_name(volume: &str, node: Option<&str>) -> String {
     node.map_or_else(|| volume.to_owned(), |node| format!("{volume}@{node}"))
 }

@@ -3,7 +3,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, Look, ServiceView};
+use cluster_client::{Client, Failure, ServiceView, UsagePoller};
 
 use crate::print;
 use crate::render::output::Format;
@@ -33,14 +33,14 @@ pub(crate) struct Why {
 impl Why {
     /// Prints the explanation.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let request = pb::ExplainRequest { reference: self.reference.clone() };
         let mut explained = match client.read(client.control().explain(request)).await {
             Ok(explained) => explained,
             Err(failure) => return Err(client.suggest::<ServiceView>(&self.reference, failure).await),
         };
         if !explained.routes.is_empty() {
-            explained.routes.extend(why::ejections(&Look::at_routes(client, vec![explained.service_name.clone()]).await));
+            explained.routes.extend(why::ejections(&UsagePoller::sample_routes(client, vec![explained.service_name.clone()]).await));
         }
         print::data(&match self.format {
             Format::Table => why::text(&explained),

@@ -11,7 +11,7 @@ pub(crate) fn now() -> Timestamp {
 }
 
 /// Formats a duration with Docker's thresholds: `5 seconds`, `About a minute`, `3 days`.
-pub(crate) fn words(duration: Duration) -> String {
+pub(crate) fn humanize(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (minutes, hours) = (seconds / 60, (seconds + 1_800) / 3_600);
     match (seconds, minutes, hours) {
@@ -31,11 +31,11 @@ pub(crate) fn words(duration: Duration) -> String {
 
 /// Formats an age such as `5 seconds ago`. Returns an empty string for an unset timestamp.
 pub(crate) fn ago(at: Timestamp, now: Timestamp) -> String {
-    if at == Timestamp::default() { String::new() } else { format!("{} ago", words(now.since(at))) }
+    if at == Timestamp::default() { String::new() } else { format!("{} ago", humanize(now.since(at))) }
 }
 
 /// Formats an elapsed time: `1.2 s`, `45 s`, `2 m 5 s`.
-pub(crate) fn took(duration: Duration) -> String {
+pub(crate) fn format_elapsed(duration: Duration) -> String {
     match duration.as_secs() {
         0..10 => format!("{:.1} s", duration.as_secs_f64()),
         seconds @ 10..60 => format!("{seconds} s"),
@@ -62,9 +62,9 @@ mod tests {
             (86_400 * 100, "3 months"),
             (86_400 * 800, "2 years"),
         ] {
-            assert_eq!(words(Duration::from_secs(seconds)), expected);
+            assert_eq!(humanize(Duration::from_secs(seconds)), expected);
         }
-        assert_eq!(took(Duration::from_millis(1_234)), "1.2 s");
-        assert_eq!(took(Duration::from_secs(125)), "2 m 5 s");
+        assert_eq!(format_elapsed(Duration::from_millis(1_234)), "1.2 s");
+        assert_eq!(format_elapsed(Duration::from_secs(125)), "2 m 5 s");
     }
 }

@@ -2,30 +2,30 @@
 
 use cluster_client::{Cause, Failure};
 
-use super::paint::Paint;
-use super::plain::plain;
+use super::color::Colors;
+use super::sanitize::sanitize;
 use crate::spec::field::flag;
 
 /// Formats a failure as newline-terminated lines.
-pub(crate) fn error(failure: &Failure, paint: Paint) -> String {
+pub(crate) fn error(failure: &Failure, paint: Colors) -> String {
     let label = failure.code.as_ref().map_or_else(|| "error".to_owned(), |code| format!("error[{code}]"));
-    let (what, causes) = said(failure);
+    let (what, causes) = message_and_causes(failure);
     let mut what = what.lines();
-    let mut text = format!("{}: {}\n", paint.bad(&label), plain(what.next().unwrap_or_default()));
-    what.for_each(|line| text.push_str(&format!("  {}\n", plain(line))));
-    block(&mut text, "cause:", &causes);
-    block(&mut text, "fix:", &failure.fixes);
+    let mut text = format!("{}: {}\n", paint.error(&label), sanitize(what.next().unwrap_or_default()));
+    what.for_each(|line| text.push_str(&format!("  {}\n", sanitize(line))));
+    push_section(&mut text, "cause:", &causes);
+    push_section(&mut text, "fix:", &failure.fixes);
     if let Some(note) = &failure.note {
-        text.push_str(&format!("  {}\n", plain(note)));
+        text.push_str(&format!("  {}\n", sanitize(note)));
     }
     text
 }
 
 /// Returns the message and the causes. Invalid fields are named by their flags, and a single
 /// invalid field becomes the message itself.
-pub(crate) fn said(failure: &Failure) -> (String, Vec<String>) {
+pub(crate) fn message_and_causes(failure: &Failure) -> (String, Vec<String>) {
     let words = |cause: &Cause| match cause {
-        Cause::Words(words) => words.clone(),
+        Cause::Message(words) => words.clone(),
         Cause::Field(problem) => format!("{}: {}", flag(&problem.field), problem.reason),
     };
     let mut causes: Vec<String> = failure.causes.iter().map(words).collect();
@@ -36,9 +36,9 @@ pub(crate) fn said(failure: &Failure) -> (String, Vec<String>) {
     }
 }
 
-fn block(text: &mut String, label: &str, lines: &[String]) {
+fn push_section(text: &mut String, label: &str, lines: &[String]) {
     let label = std::iter::once(label).chain(std::iter::repeat(""));
     for (label, line) in label.zip(lines.iter().flat_map(|line| line.lines())) {
-        text.push_str(&format!("  {label:<6} {}\n", plain(line)));
+        text.push_str(&format!("  {label:<6} {}\n", sanitize(line)));
     }
 }

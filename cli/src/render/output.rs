@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use clap::{Args, ValueEnum};
 use cluster_client::Failure;
 
-use super::plain::plain;
 use super::row::Row;
+use super::sanitize::sanitize;
 use super::table::table;
-use super::template::{Shape, shape};
+use super::template::{OutputFormat, parse_format};
 use crate::print;
 
 /// An output format.
@@ -26,8 +26,8 @@ pub(crate) enum Format {
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct ListFlags {
     /// Output format: table, json, or a template such as '{{.Name}}'
-    #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
-    pub(crate) format: Shape,
+    #[arg(long, value_parser = parse_format, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
+    pub(crate) format: OutputFormat,
     /// Only show IDs
     #[arg(short, long)]
     pub(crate) quiet: bool,
@@ -48,7 +48,7 @@ impl ListFlags {
     /// Prints the list. On a terminal it is truncated to the terminal's width, unless `--no-trunc`
     /// is set.
     pub(crate) fn show<R: Row>(&self, rows: &[R]) -> Result<(), Failure> {
-        if let (Shape::Template(template), Some(row)) = (&self.format, rows.first()) {
+        if let (OutputFormat::Template(template), Some(row)) = (&self.format, rows.first()) {
             template.check(&row.json())?;
         }
         let width = terminal_size::terminal_size_of(std::io::stdout()).map(|(width, _)| usize::from(width.0));
@@ -61,16 +61,16 @@ impl ListFlags {
             return rows.iter().map(|row| format!("{}\n", row.id())).collect();
         }
         match &self.format {
-            Shape::Json => rows.iter().map(|row| format!("{}\n", row.json())).collect(),
-            Shape::Template(template) => template.print(&rows.iter().map(Row::json).collect::<Vec<_>>()),
-            Shape::Table => self.table(rows, width),
+            OutputFormat::Json => rows.iter().map(|row| format!("{}\n", row.json())).collect(),
+            OutputFormat::Template(template) => template.print(&rows.iter().map(Row::json).collect::<Vec<_>>()),
+            OutputFormat::Table => self.table(rows, width),
         }
     }
 
     fn table<R: Row>(&self, rows: &[R], width: Option<usize>) -> String {
         let mut cells: Vec<Vec<String>> = rows.iter().map(|row| row.cells(self.no_trunc)).collect();
         if let (Some(width), Some(column)) = (width, R::HEADINGS.iter().position(|heading| *heading == R::ELASTIC)) {
-            fit(R::HEADINGS, &mut cells, column, width);
+            shrink_column(R::HEADINGS, &mut cells, column, width);
         }
         let shown = |(column, heading): &(usize, &&str)| {
             !R::OPTIONAL.contains(heading) || cells.iter().any(|row| row.get(*column).is_some_and(|cell| !cell.is_empty()))
@@ -80,11 +80,11 @@ impl ListFlags {
         let pick = |row: Vec<String>| columns.iter().filter_map(|column| row.get(*column).cloned()).collect();
         let text = table(&headings, &cells.into_iter().map(pick).collect::<Vec<_>>());
         // Each row is exactly one line, so its detail lines can be inserted after that line.
-        let below = std::iter::once(Vec::new()).chain(rows.iter().map(|row| row.below(self.no_trunc)));
+        let below = std::iter::once(Vec::new()).chain(rows.iter().map(|row| row.detail_lines(self.no_trunc)));
         let mut all = String::new();
         for (line, below) in text.lines().zip(below) {
             all.push_str(&format!("{line}\n"));
-            below.iter().for_each(|line| all.push_str(&format!("{}\n", cut(&plain(line), width.unwrap_or(usize::MAX)))));
+            below.iter().for_each(|line| all.push_str(&format!("{}\n", truncate(&sanitize(line), width.unwrap_or(usize::MAX)))));
         }
         all
     }
@@ -103,22 +103,22 @@ pub(crate) fn filters<'f>(given: &'f [(String, String)], known: &[&str]) -> Resu
 }
 
 /// The minimum width to which the elastic column is shrunk.
-const LEAST: usize = 20;
+const MIN_ELASTIC_WIDTH: usize = 20;
 
 /// Truncates one column so that the table is at most `width` characters wide.
-fn fit(headings: &[&str], cells: &mut [Vec<String>], column: usize, width: usize) {
+fn shrink_column(headings: &[&str], cells: &mut [Vec<String>], column: usize, width: usize) {
     let widest = |place: usize, heading: &str| {
         let cells = cells.iter().filter_map(|row| row.get(place)).map(|cell| cell.chars().count());
         cells.chain([heading.len()]).max().unwrap_or_default()
     };
     let others: usize =
         headings.iter().enumerate().filter(|(place, _)| *place != column).map(|(place, heading)| widest(place, heading) + 3).sum();
-    let room = width.saturating_sub(others).max(LEAST);
-    cells.iter_mut().filter_map(|row| row.get_mut(column)).for_each(|cell| *cell = cut(cell, room));
+    let room = width.saturating_sub(others).max(MIN_ELASTIC_WIDTH);
+    cells.iter_mut().filter_map(|row| row.get_mut(column)).for_each(|cell| *cell = truncate(cell, room));
 }
 
 /// Truncates `text` to `most` characters, ending with an ellipsis if it was too long.
-fn cut(text: &str, most: usize) -> String {
+fn truncate(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();
     }

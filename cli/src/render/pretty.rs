@@ -1,16 +1,16 @@
 //! Human-readable descriptions of services and nodes, for `inspect --pretty` and `rollout status`.
 
 use cluster_client::{NodeView, ServiceView, node_loss, rfc3339};
-use cluster_types::bytes::print_bytes;
-use cluster_types::reach::reaches;
+use cluster_types::bytes::format_bytes;
+use cluster_types::privileges::service_host_access;
 use cluster_types::{FailureAction, HealthSpec, HealthTest, ServiceMode, Timestamp, UpdateConfig, UpdateOrder, UpdateState};
 
 use super::age;
-use super::plain::plain;
 use super::row::{node_availability, node_state, ports, scaled, service_state};
+use super::sanitize::sanitize;
 
 /// The maximum number of revisions or job runs shown.
-const SHOWN: usize = 3;
+const MAX_HISTORY_ENTRIES: usize = 3;
 
 type Lines = Vec<(&'static str, String)>;
 
@@ -25,10 +25,10 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     job(&mut lines, view, now);
     lines.push(("image", spec.task.container.image.clone()));
     checks(&mut lines, view);
-    lines.extend(reaches(spec).into_iter().map(|what| ("host access", what)));
+    lines.extend(service_host_access(spec).into_iter().map(|what| ("host access", what)));
     placement(&mut lines, view);
     resources(&mut lines, view);
-    some(&mut lines, "ports", ports(&service.endpoint.ports));
+    push_nonempty(&mut lines, "ports", ports(&service.endpoint.ports));
     lines.extend(spec.routes.iter().map(|route| ("route", route.to_string())));
     if !spec.mode.is_job() {
         lines.push(("updates", config(&spec.update)));
@@ -36,7 +36,7 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     }
     update(&mut lines, view, now);
     history(&mut lines, view, now);
-    lines.extend(view.troubles().map(|trouble| ("warning", trouble.lines().collect::<Vec<_>>().join("; "))));
+    lines.extend(view.warnings().map(|trouble| ("warning", trouble.lines().collect::<Vec<_>>().join("; "))));
     text(&lines)
 }
 
@@ -47,15 +47,15 @@ pub(crate) fn node(view: &NodeView, now: Timestamp) -> String {
     lines.extend(node.spec.labels.iter().map(|(key, value)| ("label", format!("{key}={value}"))));
     let since = age::ago(node.status.since, now).to_lowercase();
     lines.push(("state", format!("{}, {since}", node_state(node.status.state)).trim_end_matches(", ").to_owned()));
-    some(&mut lines, "state", node.status.message.clone());
+    push_nonempty(&mut lines, "state", node.status.message.clone());
     lines.push(("available", node_availability(node.spec.availability).to_owned()));
     let manager = view.manager_status().to_lowercase();
     lines.push(("role", if manager.is_empty() { "worker".to_owned() } else { format!("manager, {manager}") }));
-    some(&mut lines, "address", node.status.address.clone());
+    push_nonempty(&mut lines, "address", node.status.address.clone());
     lines.push(("platform", format!("{}/{}", description.platform.os, description.platform.arch)));
-    some(&mut lines, "resources", amounts(description.capacity.nano_cpus, description.capacity.memory));
+    push_nonempty(&mut lines, "resources", amounts(description.capacity.nano_cpus, description.capacity.memory));
     lines.push(("version", description.version.clone()));
-    some(&mut lines, "warning", node.network.trouble.clone().unwrap_or_default());
+    push_nonempty(&mut lines, "warning", node.network.trouble.clone().unwrap_or_default());
     text(&lines)
 }
 
@@ -74,24 +74,24 @@ fn text(lines: &Lines) -> String {
         // A label is printed only before the first of its lines.
         for line in value.lines() {
             let shown = if *label == last { "" } else { label };
-            text.push_str(&format!("{shown:<12} {}\n", plain(line)));
+            text.push_str(&format!("{shown:<12} {}\n", sanitize(line)));
             last = label;
         }
     }
     text
 }
 
-fn some(lines: &mut Lines, label: &'static str, value: String) {
+fn push_nonempty(lines: &mut Lines, label: &'static str, value: String) {
     if !value.is_empty() {
         lines.push((label, value));
     }
 }
 
 fn mode(view: &ServiceView) -> String {
-    let word = view.spec().mode.word();
+    let word = view.spec().mode.as_str();
     let (completed, wanted) = view.completions;
     match view.spec().mode {
-        ServiceMode::Replicated { .. } | ServiceMode::Global => format!("{word}, {}/{} running", view.running, view.goal()),
+        ServiceMode::Replicated { .. } | ServiceMode::Global => format!("{word}, {}/{} running", view.running, view.desired_tasks()),
         ServiceMode::ReplicatedJob { max_concurrent, .. } => {
             format!("{word}, {completed}/{wanted} completed, {} of at most {max_concurrent} running", view.running)
         }
@@ -101,17 +101,18 @@ fn mode(view: &ServiceView) -> String {
 
 fn job(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
     if let Some(schedule) = &view.spec().schedule {
-        lines.push(("schedule", format!("{} ({}), overlap: {}", schedule.cron, schedule.time_zone, json_word(&schedule.overlap))));
+        lines.push(("schedule", format!("{} ({}), overlap: {}", schedule.cron, schedule.time_zone, serialized_name(&schedule.overlap))));
     }
     let Some(job) = &view.service.job else { return };
     if let Some(next) = job.next {
-        lines.push(("next run", format!("{}, in {}", rfc3339(next), age::words(next.since(now)).to_lowercase())));
+        lines.push(("next run", format!("{}, in {}", rfc3339(next), age::humanize(next.since(now)).to_lowercase())));
     }
     if job.iteration > 0 {
-        let end = job.ended.map_or("still running".to_owned(), |ended| format!("ended after {}", age::took(ended.since(job.started))));
+        let end =
+            job.ended.map_or("still running".to_owned(), |ended| format!("ended after {}", age::format_elapsed(ended.since(job.started))));
         lines.push(("runs", format!("{}: started {}, {end}", job.iteration, age::ago(job.started, now).to_lowercase())));
     }
-    for run in job.runs.iter().rev().take(SHOWN) {
+    for run in job.runs.iter().rev().take(MAX_HISTORY_ENTRIES) {
         let began = age::ago(run.started, now).to_lowercase();
         let number = if run.iteration == 0 { "-".to_owned() } else { run.iteration.to_string() };
         lines.push(("runs", format!("{number}: started {began}, {}, {}/{} completed", run.outcome, run.completed, run.wanted)));
@@ -133,7 +134,7 @@ fn check(check: &HealthSpec) -> String {
         HealthTest::Cmd(command) => command.join(" "),
         HealthTest::CmdShell(line) => line.clone(),
     };
-    let time = |label: &str, time: Option<std::time::Duration>| time.map(|time| format!(", {label} {}", age::took(time)));
+    let time = |label: &str, time: Option<std::time::Duration>| time.map(|time| format!(", {label} {}", age::format_elapsed(time)));
     let parts = [
         time("every", check.interval),
         time("timeout", check.timeout),
@@ -155,28 +156,28 @@ fn placement(lines: &mut Lines, view: &ServiceView) {
         lines.push(("placement", format!("at most {} per node", placement.max_per_node)));
     }
     if placement.ranking != cluster_types::Ranking::default() {
-        lines.push(("placement", format!("ranking: {}", json_word(&placement.ranking))));
+        lines.push(("placement", format!("ranking: {}", serialized_name(&placement.ranking))));
     }
     if placement.auto_rebalance {
         lines.push(("placement", "rebalance when nodes join".to_owned()));
     }
-    if task.on_node_lost != cluster_types::NodeLoss::default() {
+    if task.on_node_lost != cluster_types::NodeLossPolicy::default() {
         lines.push(("placement", format!("on node loss: {}", node_loss(task.on_node_lost))));
     }
 }
 
 fn resources(lines: &mut Lines, view: &ServiceView) {
     let task = &view.spec().task;
-    some(lines, "reserves", amounts(task.reservation.nano_cpus, task.reservation.memory));
-    some(lines, "limits", amounts(task.limits.nano_cpus, task.limits.memory));
-    some(lines, "generic", task.generic.iter().map(|(kind, count)| format!("{kind}={count}")).collect::<Vec<_>>().join(", "));
+    push_nonempty(lines, "reserves", amounts(task.reservation.nano_cpus, task.reservation.memory));
+    push_nonempty(lines, "limits", amounts(task.limits.nano_cpus, task.limits.memory));
+    push_nonempty(lines, "generic", task.generic.iter().map(|(kind, count)| format!("{kind}={count}")).collect::<Vec<_>>().join(", "));
 }
 
 /// Formats resources, such as `2 CPUs, 4 GiB`.
 fn amounts(nano_cpus: u64, memory: u64) -> String {
     #[expect(clippy::cast_precision_loss, reason = "only used for display")]
     let cpus = (nano_cpus > 0).then(|| format!("{} CPUs", nano_cpus as f64 / 1e9));
-    let memory = (memory > 0).then(|| print_bytes(memory));
+    let memory = (memory > 0).then(|| format_bytes(memory));
     cpus.into_iter().chain(memory).collect::<Vec<_>>().join(", ")
 }
 
@@ -188,8 +189,8 @@ fn config(config: &UpdateConfig) -> String {
         FailureAction::Continue => "continue",
         FailureAction::Rollback => "roll back",
     };
-    let delay = if config.delay.is_zero() { String::new() } else { format!(", delay {}", age::took(config.delay)) };
-    let monitor = age::took(config.monitor);
+    let delay = if config.delay.is_zero() { String::new() } else { format!(", delay {}", age::format_elapsed(config.delay)) };
+    let monitor = age::format_elapsed(config.monitor);
     format!("{at_once}, {order}{delay}, monitor {monitor}, on failures above {}: {action}", config.max_failure_ratio)
 }
 
@@ -200,8 +201,8 @@ fn update(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
     };
     let since = age::ago(update.completed.unwrap_or(update.started), now).to_lowercase();
     let verb = if update.completed.is_some() { "" } else { "started " };
-    lines.push(("update", format!("{}, {verb}{since}", update.state.word().replace('_', " "))));
-    some(lines, "update", update.detail().to_owned());
+    lines.push(("update", format!("{}, {verb}{since}", update.state.as_str().replace('_', " "))));
+    push_nonempty(lines, "update", update.detail().to_owned());
     if update.failed > 0 {
         lines.push(("update", format!("{} of {} replicas failed", update.failed, update.places)));
     }
@@ -216,7 +217,7 @@ fn update(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
 }
 
 fn history(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
-    for revision in view.service.history.iter().rev().take(SHOWN) {
+    for revision in view.service.history.iter().rev().take(MAX_HISTORY_ENTRIES) {
         let restores = revision.restores.map(|number| format!(", restores {number}")).unwrap_or_default();
         let message = &revision.author.message;
         let message = if message.is_empty() { String::new() } else { format!(": {}", message.lines().collect::<Vec<_>>().join("; ")) };
@@ -227,6 +228,6 @@ fn history(lines: &mut Lines, view: &ServiceView, now: Timestamp) {
 }
 
 /// Returns the string that `value` serializes to in JSON.
-fn json_word(value: &impl serde::Serialize) -> String {
+fn serialized_name(value: &impl serde::Serialize) -> String {
     serde_json::to_value(value).ok().and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use cluster_api::pb;
 use cluster_types::UpdateState;
 use serde_json::{Value, json};
 
-use super::plain::plain;
+use super::sanitize::sanitize;
 use super::table::table;
 
 /// Formats the preview as text.
@@ -26,14 +26,14 @@ pub(crate) fn text(name: &str, previewed: &pb::PreviewServiceResponse) -> String
     let waiting =
         |of: &pb::Waiting| format!("{}: {}", tasks(of.tasks, "would wait", "would wait"), of.reason.lines().collect::<Vec<_>>().join("; "));
     lines.extend(previewed.waiting.iter().map(waiting));
-    lines.extend(update(previewed).and_then(by_itself).map(str::to_owned));
+    lines.extend(update(previewed).and_then(update_note).map(str::to_owned));
     if !previewed.settles {
         lines.push("the change would not converge soon: these figures cover only its first steps".to_owned());
     }
     if previewed.version > 0 && previewed.never.is_empty() {
         lines.push(format!("to apply exactly this change, add: --check-version {}", previewed.version));
     }
-    lines.iter().map(|line| format!("{}\n", plain(line).trim_end())).collect()
+    lines.iter().map(|line| format!("{}\n", sanitize(line).trim_end())).collect()
 }
 
 /// Formats the preview as JSON. Unset fields are null.
@@ -48,7 +48,7 @@ pub(crate) fn object(name: &str, previewed: &pb::PreviewServiceResponse) -> Valu
         "Nodes": previewed.nodes.iter().map(node).collect::<Vec<_>>(),
         "Kept": previewed.kept,
         "Waiting": previewed.waiting.iter().map(waiting).collect::<Vec<_>>(),
-        "Update": update(previewed).map(UpdateState::word),
+        "Update": update(previewed).map(UpdateState::as_str),
         "Settles": previewed.settles,
         "Never": previewed.never,
     })
@@ -77,7 +77,7 @@ fn tasks(count: u64, one: &str, many: &str) -> String {
 }
 
 /// Explains why the update would stop early. Returns `None` if it would complete.
-fn by_itself(state: UpdateState) -> Option<&'static str> {
+fn update_note(state: UpdateState) -> Option<&'static str> {
     match state {
         UpdateState::Canary => Some("the update would start its canaries, then wait to be promoted"),
         UpdateState::Paused | UpdateState::RollbackPaused => Some("the update would pause"),

@@ -6,7 +6,7 @@ mod context;
 mod disk;
 mod docker_client;
 mod image;
-mod load;
+mod image_history;
 mod login;
 mod network;
 mod node;
@@ -15,16 +15,16 @@ mod revision;
 mod route;
 mod service;
 mod stack;
-mod step;
 mod task;
 mod token;
-mod value;
+mod usage;
+mod versioned_file;
 mod volume;
 
 pub(crate) use context::ContextRow;
-pub(crate) use disk::{HoldingRow, PartRow};
+pub(crate) use disk::{DiskItemRow, DiskSummaryRow};
 pub(crate) use image::ImageRow;
-pub(crate) use load::{LoadRow, StatsRow};
+pub(crate) use image_history::ImageHistoryRow;
 pub(crate) use login::LoginRow;
 pub(crate) use node::{availability as node_availability, state as node_state};
 pub(crate) use ports::ports;
@@ -32,8 +32,8 @@ pub(crate) use revision::{RevisionRow, scaled, short_pin};
 pub(crate) use route::RouteRow;
 pub(crate) use service::{ServiceRow, state as service_state, warning as service_warning};
 pub(crate) use stack::StackRow;
-pub(crate) use step::StepRow;
 pub(crate) use task::{TaskRow, error as task_error};
+pub(crate) use usage::{StatsRow, UsageRow};
 
 /// An item that can be printed in a list.
 pub(crate) trait Row {
@@ -56,18 +56,18 @@ pub(crate) trait Row {
     fn json(&self) -> serde_json::Value;
 
     /// Returns extra lines to print below the row in a table.
-    fn below(&self, _no_trunc: bool) -> Vec<String> {
+    fn detail_lines(&self, _no_trunc: bool) -> Vec<String> {
         Vec::new()
     }
 }
 
 /// Truncates an ID for display in a table.
-fn short(id: &str, no_trunc: bool) -> String {
+fn short_id(id: &str, no_trunc: bool) -> String {
     if no_trunc { id.to_owned() } else { id.chars().take(12).collect() }
 }
 
 /// Capitalizes the first letter, as Docker does for states.
-pub(crate) fn capital(word: &str) -> String {
+pub(crate) fn capitalize(word: &str) -> String {
     let mut characters = word.chars();
     characters.next().map(|first| first.to_uppercase().chain(characters).collect()).unwrap_or_default()
 }

@@ -3,8 +3,8 @@
 use cluster_api::pb;
 use cluster_api::pb::stack_step::Deed;
 
-use super::plain::plain;
 use super::row::short_pin;
+use super::sanitize::sanitize;
 
 /// Lists the resources that would change, with their changed fields.
 pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
@@ -29,7 +29,7 @@ pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
         lines.push(format!("  {sign} {} {}", step.noun, step.name));
         lines.extend(step.fields.iter().map(field));
     }
-    lines.iter().map(|line| format!("{}\n", plain(line).trim_end())).collect()
+    lines.iter().map(|line| format!("{}\n", sanitize(line).trim_end())).collect()
 }
 
 fn field(change: &pb::FieldChange) -> String {

@@ -3,7 +3,7 @@
 
 use comfy_table::{ColumnConstraint, ContentArrangement, Table, presets};
 
-use super::plain::plain;
+use super::sanitize::sanitize;
 
 /// Formats a table with a trailing newline. Without rows, only the headings are printed.
 pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
@@ -11,7 +11,7 @@ pub(crate) fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(headings);
     for row in rows {
-        table.add_row(row.iter().map(|cell| plain(cell).into_owned()));
+        table.add_row(row.iter().map(|cell| sanitize(cell).into_owned()));
     }
     for column in table.column_iter_mut() {
         column.set_padding((0, 3));

@@ -5,12 +5,12 @@
 use cluster_client::Failure;
 use serde_json::Value;
 
-use super::plain::plain;
+use super::sanitize::sanitize;
 use super::table::table;
 
 /// How a list or an object is printed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) enum Shape {
+pub(crate) enum OutputFormat {
     /// A table for lists, or an indented JSON array for `inspect`.
     #[default]
     Table,
@@ -20,7 +20,7 @@ pub(crate) enum Shape {
     Template(Template),
 }
 
-impl Shape {
+impl OutputFormat {
     /// Formats complete objects, as for `inspect`.
     pub(crate) fn print(&self, objects: &[Value]) -> String {
         match self {
@@ -47,11 +47,11 @@ enum Part {
 }
 
 /// Parses the value of `--format`.
-pub(crate) fn shape(text: &str) -> Result<Shape, String> {
+pub(crate) fn parse_format(text: &str) -> Result<OutputFormat, String> {
     match text {
-        "" | "table" => Ok(Shape::Table),
-        "json" => Ok(Shape::Json),
-        text if text.contains("{{") => template(text).map(Shape::Template),
+        "" | "table" => Ok(OutputFormat::Table),
+        "json" => Ok(OutputFormat::Json),
+        text if text.contains("{{") => template(text).map(OutputFormat::Template),
         other => Err(format!("invalid format `{other}`: use table, json or a template such as '{{{{.Name}}}}'")),
     }
 }
@@ -63,14 +63,14 @@ fn template(text: &str) -> Result<Template, String> {
     while let Some((before, after)) = rest.split_once("{{") {
         let (field, after) = after.split_once("}}").ok_or_else(|| format!("`{{{{{after}` is not closed: use the form '{{{{.Name}}}}'"))?;
         parts.extend((!before.is_empty()).then(|| Part::Text(before.to_owned())));
-        parts.push(field_of(field.trim())?);
+        parts.push(parse_field(field.trim())?);
         rest = after;
     }
     parts.extend((!rest.is_empty()).then(|| Part::Text(rest.to_owned())));
     Ok(Template { parts, is_table })
 }
 
-fn field_of(text: &str) -> Result<Part, String> {
+fn parse_field(text: &str) -> Result<Part, String> {
     let (json, path) = text.strip_prefix("json ").map_or((false, text), |path| (true, path.trim()));
     let word = |key: &str| !key.is_empty() && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     match path.strip_prefix('.') {
@@ -121,7 +121,7 @@ impl Template {
             Part::Text(text) => text.clone(),
             Part::Field(path, json) => {
                 let found = path.iter().try_fold(object, |value, key| value.get(key));
-                found.map_or_else(|| "<no value>".to_owned(), |value| if *json { value.to_string() } else { word(value) })
+                found.map_or_else(|| "<no value>".to_owned(), |value| if *json { value.to_string() } else { format_like_go(value) })
             }
         };
         self.parts.iter().map(text).collect()
@@ -129,13 +129,13 @@ impl Template {
 }
 
 /// Formats a value as Go's templates do.
-fn word(value: &Value) -> String {
+fn format_like_go(value: &Value) -> String {
     match value {
-        Value::String(text) => plain(text).into_owned(),
+        Value::String(text) => sanitize(text).into_owned(),
         Value::Null => "<no value>".to_owned(),
-        Value::Array(items) => format!("[{}]", items.iter().map(word).collect::<Vec<_>>().join(" ")),
+        Value::Array(items) => format!("[{}]", items.iter().map(format_like_go).collect::<Vec<_>>().join(" ")),
         Value::Object(fields) => {
-            format!("map[{}]", fields.iter().map(|(key, value)| format!("{key}:{}", word(value))).collect::<Vec<_>>().join(" "))
+            format!("map[{}]", fields.iter().map(|(key, value)| format!("{key}:{}", format_like_go(value))).collect::<Vec<_>>().join(" "))
         }
         other => other.to_string(),
     }
@@ -152,8 +152,8 @@ mod tests {
             json!({ "Name": "web", "Replicas": 3, "Spec": { "Labels": { "a": "b" }, "Args": ["x", "y"] } }),
             json!({ "Name": "database", "Replicas": 1, "Spec": {} }),
         ];
-        match shape(text)? {
-            Shape::Template(template) => {
+        match parse_format(text)? {
+            OutputFormat::Template(template) => {
                 template.check(&objects[0]).map_err(|failure| format!("{}; {}", failure.what, failure.fixes.join(" ")))?;
                 Ok(template.print(&objects))
             }
@@ -174,7 +174,7 @@ mod tests {
     fn what_is_no_plain_field_is_refused_with_what_is_there() {
         assert_eq!(print("{{.Nmae}}").unwrap_err(), "unknown field .Nmae; use one of: Name, Replicas, Spec");
         for wrong in ["{{range .Spec}}{{end}}", "{{len .Name}}", "{{.Name", "{{}}", "wide"] {
-            assert!(shape(wrong).is_err(), "{wrong}");
+            assert!(parse_format(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -10,17 +10,17 @@ use cluster_api::pb;
 use cluster_api::{ApiError, FieldError};
 use cluster_client::{BlockView, Failure, NetworkView, NodeView, ServiceView, TaskView};
 use cluster_types::{
-    Author, Availability, BlockOwner, ContainerSpec, ContainerStatus, DEFAULT_NETWORK, DesiredState, Endpoint, EndpointAffinity,
-    ManagerSeat, Meta, Mount, MountKind, Network, NetworkAttachment, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork,
-    NodeSpec, NodeState, NodeStatus, Platform, Protocol, PublishMode, PublishedPort, Reservation, Role, Service, ServiceId, ServiceMode,
+    Author, Availability, BlockOwner, ContainerSpec, ContainerStatus, DEFAULT_NETWORK, DesiredState, Endpoint, EndpointAffinity, Meta,
+    Mount, MountKind, Network, NetworkAttachment, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeState,
+    NodeStatus, Platform, Protocol, PublishMode, PublishedPort, RaftMember, Reservation, Role, Service, ServiceId, ServiceMode,
     ServiceSpec, Task, TaskAddress, TaskId, TaskSpec, TaskState, TaskStatus, Timestamp, Version,
 };
 
+use super::color::Colors;
 use super::error::error;
 use super::output::ListFlags;
-use super::paint::Paint;
 use super::row::{ImageRow, Row, ServiceRow, TaskRow};
-use super::template::Shape;
+use super::template::OutputFormat;
 use crate::commands::{init, status};
 
 const NOW: Timestamp = Timestamp(1_764_000_100_000);
@@ -55,7 +55,7 @@ pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -
                 ..NodeDescription::default()
             },
             status: NodeStatus { state, message: String::new(), address: "10.0.0.1".into(), since: ago(60), ..NodeStatus::default() },
-            manager: seat.then_some(ManagerSeat { raft_id: 3, address }),
+            manager: seat.then_some(RaftMember { raft_id: 3, address }),
             number: u16::try_from(number).ok(),
             network: NodeNetwork::default(),
         },
@@ -173,24 +173,24 @@ fn tasks() -> Vec<TaskRow> {
     TaskRow::rows(tasks, NOW)
 }
 
-fn flags(format: Shape, quiet: bool) -> ListFlags {
+fn flags(format: OutputFormat, quiet: bool) -> ListFlags {
     ListFlags { format, quiet, ..ListFlags::default() }
 }
 
 #[test]
 fn nodes_are_listed() {
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&nodes(), None), @r"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&nodes(), None), @r"
     ID               HOSTNAME             STATUS         AVAILABILITY   MANAGER STATUS   VERSION
     25xzpakkg8t3 *   n1                   Ready          Active         Leader           0.1.0
     25xzpakkg8t3     n2                   Down           Active         Unreachable      0.1.0
     25xzpakkg8t3     worker-\x1b[31mred   Disconnected   Active                          0.1.0
     ");
-    insta::assert_snapshot!(flags(Shape::Json, false).text(&nodes(), None), @r#"
+    insta::assert_snapshot!(flags(OutputFormat::Json, false).text(&nodes(), None), @r#"
     {"Availability":"Active","EngineVersion":"0.1.0","Generic":"","Hostname":"n1","ID":"25xzpakkg8t3jf8j7ihzy43l1","ManagerStatus":"Leader","Self":true,"Status":"Ready"}
     {"Availability":"Active","EngineVersion":"0.1.0","Generic":"","Hostname":"n2","ID":"25xzpakkg8t3jf8j7ihzy43l2","ManagerStatus":"Unreachable","Self":false,"Status":"Down"}
     {"Availability":"Active","EngineVersion":"0.1.0","Generic":"","Hostname":"worker-\u001b[31mred","ID":"25xzpakkg8t3jf8j7ihzy43l3","ManagerStatus":"","Self":false,"Status":"Disconnected"}
     "#);
-    insta::assert_snapshot!(flags(Shape::Table, true).text(&nodes(), None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, true).text(&nodes(), None), @"
     25xzpakkg8t3jf8j7ihzy43l1
     25xzpakkg8t3jf8j7ihzy43l2
     25xzpakkg8t3jf8j7ihzy43l3
@@ -199,27 +199,27 @@ fn nodes_are_listed() {
 
 #[test]
 fn services_are_listed() {
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&services(), None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&services(), None), @"
     ID             NAME    MODE         REPLICAS   STATE      IMAGE          PORTS
     314dzessmqqc   web     replicated   3/5        degraded   shop/web:1.9   *:30000->80/tcp
     314dzessmqqc   agent   global       2/2        ok         shop/web:1.9   *:30000->80/tcp
     ");
-    insta::assert_snapshot!(flags(Shape::Json, false).text(&services(), None), @r#"
+    insta::assert_snapshot!(flags(OutputFormat::Json, false).text(&services(), None), @r#"
     {"ID":"314dzessmqqc5lby3bhzxcxtf","Image":"shop/web:1.9","Mode":"replicated","Name":"web","Ports":"*:30000->80/tcp","Replicas":"3/5","State":"degraded"}
     {"ID":"314dzessmqqc5lby3bhzxcxtf","Image":"shop/web:1.9","Mode":"global","Name":"agent","Ports":"*:30000->80/tcp","Replicas":"2/2","State":"ok"}
     "#);
-    insta::assert_snapshot!(flags(Shape::Table, false).text::<ServiceRow>(&[], None), @"ID   NAME   MODE   REPLICAS   STATE   IMAGE   PORTS");
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text::<ServiceRow>(&[], None), @"ID   NAME   MODE   REPLICAS   STATE   IMAGE   PORTS");
 }
 
 #[test]
 fn networks_are_listed() {
     let networks = [network("back"), network("default")];
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&networks, None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&networks, None), @"
     NETWORK ID     NAME      DRIVER    SCOPE   SUBNET
     1omfro7zwmum   back      overlay   swarm   10.210.0.0/20
     000000000000   default   overlay   swarm   10.210.0.0/20
     ");
-    insta::assert_snapshot!(flags(Shape::Json, false).text(&networks, None), @r#"
+    insta::assert_snapshot!(flags(OutputFormat::Json, false).text(&networks, None), @r#"
     {"CreatedAt":"2025-11-24T16:00:00Z","Driver":"overlay","ID":"1omfro7zwmumr3umxudzyj6sc","IPv4":"true","IPv6":"false","Internal":"false","Labels":"team=shop,tier=back","Name":"back","Scope":"swarm","Subnet":"10.210.0.0/20"}
     {"CreatedAt":"2025-11-24T16:00:00Z","Driver":"overlay","ID":"0000000000000000000000001","IPv4":"true","IPv6":"false","Internal":"false","Labels":"team=shop,tier=back","Name":"default","Scope":"swarm","Subnet":"10.210.0.0/20"}
     "#);
@@ -227,7 +227,7 @@ fn networks_are_listed() {
 
 #[test]
 fn inspect_of_a_network_has_dockers_keys_and_who_uses_it() {
-    insta::assert_snapshot!(Shape::Table.print(&[network("back").inspect(&nodes())]), @r#"
+    insta::assert_snapshot!(OutputFormat::Table.print(&[network("back").inspect(&nodes())]), @r#"
     [
       {
         "Attachable": true,
@@ -313,14 +313,14 @@ fn what_a_service_and_a_node_did_not_get_is_shown() {
 
 #[test]
 fn tasks_are_listed_with_their_history() {
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&tasks(), None), @r"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&tasks(), None), @r"
     ID             NAME        IMAGE          NODE   DESIRED STATE   CURRENT STATE            ERROR                            PORTS
     51vbb0nzpwjw   web.1       shop/web:1.9   n1     Shutdown        Rejected 5 seconds ago   image shop/web:1.9: not found
     51vbb0nzpwjw    \_ web.1   shop/web:1.9   n1     Running         Running 5 seconds ago
     51vbb0nzpwjw    \_ web.1   shop/web:1.9   n1     Shutdown        Failed 5 seconds ago     exit code 1
     51vbb0nzpwjw   web.2       shop/web:1.9          Running         Pending 5 seconds ago    n1: 800 MiB short; n2: drained
     ");
-    insta::assert_snapshot!(flags(Shape::Json, false).text(&tasks(), None), @r#"
+    insta::assert_snapshot!(flags(OutputFormat::Json, false).text(&tasks(), None), @r#"
     {"CurrentState":"Rejected 5 seconds ago","DesiredState":"Shutdown","Error":"image shop/web:1.9: not found","ExitCode":null,"Health":null,"ID":"51vbb0nzpwjw9bjwtj5zvlkd5","Image":"shop/web:1.9","Name":"web.1","Node":"n1","Output":null,"Ports":""}
     {"CurrentState":"Running 5 seconds ago","DesiredState":"Running","Error":"","ExitCode":null,"Health":null,"ID":"51vbb0nzpwjw9bjwtj5zvlkd4","Image":"shop/web:1.9","Name":"web.1","Node":"n1","Output":null,"Ports":""}
     {"CurrentState":"Failed 5 seconds ago","DesiredState":"Shutdown","Error":"exit code 1","ExitCode":1,"Health":null,"ID":"51vbb0nzpwjw9bjwtj5zvlkd2","Image":"shop/web:1.9","Name":"web.1","Node":"n1","Output":null,"Ports":""}
@@ -332,12 +332,12 @@ fn tasks_are_listed_with_their_history() {
 fn a_list_fits_its_terminal_where_a_long_error_gives_way() {
     let mut tasks = tasks();
     let width = |text: &str| text.lines().map(|line| line.chars().count()).max().unwrap_or_default();
-    assert!(width(&flags(Shape::Table, false).text(&tasks, None)) > 120);
-    let fits = flags(Shape::Table, false).text(&tasks, Some(120));
+    assert!(width(&flags(OutputFormat::Table, false).text(&tasks, None)) > 120);
+    let fits = flags(OutputFormat::Table, false).text(&tasks, Some(120));
     assert!(width(&fits) <= 120 && fits.contains("image shop/web:1.9: n…"), "{fits}");
     // Other columns are never truncated, however narrow the terminal is.
     tasks.truncate(1);
-    assert!(flags(Shape::Table, false).text(&tasks, Some(10)).contains("shop/web:1.9 "));
+    assert!(flags(OutputFormat::Table, false).text(&tasks, Some(10)).contains("shop/web:1.9 "));
 }
 
 #[test]
@@ -367,13 +367,13 @@ fn images_are_listed_by_name() {
         size: 12_345_678,
     };
     let rows = ImageRow::rows(vec![image(&["docker.io/library/nginx:1.27", "localhost:5000/web:2"]), image(&[])], NOW);
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&rows, None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&rows, None), @"
     REPOSITORY           TAG      IMAGE ID       CREATED      SIZE
     <none>               <none>   0123456789ab   3 days ago   11.8 MiB
     localhost:5000/web   2        0123456789ab   3 days ago   11.8 MiB
     nginx                1.27     0123456789ab   3 days ago   11.8 MiB
     ");
-    insta::assert_snapshot!(flags(Shape::Json, false).text(&rows[..1], None), @r#"{"CreatedAt":"2025-11-21T16:01:40Z","CreatedSince":"3 days ago","Digest":"sha256:fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210","Hosts":[],"ID":"sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef","Repository":"<none>","Services":[],"Size":"11.8 MiB","Tag":"<none>"}"#);
+    insta::assert_snapshot!(flags(OutputFormat::Json, false).text(&rows[..1], None), @r#"{"CreatedAt":"2025-11-21T16:01:40Z","CreatedSince":"3 days ago","Digest":"sha256:fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210","Hosts":[],"ID":"sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef","Repository":"<none>","Services":[],"Size":"11.8 MiB","Tag":"<none>"}"#);
 }
 
 /// A cluster image and its local copy share one row, however the copy got to this host.
@@ -400,7 +400,7 @@ fn images_of_the_cluster_are_listed_with_those_of_this_host() {
     let brought = format!("docker.io/library/app@{}", digest("1"));
     let images = vec![image(&[&brought], "1"), image(&["docker.io/library/own:1"], "2")];
     let rows = ImageRow::merged(images, vec![kept("app:1", "1", false), kept("shop/web:2", "3", true)], NOW);
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&rows, None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&rows, None), @"
     REPOSITORY                TAG   IMAGE ID       CREATED             SIZE       HOSTS   SERVICES
     app                       1     888888888888   3 days ago          11.8 MiB   n1,n2   web
     localhost:4750/shop/web   2     888888888888   About an hour ago   1 MiB      n1,n2   web
@@ -410,7 +410,7 @@ fn images_of_the_cluster_are_listed_with_those_of_this_host() {
 
 #[test]
 fn inspect_has_the_shape_that_docker_users_know() {
-    insta::assert_snapshot!(Shape::Table.print(&[nodes()[0].inspect()]), @r#"
+    insta::assert_snapshot!(OutputFormat::Table.print(&[nodes()[0].inspect()]), @r#"
     [
       {
         "CreatedAt": "2025-11-24T16:00:00Z",
@@ -463,12 +463,12 @@ fn inspect_has_the_shape_that_docker_users_know() {
 
 #[test]
 fn inspect_of_a_service_has_dockers_keys() {
-    insta::assert_snapshot!(Shape::Json.print(&[service("web", ServiceMode::Replicated { replicas: 5 }, 3).inspect()]), @r#"{"CreatedAt":"2025-11-24T16:00:00Z","Endpoint":{"Ports":[{"Protocol":"tcp","PublishMode":"ingress","PublishedPort":30000,"TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}],"Spec":{"Mode":"vip","Ports":[{"Protocol":"tcp","PublishMode":"ingress","TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}]},"VirtualIPs":[{"Addr":"10.210.0.2/32","NetworkID":"1omfro7zwmumr3umxudzyj6sc"}]},"ID":"314dzessmqqc5lby3bhzxcxtf","ServiceStatus":{"DesiredTasks":5,"RunningTasks":3},"Spec":{"EndpointSpec":{"Mode":"vip","Ports":[{"Protocol":"tcp","PublishMode":"ingress","TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}]},"Labels":{"team":"shop"},"Mode":{"Replicated":{"Replicas":5}},"Name":"web","RollbackConfig":{"Delay":0,"FailureAction":"pause","MaxFailureRatio":0.0,"Monitor":5000000000,"Order":"stop-first","Parallelism":1,"ProgressDeadline":600000000000},"TaskTemplate":{"ContainerSpec":{"Env":["A=1"],"Hosts":["10.0.0.9 db"],"Image":"shop/web:1.9","Init":true,"Mounts":[{"ReadOnly":true,"Source":"/data","Target":"/data","Type":"bind"}],"ReadOnly":false,"StopGracePeriod":10000000000},"ForceUpdate":0,"Networks":[{"Aliases":["shop"],"Target":"1omfro7zwmumr3umxudzyj6sc"}],"Placement":{},"RestartPolicy":{"Condition":"any","Delay":5000000000,"MaxAttempts":0,"MaxDelay":300000000000,"Window":0},"Runtime":"container"},"UpdateConfig":{"Delay":0,"FailureAction":"pause","MaxFailureRatio":0.0,"Monitor":5000000000,"Order":"stop-first","Parallelism":1,"ProgressDeadline":600000000000}},"SpecVersion":{"Index":7},"UpdatedAt":"2025-11-24T16:01:40Z","Version":{"Index":7}}"#);
+    insta::assert_snapshot!(OutputFormat::Json.print(&[service("web", ServiceMode::Replicated { replicas: 5 }, 3).inspect()]), @r#"{"CreatedAt":"2025-11-24T16:00:00Z","Endpoint":{"Ports":[{"Protocol":"tcp","PublishMode":"ingress","PublishedPort":30000,"TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}],"Spec":{"Mode":"vip","Ports":[{"Protocol":"tcp","PublishMode":"ingress","TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}]},"VirtualIPs":[{"Addr":"10.210.0.2/32","NetworkID":"1omfro7zwmumr3umxudzyj6sc"}]},"ID":"314dzessmqqc5lby3bhzxcxtf","ServiceStatus":{"DesiredTasks":5,"RunningTasks":3},"Spec":{"EndpointSpec":{"Mode":"vip","Ports":[{"Protocol":"tcp","PublishMode":"ingress","TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}]},"Labels":{"team":"shop"},"Mode":{"Replicated":{"Replicas":5}},"Name":"web","RollbackConfig":{"Delay":0,"FailureAction":"pause","MaxFailureRatio":0.0,"Monitor":5000000000,"Order":"stop-first","Parallelism":1,"ProgressDeadline":600000000000},"TaskTemplate":{"ContainerSpec":{"Env":["A=1"],"Hosts":["10.0.0.9 db"],"Image":"shop/web:1.9","Init":true,"Mounts":[{"ReadOnly":true,"Source":"/data","Target":"/data","Type":"bind"}],"ReadOnly":false,"StopGracePeriod":10000000000},"ForceUpdate":0,"Networks":[{"Aliases":["shop"],"Target":"1omfro7zwmumr3umxudzyj6sc"}],"Placement":{},"RestartPolicy":{"Condition":"any","Delay":5000000000,"MaxAttempts":0,"MaxDelay":300000000000,"Window":0},"Runtime":"container"},"UpdateConfig":{"Delay":0,"FailureAction":"pause","MaxFailureRatio":0.0,"Monitor":5000000000,"Order":"stop-first","Parallelism":1,"ProgressDeadline":600000000000}},"SpecVersion":{"Index":7},"UpdatedAt":"2025-11-24T16:01:40Z","Version":{"Index":7}}"#);
 }
 
 #[test]
 fn inspect_of_a_task_has_dockers_keys() {
-    insta::assert_snapshot!(Shape::Json.print(&[task(1, 1, TaskState::Failed, None).inspect()]), @r#"{"CreatedAt":"2025-11-24T16:00:00.001Z","DesiredState":"shutdown","ID":"51vbb0nzpwjw9bjwtj5zvlkd2","Image":"shop/web:1.9","Name":"web.1","NodeHostname":"n1","NodeID":"25xzpakkg8t3jf8j7ihzy43l1","ServiceID":"314dzessmqqc5lby3bhzxcxtf","Slot":1,"SpecVersion":{"Index":7},"Status":{"ContainerStatus":{"ContainerID":"51vbb0nzpwjw9bjwtj5zvlkd2","ExitCode":1,"OOMKilled":false,"PID":4711},"PortStatus":{"Ports":[]},"State":"failed","Timestamp":"2025-11-24T16:01:35Z"},"UpdatedAt":"2025-11-24T16:01:40Z","Version":{"Index":7}}"#);
+    insta::assert_snapshot!(OutputFormat::Json.print(&[task(1, 1, TaskState::Failed, None).inspect()]), @r#"{"CreatedAt":"2025-11-24T16:00:00.001Z","DesiredState":"shutdown","ID":"51vbb0nzpwjw9bjwtj5zvlkd2","Image":"shop/web:1.9","Name":"web.1","NodeHostname":"n1","NodeID":"25xzpakkg8t3jf8j7ihzy43l1","ServiceID":"314dzessmqqc5lby3bhzxcxtf","Slot":1,"SpecVersion":{"Index":7},"Status":{"ContainerStatus":{"ContainerID":"51vbb0nzpwjw9bjwtj5zvlkd2","ExitCode":1,"OOMKilled":false,"PID":4711},"PortStatus":{"Ports":[]},"State":"failed","Timestamp":"2025-11-24T16:01:35Z"},"UpdatedAt":"2025-11-24T16:01:40Z","Version":{"Index":7}}"#);
 }
 
 #[test]
@@ -485,7 +485,7 @@ fn errors_say_what_why_and_what_next() {
             .note("Nothing was changed."),
         Failure::usage("nothing to change"),
     ];
-    let text: String = all.iter().map(|failure| error(failure, Paint(false))).collect();
+    let text: String = all.iter().map(|failure| error(failure, Colors(false))).collect();
     insta::assert_snapshot!(text, @r"
     error[E0201]: 2 settings are invalid
       cause: name: `Web` is not a DNS label
@@ -503,7 +503,7 @@ fn errors_say_what_why_and_what_next() {
       Nothing was changed.
     error: nothing to change
     ");
-    assert!(error(&all[4], Paint(true)).starts_with("\u{1b}[1;31merror\u{1b}[0m: "));
+    assert!(error(&all[4], Colors(true)).starts_with("\u{1b}[1;31merror\u{1b}[0m: "));
 }
 
 #[test]
@@ -517,7 +517,7 @@ fn init_says_what_comes_next() {
         unlock_key: String::new(),
         address_pool: "10.84.0.0/14".into(),
     };
-    insta::assert_snapshot!(init::words(&made), @"
+    insta::assert_snapshot!(init::local_summary(&made), @"
     Cluster amber-fox is ready. This host is its first manager, at 10.0.0.1:4740 (the only address with a default route).
     Containers get addresses from 10.84.0.0/14, so the hosts cannot reach other machines in that range.
 
@@ -530,7 +530,7 @@ fn init_says_what_comes_next() {
 #[test]
 fn status_is_for_the_host_and_its_cluster() {
     let alone = pb::StatusResponse { hostname: "n1".into(), version: "0.1.0".into(), runtime: "embedded".into(), ..Default::default() };
-    insta::assert_snapshot!(status::text(&alone, None, NOW), @"
+    insta::assert_snapshot!(status::status_text(&alone, None, NOW), @"
     daemon       0.1.0, runtime embedded
     host         n1
     cluster      none; create one with `cluster init` or join one with `cluster join`
@@ -557,7 +557,7 @@ fn status_is_for_the_host_and_its_cluster() {
         log_index: 88,
         ..Default::default()
     };
-    insta::assert_snapshot!(status::text(&member, Some(&Ok(cluster)), NOW), @"
+    insta::assert_snapshot!(status::status_text(&member, Some(&Ok(cluster)), NOW), @"
     daemon       0.1.0, runtime embedded
     host         n1
     node         0123, manager at 10.0.0.1:4740
@@ -571,7 +571,7 @@ fn status_is_for_the_host_and_its_cluster() {
     encryption   off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]
     ");
     let failed = Err(ApiError::no_leader("no leader").into());
-    insta::assert_snapshot!(status::text(&pb::StatusResponse { is_leader: false, ..member }, Some(&failed), NOW), @"
+    insta::assert_snapshot!(status::status_text(&pb::StatusResponse { is_leader: false, ..member }, Some(&failed), NOW), @"
     daemon       0.1.0, runtime embedded
     host         n1
     node         0123, manager at 10.0.0.1:4740

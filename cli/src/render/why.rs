@@ -4,28 +4,29 @@
 use std::collections::BTreeSet;
 
 use cluster_api::pb;
-use cluster_client::Picture;
+use cluster_client::UsageSample;
 use serde_json::{Value, json};
 
-use super::plain::plain;
+use super::sanitize::sanitize;
 use super::table::table;
 
 /// Formats the explanation as text.
 pub(crate) fn text(explained: &pb::ExplainResponse) -> String {
     let rows: Vec<Vec<String>> = explained.nodes.iter().map(row).collect();
-    let failure = if explained.failure.is_empty() { String::new() } else { format!("{}\n", plain(&explained.failure.replace('\n', "; "))) };
+    let failure =
+        if explained.failure.is_empty() { String::new() } else { format!("{}\n", sanitize(&explained.failure.replace('\n', "; "))) };
     let routes: String =
-        explained.routes.iter().map(|line| plain(line) + "\n").chain(explained.routes.first().map(|_| "\n".into())).collect();
-    let mut text = format!("{routes}{failure}{}\n\n{}", plain(&head(explained)), table(&["NODE", "RANK", "VERDICT"], &rows));
+        explained.routes.iter().map(|line| sanitize(line) + "\n").chain(explained.routes.first().map(|_| "\n".into())).collect();
+    let mut text = format!("{routes}{failure}{}\n\n{}", sanitize(&headline(explained)), table(&["NODE", "RANK", "VERDICT"], &rows));
     if !explained.remedies.is_empty() {
         text.push_str("\nAny one of these commands would make it schedulable:\n");
-        explained.remedies.iter().for_each(|remedy| text.push_str(&format!("  {}\n", plain(remedy))));
+        explained.remedies.iter().for_each(|remedy| text.push_str(&format!("  {}\n", sanitize(remedy))));
     }
     text
 }
 
 /// Describes each replica that a node's router has ejected.
-pub(crate) fn ejections(picture: &Picture) -> BTreeSet<String> {
+pub(crate) fn ejections(picture: &UsageSample) -> BTreeSet<String> {
     let of_node = |(node, _): &(pb::UsageResponse, _)| -> Vec<String> {
         let ejected = node.routes.iter().flat_map(|traffic| &traffic.ejected);
         ejected
@@ -40,7 +41,7 @@ pub(crate) fn ejections(picture: &Picture) -> BTreeSet<String> {
     picture.nodes.iter().flat_map(of_node).collect()
 }
 
-fn head(explained: &pb::ExplainResponse) -> String {
+fn headline(explained: &pb::ExplainResponse) -> String {
     let pb::ExplainResponse { service_name, task_name, placed_hostname, waiting, nodes, .. } = explained;
     let fit = nodes.iter().filter(|node| node.rank > 0).count();
     match (task_name.is_empty(), placed_hostname.is_empty()) {

@@ -8,14 +8,14 @@ use clap::Args;
 use cluster_client::{Destination, Failure};
 use futures::future::join_all;
 
-use super::link::Link;
+use super::session::SetupSession;
 use crate::print;
-use crate::upgrade::Builds;
-use cluster_client::setup::{Ask, Part, Standing};
+use crate::upgrade::Binaries;
+use cluster_client::setup::{HostState, SetupRequest, SetupRole};
 
 /// The flags of commands that set up hosts over ssh.
 #[derive(Debug, Args)]
-pub(crate) struct Access {
+pub(crate) struct SshFlags {
     /// Private key for ssh [default: from your ssh configuration]
     #[arg(short = 'i', value_name = "FILE")]
     key: Option<PathBuf>,
@@ -25,7 +25,7 @@ pub(crate) struct Access {
     binaries: Vec<PathBuf>,
 }
 
-impl Access {
+impl SshFlags {
     /// Returns whether any of the flags was given.
     pub(crate) fn is_given(&self) -> bool {
         self.key.is_some() || !self.binaries.is_empty()
@@ -41,18 +41,18 @@ pub(crate) struct Machine {
     column: String,
     /// Whether the check found that the host is already a node.
     pub(crate) is_member: bool,
-    pub(crate) link: Link,
+    pub(crate) link: SetupSession,
 }
 
 impl Machines {
     /// Connects to all hosts concurrently, without prompts. On a terminal, failed hosts are then
     /// retried one at a time, so that ssh can prompt.
-    pub(crate) async fn reach(wanted: &[Destination], access: &Access) -> Result<Self, Failure> {
-        let (key, program) = (access.key.as_deref(), Builds::read(&access.binaries)?.or_own()?);
-        let mut links = join_all(wanted.iter().map(|to| Link::open(to, key, false, &program))).await;
+    pub(crate) async fn connect(wanted: &[Destination], access: &SshFlags) -> Result<Self, Failure> {
+        let (key, program) = (access.key.as_deref(), Binaries::read(&access.binaries)?.or_own()?);
+        let mut links = join_all(wanted.iter().map(|to| SetupSession::open(to, key, false, &program))).await;
         for (link, to) in links.iter_mut().zip(wanted).filter(|(link, _)| link.is_err()) {
             if std::io::stdin().is_terminal() {
-                *link = Link::open(to, key, true, &program).await;
+                *link = SetupSession::open(to, key, true, &program).await;
             }
         }
         let width = wanted.iter().map(|to| to.host.len() + 2).max().unwrap_or_default();
@@ -61,14 +61,14 @@ impl Machines {
             .into_iter()
             .zip(wanted)
             .map(|(link, to)| (column(to), link.map(|link| Machine { column: column(to), is_member: false, link })));
-        all(machines.collect()).await.map(Self)
+        all_or_close(machines.collect()).await.map(Self)
     }
 
     /// Runs the checks on all hosts concurrently.
-    pub(crate) async fn check(self, part: &Part) -> Result<Vec<Machine>, Failure> {
+    pub(crate) async fn check(self, part: &SetupRole) -> Result<Vec<Machine>, Failure> {
         let checked = self.0.into_iter().map(async |mut machine| {
             let column = machine.column.clone();
-            match machine.ask(&Ask::Check(part.clone(), machine.link.via())).await {
+            match machine.request(&SetupRequest::Check(part.clone(), machine.link.via())).await {
                 Ok(standing) => (column, Ok(Machine { is_member: standing.was_member, ..machine })),
                 Err(failure) => {
                     machine.link.close().await;
@@ -76,7 +76,7 @@ impl Machines {
                 }
             }
         });
-        all(join_all(checked).await).await
+        all_or_close(join_all(checked).await).await
     }
 
     /// Returns the hosts without checking them.
@@ -88,47 +88,47 @@ impl Machines {
 impl Machine {
     /// Sends a request and prints its progress lines. With several hosts, check results are
     /// buffered so that each host's lines stay together.
-    pub(crate) async fn ask(&mut self, ask: &Ask) -> Result<Standing, Failure> {
+    pub(crate) async fn request(&mut self, ask: &SetupRequest) -> Result<HostState, Failure> {
         let column = &self.column;
-        if column.is_empty() || !matches!(ask, Ask::Check(..)) {
-            return self.link.ask(ask, |line| print::words(&line.text(column))).await;
+        if column.is_empty() || !matches!(ask, SetupRequest::Check(..)) {
+            return self.link.request(ask, |line| print::status(&line.text(column))).await;
         }
         let lines = RefCell::new(Vec::new());
-        let answer = self.link.ask(ask, |line| lines.borrow_mut().push(line.text(column))).await;
-        print::words(&lines.into_inner().join("\n"));
+        let answer = self.link.request(ask, |line| lines.borrow_mut().push(line.text(column))).await;
+        print::status(&lines.into_inner().join("\n"));
         answer
     }
 
     /// Rolls back after a failure, and adds a note about whether the rollback succeeded.
     pub(crate) async fn abandon(mut self, failure: Failure) -> Failure {
-        let note = match self.ask(&Ask::Undo).await {
+        let note = match self.request(&SetupRequest::Undo).await {
             Ok(_) => "The changes to that host were rolled back.".to_owned(),
             Err(left) => format!("The host may be partially set up ({}). Clean it up with: cluster uninstall --force USER@HOST", left.what),
         };
-        let failure = self.name(failure).note(note);
+        let failure = self.with_host_prefix(failure).note(note);
         self.link.close().await;
         failure
     }
 
     /// Prefixes a failure with the host's name if there are several hosts.
-    pub(crate) fn name(&self, failure: Failure) -> Failure {
-        named(&self.column, failure)
+    pub(crate) fn with_host_prefix(&self, failure: Failure) -> Failure {
+        prefix_failure(&self.column, failure)
     }
 }
 
-fn named(column: &str, failure: Failure) -> Failure {
+fn prefix_failure(column: &str, failure: Failure) -> Failure {
     let name = column.trim();
     if failure.what.contains(name) { failure } else { Failure { what: format!("{name}: {}", failure.what), ..failure } }
 }
 
 /// Returns all hosts if none failed. Otherwise closes the others, which rolls them back, and
 /// returns the last failure after printing the rest.
-async fn all(machines: Vec<(String, Result<Machine, Failure>)>) -> Result<Vec<Machine>, Failure> {
+async fn all_or_close(machines: Vec<(String, Result<Machine, Failure>)>) -> Result<Vec<Machine>, Failure> {
     let (mut ready, mut failures) = (Vec::new(), Vec::new());
     for (column, machine) in machines {
         match machine {
             Ok(machine) => ready.push(machine),
-            Err(failure) => failures.push(named(&column, failure)),
+            Err(failure) => failures.push(prefix_failure(&column, failure)),
         }
     }
     let Some(last) = failures.pop() else { return Ok(ready) };

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
-use cluster_client::spec::{value, words};
+use cluster_client::spec::{shell_split, value};
 use cluster_types::ContainerSpec;
 
-use super::bounds::set;
+use super::resources::set;
 
 /// Settings of the container's process.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Container")]
-pub(crate) struct Process {
+pub(crate) struct ProcessFlags {
     /// Override the image's entrypoint (split into words like a shell command)
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     entrypoint: Option<String>,
@@ -50,17 +50,17 @@ pub(crate) struct Process {
     workdir: Option<String>,
 }
 
-impl Process {
+impl ProcessFlags {
     /// Applies the flags that were given. An empty string restores the default.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), String> {
         if let Some(entrypoint) = &self.entrypoint {
-            container.command = Some(words::split(entrypoint)?).filter(|words| !words.is_empty());
+            container.command = Some(shell_split::split(entrypoint)?).filter(|words| !words.is_empty());
         }
-        text(&mut container.hostname, self.hostname.as_ref());
-        text(&mut container.domain, self.domainname.as_ref());
-        text(&mut container.user, self.user.as_ref());
-        text(&mut container.dir, self.workdir.as_ref());
-        text(&mut container.stop_signal, self.stop_signal.as_ref());
+        set_or_clear(&mut container.hostname, self.hostname.as_ref());
+        set_or_clear(&mut container.domain, self.domainname.as_ref());
+        set_or_clear(&mut container.user, self.user.as_ref());
+        set_or_clear(&mut container.dir, self.workdir.as_ref());
+        set_or_clear(&mut container.stop_signal, self.stop_signal.as_ref());
         set(&mut container.init, self.init);
         set(&mut container.read_only, self.read_only);
         set(&mut container.no_new_privileges, self.no_new_privileges);
@@ -71,7 +71,7 @@ impl Process {
     }
 }
 
-fn text(field: &mut Option<String>, value: Option<&String>) {
+fn set_or_clear(field: &mut Option<String>, value: Option<&String>) {
     if let Some(value) = value {
         *field = Some(value.clone()).filter(|value| !value.is_empty());
     }

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use clap::Args;
 use cluster_api::pb::Resolve;
 use cluster_client::Failure;
-use cluster_client::spec::given::given;
 use cluster_client::spec::publish::{Publish, publish};
+use cluster_client::spec::secret_flag::parse_mount;
 use cluster_client::spec::value;
-use cluster_types::{ContainerSpec, Mount, Route, ServiceSpec, TaskSpec, Ulimit, ValueKind, ValueMount};
+use cluster_types::{ContainerSpec, FileKind, FileMount, Mount, Route, ServiceSpec, TaskSpec, Ulimit};
 
-use super::isolation::Devices;
+use super::host_access::DeviceFlags;
 use super::job::{Mode, mode};
 use super::network::{NetworkFlag, NetworkIds, attach, network};
-use super::placement::Places;
-use super::shared::Shared;
+use super::placement::PlacementCreateFlags;
+use super::shared::SharedFlags;
 use super::{env, mount};
 
 /// Flags of `service create`.
@@ -49,11 +49,11 @@ pub(crate) struct CreateFlags {
     #[arg(long, value_name = "MOUNT", value_parser = mount::mount)]
     mount: Vec<Mount>,
     /// Mount a secret: NAME, or source=db,target=/etc/db,uid=100,gid=100,mode=0400
-    #[arg(long, value_name = "SECRET", value_parser = |text: &str| given(ValueKind::Secret, text))]
-    secret: Vec<ValueMount>,
+    #[arg(long, value_name = "SECRET", value_parser = |text: &str| parse_mount(FileKind::Secret, text))]
+    secret: Vec<FileMount>,
     /// Mount a config: NAME, or source=web,target=/etc/nginx/nginx.conf
-    #[arg(long, value_name = "CONFIG", value_parser = |text: &str| given(ValueKind::Config, text))]
-    config: Vec<ValueMount>,
+    #[arg(long, value_name = "CONFIG", value_parser = |text: &str| parse_mount(FileKind::Config, text))]
+    config: Vec<FileMount>,
     /// Attach to a network instead of the default one: NAME, or name=back,alias=db,ip=ADDRESS. Use
     /// host for the host's network, none for no network, or service:NAME to share the network of
     /// another service's containers
@@ -93,11 +93,11 @@ pub(crate) struct CreateFlags {
     #[arg(long, value_name = "LIMIT", value_parser = value::ulimit)]
     ulimit: Vec<Ulimit>,
     #[command(flatten)]
-    devices: Devices,
+    devices: DeviceFlags,
     #[command(flatten)]
-    places: Places,
+    places: PlacementCreateFlags,
     #[command(flatten)]
-    shared: Shared,
+    shared: SharedFlags,
     /// Image to run, followed by the arguments for its command
     #[arg(value_name = "IMAGE", required = true, num_args = 1.., trailing_var_arg = true)]
     image: Vec<String>,
@@ -122,7 +122,7 @@ impl CreateFlags {
     /// Builds the spec. `made_up` is the suffix of the generated name if `--name` was not given.
     pub(crate) fn spec(self, made_up: &str, networks: &NetworkIds) -> Result<ServiceSpec, Failure> {
         let (image, args) = self.image.split_first().ok_or_else(|| Failure::usage("an image is required"))?;
-        let mode = self.mode.with(self.replicas).map_err(Failure::usage)?;
+        let mode = self.mode.with_replicas(self.replicas).map_err(Failure::usage)?;
         let (placement, generic) = self.places.into_parts();
         let mut container = ContainerSpec {
             image: image.clone(),
@@ -144,7 +144,7 @@ impl CreateFlags {
         };
         self.devices.apply(&mut container);
         let mut spec = ServiceSpec {
-            name: self.name.unwrap_or_else(|| name_from(image, made_up)),
+            name: self.name.unwrap_or_else(|| generated_name(image, made_up)),
             labels: self.label.into_iter().collect(),
             task: TaskSpec { container, placement, generic, ..TaskSpec::default() },
             mode,
@@ -159,7 +159,7 @@ impl CreateFlags {
 }
 
 /// Generates a name such as `nginx-x7k2` from `docker.io/library/nginx:1.27`.
-fn name_from(image: &str, made_up: &str) -> String {
+fn generated_name(image: &str, made_up: &str) -> String {
     let last = image.split('@').next().unwrap_or(image).rsplit('/').next().unwrap_or(image);
     let word: String = last.split(':').next().unwrap_or(last).chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').take(40).collect();
     let word = word.trim_matches('-').to_ascii_lowercase();

@@ -1,11 +1,11 @@
 //! Applies the flags of `service update` to a service's current spec.
 
 use cluster_client::Failure;
-use cluster_client::spec::words;
-use cluster_types::{ContainerSpec, PublishedPort, Route, ServiceMode, ServiceSpec, UpdateConfig, ValueKind, ValueMount};
+use cluster_client::spec::shell_split;
+use cluster_types::{ContainerSpec, FileKind, FileMount, PublishedPort, Route, ServiceMode, ServiceSpec, UpdateConfig};
 
-use super::gone::{take, take_keys};
 use super::network::NetworkIds;
+use super::removals::{remove_items, remove_keys};
 use super::update::UpdateFlags;
 use super::{env, network};
 use crate::render::row;
@@ -16,11 +16,11 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     if let Some(replicas) = flags.replicas {
         spec.mode = scaled(&spec, replicas)?;
     }
-    take_keys(&mut spec.labels, "label-rm", &flags.label_rm)?;
+    remove_keys(&mut spec.labels, "label-rm", &flags.label_rm)?;
     spec.labels.extend(flags.label_add.iter().cloned());
     ports(flags, &mut spec)?;
-    let is_same = |route: &Route, other: &Route| route.claim() == other.claim();
-    take(&mut spec.routes, "route-rm", &flags.route_rm, is_same, Route::to_string)?;
+    let is_same = |route: &Route, other: &Route| route.match_key() == other.match_key();
+    remove_items(&mut spec.routes, "route-rm", &flags.route_rm, is_same, Route::to_string)?;
     spec.routes.retain(|old| !flags.route_add.iter().any(|new| is_same(old, new)));
     spec.routes.extend(flags.route_add.iter().cloned());
     network::edit(&mut spec.task, &flags.network_rm, &flags.network_add, networks)?;
@@ -30,7 +30,7 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     spec.task.force_update += u64::from(flags.force);
     // A change that needs no new containers starts no update, so an update in progress keeps its
     // canary settings.
-    if spec.task == old.task && spec.ports == old.ports && flags.image.is_none() && !flags.shared.rollout.names_canaries() {
+    if spec.task == old.task && spec.ports == old.ports && flags.image.is_none() && !flags.shared.rollout.has_canary_flag() {
         let kept = if spec.routes.is_empty() { UpdateConfig { canary_share: None, judge: None, ..old.update } } else { old.update };
         spec.update = spec.update.with_canaries_of(kept);
     }
@@ -58,9 +58,9 @@ pub(crate) fn scaled(spec: &ServiceSpec, replicas: u64) -> Result<ServiceMode, F
 }
 
 fn ports(flags: &UpdateFlags, spec: &mut ServiceSpec) -> Result<(), Failure> {
-    let outside = |port: &&PublishedPort| flags.publish_rm.iter().any(|gone| gone.is_outside_of(port));
+    let outside = |port: &&PublishedPort| flags.publish_rm.iter().any(|gone| gone.matches_published_port(port));
     let meant = spec.ports.iter().find(outside).map(|port| port.target);
-    take(&mut spec.ports, "publish-rm", &flags.publish_rm, |gone, port| gone.means(port), |port| row::ports(&[*port])).map_err(
+    remove_items(&mut spec.ports, "publish-rm", &flags.publish_rm, |gone, port| gone.matches(port), |port| row::ports(&[*port])).map_err(
         |failure| {
             let fix =
                 |target| format!("this flag takes the target (container) port: cluster service update --publish-rm {target} {}", spec.name);
@@ -79,53 +79,53 @@ fn container(flags: &UpdateFlags, container: &mut ContainerSpec) -> Result<(), F
         container.image.clone_from(image);
     }
     if let Some(args) = &flags.args {
-        container.args = words::split(args).map_err(|error| Failure::usage(format!("--args: {error}")))?;
+        container.args = shell_split::split(args).map_err(|error| Failure::usage(format!("--args: {error}")))?;
     }
     let key = |variable: &String| env::key(variable).to_owned();
-    take(&mut container.env, "env-rm", &flags.env_rm, |gone, variable| gone == env::key(variable), key)?;
+    remove_items(&mut container.env, "env-rm", &flags.env_rm, |gone, variable| gone == env::key(variable), key)?;
     env::merge(&mut container.env, env::variables(&[], &flags.env_add)?);
-    take(&mut container.mounts, "mount-rm", &flags.mount_rm, |gone, mount| *gone == mount.target, |mount| mount.target.clone())?;
+    remove_items(&mut container.mounts, "mount-rm", &flags.mount_rm, |gone, mount| *gone == mount.target, |mount| mount.target.clone())?;
     for mount in &flags.mount_add {
         container.mounts.retain(|old| old.target != mount.target);
         container.mounts.push(mount.clone());
     }
-    values(container, ValueKind::Secret, "secret-rm", &flags.secret_rm, &flags.secret_add)?;
-    values(container, ValueKind::Config, "config-rm", &flags.config_rm, &flags.config_add)?;
-    take(&mut container.ulimits, "ulimit-rm", &flags.ulimit_rm, |gone, limit| *gone == limit.name, |limit| limit.name.clone())?;
+    edit_file_mounts(container, FileKind::Secret, "secret-rm", &flags.secret_rm, &flags.secret_add)?;
+    edit_file_mounts(container, FileKind::Config, "config-rm", &flags.config_rm, &flags.config_add)?;
+    remove_items(&mut container.ulimits, "ulimit-rm", &flags.ulimit_rm, |gone, limit| *gone == limit.name, |limit| limit.name.clone())?;
     for ulimit in &flags.ulimit_add {
         container.ulimits.retain(|old| old.name != ulimit.name);
         container.ulimits.push(ulimit.clone());
     }
-    take_keys(&mut container.labels, "container-label-rm", &flags.container_label_rm)?;
+    remove_keys(&mut container.labels, "container-label-rm", &flags.container_label_rm)?;
     container.labels.extend(flags.container_label_add.iter().cloned());
-    take_keys(&mut container.sysctls, "sysctl-rm", &flags.sysctl_rm)?;
+    remove_keys(&mut container.sysctls, "sysctl-rm", &flags.sysctl_rm)?;
     container.sysctls.extend(flags.sysctl_add.iter().cloned());
-    take(&mut container.hosts, "host-rm", &flags.host_rm, |gone, line| is_host(line, gone), String::clone)?;
+    remove_items(&mut container.hosts, "host-rm", &flags.host_rm, |gone, line| matches_host_entry(line, gone), String::clone)?;
     add(&mut container.hosts, &flags.host_add);
-    take(&mut container.dns, "dns-rm", &flags.dns_rm, |gone, address| gone == address, String::clone)?;
+    remove_items(&mut container.dns, "dns-rm", &flags.dns_rm, |gone, address| gone == address, String::clone)?;
     add(&mut container.dns, &flags.dns_add);
-    take(&mut container.dns_search, "dns-search-rm", &flags.dns_search_rm, |gone, domain| gone == domain, String::clone)?;
+    remove_items(&mut container.dns_search, "dns-search-rm", &flags.dns_search_rm, |gone, domain| gone == domain, String::clone)?;
     add(&mut container.dns_search, &flags.dns_search_add);
-    take(&mut container.dns_options, "dns-option-rm", &flags.dns_option_rm, |gone, option| gone == option, String::clone)?;
+    remove_items(&mut container.dns_options, "dns-option-rm", &flags.dns_option_rm, |gone, option| gone == option, String::clone)?;
     add(&mut container.dns_options, &flags.dns_option_add);
-    take(&mut container.groups, "group-rm", &flags.group_rm, |gone, group| gone == group, String::clone)?;
+    remove_items(&mut container.groups, "group-rm", &flags.group_rm, |gone, group| gone == group, String::clone)?;
     add(&mut container.groups, &flags.group_add);
     capabilities(flags, container);
     flags.devices.apply(container)
 }
 
 /// Removes and adds secrets or configs. A new one replaces an existing one with the same target.
-fn values(container: &mut ContainerSpec, kind: ValueKind, flag: &str, gone: &[String], new: &[ValueMount]) -> Result<(), Failure> {
-    let means = |gone: &String, value: &ValueMount| [&value.name, &value.target].contains(&gone);
+fn edit_file_mounts(container: &mut ContainerSpec, kind: FileKind, flag: &str, gone: &[String], new: &[FileMount]) -> Result<(), Failure> {
+    let means = |gone: &String, value: &FileMount| [&value.name, &value.target].contains(&gone);
     let (mut own, others): (Vec<_>, Vec<_>) = std::mem::take(&mut container.values).into_iter().partition(|value| value.kind == kind);
-    take(&mut own, flag, gone, means, |value| value.name.clone())?;
+    remove_items(&mut own, flag, gone, means, |value| value.name.clone())?;
     own.retain(|old| new.iter().all(|new| new.target != old.target));
     container.values = [own, new.to_vec(), others].concat();
     Ok(())
 }
 
 /// Returns whether `gone` (`NAME` or `NAME:ADDRESS`) matches the entry `NAME:ADDRESS`.
-fn is_host(line: &str, gone: &str) -> bool {
+fn matches_host_entry(line: &str, gone: &str) -> bool {
     line == gone || line.split_once(':').is_some_and(|(name, _)| name == gone)
 }
 

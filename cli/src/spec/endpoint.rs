@@ -3,11 +3,11 @@
 use clap::Args;
 use cluster_types::{EndpointAffinity, EndpointMode, PublishMode, ServiceSpec};
 
-use super::bounds::set;
+use super::resources::set;
 
 /// How clients reach the service.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct Reach {
+pub(crate) struct EndpointFlags {
     /// How the service name resolves: vip (one load-balanced virtual IP) or dnsrr (the tasks'
     /// addresses)
     #[arg(long, value_name = "MODE", value_parser = mode)]
@@ -17,7 +17,7 @@ pub(crate) struct Reach {
     endpoint_affinity: Option<EndpointAffinity>,
 }
 
-impl Reach {
+impl EndpointFlags {
     /// Applies the flags that were given. The spec's ports must already be final.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
         set(&mut spec.endpoint.mode, self.endpoint_mode);

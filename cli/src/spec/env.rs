@@ -11,7 +11,7 @@ pub(crate) fn variables(files: &[std::path::PathBuf], flags: &[String]) -> Resul
     let mut variables = Vec::new();
     for path in files {
         let text = std::fs::read_to_string(path).map_err(|error| Failure::usage(format!("--env-file {}: {error}", path.display())))?;
-        merge(&mut variables, lines(path, &text)?);
+        merge(&mut variables, parse_env_file(path, &text)?);
     }
     merge(&mut variables, flags.iter().filter_map(|flag| resolve(flag)));
     Ok(variables)
@@ -36,7 +36,7 @@ pub(crate) fn key(variable: &str) -> &str {
     variable.split_once('=').map_or(variable, |(key, _)| key)
 }
 
-fn lines(path: &Path, text: &str) -> Result<Vec<String>, Failure> {
+fn parse_env_file(path: &Path, text: &str) -> Result<Vec<String>, Failure> {
     let mut variables = Vec::new();
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
         let line = line.trim_start();

@@ -7,13 +7,13 @@ use cluster_client::spec::value;
 use cluster_types::{ContainerSpec, HealthSpec, HealthTest};
 
 /// The flags that conflict with `--no-healthcheck`.
-const TIMES_AND_LINE: [&str; 6] =
+const HEALTH_FLAGS: [&str; 6] =
     ["health_cmd", "health_interval", "health_timeout", "health_retries", "health_start_period", "health_start_interval"];
 
 /// Health and readiness checks.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Health")]
-pub(crate) struct Health {
+pub(crate) struct HealthFlags {
     /// Shell command that checks the container's health; an unhealthy container is replaced
     #[arg(long, value_name = "LINE", allow_hyphen_values = true)]
     health_cmd: Option<String>,
@@ -33,7 +33,7 @@ pub(crate) struct Health {
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     health_start_interval: Option<Duration>,
     /// Disable the health check, including one defined by the image
-    #[arg(long, conflicts_with_all = TIMES_AND_LINE)]
+    #[arg(long, conflicts_with_all = HEALTH_FLAGS)]
     no_healthcheck: bool,
     /// Shell command that checks whether the container is ready; an unready container keeps running
     /// but receives no traffic
@@ -50,7 +50,7 @@ pub(crate) struct Health {
     readiness_retries: Option<u32>,
 }
 
-impl Health {
+impl HealthFlags {
     /// Applies the flags that were given. An empty command restores the image's health check, or
     /// removes the readiness check.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) -> Result<(), String> {
@@ -67,11 +67,11 @@ impl Health {
         if let Some(line) = &self.health_cmd {
             health.test = if line.is_empty() { HealthTest::Inherit } else { HealthTest::CmdShell(line.clone()) };
         }
-        over(&mut health.interval, self.health_interval);
-        over(&mut health.timeout, self.health_timeout);
-        over(&mut health.retries, self.health_retries);
-        over(&mut health.start_period, self.health_start_period);
-        over(&mut health.start_interval, self.health_start_interval);
+        set_optional(&mut health.interval, self.health_interval);
+        set_optional(&mut health.timeout, self.health_timeout);
+        set_optional(&mut health.retries, self.health_retries);
+        set_optional(&mut health.start_period, self.health_start_period);
+        set_optional(&mut health.start_interval, self.health_start_interval);
         // As in Docker, setting any health option enables a disabled check again.
         if *health != before && health.test == HealthTest::None {
             health.test = HealthTest::Inherit;
@@ -89,9 +89,9 @@ impl Health {
             None if timed => Err("the service has no readiness check: add one with --readiness-cmd".to_owned()),
             None => Ok(()),
             Some(check) => {
-                over(&mut check.interval, self.readiness_interval);
-                over(&mut check.timeout, self.readiness_timeout);
-                over(&mut check.retries, self.readiness_retries);
+                set_optional(&mut check.interval, self.readiness_interval);
+                set_optional(&mut check.timeout, self.readiness_timeout);
+                set_optional(&mut check.retries, self.readiness_retries);
                 Ok(())
             }
         }
@@ -99,6 +99,6 @@ impl Health {
 }
 
 /// Overwrites an optional field if `value` is `Some`.
-fn over<T: Copy>(field: &mut Option<T>, value: Option<T>) {
+fn set_optional<T: Copy>(field: &mut Option<T>, value: Option<T>) {
     *field = value.or(*field);
 }

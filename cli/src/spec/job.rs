@@ -1,14 +1,14 @@
 //! Flags for jobs: the service mode, concurrency and the cron schedule.
 
 use clap::Args;
-use cluster_types::{Overlap, Schedule, ServiceMode, ServiceSpec};
+use cluster_types::{OverlapPolicy, Schedule, ServiceMode, ServiceSpec};
 
-use super::bounds::set;
+use super::resources::set;
 
 /// A job's concurrency and schedule, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Jobs")]
-pub(crate) struct Job {
+pub(crate) struct JobFlags {
     /// Maximum number of job tasks that run at the same time
     #[arg(long, value_name = "N")]
     max_concurrent: Option<u64>,
@@ -22,11 +22,11 @@ pub(crate) struct Job {
     /// Action when a run is due while the previous one is still active: forbid (skip the new run)
     /// or replace (stop the previous run)
     #[arg(long, value_name = "RULE", value_parser = overlap)]
-    overlap: Option<Overlap>,
+    overlap: Option<OverlapPolicy>,
 }
 
 /// The default time zone of a schedule.
-const ZONE: &str = "UTC";
+const DEFAULT_TIME_ZONE: &str = "UTC";
 
 /// The value of `--mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(crate) enum Mode {
 impl Mode {
     /// Combines the mode with `--replicas`. As in Docker, for a job this sets both the total
     /// completions and the concurrency.
-    pub(crate) fn with(self, replicas: Option<u64>) -> Result<ServiceMode, String> {
+    pub(crate) fn with_replicas(self, replicas: Option<u64>) -> Result<ServiceMode, String> {
         let count = replicas.unwrap_or(1);
         match self {
             Self::Replicated => Ok(ServiceMode::Replicated { replicas: count }),
@@ -66,15 +66,15 @@ pub(crate) fn mode(text: &str) -> Result<Mode, String> {
 }
 
 /// Parses `--overlap`.
-fn overlap(text: &str) -> Result<Overlap, String> {
+fn overlap(text: &str) -> Result<OverlapPolicy, String> {
     match text {
-        "forbid" => Ok(Overlap::Forbid),
-        "replace" => Ok(Overlap::Replace),
+        "forbid" => Ok(OverlapPolicy::Forbid),
+        "replace" => Ok(OverlapPolicy::Replace),
         other => Err(format!("invalid overlap policy `{other}`: use forbid or replace")),
     }
 }
 
-impl Job {
+impl JobFlags {
     /// Applies the flags that were given.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
         match (&mut spec.mode, self.max_concurrent) {
@@ -87,8 +87,8 @@ impl Job {
             Some(cron) if spec.mode.is_job() => {
                 let schedule = spec.schedule.get_or_insert_with(|| Schedule {
                     cron: String::new(),
-                    time_zone: ZONE.to_owned(),
-                    overlap: Overlap::default(),
+                    time_zone: DEFAULT_TIME_ZONE.to_owned(),
+                    overlap: OverlapPolicy::default(),
                 });
                 cron.clone_into(&mut schedule.cron);
             }

@@ -7,7 +7,7 @@ use cluster_types::{ContainerSpec, LogDriver, Logging};
 /// Logging settings, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Container")]
-pub(crate) struct Logs {
+pub(crate) struct LogFlags {
     /// Logging driver: local or json-file (log on the host only); syslog, journald, gelf or fluentd
     /// (also forward the log); none (no log)
     #[arg(long, value_name = "DRIVER", value_parser = driver)]
@@ -18,7 +18,7 @@ pub(crate) struct Logs {
     log_opt: Vec<(String, String)>,
 }
 
-impl Logs {
+impl LogFlags {
     /// Applies the flags that were given. As in Docker, changing the driver clears the options, and
     /// an empty value removes an option.
     pub(crate) fn apply(&self, container: &mut ContainerSpec) {
@@ -32,6 +32,6 @@ impl Logs {
 }
 
 fn driver(text: &str) -> Result<LogDriver, String> {
-    let all = LogDriver::ALL.map(LogDriver::word).join(", ");
-    LogDriver::named(text).ok_or_else(|| format!("unknown logging driver `{text}`: use one of {all}"))
+    let all = LogDriver::ALL.map(LogDriver::as_str).join(", ");
+    LogDriver::from_name(text).ok_or_else(|| format!("unknown logging driver `{text}`: use one of {all}"))
 }

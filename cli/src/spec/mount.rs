@@ -7,7 +7,7 @@ use cluster_client::spec::value;
 use cluster_types::{Mount, MountKind, VolumeMount};
 
 #[derive(Default)]
-struct Parts {
+struct MountOptions {
     kind: Option<String>,
     source: Option<String>,
     target: Option<String>,
@@ -19,7 +19,7 @@ struct Parts {
 
 /// Parses a mount in Docker's syntax.
 pub(crate) fn mount(text: &str) -> Result<Mount, String> {
-    let mut parts = Parts::default();
+    let mut parts = MountOptions::default();
     for part in fields(text) {
         parts.set(&part)?;
     }
@@ -41,7 +41,7 @@ fn fields(text: &str) -> Vec<String> {
     parts
 }
 
-impl Parts {
+impl MountOptions {
     fn set(&mut self, part: &str) -> Result<(), String> {
         let (key, value) = part.split_once('=').map_or((part, None), |(key, value)| (key, Some(value)));
         let given = || value.map(str::to_owned).ok_or_else(|| format!("`{key}` needs a value"));
@@ -49,10 +49,10 @@ impl Parts {
             "type" => self.kind = Some(given()?.to_ascii_lowercase()),
             "source" | "src" => self.source = Some(given()?),
             "target" | "destination" | "dst" => self.target = Some(given()?),
-            "readonly" | "ro" => self.read_only = truth(value)?,
+            "readonly" | "ro" => self.read_only = parse_bool(value)?,
             "tmpfs-size" => self.size = Some(value::bytes(&given()?)?),
             "tmpfs-mode" => self.mode = Some(octal(&given()?)?),
-            "volume-nocopy" => self.volume.no_copy = truth(value)?,
+            "volume-nocopy" => self.volume.no_copy = parse_bool(value)?,
             "volume-driver" => drop(driver(&given()?)?),
             "volume-opt" => drop(insert(&mut self.volume.options, &given()?)?),
             "volume-label" => drop(insert(&mut self.volume.labels, &given()?)?),
@@ -96,7 +96,7 @@ pub(crate) fn driver(text: &str) -> Result<String, String> {
     if text == "local" { Ok(text.to_owned()) } else { Err(format!("the volume driver `{text}` is not supported: use local")) }
 }
 
-fn truth(value: Option<&str>) -> Result<bool, String> {
+fn parse_bool(value: Option<&str>) -> Result<bool, String> {
     match value {
         None | Some("true" | "1") => Ok(true),
         Some("false" | "0") => Ok(false),

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use cluster_client::Failure;
 use cluster_types::{DEFAULT_NETWORK, NetworkAttachment, NetworkId, NetworkMode, TaskSpec};
 
-use super::gone::nothing;
+use super::removals::no_match;
 
 /// The IDs of the networks named in flags, keyed by the name as given.
 pub(crate) type NetworkIds = BTreeMap<String, NetworkId>;
@@ -41,10 +41,10 @@ impl NetworkFlag {
 
 /// Parses `back`, `host`, `none`, `service:vpn`, or `name=back,alias=db,ip=10.20.0.5`.
 pub(crate) fn network(text: &str) -> Result<NetworkFlag, String> {
-    if text.contains('=') { long(text) } else { short(text) }
+    if text.contains('=') { parse_long(text) } else { parse_short(text) }
 }
 
-fn short(text: &str) -> Result<NetworkFlag, String> {
+fn parse_short(text: &str) -> Result<NetworkFlag, String> {
     if let Some((kind, name)) = text.split_once(':') {
         return match kind {
             "service" if !name.is_empty() => Ok(NetworkFlag::Mode(NetworkMode::Service(name.to_owned()))),
@@ -62,13 +62,13 @@ fn short(text: &str) -> Result<NetworkFlag, String> {
     }
 }
 
-fn long(text: &str) -> Result<NetworkFlag, String> {
+fn parse_long(text: &str) -> Result<NetworkFlag, String> {
     let (mut name, mut aliases, mut address) = (None, Vec::new(), None);
     for part in text.split(',') {
         let (key, value) =
             part.split_once('=').filter(|(_, value)| !value.is_empty()).ok_or_else(|| format!("`{part}` is not KEY=VALUE"))?;
         match key.trim().to_ascii_lowercase().as_str() {
-            "name" if name.is_none() => name = Some(short(value)?),
+            "name" if name.is_none() => name = Some(parse_short(value)?),
             "name" => return Err(format!("`{text}` names two networks: use a separate --network for each")),
             "alias" => aliases.push(value.to_owned()),
             "ip" => address = Some(value.parse().map_err(|_| format!("`{value}` is not an IPv4 address"))?),
@@ -115,33 +115,33 @@ pub(super) fn edit(task: &mut TaskSpec, remove: &[NetworkFlag], add: &[NetworkFl
     if task.network == NetworkMode::Default && task.networks.is_empty() {
         // The default network is implicit. It must be listed explicitly to stay attached once
         // others are added.
-        task.networks.push(only_default());
+        task.networks.push(default_attachment());
     }
     for flag in remove {
-        take(task, flag, ids)?;
+        remove_network(task, flag, ids)?;
     }
     for flag in add {
-        give(task, flag, ids)?;
+        add_network(task, flag, ids)?;
     }
     let removed_default = remove.iter().filter_map(NetworkFlag::reference).any(|name| ids.get(name) == Some(&DEFAULT_NETWORK));
     if task.network == NetworkMode::Default && task.networks.is_empty() && removed_default {
         return Err(Failure::usage("cannot remove the default network from a service that has no other network")
             .fix("add another network: --network-add NETWORK"));
     }
-    if task.networks.as_slice() == [only_default()] {
+    if task.networks.as_slice() == [default_attachment()] {
         task.networks.clear();
     }
     Ok(())
 }
 
-fn take(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(), Failure> {
+fn remove_network(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(), Failure> {
     match flag {
         NetworkFlag::Mode(mode) if task.network == *mode => task.network = NetworkMode::Default,
-        NetworkFlag::Mode(mode) => return Err(nothing("network-rm", &word(mode), names(task, ids))),
+        NetworkFlag::Mode(mode) => return Err(no_match("network-rm", &mode_name(mode), names(task, ids))),
         NetworkFlag::Named { name, .. } => {
             let gone = id(ids, name)?;
             if task.networks.iter().all(|other| other.network != gone) {
-                return Err(nothing("network-rm", name, names(task, ids)));
+                return Err(no_match("network-rm", name, names(task, ids)));
             }
             task.networks.retain(|other| other.network != gone);
         }
@@ -149,7 +149,7 @@ fn take(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(),
     Ok(())
 }
 
-fn give(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(), Failure> {
+fn add_network(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(), Failure> {
     match flag {
         NetworkFlag::Mode(mode) if task.network == *mode => {}
         NetworkFlag::Mode(mode) if task.network == NetworkMode::Default && has_only_default(task) => {
@@ -162,7 +162,7 @@ fn give(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(),
             ));
         }
         NetworkFlag::Named { name, .. } if task.network != NetworkMode::Default => {
-            let word = word(&task.network);
+            let word = mode_name(&task.network);
             return Err(Failure::usage(format!("the service uses --network {word}, so the network {name} cannot be added"))
                 .fix(format!("remove it in the same command: --network-rm {word}")));
         }
@@ -180,11 +180,11 @@ fn give(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Result<(),
 /// Returns the names of a service's networks, or their IDs if the names are unknown.
 fn names<'a>(task: &'a TaskSpec, ids: &'a NetworkIds) -> impl Iterator<Item = String> + use<'a> {
     let name = move |wanted: NetworkId| ids.iter().find(|(_, id)| **id == wanted).map_or_else(|| wanted.short(), |(name, _)| name.clone());
-    let mode = (task.network != NetworkMode::Default).then(|| word(&task.network));
+    let mode = (task.network != NetworkMode::Default).then(|| mode_name(&task.network));
     mode.into_iter().chain(task.networks.iter().map(move |attachment| name(attachment.network)))
 }
 
-fn word(mode: &NetworkMode) -> String {
+fn mode_name(mode: &NetworkMode) -> String {
     match mode {
         NetworkMode::Default => "default".to_owned(),
         NetworkMode::Host => "host".to_owned(),
@@ -194,7 +194,7 @@ fn word(mode: &NetworkMode) -> String {
 }
 
 /// Returns an explicit attachment to the default network.
-fn only_default() -> NetworkAttachment {
+fn default_attachment() -> NetworkAttachment {
     NetworkAttachment { network: DEFAULT_NETWORK, aliases: Vec::new(), address: None }
 }
 

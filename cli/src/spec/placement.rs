@@ -3,15 +3,15 @@
 use clap::Args;
 use cluster_client::Failure;
 use cluster_client::spec::value;
-use cluster_types::{Affinity, Constraint, GenericNeeds, NodeLoss, Placement, Platform, Ranking, TaskSpec};
+use cluster_types::{Affinity, Constraint, GenericRequests, NodeLossPolicy, Placement, Platform, Ranking, TaskSpec};
 
-use super::bounds::set;
-use super::gone::{take, take_keys};
+use super::removals::{remove_items, remove_keys};
+use super::resources::set;
 
 /// The single-valued placement flags, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Placement")]
-pub(crate) struct Placing {
+pub(crate) struct PlacementFlags {
     /// Maximum number of tasks per node (0: unlimited)
     #[arg(long, value_name = "N")]
     replicas_max_per_node: Option<u64>,
@@ -26,13 +26,13 @@ pub(crate) struct Placing {
     /// volume on it) or fresh (move all tasks, with EMPTY volumes). Add a delay to wait first, such
     /// as replace=5m
     #[arg(long, value_name = "RULE", value_parser = value::node_loss)]
-    on_node_lost: Option<NodeLoss>,
+    on_node_lost: Option<NodeLossPolicy>,
 }
 
 /// The placement flags of `service create`.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Placement")]
-pub(crate) struct Places {
+pub(crate) struct PlacementCreateFlags {
     /// Run only on nodes that match a constraint, such as node.labels.zone==a
     #[arg(long, value_name = "EXPRESSION", value_parser = value::constraint)]
     constraint: Vec<Constraint>,
@@ -55,7 +55,7 @@ pub(crate) struct Places {
 /// The placement flags of `service update`. An added entry replaces a matching existing one.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Placement")]
-pub(crate) struct Replaces {
+pub(crate) struct PlacementUpdateFlags {
     /// Add a placement constraint
     #[arg(long, value_name = "EXPRESSION", value_parser = value::constraint)]
     constraint_add: Vec<Constraint>,
@@ -88,7 +88,7 @@ pub(crate) struct Replaces {
     generic_resource_rm: Vec<String>,
 }
 
-impl Placing {
+impl PlacementFlags {
     /// Applies the flags that were given.
     pub(crate) fn apply(&self, task: &mut TaskSpec) {
         set(&mut task.placement.max_per_node, self.replicas_max_per_node);
@@ -98,9 +98,9 @@ impl Placing {
     }
 }
 
-impl Places {
+impl PlacementCreateFlags {
     /// Returns the placement rules and the requested generic resources.
-    pub(crate) fn into_parts(self) -> (Placement, GenericNeeds) {
+    pub(crate) fn into_parts(self) -> (Placement, GenericRequests) {
         let placement = Placement {
             constraints: self.constraint,
             preferences: self.placement_pref,
@@ -112,31 +112,37 @@ impl Places {
     }
 }
 
-impl Replaces {
+impl PlacementUpdateFlags {
     /// Applies the removals, then the additions.
     pub(crate) fn apply(&self, task: &mut TaskSpec) -> Result<(), Failure> {
         let placement = &mut task.placement;
-        take(&mut placement.constraints, "constraint-rm", &self.constraint_rm, |gone, old| gone == old, ToString::to_string)?;
-        add(&mut placement.constraints, &self.constraint_add, |a, b| a == b);
-        take(&mut placement.preferences, "placement-pref-rm", &self.placement_pref_rm, |gone, old| gone == old, String::clone)?;
-        add(&mut placement.preferences, &self.placement_pref_add, |a, b| a == b);
-        take(&mut placement.affinities, "affinity-rm", &self.affinity_rm, |gone, old| gone.target == old.target, ToString::to_string)?;
-        add(&mut placement.affinities, &self.affinity_add, |a, b| a.target == b.target);
-        let gone: Vec<String> = self.platform_rm.iter().map(platform_word).collect();
-        take(&mut placement.platforms, "platform-rm", &gone, |gone, old| *gone == platform_word(old), platform_word)?;
-        add(&mut placement.platforms, &self.platform_add, |a, b| a == b);
-        take_keys(&mut task.generic, "generic-resource-rm", &self.generic_resource_rm)?;
+        remove_items(&mut placement.constraints, "constraint-rm", &self.constraint_rm, |gone, old| gone == old, ToString::to_string)?;
+        upsert(&mut placement.constraints, &self.constraint_add, |a, b| a == b);
+        remove_items(&mut placement.preferences, "placement-pref-rm", &self.placement_pref_rm, |gone, old| gone == old, String::clone)?;
+        upsert(&mut placement.preferences, &self.placement_pref_add, |a, b| a == b);
+        remove_items(
+            &mut placement.affinities,
+            "affinity-rm",
+            &self.affinity_rm,
+            |gone, old| gone.target == old.target,
+            ToString::to_string,
+        )?;
+        upsert(&mut placement.affinities, &self.affinity_add, |a, b| a.target == b.target);
+        let gone: Vec<String> = self.platform_rm.iter().map(format_platform).collect();
+        remove_items(&mut placement.platforms, "platform-rm", &gone, |gone, old| *gone == format_platform(old), format_platform)?;
+        upsert(&mut placement.platforms, &self.platform_add, |a, b| a == b);
+        remove_keys(&mut task.generic, "generic-resource-rm", &self.generic_resource_rm)?;
         task.generic.extend(self.generic_resource_add.iter().cloned());
         Ok(())
     }
 }
 
-fn platform_word(platform: &Platform) -> String {
+fn format_platform(platform: &Platform) -> String {
     format!("{}/{}", platform.os, platform.arch)
 }
 
 /// Adds each item of `new`, replacing a matching item or else appending it.
-fn add<T: Clone>(list: &mut Vec<T>, new: &[T], same: impl Fn(&T, &T) -> bool) {
+fn upsert<T: Clone>(list: &mut Vec<T>, new: &[T], same: impl Fn(&T, &T) -> bool) {
     for item in new {
         match list.iter_mut().find(|old| same(old, item)) {
             Some(old) => *old = item.clone(),

@@ -6,12 +6,12 @@ use clap::Args;
 use cluster_client::spec::value;
 use cluster_types::{FailureAction, Ratio, ServiceSpec, UpdateConfig, UpdateOrder};
 
-use super::bounds::set;
+use super::resources::set;
 
 /// Rolling update settings.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Updates")]
-pub(crate) struct Rollout {
+pub(crate) struct RolloutFlags {
     /// Maximum number of tasks updated at the same time (0: all)
     #[arg(long, value_name = "N")]
     update_parallelism: Option<u64>,
@@ -43,13 +43,13 @@ pub(crate) struct Rollout {
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
     judge: Option<Duration>,
     #[command(flatten)]
-    rollback: Rollback,
+    rollback: RollbackFlags,
 }
 
 /// Rollback settings.
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Rollbacks")]
-struct Rollback {
+struct RollbackFlags {
     /// Maximum number of tasks rolled back at the same time (0: all)
     #[arg(long, value_name = "N")]
     rollback_parallelism: Option<u64>,
@@ -70,8 +70,8 @@ struct Rollback {
     rollback_max_failure_ratio: Option<Ratio>,
 }
 
-impl Rollout {
-    pub(super) fn names_canaries(&self) -> bool {
+impl RolloutFlags {
+    pub(super) fn has_canary_flag(&self) -> bool {
         self.canary.is_some()
     }
 
@@ -108,7 +108,7 @@ impl Rollout {
     }
 }
 
-impl Rollback {
+impl RollbackFlags {
     fn apply(&self, rollback: &mut UpdateConfig) {
         set(&mut rollback.parallelism, self.rollback_parallelism);
         set(&mut rollback.delay, self.rollback_delay);

@@ -5,46 +5,46 @@ use cluster_api::pb::Resolve;
 use cluster_client::Failure;
 use cluster_types::ServiceSpec;
 
-use super::bounds::Bounds;
-use super::container::Process;
-use super::endpoint::Reach;
-use super::health::Health;
-use super::isolation::Opening;
-use super::job::Job;
-use super::logging::Logs;
-use super::placement::Placing;
-use super::refused::{OfServices, Refused};
-use super::rollout::Rollout;
+use super::container::ProcessFlags;
+use super::endpoint::EndpointFlags;
+use super::health::HealthFlags;
+use super::host_access::HostAccessFlags;
+use super::job::JobFlags;
+use super::logging::LogFlags;
+use super::placement::PlacementFlags;
+use super::resources::ResourceFlags;
+use super::rollout::RolloutFlags;
+use super::unsupported::{ServiceFlagSet, UnsupportedFlags};
 
 /// The flags shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct Shared {
+pub(crate) struct SharedFlags {
     #[command(flatten)]
-    reach: Reach,
+    reach: EndpointFlags,
     #[command(flatten)]
-    process: Process,
+    process: ProcessFlags,
     #[command(flatten)]
-    opening: Opening,
+    opening: HostAccessFlags,
     #[command(flatten)]
-    logs: Logs,
+    logs: LogFlags,
     #[command(flatten)]
-    bounds: Bounds,
+    bounds: ResourceFlags,
     #[command(flatten)]
-    health: Health,
+    health: HealthFlags,
     #[command(flatten)]
-    placing: Placing,
+    placing: PlacementFlags,
     #[command(flatten)]
-    job: Job,
+    job: JobFlags,
     #[command(flatten)]
-    pub(super) rollout: Rollout,
+    pub(super) rollout: RolloutFlags,
     /// Do not pin the image tag to a digest; each host resolves the tag itself
     #[arg(long, help_heading = "Container")]
     no_resolve_image: bool,
     #[command(flatten)]
-    refused: Refused<OfServices>,
+    refused: UnsupportedFlags<ServiceFlagSet>,
 }
 
-impl Shared {
+impl SharedFlags {
     /// Fails if an unsupported flag was given.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.refused.check()

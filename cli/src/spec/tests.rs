@@ -7,7 +7,8 @@ use clap::Parser;
 use cluster_client::{Cause, Exit, Failure};
 use cluster_types::{
     DEFAULT_NETWORK, EndpointAffinity, EndpointMode, HealthSpec, HealthTest, MountKind, NetworkAttachment, NetworkId, NetworkMode,
-    NodeLoss, Overlap, Protocol, PublishMode, PublishedPort, Ratio, RestartCondition, ServiceMode, ServiceSpec, UpdateOrder, VolumeMount,
+    NodeLossPolicy, OverlapPolicy, Protocol, PublishMode, PublishedPort, Ratio, RestartCondition, ServiceMode, ServiceSpec, UpdateOrder,
+    VolumeMount,
 };
 
 use super::create::CreateFlags;
@@ -134,9 +135,9 @@ fn the_number_of_a_job_is_how_many_complete_and_unless_said_how_many_run_at_once
 fn a_schedule_has_a_time_zone_and_is_for_jobs() {
     let made = create(&["--name=j", "--mode=global-job", "--schedule", "0 3 * * *", "--overlap=replace", "a"]).unwrap();
     let schedule = made.schedule.clone().unwrap();
-    assert_eq!((schedule.cron.as_str(), schedule.time_zone.as_str(), schedule.overlap), ("0 3 * * *", "UTC", Overlap::Replace));
+    assert_eq!((schedule.cron.as_str(), schedule.time_zone.as_str(), schedule.overlap), ("0 3 * * *", "UTC", OverlapPolicy::Replace));
     let moved = update(&made, &["--time-zone", "Europe/Zurich"]).unwrap().schedule.unwrap();
-    assert_eq!((moved.cron.as_str(), moved.time_zone.as_str(), moved.overlap), ("0 3 * * *", "Europe/Zurich", Overlap::Replace));
+    assert_eq!((moved.cron.as_str(), moved.time_zone.as_str(), moved.overlap), ("0 3 * * *", "Europe/Zurich", OverlapPolicy::Replace));
     assert_eq!(update(&made, &["--schedule="]).unwrap().schedule, None);
     assert!(create(&["--schedule", "0 3 * * *", "a"]).unwrap_err().contains("--schedule requires --mode replicated-job or global-job"));
     assert!(create(&["--mode=global-job", "--time-zone=UTC", "a"]).unwrap_err().contains("with a --schedule"));
@@ -189,7 +190,7 @@ fn placement_is_added_to_and_taken_from() {
     let affinities: Vec<String> = new.task.placement.affinities.iter().map(ToString::to_string).collect();
     assert_eq!(affinities, ["service == db:70", "service != web:50"]);
     assert_eq!((new.task.generic, new.task.placement.platforms.len()), ([("gpu".to_owned(), 2)].into(), 0));
-    assert_eq!(new.task.on_node_lost, NodeLoss::Keep);
+    assert_eq!(new.task.on_node_lost, NodeLossPolicy::Keep);
     for (flag, why) in [
         ("--placement-pref=zone", "spread=node.labels.zone"),
         ("--affinity=service==", "is missing a service name"),
@@ -386,7 +387,7 @@ fn what_is_not_there_cannot_be_taken_away() {
     ] {
         let failure = update(&old(), &[&format!("{flag}={missing}")]).unwrap_err();
         assert!(failure.what.starts_with(flag) && failure.exit == Exit::NotFound, "{failure:?}");
-        assert_eq!(failure.causes, [Cause::Words(format!("current values: {has}"))], "{flag}");
+        assert_eq!(failure.causes, [Cause::Message(format!("current values: {has}"))], "{flag}");
     }
     let outside = update(&old(), &["--publish-rm=8080"]).unwrap_err();
     assert!(outside.fixes[0].ends_with("cluster service update --publish-rm 80 web"), "{outside:?}");

@@ -3,16 +3,16 @@
 use clap::Args;
 use cluster_api::pb::Resolve;
 use cluster_client::Failure;
-use cluster_client::spec::given::given;
 use cluster_client::spec::publish::{Publish, Unpublish, publish, unpublish};
+use cluster_client::spec::secret_flag::parse_mount;
 use cluster_client::spec::value;
-use cluster_types::{Mount, Route, Ulimit, ValueKind, ValueMount};
+use cluster_types::{FileKind, FileMount, Mount, Route, Ulimit};
 
-use super::isolation::OtherDevices;
+use super::host_access::DeviceUpdateFlags;
 use super::mount;
 use super::network::{NetworkFlag, network};
-use super::placement::Replaces;
-use super::shared::Shared;
+use super::placement::PlacementUpdateFlags;
+use super::shared::SharedFlags;
 
 /// Flags of `service update`. An `-add` flag replaces an existing entry with the same key.
 #[derive(Debug, Clone, Default, Args)]
@@ -58,14 +58,14 @@ pub(crate) struct UpdateFlags {
     #[arg(long, value_name = "KEY")]
     pub(super) env_rm: Vec<String>,
     /// Add a secret, or update its version, target or owner
-    #[arg(long, value_name = "SECRET", value_parser = |text: &str| given(ValueKind::Secret, text))]
-    pub(super) secret_add: Vec<ValueMount>,
+    #[arg(long, value_name = "SECRET", value_parser = |text: &str| parse_mount(FileKind::Secret, text))]
+    pub(super) secret_add: Vec<FileMount>,
     /// Remove a secret
     #[arg(long, value_name = "SECRET")]
     pub(super) secret_rm: Vec<String>,
     /// Add a config, or update its version, target or owner
-    #[arg(long, value_name = "CONFIG", value_parser = |text: &str| given(ValueKind::Config, text))]
-    pub(super) config_add: Vec<ValueMount>,
+    #[arg(long, value_name = "CONFIG", value_parser = |text: &str| parse_mount(FileKind::Config, text))]
+    pub(super) config_add: Vec<FileMount>,
     /// Remove a config
     #[arg(long, value_name = "CONFIG")]
     pub(super) config_rm: Vec<String>,
@@ -136,11 +136,11 @@ pub(crate) struct UpdateFlags {
     #[arg(long, value_name = "NAME")]
     pub(super) ulimit_rm: Vec<String>,
     #[command(flatten)]
-    pub(super) devices: OtherDevices,
+    pub(super) devices: DeviceUpdateFlags,
     #[command(flatten)]
-    pub(super) places: Replaces,
+    pub(super) places: PlacementUpdateFlags,
     #[command(flatten)]
-    pub(super) shared: Shared,
+    pub(super) shared: SharedFlags,
 }
 
 impl UpdateFlags {
@@ -160,7 +160,7 @@ impl UpdateFlags {
     }
 
     /// Returns whether any network is removed.
-    pub(crate) fn leaves_networks(&self) -> bool {
+    pub(crate) fn removes_networks(&self) -> bool {
         !self.network_rm.is_empty()
     }
 

@@ -4,16 +4,16 @@
 use super::*;
 
 /// Returns the error message and the suggested command line.
-fn said(typed: &str) -> (String, Option<String>) {
-    let typed = Line(cluster_client::spec::words::split(typed).unwrap());
-    let Verdict::Wrong(error) = typed.judge() else { panic!("{typed} parses without an error") };
-    let failure = line(&typed, &error).unwrap_or_else(|| panic!("{typed}: {error}"));
+fn error_and_suggestion(typed: &str) -> (String, Option<String>) {
+    let typed = CommandLine(cluster_client::spec::shell_split::split(typed).unwrap());
+    let ParseOutcome::Invalid(error) = typed.validate() else { panic!("{typed} parses without an error") };
+    let failure = explain_parse_error(&typed, &error).unwrap_or_else(|| panic!("{typed}: {error}"));
     let proposed = failure.fixes.iter().flat_map(|fix| fix.find("cluster ").map(|at| fix[at..].to_owned())).next();
     (failure.what, proposed)
 }
 
 /// Typed command lines and the expected suggestions.
-const MEANT: &[(&str, &str)] = &[
+const SUGGESTIONS: &[(&str, &str)] = &[
     ("servce sacle web=5", "service scale web=5"),
     ("service sacle --detach web=5 api=2", "service scale --detach web=5 api=2"),
     ("nodes ls -q", "node ls -q"),
@@ -66,7 +66,7 @@ const MEANT: &[(&str, &str)] = &[
 ];
 
 /// Unsupported command lines and a part of the expected explanation.
-const MISSING: &[(&str, &str)] = &[
+const UNSUPPORTED: &[(&str, &str)] = &[
     ("compose up", "cluster deploy, plan and down"),
     ("volume update data", "a volume's options cannot be changed"),
     ("container top", "a container's processes"),
@@ -82,31 +82,31 @@ const MISSING: &[(&str, &str)] = &[
 
 #[test]
 fn a_proposed_line_has_all_that_was_typed_and_is_taken_by_the_parser() {
-    for (typed, meant) in MEANT {
-        let (what, proposed) = said(typed);
+    for (typed, meant) in SUGGESTIONS {
+        let (what, proposed) = error_and_suggestion(typed);
         assert_eq!(proposed.as_deref(), Some(format!("cluster {meant}").as_str()), "{typed}: {what}");
-        let line = Line(cluster_client::spec::words::split(meant).unwrap());
-        assert!(matches!(line.judge(), Verdict::Good), "{typed}: the parser rejects {line}");
+        let line = CommandLine(cluster_client::spec::shell_split::split(meant).unwrap());
+        assert!(matches!(line.validate(), ParseOutcome::Valid), "{typed}: the parser rejects {line}");
     }
 }
 
 #[test]
 fn what_docker_has_and_cluster_has_not_is_said_in_a_sentence() {
-    for (typed, why) in MISSING {
-        let (what, proposed) = said(typed);
+    for (typed, why) in UNSUPPORTED {
+        let (what, proposed) = error_and_suggestion(typed);
         assert!(what.contains(why), "{typed}: {what}");
         assert_eq!(proposed, None, "{typed}");
     }
 }
 
 #[test]
-fn commands_that_sentences_name_are_there() {
-    let sentences = MISSING.iter().map(|(typed, _)| said(typed).0).collect::<Vec<_>>().join(" ");
+fn commands_named_in_explanations_exist() {
+    let sentences = UNSUPPORTED.iter().map(|(typed, _)| error_and_suggestion(typed).0).collect::<Vec<_>>().join(" ");
     let commands: Vec<&str> = sentences.split('`').filter_map(|quoted| quoted.strip_prefix("cluster ")).collect();
     assert!(commands.len() >= 5, "{commands:?}");
     for command in commands {
         let command = command.replace("ADDRESS:PORT", "10.0.0.1:4740").replace(" FILE", " f").replace("NAME=0", "web=0");
-        let line = Line(cluster_client::spec::words::split(&command).unwrap());
-        assert!(matches!(line.judge(), Verdict::Good), "{line}");
+        let line = CommandLine(cluster_client::spec::shell_split::split(&command).unwrap());
+        assert!(matches!(line.validate(), ParseOutcome::Valid), "{line}");
     }
 }

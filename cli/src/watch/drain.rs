@@ -7,13 +7,13 @@ use std::time::Duration;
 use cluster_client::{Exit, Failure, TaskView};
 use cluster_types::{NodeId, TaskState};
 
-use super::progress::{Step, Verdict};
-use crate::render::age::took;
+use super::progress::{ProgressUpdate, WaitOutcome};
+use crate::render::age::format_elapsed;
 use crate::render::row::task_error;
 
 /// The progress of a drain so far.
 #[derive(Debug, Clone)]
-pub(crate) struct Drain {
+pub(crate) struct DrainProgress {
     node: NodeId,
     hostname: String,
     /// The last reported status of each slot that had a task on the node, or `None` once it has
@@ -21,16 +21,17 @@ pub(crate) struct Drain {
     places: BTreeMap<String, Option<String>>,
 }
 
-impl Drain {
+impl DrainProgress {
     pub(crate) fn new(node: NodeId, hostname: &str) -> Self {
         Self { node, hostname: hostname.to_owned(), places: BTreeMap::new() }
     }
 
     /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
     /// why they cannot move.
-    pub(crate) fn look(&mut self, tasks: &[TaskView], stuck: &BTreeMap<String, String>, elapsed: Duration) -> Step {
+    pub(crate) fn observe(&mut self, tasks: &[TaskView], stuck: &BTreeMap<String, String>, elapsed: Duration) -> ProgressUpdate {
         let here = |view: &&TaskView| view.task.node == Some(self.node) && view.task.holds_resources();
-        let left: BTreeMap<String, String> = tasks.iter().filter(here).map(|view| (view.name(), self.how(view, tasks, stuck))).collect();
+        let left: BTreeMap<String, String> =
+            tasks.iter().filter(here).map(|view| (view.name(), self.move_status(view, tasks, stuck))).collect();
         let mut lines = Vec::new();
         for (place, how) in &left {
             let before = self.places.insert(place.clone(), Some(how.clone()));
@@ -40,20 +41,25 @@ impl Drain {
         }
         for (place, how) in self.places.iter_mut().filter(|(place, _)| !left.contains_key(*place)) {
             if how.take().is_some() {
-                lines.push(format!("{place}: {}", gone(place, tasks)));
+                lines.push(format!("{place}: {}", final_status(place, tasks)));
             }
         }
         let (goal, left) = (self.places.len() as u64, left.len() as u64);
-        let now = self.left().into_iter().next().unwrap_or_default();
-        let verdict = if left == 0 { Verdict::Ended(self.end(goal, elapsed), Some(self.undo())) } else { Verdict::Going };
-        Step { running: goal - left, goal, unit: "moved", lines, now, verdict, ..Step::default() }
+        let now = self.remaining().into_iter().next().unwrap_or_default();
+        let verdict = if left == 0 {
+            WaitOutcome::Finished(self.success_message(goal, elapsed), Some(self.undo_hint()))
+        } else {
+            WaitOutcome::InProgress
+        };
+        ProgressUpdate { running: goal - left, goal, unit: "moved", lines, now, verdict, ..ProgressUpdate::default() }
     }
 
     /// Returns the timeout error, which lists the remaining tasks.
-    pub(crate) fn late(&self, elapsed: Duration) -> Failure {
-        let left = self.left();
+    pub(crate) fn timeout_failure(&self, elapsed: Duration) -> Failure {
+        let left = self.remaining();
         let tasks = if left.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", left.len()) };
-        let failure = Failure::new("E0307", format!("{} still has {tasks} after {}", self.hostname, took(elapsed))).exit(Exit::Timeout);
+        let failure =
+            Failure::new("E0307", format!("{} still has {tasks} after {}", self.hostname, format_elapsed(elapsed))).exit(Exit::Timeout);
         left.into_iter()
             .fold(failure, Failure::cause)
             .fix(format!(
@@ -63,29 +69,29 @@ impl Drain {
             .note("The drain continues in the background, and no new tasks are scheduled on the node.")
     }
 
-    fn left(&self) -> Vec<String> {
+    fn remaining(&self) -> Vec<String> {
         self.places.iter().filter_map(|(place, how)| Some(format!("{place}: {}", how.as_ref()?))).collect()
     }
 
-    fn end(&self, moved: u64, elapsed: Duration) -> String {
+    fn success_message(&self, moved: u64, elapsed: Duration) -> String {
         let tasks = if moved == 1 { "1 task has".to_owned() } else { format!("{moved} tasks have") };
-        format!("{} is drained after {}: {tasks} left it", self.hostname, took(elapsed))
+        format!("{} is drained after {}: {tasks} left it", self.hostname, format_elapsed(elapsed))
     }
 
-    fn undo(&self) -> String {
+    fn undo_hint(&self) -> String {
         format!("to schedule tasks on it again: cluster node update --availability active {}", self.hostname)
     }
 
     /// Describes the progress of moving one task off the node.
-    fn how(&self, view: &TaskView, tasks: &[TaskView], stuck: &BTreeMap<String, String>) -> String {
-        let other = |other: &&TaskView| other.task.is_wanted() && other.task.node != Some(self.node) && is_of(other, view);
+    fn move_status(&self, view: &TaskView, tasks: &[TaskView], stuck: &BTreeMap<String, String>) -> String {
+        let other = |other: &&TaskView| other.task.should_run() && other.task.node != Some(self.node) && same_slot(other, view);
         let successor = tasks.iter().filter(other).max_by_key(|other| other.task.id);
         if let Some(reason) = stuck.get(&view.name()) {
             return format!("cannot move: {}", reason.lines().collect::<Vec<_>>().join("; "));
         }
         match successor {
             _ if view.task.slot == 0 => "stopping (global services are not moved)".to_owned(),
-            None if view.task.is_wanted() => "waiting for its turn".to_owned(),
+            None if view.task.should_run() => "waiting for its turn".to_owned(),
             None => "stopping".to_owned(),
             Some(next) if next.task.status.state <= TaskState::Pending => match task_error(next) {
                 error if error.is_empty() => "its replacement is waiting for a node".to_owned(),
@@ -98,12 +104,12 @@ impl Drain {
 }
 
 /// Returns whether two tasks belong to the same slot of the same service.
-fn is_of(one: &TaskView, other: &TaskView) -> bool {
+fn same_slot(one: &TaskView, other: &TaskView) -> bool {
     (one.task.service, one.task.slot) == (other.task.service, other.task.slot)
 }
 
 /// Describes where a slot's task runs after it has left the node.
-fn gone(place: &str, tasks: &[TaskView]) -> String {
+fn final_status(place: &str, tasks: &[TaskView]) -> String {
     let there = tasks.iter().filter(|view| view.name() == place && view.task.holds_resources()).max_by_key(|view| view.task.id);
     there.map_or_else(|| "stopped".to_owned(), |view| format!("moved to {}", view.node_hostname))
 }

@@ -13,18 +13,18 @@ use super::{job, rollout};
 use crate::render::row::{service_warning as warning, task_error};
 
 /// The number of task failures in one slot after which the wait fails.
-const FAILURES: usize = 3;
+const MAX_TASK_FAILURES: usize = 3;
 /// How long tasks may stay unschedulable before the wait fails.
-const PATIENCE: Duration = Duration::from_secs(10);
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time within which the managers are assumed to have processed a change: a global service has
 /// its tasks, and an update that replaces anything has a status.
-const LOOKED: Duration = Duration::from_secs(2);
+const RECONCILE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Above this number of tasks, only errors and counts are reported.
-const MANY: u64 = 20;
+const MAX_TASKS_WITH_DETAIL: u64 = 20;
 
 /// The change to wait for.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Goal {
+pub(crate) struct WaitGoal {
     /// The service's name.
     pub(crate) name: String,
     /// The spec version that the command created.
@@ -44,7 +44,7 @@ pub(crate) struct Goal {
 /// The progress observed so far.
 #[derive(Debug, Clone)]
 pub(crate) struct Progress {
-    goal: Goal,
+    goal: WaitGoal,
     seen: BTreeMap<TaskId, (TaskState, String)>,
     /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
@@ -68,7 +68,7 @@ pub(crate) struct Progress {
 
 /// The result of one poll.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Step {
+pub(crate) struct ProgressUpdate {
     /// The number of running or completed tasks that count toward the goal.
     pub(crate) running: u64,
     /// The desired number of tasks.
@@ -85,7 +85,7 @@ pub(crate) struct Step {
     pub(crate) now: String,
     /// The remark appended to the final line.
     pub(crate) remark: String,
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: WaitOutcome,
     /// The reasons why tasks are not scheduled.
     pub(super) pending: Vec<String>,
     /// Descriptions of the tasks that ended.
@@ -94,40 +94,40 @@ pub(crate) struct Step {
     pub(super) wrote: bool,
 }
 
-impl Step {
+impl ProgressUpdate {
     /// Creates an update that counts something other than tasks.
-    pub(crate) fn of(running: u64, goal: u64, unit: &'static str, now: &str) -> Self {
+    pub(crate) fn from_count(running: u64, goal: u64, unit: &'static str, now: &str) -> Self {
         Self { running, goal, unit, now: now.to_owned(), ..Self::default() }
     }
 
     /// Describes the count: `is at 3/5`, or `has 3/5 updated, with 2 old tasks still serving`.
-    pub(super) fn at(&self) -> String {
+    pub(super) fn describe_count(&self) -> String {
         let Self { running, goal, unit, old, .. } = self;
         match old {
             0 => format!("is at {running}/{goal}"),
-            old => format!("has {running}/{goal} {unit}, with {}", serve(*old)),
+            old => format!("has {running}/{goal} {unit}, with {}", old_tasks_serving(*old)),
         }
     }
 }
 
-fn serve(old: u64) -> String {
+fn old_tasks_serving(old: u64) -> String {
     if old == 1 { "1 old task still serving".to_owned() } else { format!("{old} old tasks still serving") }
 }
 
 /// The state of a wait.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) enum Verdict {
+pub(crate) enum WaitOutcome {
     #[default]
-    Going,
+    InProgress,
     Reached,
     /// The wait succeeded in some other way than all tasks running. Holds the final message and an
     /// optional next step.
-    Ended(String, Option<String>),
-    Cannot(Failure),
+    Finished(String, Option<String>),
+    Failed(Failure),
 }
 
 impl Progress {
-    pub(crate) fn new(goal: Goal) -> Self {
+    pub(crate) fn new(goal: WaitGoal) -> Self {
         Self {
             goal,
             seen: BTreeMap::new(),
@@ -148,21 +148,21 @@ impl Progress {
         &self.goal.name
     }
 
-    pub(crate) fn settle(&self) -> Duration {
+    pub(crate) fn stable_period(&self) -> Duration {
         self.goal.settle
     }
 
     /// Sets whether a dependency is still being waited for. While it is, unscheduled tasks do not
     /// time out.
-    pub(crate) fn waits(&mut self, waits: bool) {
+    pub(crate) fn set_waiting_on_dependency(&mut self, waits: bool) {
         self.waits = waits;
     }
 
     /// Records a poll of the service and its tasks.
-    pub(crate) fn look(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> Step {
+    pub(crate) fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
         let is_job = service.spec().mode.is_job();
-        let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.is_wanted()).collect();
-        let (running, goal) = if is_job { service.completions } else { (self.running(service, &wanted, elapsed), service.goal()) };
+        let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.should_run()).collect();
+        let (running, goal) = if is_job { service.completions } else { (self.running(service, &wanted, elapsed), service.desired_tasks()) };
         let serving = wanted.iter().filter(|view| view.task.status.is_serving()).count() as u64;
         let old = if is_job { 0 } else { serving.saturating_sub(running) };
         let unit = if is_job {
@@ -175,15 +175,23 @@ impl Progress {
         let lines = self.changes(service, tasks, (running, goal), (unit, old));
         let warnings = self.warnings(service);
         let (pending, ended) = (summary::pending(&wanted), summary::ended(tasks, &self.failures));
-        let (now, remark) = (summary::now(&wanted, &pending), rollout::remark(service, &self.goal));
-        let wrote = summary::wrote(tasks, &self.failures);
-        let mut step = Step { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..Step::default() };
+        let (now, remark) = (summary::current_activity(&wanted, &pending), rollout::remark(service, &self.goal));
+        let wrote = summary::may_have_logs(tasks, &self.failures);
+        let mut step =
+            ProgressUpdate { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..ProgressUpdate::default() };
         step.verdict = self.verdict(service, tasks, &wanted, &step, elapsed);
         self.blind = false;
         step
     }
 
-    fn verdict(&mut self, service: &ServiceView, tasks: &[TaskView], wanted: &[&TaskView], step: &Step, elapsed: Duration) -> Verdict {
+    fn verdict(
+        &mut self,
+        service: &ServiceView,
+        tasks: &[TaskView],
+        wanted: &[&TaskView],
+        step: &ProgressUpdate,
+        elapsed: Duration,
+    ) -> WaitOutcome {
         let name = self.goal.name.clone();
         let said = if service.spec().mode.is_job() {
             job::verdict(service, &self.goal, step, elapsed)
@@ -194,28 +202,29 @@ impl Progress {
             return verdict;
         }
         let (running, goal) = (step.running, step.goal);
-        let first = goal > 0 || elapsed >= LOOKED || matches!(service.spec().mode, ServiceMode::Replicated { .. });
-        let is_waited = service.spec().mode.is_job() || rollout::of(service, &self.goal).is_some_and(|update| update.state.is_running());
+        let first = goal > 0 || elapsed >= RECONCILE_GRACE_PERIOD || matches!(service.spec().mode, ServiceMode::Replicated { .. });
+        let is_waited =
+            service.spec().mode.is_job() || rollout::update_for_goal(service, &self.goal).is_some_and(|update| update.state.is_running());
         if running == goal && wanted.len() as u64 == goal && first && !is_waited {
-            Verdict::Reached
-        } else if !service.spec().mode.is_job() && self.is_over(service, wanted) {
-            Verdict::Cannot(summary::failing(&name, step))
+            WaitOutcome::Reached
+        } else if !service.spec().mode.is_job() && self.has_failed_without_restart(service, wanted) {
+            WaitOutcome::Failed(summary::failing(&name, step))
         } else {
-            self.hopeless(service, tasks, wanted, step, elapsed)
+            self.check_stalled(service, tasks, wanted, step, elapsed)
         }
     }
 
     /// Records a poll that failed because the cluster is unavailable.
-    pub(crate) fn blind(&mut self, failure: &Failure) -> Step {
+    pub(crate) fn observe_unavailable(&mut self, failure: &Failure) -> ProgressUpdate {
         let lines = if self.blind { Vec::new() } else { vec![format!("{}: {}; retrying", self.goal.name, failure.what)] };
         (self.blind, self.idle) = (true, None);
         let (running, goal) = self.counted.unwrap_or_default();
-        Step { running, goal, unit: "running", lines, now: failure.what.clone(), ..Step::default() }
+        ProgressUpdate { running, goal, unit: "running", lines, now: failure.what.clone(), ..ProgressUpdate::default() }
     }
 
     /// Returns the error for an expired deadline: unschedulable tasks, failing tasks, or a plain
     /// timeout.
-    pub(crate) fn late(&self, step: &Step, elapsed: Duration) -> Failure {
+    pub(crate) fn timeout_failure(&self, step: &ProgressUpdate, elapsed: Duration) -> Failure {
         let name = &self.goal.name;
         if !step.pending.is_empty() {
             summary::unplaceable(name, (step.running, step.goal), &step.pending)
@@ -228,7 +237,7 @@ impl Progress {
 
     /// Returns whether tasks have ended, the service never restarts them, and no other task is
     /// still starting.
-    fn is_over(&self, service: &ServiceView, wanted: &[&TaskView]) -> bool {
+    fn has_failed_without_restart(&self, service: &ServiceView, wanted: &[&TaskView]) -> bool {
         let never = service.spec().task.restart.condition == RestartCondition::None;
         never && !self.failures.is_empty() && wanted.iter().all(|view| view.task.status.state >= TaskState::Running)
     }
@@ -238,19 +247,19 @@ impl Progress {
     fn running(&mut self, service: &ServiceView, wanted: &[&TaskView], elapsed: Duration) -> u64 {
         let serving = || wanted.iter().filter(|view| view.task.status.is_serving());
         let all = serving().count() as u64;
-        let quiet = rollout::of(service, &self.goal).is_none() && all == service.goal();
+        let quiet = rollout::update_for_goal(service, &self.goal).is_none() && all == service.desired_tasks();
         let since = if quiet { *self.idle.get_or_insert(elapsed) } else { elapsed };
         self.idle = self.idle.filter(|_| quiet);
-        if quiet && elapsed.saturating_sub(since) >= LOOKED {
+        if quiet && elapsed.saturating_sub(since) >= RECONCILE_GRACE_PERIOD {
             return all;
         }
-        serving().filter(|view| rollout::counts(service, &self.goal, view)).count() as u64
+        serving().filter(|view| rollout::counts_toward_goal(service, &self.goal, view)).count() as u64
     }
 
     /// Returns new warnings about the service, each only once. A warning must appear in two
     /// consecutive polls, because the first may refer to the previous spec.
     fn warnings(&mut self, service: &ServiceView) -> Vec<String> {
-        let now: BTreeSet<String> = service.troubles().map(str::to_owned).collect();
+        let now: BTreeSet<String> = service.warnings().map(str::to_owned).collect();
         let before = std::mem::replace(&mut self.troubles, now);
         let lasting: Vec<String> = self.troubles.intersection(&before).filter(|trouble| !self.warned.contains(*trouble)).cloned().collect();
         self.warned.extend(lasting.iter().cloned());
@@ -269,19 +278,19 @@ impl Progress {
             }
             let older = self.goal.floor.is_some_and(|floor| view.task.spec_version < floor);
             if !older {
-                self.note(view, service.spec().mode.is_job());
+                self.record_task(view, service.spec().mode.is_job());
             }
             let known = first && view.task.status.is_serving();
-            if !known && (goal <= MANY || !now.1.is_empty()) {
+            if !known && (goal <= MAX_TASKS_WITH_DETAIL || !now.1.is_empty()) {
                 lines.extend(summary::line(view));
             }
         }
-        let update = rollout::of(service, &self.goal);
+        let update = rollout::update_for_goal(service, &self.goal);
         if update.is_some_and(|update| self.update.replace(update.state) != Some(update.state)) {
             lines.extend(update.and_then(|update| summary::update(&self.goal, update)));
         }
-        if self.counted != Some((running, goal)) && self.worth(running, goal) {
-            let old = if old == 0 { String::new() } else { format!(", {}", serve(old)) };
+        if self.counted != Some((running, goal)) && self.should_report_count(running, goal) {
+            let old = if old == 0 { String::new() } else { format!(", {}", old_tasks_serving(old)) };
             lines.push(format!("{}: {running}/{goal} {unit}{old}", self.goal.name));
             self.counted = Some((running, goal));
         }
@@ -289,12 +298,12 @@ impl Progress {
     }
 
     /// Returns whether to report a new count. A large service reports it in steps of 10%.
-    fn worth(&self, running: u64, goal: u64) -> bool {
+    fn should_report_count(&self, running: u64, goal: u64) -> bool {
         let Some((last, last_goal)) = self.counted else { return true };
-        goal <= MANY || last_goal != goal || running == goal || running.abs_diff(last) >= goal / 10
+        goal <= MAX_TASKS_WITH_DETAIL || last_goal != goal || running == goal || running.abs_diff(last) >= goal / 10
     }
 
-    fn note(&mut self, view: &TaskView, is_job: bool) {
+    fn record_task(&mut self, view: &TaskView, is_job: bool) {
         match view.task.status.state {
             TaskState::Running => self.ran = true,
             TaskState::Complete if is_job => self.ran = true,
@@ -310,26 +319,33 @@ impl Progress {
 
     /// Fails the wait if tasks have failed too often, or if nothing is starting and tasks have been
     /// unschedulable for too long.
-    fn hopeless(&mut self, service: &ServiceView, tasks: &[TaskView], wanted: &[&TaskView], step: &Step, elapsed: Duration) -> Verdict {
+    fn check_stalled(
+        &mut self,
+        service: &ServiceView,
+        tasks: &[TaskView],
+        wanted: &[&TaskView],
+        step: &ProgressUpdate,
+        elapsed: Duration,
+    ) -> WaitOutcome {
         let (name, count) = (&self.goal.name, (step.running, step.goal));
         let running = |place: &String| tasks.iter().any(|view| view.task.status.state == TaskState::Running && view.name() == *place);
-        let given_up = self.failures.iter().any(|(place, ended)| ended.len() >= FAILURES && !running(place));
-        let none_ever_ran = !self.ran && self.failures.values().map(Vec::len).sum::<usize>() >= FAILURES;
+        let given_up = self.failures.iter().any(|(place, ended)| ended.len() >= MAX_TASK_FAILURES && !running(place));
+        let none_ever_ran = !self.ran && self.failures.values().map(Vec::len).sum::<usize>() >= MAX_TASK_FAILURES;
         // An update with its own failure action, or a job with limited attempts, is left to decide
         // for itself.
-        let judged = rollout::of(service, &self.goal).is_some_and(|update| update.state.is_running())
+        let judged = rollout::update_for_goal(service, &self.goal).is_some_and(|update| update.state.is_running())
             && service.spec().update.failure_action != FailureAction::Continue
             || service.spec().mode.is_job() && service.spec().task.restart.max_attempts > 0;
         if (given_up || none_ever_ran) && !judged {
-            return Verdict::Cannot(summary::failing(name, step));
+            return WaitOutcome::Failed(summary::failing(name, step));
         }
         let on_their_way = wanted.iter().any(|view| (TaskState::Assigned..TaskState::Running).contains(&view.task.status.state));
         if step.pending.is_empty() || on_their_way || self.waits {
             self.stuck = None;
-            return Verdict::Going;
+            return WaitOutcome::InProgress;
         }
         let since = *self.stuck.get_or_insert(elapsed);
-        let over = elapsed.saturating_sub(since) >= PATIENCE;
-        if over { Verdict::Cannot(summary::unplaceable(name, count, &step.pending)) } else { Verdict::Going }
+        let over = elapsed.saturating_sub(since) >= SCHEDULING_TIMEOUT;
+        if over { WaitOutcome::Failed(summary::unplaceable(name, count, &step.pending)) } else { WaitOutcome::InProgress }
     }
 }

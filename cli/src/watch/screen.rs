@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use super::progress::Step;
+use super::progress::ProgressUpdate;
 use crate::print;
-use crate::render::age::took;
-use crate::render::paint::Paint;
-use crate::render::plain::plain;
+use crate::render::age::format_elapsed;
+use crate::render::color::Colors;
+use crate::render::sanitize::sanitize;
 
 /// How progress is shown.
 #[derive(Debug, Clone)]
@@ -25,7 +25,7 @@ pub(crate) enum Screen {
 
 /// Displays the progress of one service.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct ProgressReporter {
     screen: Screen,
     bar: Option<ProgressBar>,
 }
@@ -43,16 +43,16 @@ impl Screen {
     }
 
     /// Creates the reporter for one service.
-    pub(crate) fn report(&self, name: &str) -> Report {
+    pub(crate) fn report(&self, name: &str) -> ProgressReporter {
         let bar = match self {
             Self::Live(all) => {
-                let bar = all.add(ProgressBar::new(0).with_style(style()).with_prefix(plain(name).into_owned()));
+                let bar = all.add(ProgressBar::new(0).with_style(style()).with_prefix(sanitize(name).into_owned()));
                 bar.enable_steady_tick(Duration::from_millis(100));
                 Some(bar)
             }
             Self::Lines | Self::Quiet => None,
         };
-        Report { screen: self.clone(), bar }
+        ProgressReporter { screen: self.clone(), bar }
     }
 
     /// Clears the progress bars.
@@ -68,17 +68,17 @@ fn style() -> ProgressStyle {
     ProgressStyle::with_template(template).map_or_else(|_| ProgressStyle::default_bar(), |style| style.progress_chars("## "))
 }
 
-impl Report {
+impl ProgressReporter {
     /// Displays the result of a poll.
-    pub(crate) fn step(&self, step: &Step) {
+    pub(crate) fn step(&self, step: &ProgressUpdate) {
         step.warnings.iter().for_each(|warning| self.warn(warning));
         match (&self.screen, &self.bar) {
             (Screen::Live(_), Some(bar)) => {
                 bar.set_length(step.goal);
                 bar.set_position(step.running.min(step.goal));
-                bar.set_message(format!("{}   {}", step.unit, plain(&step.now)));
+                bar.set_message(format!("{}   {}", step.unit, sanitize(&step.now)));
             }
-            (Screen::Lines, _) => step.lines.iter().for_each(|line| print::words(line)),
+            (Screen::Lines, _) => step.lines.iter().for_each(|line| print::status(line)),
             (Screen::Live(_) | Screen::Quiet, _) => {}
         }
     }
@@ -86,26 +86,26 @@ impl Report {
     /// Prints a warning, even in quiet mode.
     fn warn(&self, warning: &str) {
         match &self.screen {
-            Screen::Live(all) => all.suspend(|| print::words(warning)),
-            Screen::Lines | Screen::Quiet => print::words(warning),
+            Screen::Live(all) => all.suspend(|| print::status(warning)),
+            Screen::Lines | Screen::Quiet => print::status(warning),
         }
     }
 
     /// Prints that the wait continues, if there is no progress bar.
-    pub(crate) fn heartbeat(&self, step: &Step, elapsed: Duration) {
+    pub(crate) fn heartbeat(&self, step: &ProgressUpdate, elapsed: Duration) {
         if matches!(self.screen, Screen::Lines) {
-            print::words(&heartbeat(step, elapsed));
+            print::status(&heartbeat(step, elapsed));
         }
     }
 
     /// Prints the final message and the optional next step.
     pub(crate) fn done(&self, text: &str, next: Option<&str>) {
         self.close();
-        let next = next.map(|next| format!("\n    {}", plain(next))).unwrap_or_default();
-        let line = format!("{}  {}{next}", Paint::stderr().good("ok"), plain(text));
+        let next = next.map(|next| format!("\n    {}", sanitize(next))).unwrap_or_default();
+        let line = format!("{}  {}{next}", Colors::stderr().success("ok"), sanitize(text));
         match &self.screen {
-            Screen::Live(all) => all.suspend(|| print::raw_words(&line)),
-            Screen::Lines => print::raw_words(&line),
+            Screen::Live(all) => all.suspend(|| print::raw_status(&line)),
+            Screen::Lines => print::raw_status(&line),
             Screen::Quiet => {}
         }
     }
@@ -119,7 +119,7 @@ impl Report {
 }
 
 /// Formats a heartbeat, such as `still at 3/5 after 30 s: web.4 on n2: preparing`.
-pub(super) fn heartbeat(step: &Step, elapsed: Duration) -> String {
+pub(super) fn heartbeat(step: &ProgressUpdate, elapsed: Duration) -> String {
     let now = if step.now.is_empty() { String::new() } else { format!(": {}", step.now) };
-    format!("still at {}/{} after {}{now}", step.running, step.goal, took(elapsed))
+    format!("still at {}/{} after {}{now}", step.running, step.goal, format_elapsed(elapsed))
 }

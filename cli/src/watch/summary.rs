@@ -6,12 +6,12 @@ use std::time::Duration;
 use cluster_client::{Exit, Failure, TaskView};
 use cluster_types::{Service, TaskId, TaskState, UpdateState, UpdateStatus};
 
-use super::progress::{Goal, Step};
-use crate::render::age::took;
+use super::progress::{ProgressUpdate, WaitGoal};
+use crate::render::age::format_elapsed;
 use crate::render::row::task_error;
 
 /// The maximum number of causes listed in an error.
-const CAUSES: usize = 5;
+const MAX_CAUSES: usize = 5;
 
 /// Formats a task's status, such as `web.3 on n2: running`. Returns `None` for short-lived states.
 pub(super) fn line(view: &TaskView) -> Option<String> {
@@ -21,28 +21,30 @@ pub(super) fn line(view: &TaskView) -> Option<String> {
         TaskState::New | TaskState::Assigned | TaskState::Accepted | TaskState::Ready | TaskState::Remove => None,
         TaskState::Pending if error.is_empty() => None,
         TaskState::Pending => Some(format!("{}: pending: {error}", view.name())),
-        TaskState::Running if !view.task.status.is_serving() => Some(format!("{}: {state}, not ready", place(view))),
+        TaskState::Running if !view.task.status.is_serving() => Some(format!("{}: {state}, not ready", task_on_node(view))),
         TaskState::Preparing | TaskState::Starting | TaskState::Running | TaskState::Complete | TaskState::Shutdown => {
-            Some(format!("{}: {state}", place(view)))
+            Some(format!("{}: {state}", task_on_node(view)))
         }
-        TaskState::Failed | TaskState::Rejected | TaskState::Orphaned if error.is_empty() => Some(format!("{}: {state}", place(view))),
-        TaskState::Failed | TaskState::Rejected | TaskState::Orphaned => Some(format!("{}: {state}: {error}", place(view))),
+        TaskState::Failed | TaskState::Rejected | TaskState::Orphaned if error.is_empty() => {
+            Some(format!("{}: {state}", task_on_node(view)))
+        }
+        TaskState::Failed | TaskState::Rejected | TaskState::Orphaned => Some(format!("{}: {state}: {error}", task_on_node(view))),
     }
 }
 
 /// Returns the status for the progress bar: that of the most advanced task that is not serving yet.
-pub(super) fn now(wanted: &[&TaskView], pending: &[String]) -> String {
+pub(super) fn current_activity(wanted: &[&TaskView], pending: &[String]) -> String {
     let late = wanted.iter().filter(|view| view.task.status.state <= TaskState::Running && !view.task.status.is_serving());
     let late = late.max_by_key(|view| view.task.status.state);
     match (late, pending.first()) {
-        (Some(view), _) if view.task.status.state > TaskState::Pending => format!("{}: {}", place(view), words(view)),
+        (Some(view), _) if view.task.status.state > TaskState::Pending => format!("{}: {}", task_on_node(view), describe_status(view)),
         (_, Some(reason)) => reason.clone(),
         (Some(view), None) => format!("{}: {}", view.name(), view.task.status.state),
         (None, None) => String::new(),
     }
 }
 
-fn words(view: &TaskView) -> String {
+fn describe_status(view: &TaskView) -> String {
     let status = &view.task.status;
     if let Some(health) = status.health.as_ref().filter(|_| status.state == TaskState::Running) {
         return format!("running, not ready{}", quoted(&health.output));
@@ -51,7 +53,7 @@ fn words(view: &TaskView) -> String {
 }
 
 /// Formats a task and its node, such as `web.3 on n2`.
-fn place(view: &TaskView) -> String {
+fn task_on_node(view: &TaskView) -> String {
     if view.node_hostname.is_empty() { view.name() } else { format!("{} on {}", view.name(), view.node_hostname) }
 }
 
@@ -63,7 +65,7 @@ pub(super) fn pending(wanted: &[&TaskView]) -> Vec<String> {
             reasons.entry(error.clone()).or_default().push(view.name());
         }
     }
-    reasons.iter().map(|(reason, names)| format!("{}: {reason}", some(names))).collect()
+    reasons.iter().map(|(reason, names)| format!("{}: {reason}", abbreviate_names(names))).collect()
 }
 
 /// Describes how this command's tasks ended: each distinct failure with its count and its last
@@ -73,7 +75,7 @@ pub(super) fn ended(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>
     for view in tasks.iter().filter(|view| failures.get(&view.name()).is_some_and(|ended| ended.contains(&view.task.id))) {
         let error = task_error(view);
         let how = if error.is_empty() { view.task.status.state.to_string() } else { format!("{}: {error}", view.task.status.state) };
-        let way = ways.entry(format!("{}: {how}", place(view))).or_default();
+        let way = ways.entry(format!("{}: {how}", task_on_node(view))).or_default();
         *way = (way.0 + 1, view.task.status.output.as_deref().or(way.1));
     }
     let text = |(way, (times, output)): (String, (usize, Option<&str>))| {
@@ -89,14 +91,14 @@ fn quoted(output: &str) -> String {
 }
 
 /// Lists the first three names and counts the rest.
-fn some(names: &[String]) -> String {
+fn abbreviate_names(names: &[String]) -> String {
     let shown = names.iter().take(3).cloned().collect::<Vec<_>>().join(", ");
     if names.len() > 3 { format!("{shown} and {} more", names.len() - 3) } else { shown }
 }
 
-fn causes(failure: Failure, causes: &[String]) -> Failure {
-    let more = causes.len().saturating_sub(CAUSES);
-    let failure = causes.iter().take(CAUSES).fold(failure, |failure, cause| failure.cause(cause.clone()));
+fn with_causes(failure: Failure, causes: &[String]) -> Failure {
+    let more = causes.len().saturating_sub(MAX_CAUSES);
+    let failure = causes.iter().take(MAX_CAUSES).fold(failure, |failure, cause| failure.cause(cause.clone()));
     if more == 0 { failure } else { failure.cause(format!("and {more} more")) }
 }
 
@@ -104,40 +106,41 @@ fn causes(failure: Failure, causes: &[String]) -> Failure {
 pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[String]) -> Failure {
     let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node"))
         .exit(Exit::Placement);
-    causes(failure, reasons)
+    with_causes(failure, reasons)
         .fix("free up resources, add a node, or change the service's requirements: cluster service update")
         .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")
 }
 
 /// Returns the error for tasks that keep failing.
-pub(super) fn failing(name: &str, step: &Step) -> Failure {
-    ending(name, step).note("The change is still in effect, and the managers keep retrying.")
+pub(super) fn failing(name: &str, step: &ProgressUpdate) -> Failure {
+    tasks_failed(name, step).note("The change is still in effect, and the managers keep retrying.")
 }
 
 /// Returns the error for a job run that ended without completing all its tasks.
-pub(super) fn run_failed(name: &str, step: &Step) -> Failure {
-    ending(name, step).note(format!("The job failed and this run will not be retried. To run it again: cluster service restart {name}"))
+pub(super) fn run_failed(name: &str, step: &ProgressUpdate) -> Failure {
+    tasks_failed(name, step)
+        .note(format!("The job failed and this run will not be retried. To run it again: cluster service restart {name}"))
 }
 
-fn ending(name: &str, step: &Step) -> Failure {
-    let failure = Failure::new("E0301", format!("{name} {}: its tasks are failing", step.at())).exit(Exit::Tasks);
-    causes(failure, &step.ended).fix(look(name, step, "the tasks: cluster service ps"))
+fn tasks_failed(name: &str, step: &ProgressUpdate) -> Failure {
+    let failure = Failure::new("E0301", format!("{name} {}: its tasks are failing", step.describe_count())).exit(Exit::Tasks);
+    with_causes(failure, &step.ended).fix(investigation_hint(name, step, "the tasks: cluster service ps"))
 }
 
 /// Suggests where to investigate. The logs are mentioned only if a container existed.
-fn look(name: &str, step: &Step, rest: &str) -> String {
+fn investigation_hint(name: &str, step: &ProgressUpdate, rest: &str) -> String {
     if step.wrote { format!("see the logs: cluster service logs {name}     and {rest} {name}") } else { format!("see {rest} {name}") }
 }
 
 /// Returns whether any of the ended tasks had a container.
-pub(super) fn wrote(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>) -> bool {
+pub(super) fn may_have_logs(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>) -> bool {
     let ended = |view: &&TaskView| failures.get(&view.name()).is_some_and(|ended| ended.contains(&view.task.id));
     tasks.iter().filter(ended).any(|view| view.task.status.container.is_some())
 }
 
 /// Formats the line for a new update state. Returns `None` for states that the count already
 /// conveys.
-pub(super) fn update(goal: &Goal, update: &UpdateStatus) -> Option<String> {
+pub(super) fn update(goal: &WaitGoal, update: &UpdateStatus) -> Option<String> {
     match update.state {
         UpdateState::RollbackStarted => Some(format!("{}: rolling back: {}", goal.name, update.message)),
         UpdateState::Canary | UpdateState::Paused | UpdateState::RollbackPaused => Some(format!("{}: {}", goal.name, update.message)),
@@ -147,7 +150,7 @@ pub(super) fn update(goal: &Goal, update: &UpdateStatus) -> Option<String> {
 
 /// Returns the error for an update or rollback that was paused by failures, by unschedulable tasks
 /// or by a user.
-pub(super) fn paused(name: &str, update: &UpdateStatus, step: &Step) -> Failure {
+pub(super) fn paused(name: &str, update: &UpdateStatus, step: &ProgressUpdate) -> Failure {
     let by_user = update.failed == 0 && step.ended.is_empty() && step.pending.is_empty();
     let exit = match (by_user, step.ended.is_empty() && !step.pending.is_empty()) {
         (true, _) => Exit::Error,
@@ -155,27 +158,28 @@ pub(super) fn paused(name: &str, update: &UpdateStatus, step: &Step) -> Failure 
         (false, false) => Exit::Tasks,
     };
     let all: Vec<String> = step.ended.iter().chain(&step.pending).cloned().collect();
-    let failure = Failure::new("E0306", format!("{name} {}: {}", step.at(), update.message)).exit(exit);
+    let failure = Failure::new("E0306", format!("{name} {}: {}", step.describe_count(), update.message)).exit(exit);
     let back = if update.state.is_rollback() { String::new() } else { format!("     or roll back: cluster service rollback {name}") };
-    causes(failure, &all).fix(format!("continue: cluster rollout resume {name}{back}")).note("Running tasks are not affected.")
+    with_causes(failure, &all).fix(format!("continue: cluster rollout resume {name}{back}")).note("Running tasks are not affected.")
 }
 
 /// Returns the error for a change that was rolled back.
-pub(super) fn rolled_back(service: &Service, update: &UpdateStatus, step: &Step) -> Failure {
+pub(super) fn rolled_back(service: &Service, update: &UpdateStatus, step: &ProgressUpdate) -> Failure {
     let name = &service.spec.name;
     let why = service.author.message.as_str();
     let why = if why.is_empty() { &update.message } else { why };
     let failure = Failure::new("E0305", format!("{name} was rolled back: {why}")).exit(Exit::RolledBack);
     let now = service.history.last().and_then(|revision| Some((revision.number, revision.restores?)));
     let now = now.map(|(number, restores)| format!(" with the spec of revision {restores}, as revision {number}")).unwrap_or_default();
-    causes(failure, &step.ended)
-        .fix(look(name, step, "the revisions: cluster service history"))
+    with_causes(failure, &step.ended)
+        .fix(investigation_hint(name, step, "the revisions: cluster service history"))
         .note(format!("{name} is at {}/{}{now}.", step.running, step.goal))
 }
 
 /// Returns the error for a wait that timed out.
 pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapsed: Duration) -> Failure {
-    let failure = Failure::new("E0303", format!("timed out: {name} is at {running}/{goal} after {}", took(elapsed))).exit(Exit::Timeout);
+    let failure =
+        Failure::new("E0303", format!("timed out: {name} is at {running}/{goal} after {}", format_elapsed(elapsed))).exit(Exit::Timeout);
     let failure = if now.is_empty() { failure } else { failure.cause(now) };
     failure
         .fix(format!("check its progress: cluster service ps {name}     or wait longer with --timeout"))

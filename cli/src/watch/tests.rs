@@ -11,41 +11,41 @@ use cluster_types::{
     UpdateStatus, Version,
 };
 
-use super::drain::Drain;
-use super::progress::{Goal, Progress, Step, Verdict};
+use super::drain::DrainProgress;
+use super::progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
+use crate::render::color::Colors;
 use crate::render::error::error;
-use crate::render::paint::Paint;
 use crate::render::tests::{service, task};
 
-struct Follow {
+struct Watcher {
     progress: Progress,
     replicas: u64,
     said: String,
 }
 
-impl Follow {
+impl Watcher {
     fn new(replicas: u64, floor: Option<Version>) -> Self {
-        let goal = Goal { name: "web".into(), floor, ..Goal::default() };
+        let goal = WaitGoal { name: "web".into(), floor, ..WaitGoal::default() };
         Self { progress: Progress::new(goal), replicas, said: String::new() }
     }
 
-    fn look(&mut self, seconds: u64, tasks: &[TaskView]) -> Step {
+    fn observe(&mut self, seconds: u64, tasks: &[TaskView]) -> ProgressUpdate {
         let service = service("web", ServiceMode::Replicated { replicas: self.replicas }, 0);
-        let step = self.progress.look(&service, tasks, Duration::from_secs(seconds));
+        let step = self.progress.observe(&service, tasks, Duration::from_secs(seconds));
         for line in &step.lines {
             self.said.push_str(&format!("{seconds:>3} s  {line}\n"));
         }
-        if let Verdict::Cannot(failure) = &step.verdict {
-            self.said.push_str(&error(failure, Paint(false)));
+        if let WaitOutcome::Failed(failure) = &step.verdict {
+            self.said.push_str(&error(failure, Colors(false)));
         }
         step
     }
 }
 
-fn exit(step: &Step) -> Option<Exit> {
+fn exit(step: &ProgressUpdate) -> Option<Exit> {
     match &step.verdict {
-        Verdict::Cannot(failure) => Some(failure.exit),
-        Verdict::Going | Verdict::Reached | Verdict::Ended(..) => None,
+        WaitOutcome::Failed(failure) => Some(failure.exit),
+        WaitOutcome::InProgress | WaitOutcome::Reached | WaitOutcome::Finished(..) => None,
     }
 }
 
@@ -54,24 +54,24 @@ fn exit(step: &Step) -> Option<Exit> {
 fn failures_of_the_spec_before_do_not_count() {
     let older = |id| task(id, 1, TaskState::Rejected, None);
     let floor = Version(older(1).task.spec_version.0 + 1);
-    let mut follow = Follow::new(1, Some(floor));
-    let step = follow.look(1, &[older(1), older(2), older(3), older(4)]);
-    assert_eq!(step.verdict, Verdict::Going);
-    let mut follow = Follow::new(1, None);
-    assert_eq!(exit(&follow.look(1, &[older(1), older(2), older(3), older(4)])), Some(Exit::Tasks));
+    let mut follow = Watcher::new(1, Some(floor));
+    let step = follow.observe(1, &[older(1), older(2), older(3), older(4)]);
+    assert_eq!(step.verdict, WaitOutcome::InProgress);
+    let mut follow = Watcher::new(1, None);
+    assert_eq!(exit(&follow.observe(1, &[older(1), older(2), older(3), older(4)])), Some(Exit::Tasks));
 }
 
 #[test]
 fn a_service_that_starts_has_a_line_for_each_change() {
-    let mut follow = Follow::new(2, None);
-    follow.look(0, &[]);
-    follow.look(0, &[task(1, 1, TaskState::Assigned, None), task(2, 2, TaskState::Pending, None)]);
-    follow.look(1, &[task(1, 1, TaskState::Preparing, None), task(2, 2, TaskState::Preparing, None)]);
-    follow.look(1, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Preparing, None)]);
-    let same = follow.look(2, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Preparing, None)]);
-    assert!(same.lines.is_empty() && same.verdict == Verdict::Going);
-    let last = follow.look(3, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)]);
-    assert_eq!((last.verdict, last.running, last.goal), (Verdict::Reached, 2, 2));
+    let mut follow = Watcher::new(2, None);
+    follow.observe(0, &[]);
+    follow.observe(0, &[task(1, 1, TaskState::Assigned, None), task(2, 2, TaskState::Pending, None)]);
+    follow.observe(1, &[task(1, 1, TaskState::Preparing, None), task(2, 2, TaskState::Preparing, None)]);
+    follow.observe(1, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Preparing, None)]);
+    let same = follow.observe(2, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Preparing, None)]);
+    assert!(same.lines.is_empty() && same.verdict == WaitOutcome::InProgress);
+    let last = follow.observe(3, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)]);
+    assert_eq!((last.verdict, last.running, last.goal), (WaitOutcome::Reached, 2, 2));
     insta::assert_snapshot!(follow.said, @"
     0 s  web: 0/2 running
     1 s  web.1 on n1: preparing
@@ -85,11 +85,11 @@ fn a_service_that_starts_has_a_line_for_each_change() {
 
 #[test]
 fn a_surplus_task_is_not_the_goal() {
-    let mut follow = Follow::new(1, None);
+    let mut follow = Watcher::new(1, None);
     let both = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)];
-    assert_eq!(follow.look(0, &both).verdict, Verdict::Going);
+    assert_eq!(follow.observe(0, &both).verdict, WaitOutcome::InProgress);
     let gone = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Shutdown, None)];
-    assert_eq!(follow.look(1, &gone).verdict, Verdict::Reached);
+    assert_eq!(follow.observe(1, &gone).verdict, WaitOutcome::Reached);
     insta::assert_snapshot!(follow.said, @"
     0 s  web: 2/1 running
     1 s  web.2 on n1: shutdown
@@ -99,40 +99,40 @@ fn a_surplus_task_is_not_the_goal() {
 
 #[test]
 fn what_was_not_got_is_warned_of_once_and_not_waited_for() {
-    let mut follow = Follow::new(1, None);
+    let mut follow = Watcher::new(1, None);
     let running = [task(1, 1, TaskState::Running, None)];
     let mut view = service("web", ServiceMode::Replicated { replicas: 1 }, 1);
     view.service.endpoint.error = Some("left from the spec before".into());
-    let mut looks = vec![follow.progress.look(&view, &running, Duration::ZERO)];
+    let mut looks = vec![follow.progress.observe(&view, &running, Duration::ZERO)];
     view.service.endpoint.error = None;
     view.conflicts = vec!["port 8080/tcp is not open on w1: another program has it".into()];
-    looks.extend((1..4).map(|seconds| follow.progress.look(&view, &running, Duration::from_secs(seconds))));
-    assert!(looks.iter().all(|step| step.verdict == Verdict::Reached));
+    looks.extend((1..4).map(|seconds| follow.progress.observe(&view, &running, Duration::from_secs(seconds))));
+    assert!(looks.iter().all(|step| step.verdict == WaitOutcome::Reached));
     let warnings: Vec<String> = looks.into_iter().flat_map(|step| step.warnings).collect();
     assert_eq!(warnings, ["warning: web: port 8080/tcp is not open on w1: another program has it"]);
 }
 
 #[test]
 fn tasks_of_the_old_spec_do_not_count() {
-    let mut follow = Follow::new(1, Some(Version(8)));
-    assert_eq!(follow.look(0, &[task(1, 1, TaskState::Running, None)]).verdict, Verdict::Going);
+    let mut follow = Watcher::new(1, Some(Version(8)));
+    assert_eq!(follow.observe(0, &[task(1, 1, TaskState::Running, None)]).verdict, WaitOutcome::InProgress);
     let mut new = task(2, 1, TaskState::Running, None);
     new.task.spec_version = Version(8);
-    assert_eq!(follow.look(1, &[task(1, 1, TaskState::Shutdown, None), new]).verdict, Verdict::Reached);
+    assert_eq!(follow.observe(1, &[task(1, 1, TaskState::Shutdown, None), new]).verdict, WaitOutcome::Reached);
 }
 
 #[test]
 fn tasks_that_fail_again_and_again_end_it() {
-    let mut follow = Follow::new(1, None);
+    let mut follow = Watcher::new(1, None);
     let mut tasks = Vec::new();
     for number in 1..=3 {
         tasks.push(task(number, 1, TaskState::Running, None));
-        follow.look(u64::try_from(number).unwrap(), &tasks);
+        follow.observe(u64::try_from(number).unwrap(), &tasks);
         tasks.pop();
         tasks.push(task(number, 1, TaskState::Failed, None));
     }
     tasks.push(task(4, 1, TaskState::Ready, None));
-    let last = follow.look(9, &tasks);
+    let last = follow.observe(9, &tasks);
     assert_eq!(exit(&last), Some(Exit::Tasks));
     insta::assert_snapshot!(follow.said, @"
       1 s  web: 1/1 running
@@ -151,31 +151,31 @@ fn tasks_that_fail_again_and_again_end_it() {
 
 #[test]
 fn a_missing_image_ends_it_before_a_task_ever_ran() {
-    let mut follow = Follow::new(3, None);
+    let mut follow = Watcher::new(3, None);
     let why = Some("image shop/web:1.9: the registry has no such tag");
     let tasks = [1, 2, 3].map(|number| task(number, u64::try_from(number).unwrap(), TaskState::Rejected, why));
-    assert_eq!(exit(&follow.look(1, &tasks)), Some(Exit::Tasks));
+    assert_eq!(exit(&follow.observe(1, &tasks)), Some(Exit::Tasks));
 }
 
 #[test]
 fn a_task_that_is_never_restarted_ends_it_at_once() {
-    let mut follow = Follow::new(1, None);
+    let mut follow = Watcher::new(1, None);
     let mut once = service("web", ServiceMode::Replicated { replicas: 1 }, 0);
     let spec = std::sync::Arc::make_mut(&mut once.service.spec);
     spec.task.restart.condition = cluster_types::RestartCondition::None;
     let rejected = [task(1, 1, TaskState::Rejected, Some("no such image"))];
-    let step = follow.progress.look(&once, &rejected, Duration::ZERO);
+    let step = follow.progress.observe(&once, &rejected, Duration::ZERO);
     assert_eq!(exit(&step), Some(Exit::Tasks));
 }
 
 #[test]
 fn tasks_that_no_node_takes_end_it_after_a_while() {
-    let mut follow = Follow::new(2, None);
+    let mut follow = Watcher::new(2, None);
     let why = Some("n1: 800 MiB short\nn2: drained");
     let tasks = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Pending, why)];
-    assert_eq!(follow.look(0, &tasks).verdict, Verdict::Going);
-    assert_eq!(follow.look(9, &tasks).verdict, Verdict::Going);
-    assert_eq!(exit(&follow.look(10, &tasks)), Some(Exit::Placement));
+    assert_eq!(follow.observe(0, &tasks).verdict, WaitOutcome::InProgress);
+    assert_eq!(follow.observe(9, &tasks).verdict, WaitOutcome::InProgress);
+    assert_eq!(exit(&follow.observe(10, &tasks)), Some(Exit::Placement));
     insta::assert_snapshot!(follow.said, @"
       0 s  web.2: pending: n1: 800 MiB short; n2: drained
       0 s  web: 1/2 running
@@ -189,22 +189,22 @@ fn tasks_that_no_node_takes_end_it_after_a_while() {
 
 #[test]
 fn who_waits_for_another_service_is_given_time() {
-    let mut follow = Follow::new(1, None);
+    let mut follow = Watcher::new(1, None);
     let tasks = [task(1, 1, TaskState::Pending, Some("waits for a task of service db to be healthy"))];
-    follow.progress.waits(true);
-    assert_eq!((follow.look(0, &tasks).verdict, follow.look(60, &tasks).verdict), (Verdict::Going, Verdict::Going));
-    follow.progress.waits(false);
-    assert_eq!(follow.look(61, &tasks).verdict, Verdict::Going);
-    assert_eq!(exit(&follow.look(71, &tasks)), Some(Exit::Placement));
+    follow.progress.set_waiting_on_dependency(true);
+    assert_eq!((follow.observe(0, &tasks).verdict, follow.observe(60, &tasks).verdict), (WaitOutcome::InProgress, WaitOutcome::InProgress));
+    follow.progress.set_waiting_on_dependency(false);
+    assert_eq!(follow.observe(61, &tasks).verdict, WaitOutcome::InProgress);
+    assert_eq!(exit(&follow.observe(71, &tasks)), Some(Exit::Placement));
 }
 
 #[test]
 fn the_deadline_tells_the_reason() {
-    let mut follow = Follow::new(1, None);
-    let slow = follow.look(60, &[task(1, 1, TaskState::Preparing, None)]);
-    let late = follow.progress.late(&slow, Duration::from_secs(60));
+    let mut follow = Watcher::new(1, None);
+    let slow = follow.observe(60, &[task(1, 1, TaskState::Preparing, None)]);
+    let late = follow.progress.timeout_failure(&slow, Duration::from_secs(60));
     assert_eq!(late.exit, Exit::Timeout);
-    insta::assert_snapshot!(error(&late, Paint(false)), @"
+    insta::assert_snapshot!(error(&late, Colors(false)), @"
     error[E0303]: timed out: web is at 0/1 after 1 m 0 s
       cause: web.1 on n1: preparing
       fix:   check its progress: cluster service ps web     or wait longer with --timeout
@@ -215,23 +215,23 @@ fn the_deadline_tells_the_reason() {
 
 #[test]
 fn without_a_leader_it_goes_on_and_says_so_once() {
-    let mut follow = Follow::new(1, None);
+    let mut follow = Watcher::new(1, None);
     let failure = cluster_api::ApiError::no_leader("no leader: 1 of 3 managers answers").into();
-    assert_eq!(follow.progress.blind(&failure).lines, ["web: no leader: 1 of 3 managers answers; retrying"]);
-    assert!(follow.progress.blind(&failure).lines.is_empty());
-    assert_eq!(follow.look(3, &[task(1, 1, TaskState::Running, None)]).verdict, Verdict::Reached);
+    assert_eq!(follow.progress.observe_unavailable(&failure).lines, ["web: no leader: 1 of 3 managers answers; retrying"]);
+    assert!(follow.progress.observe_unavailable(&failure).lines.is_empty());
+    assert_eq!(follow.observe(3, &[task(1, 1, TaskState::Running, None)]).verdict, WaitOutcome::Reached);
 }
 
 #[test]
 fn a_large_service_has_a_line_for_each_tenth() {
-    let mut follow = Follow::new(100, None);
+    let mut follow = Watcher::new(100, None);
     for running in 0..=100 {
         let tasks: Vec<TaskView> = (1..=100)
             .map(|slot| {
                 task(slot, u64::try_from(slot).unwrap(), if slot <= running { TaskState::Running } else { TaskState::Starting }, None)
             })
             .collect();
-        follow.look(1, &tasks);
+        follow.observe(1, &tasks);
     }
     assert_eq!(follow.said.lines().count(), 11, "{}", follow.said);
 }
@@ -246,25 +246,25 @@ fn updated(state: UpdateState, message: &str) -> ServiceView {
     view
 }
 
-fn of(version: u64, view: TaskView) -> TaskView {
+fn with_spec_version(version: u64, view: TaskView) -> TaskView {
     let mut view = view;
     view.task.spec_version = Version(version);
     view
 }
 
-fn goal() -> Goal {
-    Goal { name: "web".into(), version: Version(8), floor: Some(Version(8)), ..Goal::default() }
+fn goal() -> WaitGoal {
+    WaitGoal { name: "web".into(), version: Version(8), floor: Some(Version(8)), ..WaitGoal::default() }
 }
 
 fn failed(number: u128, slot: u64) -> TaskView {
-    let mut view = of(8, task(number, slot, TaskState::Failed, None));
+    let mut view = with_spec_version(8, task(number, slot, TaskState::Failed, None));
     view.task.status.output = Some("reading /etc/app\npanic: DATABASE_URL is not set\n".into());
     view
 }
 
-fn told(step: &Step) -> String {
+fn describe_outcome(step: &ProgressUpdate) -> String {
     match &step.verdict {
-        Verdict::Cannot(failure) => format!("exit {}\n{}", failure.exit.code(), error(failure, Paint(false))),
+        WaitOutcome::Failed(failure) => format!("exit {}\n{}", failure.exit.code(), error(failure, Colors(false))),
         verdict => format!("{verdict:?}"),
     }
 }
@@ -272,16 +272,16 @@ fn told(step: &Step) -> String {
 #[test]
 fn an_update_is_over_when_its_status_says_so() {
     let mut progress = Progress::new(goal());
-    let both = [of(8, task(1, 1, TaskState::Running, None)), of(8, task(2, 2, TaskState::Running, None))];
-    let step = progress.look(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
-    assert_eq!((step.running, step.verdict), (2, Verdict::Going), "the last tasks are still being monitored");
-    let step = progress.look(&updated(UpdateState::Completed, ""), &both, Duration::from_secs(5));
-    assert_eq!(step.verdict, Verdict::Reached);
+    let both = [with_spec_version(8, task(1, 1, TaskState::Running, None)), with_spec_version(8, task(2, 2, TaskState::Running, None))];
+    let step = progress.observe(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
+    assert_eq!((step.running, step.verdict), (2, WaitOutcome::InProgress), "the last tasks are still being monitored");
+    let step = progress.observe(&updated(UpdateState::Completed, ""), &both, Duration::from_secs(5));
+    assert_eq!(step.verdict, WaitOutcome::Reached);
 }
 
 #[test]
 fn the_last_line_says_what_a_completed_update_could_not_keep() {
-    let both = [of(8, task(1, 1, TaskState::Running, None)), of(8, task(2, 2, TaskState::Running, None))];
+    let both = [with_spec_version(8, task(1, 1, TaskState::Running, None)), with_spec_version(8, task(2, 2, TaskState::Running, None))];
     for (message, end) in [
         ("update completed", "web is at 2/2 after 3.0 s"),
         (
@@ -289,19 +289,19 @@ fn the_last_line_says_what_a_completed_update_could_not_keep() {
             "web is at 2/2 after 3.0 s; old tasks stopped first, because a node has host port 80 once",
         ),
     ] {
-        let step = Progress::new(goal()).look(&updated(UpdateState::Completed, message), &both, Duration::ZERO);
-        assert_eq!(super::ok("web", &step, Duration::from_secs(3)), end);
+        let step = Progress::new(goal()).observe(&updated(UpdateState::Completed, message), &both, Duration::ZERO);
+        assert_eq!(super::success_message("web", &step, Duration::from_secs(3)), end);
     }
 }
 
 #[test]
 fn who_was_overtaken_by_another_change_is_told() {
-    let both = [of(9, task(1, 1, TaskState::Running, None)), of(9, task(2, 2, TaskState::Running, None))];
+    let both = [with_spec_version(9, task(1, 1, TaskState::Running, None)), with_spec_version(9, task(2, 2, TaskState::Running, None))];
     let mut view = updated(UpdateState::Completed, "update completed");
     view.service.spec_version = Version(9);
-    let step = Progress::new(goal()).look(&view, &both, Duration::ZERO);
+    let step = Progress::new(goal()).observe(&view, &both, Duration::ZERO);
     let end = "web is at 2/2 after 3.0 s; another change was made after yours: see cluster service history web";
-    assert_eq!(super::ok("web", &step, Duration::from_secs(3)), end);
+    assert_eq!(super::success_message("web", &step, Duration::from_secs(3)), end);
 }
 
 #[test]
@@ -311,8 +311,8 @@ fn logs_are_named_only_when_there_are_any() {
         view.task.status.container = None;
         view
     };
-    let mut follow = Follow::new(1, None);
-    follow.look(1, &[missing(1), missing(2), missing(3)]);
+    let mut follow = Watcher::new(1, None);
+    follow.observe(1, &[missing(1), missing(2), missing(3)]);
     assert!(follow.said.contains("fix:   see the tasks: cluster service ps web"), "{}", follow.said);
 }
 
@@ -321,17 +321,17 @@ fn a_change_that_replaces_nothing_is_there_once_the_managers_have_looked() {
     let mut progress = Progress::new(goal());
     let old = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)];
     let same = || service("web", ServiceMode::Replicated { replicas: 2 }, 2);
-    assert_eq!(progress.look(&same(), &old, Duration::ZERO).verdict, Verdict::Going);
-    assert_eq!(progress.look(&same(), &old, Duration::from_secs(1)).verdict, Verdict::Going);
-    assert_eq!(progress.look(&same(), &old, Duration::from_secs(2)).verdict, Verdict::Reached);
+    assert_eq!(progress.observe(&same(), &old, Duration::ZERO).verdict, WaitOutcome::InProgress);
+    assert_eq!(progress.observe(&same(), &old, Duration::from_secs(1)).verdict, WaitOutcome::InProgress);
+    assert_eq!(progress.observe(&same(), &old, Duration::from_secs(2)).verdict, WaitOutcome::Reached);
 }
 
 #[test]
 fn a_canary_ends_the_waiting_and_says_how_to_go_on() {
     let mut progress = Progress::new(goal());
-    let tasks = [of(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.look(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
-    insta::assert_snapshot!(told(&step), @r#"Ended("the canaries of web are running: 1 of 2 places are updated: waiting to be promoted", Some("continue: cluster rollout promote web     or roll back: cluster service rollback web"))"#);
+    let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
+    let step = progress.observe(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
+    insta::assert_snapshot!(describe_outcome(&step), @r#"Ended("the canaries of web are running: 1 of 2 places are updated: waiting to be promoted", Some("continue: cluster rollout promote web     or roll back: cluster service rollback web"))"#);
 }
 
 #[test]
@@ -339,9 +339,9 @@ fn a_paused_update_tells_what_failed_and_what_it_printed() {
     let mut progress = Progress::new(goal());
     let mut view = updated(UpdateState::Paused, "update paused: web.1 on n1 failed: exit code 1");
     view.service.update.as_mut().unwrap().failed = 1;
-    let tasks = [failed(1, 1), of(8, task(3, 1, TaskState::Ready, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.look(&view, &tasks, Duration::ZERO);
-    insta::assert_snapshot!(told(&step), @"
+    let tasks = [failed(1, 1), with_spec_version(8, task(3, 1, TaskState::Ready, None)), task(2, 2, TaskState::Running, None)];
+    let step = progress.observe(&view, &tasks, Duration::ZERO);
+    insta::assert_snapshot!(describe_outcome(&step), @"
     exit 7
     error[E0306]: web has 0/2 updated, with 1 old task still serving: update paused: web.1 on n1 failed: exit code 1
       cause: web.1 on n1: failed: exit code 1
@@ -355,9 +355,9 @@ fn a_paused_update_tells_what_failed_and_what_it_printed() {
 #[test]
 fn an_update_that_a_user_paused_is_no_failure_of_its_tasks() {
     let mut progress = Progress::new(goal());
-    let tasks = [of(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.look(&updated(UpdateState::Paused, "paused by a user"), &tasks, Duration::ZERO);
-    insta::assert_snapshot!(told(&step), @"
+    let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
+    let step = progress.observe(&updated(UpdateState::Paused, "paused by a user"), &tasks, Duration::ZERO);
+    insta::assert_snapshot!(describe_outcome(&step), @"
     exit 1
     error[E0306]: web has 1/2 updated, with 1 old task still serving: paused by a user
       fix:   continue: cluster rollout resume web     or roll back: cluster service rollback web
@@ -368,9 +368,9 @@ fn an_update_that_a_user_paused_is_no_failure_of_its_tasks() {
 #[test]
 fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
     let mut progress = Progress::new(goal());
-    let tasks = [failed(1, 1), of(8, task(3, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.look(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
-    assert_eq!(step.verdict, Verdict::Going, "the update's failure action decides");
+    let tasks = [failed(1, 1), with_spec_version(8, task(3, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
+    let step = progress.observe(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
+    assert_eq!(step.verdict, WaitOutcome::InProgress, "the update's failure action decides");
     let mut view = updated(UpdateState::RollbackStarted, "web.1 on n1 failed: exit code 1");
     let revision = |number, restores| Revision {
         number,
@@ -383,17 +383,17 @@ fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
     view.service.history = vec![revision(1, None), revision(2, None), revision(3, Some(1))];
     view.service.author = Author { by: "rollout".into(), message: "web.1 on n1 failed: exit code 1".into() };
     view.service.update.as_mut().unwrap().target = Version(9);
-    let back = [failed(1, 1), of(9, task(4, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.look(&view, &back, Duration::from_secs(1));
-    assert_eq!(step.verdict, Verdict::Going);
+    let back = [failed(1, 1), with_spec_version(9, task(4, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
+    let step = progress.observe(&view, &back, Duration::from_secs(1));
+    assert_eq!(step.verdict, WaitOutcome::InProgress);
     insta::assert_snapshot!(step.lines.join("\n"), @"
     web.1 on n1: starting
     web: rolling back: web.1 on n1 failed: exit code 1
     web: 1/2 running
     ");
     view.service.update.as_mut().unwrap().state = UpdateState::RollbackCompleted;
-    let back = [failed(1, 1), of(9, task(4, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
-    insta::assert_snapshot!(told(&progress.look(&view, &back, Duration::from_secs(2))), @"
+    let back = [failed(1, 1), with_spec_version(9, task(4, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
+    insta::assert_snapshot!(describe_outcome(&progress.observe(&view, &back, Duration::from_secs(2))), @"
     exit 8
     error[E0305]: web was rolled back: web.1 on n1 failed: exit code 1
       cause: web.1 on n1: failed: exit code 1
@@ -402,8 +402,8 @@ fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
       fix:   see the logs: cluster service logs web     and the revisions: cluster service history web
       web is at 2/2 with the spec of revision 1, as revision 3.
     ");
-    let mut asked = Progress::new(Goal { rollback: true, ..goal() });
-    assert_eq!(asked.look(&view, &back, Duration::ZERO).verdict, Verdict::Reached);
+    let mut asked = Progress::new(WaitGoal { rollback: true, ..goal() });
+    assert_eq!(asked.observe(&view, &back, Duration::ZERO).verdict, WaitOutcome::Reached);
 }
 
 fn job(total: u64, job: JobStatus) -> ServiceView {
@@ -421,9 +421,9 @@ fn of_run(iteration: u64, view: TaskView) -> TaskView {
 
 #[test]
 fn a_job_is_waited_for_until_its_run_has_ended() {
-    let mut progress = Progress::new(Goal { run: Some(2), ..goal() });
+    let mut progress = Progress::new(WaitGoal { run: Some(2), ..goal() });
     let before = job(2, JobStatus { iteration: 1, ended: Some(Timestamp(5)), ..JobStatus::default() });
-    assert_eq!(progress.look(&before, &[], Duration::ZERO).verdict, Verdict::Going);
+    assert_eq!(progress.observe(&before, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
     let run = JobStatus { iteration: 2, ..JobStatus::default() };
     let tasks = [
         of_run(1, task(1, 1, TaskState::Complete, None)),
@@ -431,30 +431,30 @@ fn a_job_is_waited_for_until_its_run_has_ended() {
         of_run(2, task(3, 2, TaskState::Running, None)),
     ];
     let with = |completed, job: JobStatus| ServiceView { completions: (completed, 2), ..self::job(2, job) };
-    let step = progress.look(&with(1, run.clone()), &tasks, Duration::from_secs(1));
-    assert_eq!((step.running, step.goal, step.unit, step.verdict), (1, 2, "completed", Verdict::Going));
+    let step = progress.observe(&with(1, run.clone()), &tasks, Duration::from_secs(1));
+    assert_eq!((step.running, step.goal, step.unit, step.verdict), (1, 2, "completed", WaitOutcome::InProgress));
     let tasks = [2, 3].map(|number| of_run(2, task(number, u64::try_from(number).unwrap() - 1, TaskState::Complete, None)));
     let ended = JobStatus { ended: Some(Timestamp(9)), ..run.clone() };
     assert_eq!(
-        progress.look(&with(2, ended.clone()), &tasks, Duration::from_secs(2)).verdict,
-        Verdict::Ended("web has completed 2/2 after 2.0 s".into(), None)
+        progress.observe(&with(2, ended.clone()), &tasks, Duration::from_secs(2)).verdict,
+        WaitOutcome::Finished("web has completed 2/2 after 2.0 s".into(), None)
     );
     let tasks = [of_run(2, task(2, 1, TaskState::Complete, None)), of_run(2, task(3, 2, TaskState::Failed, None))];
-    assert_eq!(exit(&progress.look(&with(1, ended), &tasks, Duration::from_secs(2))), Some(Exit::Tasks));
+    assert_eq!(exit(&progress.observe(&with(1, ended), &tasks, Duration::from_secs(2))), Some(Exit::Tasks));
 }
 
 /// The managers end the run shortly after its last attempt has failed.
 #[test]
 fn a_job_with_so_many_tries_is_not_given_up_before_the_managers_do() {
-    let failed = [1, 2, 3].map(|number| of(8, of_run(1, task(number, 1, TaskState::Failed, None))));
+    let failed = [1, 2, 3].map(|number| with_spec_version(8, of_run(1, task(number, 1, TaskState::Failed, None))));
     let at_work = JobStatus { iteration: 1, ..JobStatus::default() };
     let mut view = job(1, at_work.clone());
-    assert_eq!(exit(&Progress::new(goal()).look(&view, &failed, Duration::ZERO)), Some(Exit::Tasks), "the job would be retried forever");
+    assert_eq!(exit(&Progress::new(goal()).observe(&view, &failed, Duration::ZERO)), Some(Exit::Tasks), "the job would be retried forever");
     Arc::make_mut(&mut view.service.spec).task.restart.max_attempts = 2;
     let mut progress = Progress::new(goal());
-    assert_eq!(progress.look(&view, &failed, Duration::ZERO).verdict, Verdict::Going);
+    assert_eq!(progress.observe(&view, &failed, Duration::ZERO).verdict, WaitOutcome::InProgress);
     view.service.job = Some(JobStatus { ended: Some(Timestamp(9)), cause: 8, ..at_work });
-    assert_eq!(exit(&progress.look(&view, &failed, Duration::ZERO)), Some(Exit::Tasks));
+    assert_eq!(exit(&progress.observe(&view, &failed, Duration::ZERO)), Some(Exit::Tasks));
 }
 
 #[test]
@@ -462,8 +462,8 @@ fn a_scheduled_job_is_not_waited_for_but_says_when_it_runs() {
     let mut view = job(1, JobStatus { next: Some(Timestamp(1_764_000_000_000)), ..JobStatus::default() });
     let schedule = Schedule { cron: "0 3 * * *".into(), time_zone: "UTC".into(), overlap: Default::default() };
     Arc::make_mut(&mut view.service.spec).schedule = Some(schedule);
-    insta::assert_snapshot!(told(&Progress::new(goal()).look(&view, &[], Duration::ZERO)), @r#"Ended("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
-    assert_eq!(Progress::new(Goal { run: Some(1), ..goal() }).look(&view, &[], Duration::ZERO).verdict, Verdict::Going);
+    insta::assert_snapshot!(describe_outcome(&Progress::new(goal()).observe(&view, &[], Duration::ZERO)), @r#"Ended("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
+    assert_eq!(Progress::new(WaitGoal { run: Some(1), ..goal() }).observe(&view, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
 }
 
 #[test]
@@ -476,15 +476,15 @@ fn a_drain_tells_what_moves_and_what_cannot() {
         view
     };
     let node = here(1, 1, TaskState::Running).task.node.unwrap();
-    let mut drain = Drain::new(node, "n1");
+    let mut drain = DrainProgress::new(node, "n1");
     let running = |slots: &[u64]| slots.iter().map(|slot| here(u128::from(*slot), *slot, TaskState::Running)).collect::<Vec<_>>();
     let mut said = String::new();
-    let mut look = |drain: &mut Drain, seconds: u64, tasks: Vec<TaskView>| {
-        let step = drain.look(&tasks, &Default::default(), Duration::from_secs(seconds));
+    let mut look = |drain: &mut DrainProgress, seconds: u64, tasks: Vec<TaskView>| {
+        let step = drain.observe(&tasks, &Default::default(), Duration::from_secs(seconds));
         said.push_str(&step.lines.iter().map(|line| format!("{seconds} s  {line}\n")).collect::<String>());
         (step.running, step.goal, step.verdict)
     };
-    assert_eq!(look(&mut drain, 0, running(&[1, 2, 3])), (0, 3, Verdict::Going));
+    assert_eq!(look(&mut drain, 0, running(&[1, 2, 3])), (0, 3, WaitOutcome::InProgress));
     look(&mut drain, 1, [running(&[1, 2, 3]), vec![there(4, 1, TaskState::Preparing, None)]].concat());
     look(&mut drain, 2, [running(&[1, 2, 3]), vec![there(4, 1, TaskState::Running, None)]].concat());
     look(
@@ -492,7 +492,7 @@ fn a_drain_tells_what_moves_and_what_cannot() {
         3,
         [running(&[2, 3]), vec![there(4, 1, TaskState::Running, None), there(5, 2, TaskState::Pending, Some("n2: 1 GiB short"))]].concat(),
     );
-    let late = error(&drain.clone().late(Duration::from_secs(60)), Paint(false));
+    let late = error(&drain.clone().timeout_failure(Duration::from_secs(60)), Colors(false));
     insta::assert_snapshot!(late, @"
     error[E0307]: n1 still has 2 tasks after 1 m 0 s
       cause: web.2: cannot move: n2: 1 GiB short
@@ -500,7 +500,7 @@ fn a_drain_tells_what_moves_and_what_cannot() {
       fix:   keep waiting: cluster node drain n1     or cancel the drain: cluster node update --availability active n1
       The drain continues in the background, and no new tasks are scheduled on the node.
     ");
-    let step = drain.look(
+    let step = drain.observe(
         &[there(4, 1, TaskState::Running, None), there(6, 2, TaskState::Running, None)],
         &Default::default(),
         Duration::from_secs(9),
@@ -517,7 +517,7 @@ fn a_drain_tells_what_moves_and_what_cannot() {
     web.2: moved to n2
     web.3: stopped
     ");
-    insta::assert_snapshot!(told(&step), @r#"Ended("n1 is drained after 9.0 s: 3 tasks have left it", Some("to schedule tasks on it again: cluster node update --availability active n1"))"#);
+    insta::assert_snapshot!(describe_outcome(&step), @r#"Ended("n1 is drained after 9.0 s: 3 tasks have left it", Some("to schedule tasks on it again: cluster node update --availability active n1"))"#);
 }
 
 /// The task keeps running, and the output of its readiness check is reported as the cause.
@@ -526,10 +526,10 @@ fn a_task_that_is_not_ready_is_named_when_the_time_is_over() {
     let mut unready = task(1, 1, TaskState::Running, None);
     let output = "no database yet".to_owned();
     unready.task.status.health = Some(TaskHealth { state: HealthState::Healthy, ready: false, output });
-    let mut follow = Follow::new(2, None);
-    let step = follow.look(1, &[unready.clone(), task(2, 2, TaskState::Running, None)]);
-    assert_eq!((step.running, &step.verdict), (1, &Verdict::Going));
+    let mut follow = Watcher::new(2, None);
+    let step = follow.observe(1, &[unready.clone(), task(2, 2, TaskState::Running, None)]);
+    assert_eq!((step.running, &step.verdict), (1, &WaitOutcome::InProgress));
     assert!(follow.said.contains("web.1 on n1: running, not ready"), "{}", follow.said);
-    let late = error(&follow.progress.late(&step, Duration::from_secs(9)), Paint(false));
+    let late = error(&follow.progress.timeout_failure(&step, Duration::from_secs(9)), Colors(false));
     assert!(late.contains("web.1 on n1: running, not ready") && late.contains("no database yet"), "{late}");
 }

@@ -14,18 +14,18 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_decide::ahead::Ahead;
 use cluster_decide::liveness::Presence;
 use cluster_decide::network_view::Fabric;
-use cluster_decide::preview::{Preview, Wish};
+use cluster_decide::prefetch::PrefetchPlan;
+use cluster_decide::preview::{Preview, ProposedChange};
 use cluster_decide::schedule::{self, Subject};
 use cluster_decide::{Dirty, pass};
 use cluster_state::{State, View};
 use cluster_types::{
-    Author, CaRoot, Change, Cluster, ClusterId, ContainerSpec, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Delivery, Entry, EntryMode,
-    GenericPool, GenericPools, IdStream, JoinSecret, JoinSecrets, Meta, Network, NetworkPool, NetworkSpec, Node, NodeDescription, NodeId,
-    NodeNetwork, NodeSpec, NodeState, NodeStatus, Object, Protocol, PublishMode, PublishedPort, RequestId, Reservation, Service, ServiceId,
-    ServiceMode, ServiceSpec, Task, TaskSpec, TaskState, TaskStep, Timestamp,
+    Author, CaRoot, Change, Cluster, ClusterId, ContainerSpec, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Entry, EntryMode, GenericPool,
+    GenericPools, IdStream, JoinSecret, JoinSecrets, Meta, Network, NetworkPool, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork,
+    NodeSpec, NodeState, NodeStatus, Object, Protocol, PublishMode, PublishedPort, RequestId, Reservation, Service, ServiceId, ServiceMode,
+    ServiceSpec, SyncUpdate, Task, TaskSpec, TaskState, TaskStep, Timestamp,
 };
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
@@ -112,7 +112,7 @@ fn create(number: u64, spec: ServiceSpec) -> Change {
 }
 
 /// Returns a spec with every feature that makes scheduling expensive.
-fn choosy(number: u64, replicas: u64) -> ServiceSpec {
+fn constrained_spec(number: u64, replicas: u64) -> ServiceSpec {
     let mut spec = spec(number, replicas);
     let wishes = ["service!=service-2", "node.labels.rack==7:20", "node.labels.zone!=1"];
     spec.task.placement.preferences = ["node.labels.zone", "node.labels.rack"].map(str::to_owned).to_vec();
@@ -150,8 +150,8 @@ fn tasks(state: &State, number: u64, replicas: u64) -> Vec<Change> {
 }
 
 /// Returns the changes that create the cluster and its default network.
-fn beginning() -> Vec<Change> {
-    let (meta, network, secret) = (Meta::default(), NetworkPool::standard(), JoinSecret { words: [1, 2], expires: None });
+fn cluster_objects() -> Vec<Change> {
+    let (meta, network, secret) = (Meta::default(), NetworkPool::large(), JoinSecret { words: [1, 2], expires: None });
     let cluster = Cluster {
         meta,
         id: ClusterId::from_bits(1),
@@ -172,7 +172,7 @@ fn beginning() -> Vec<Change> {
 
 fn cluster(services: u64) -> State {
     let (mut state, mut dirty) = (State::new(), Dirty::default());
-    apply(&mut state, &mut dirty, beginning());
+    apply(&mut state, &mut dirty, cluster_objects());
     apply(&mut state, &mut dirty, (1..=NODES).map(node).collect());
     apply(&mut state, &mut dirty, (1..=services).map(|number| service(number, TASKS / services)).collect());
     for number in 1..=services {
@@ -221,12 +221,12 @@ fn end_one(state: &mut State) -> Dirty {
 /// generic resources.
 fn beside_2000(running: &State) -> (State, Dirty) {
     let (mut state, mut dirty) = (running.clone(), Dirty::default());
-    apply(&mut state, &mut dirty, vec![create(1_001, choosy(1_001, 2_000))]);
+    apply(&mut state, &mut dirty, vec![create(1_001, constrained_spec(1_001, 2_000))]);
     let view = state.view();
     let plan = pass(&view, NOW, 1, &dirty, &presence(&view));
     let mut dirty = Dirty::default();
     apply(&mut state, &mut Dirty::default(), plan.changes);
-    apply(&mut state, &mut dirty, vec![create(1_002, choosy(1_002, 1))]);
+    apply(&mut state, &mut dirty, vec![create(1_002, constrained_spec(1_002, 1))]);
     (state, dirty)
 }
 
@@ -245,7 +245,7 @@ fn passes(bench: &mut Criterion<CpuTime>) {
         apply(&mut state, &mut dirty, vec![create(1_001, spec)]);
         (state, dirty)
     };
-    let (plain, wishing, opening) = (made(spec(1_001, 1)), made(choosy(1_001, 1)), made(with_port(1_001, 1)));
+    let (plain, wishing, opening) = (made(spec(1_001, 1)), made(constrained_spec(1_001, 1)), made(with_port(1_001, 1)));
     let beside = beside_2000(&running);
     for (name, state, dirty) in [
         ("one_task_ended_of_100000", &running, dirty),
@@ -267,7 +267,7 @@ fn passes(bench: &mut Criterion<CpuTime>) {
 }
 
 /// Benchmarks the occasional queries that users make.
-fn questions(bench: &mut Criterion<CpuTime>) {
+fn queries(bench: &mut Criterion<CpuTime>) {
     let mut group = bench.benchmark_group("questions");
     group.sample_size(10).measurement_time(Duration::from_secs(5));
     let view = running(1_000).view();
@@ -275,7 +275,7 @@ fn questions(bench: &mut Criterion<CpuTime>) {
     group.bench_function("why_service_on_1000_nodes", |bench| {
         bench.iter(|| black_box(schedule::why(&view, NOW, Subject::Service(service))))
     });
-    let wish = Wish::Update(service, spec(1, 110));
+    let wish = ProposedChange::Update(service, spec(1, 110));
     group.bench_function("preview_of_10_more_of_100000", |bench| bench.iter(|| black_box(Preview::of(&view, NOW, &wish))));
     group.finish();
 }
@@ -286,11 +286,11 @@ fn views(bench: &mut Criterion<CpuTime>) {
     let view = running(1_000).view();
     let fabric = Fabric::of(&view);
     let node = NodeId::from_bits(1);
-    let sent = fabric.wanted(&view, node);
+    let sent = fabric.node_view(&view, node);
     group.bench_function("fabric_of_100000", |bench| bench.iter(|| black_box(Fabric::of(&view))));
-    group.bench_function("node_of_1000_with_1000_services", |bench| bench.iter(|| black_box(fabric.wanted(&view, node))));
+    group.bench_function("node_of_1000_with_1000_services", |bench| bench.iter(|| black_box(fabric.node_view(&view, node))));
     group.bench_function("diff_of_2000_items", |bench| {
-        bench.iter(|| black_box(Delivery::between(&sent, &fabric.wanted(&view, node))));
+        bench.iter(|| black_box(SyncUpdate::between(&sent, &fabric.node_view(&view, node))));
     });
     group.finish();
 }
@@ -310,15 +310,15 @@ fn ahead(bench: &mut Criterion<CpuTime>) {
     let entry = Entry { request: RequestId::from_bits(u128::from(index)), at: NOW, mode: EntryMode::Each, changes: plan.changes };
     let events = state.apply(index, &entry).events;
     let view = state.view();
-    let mut ahead = Ahead::of(&view);
-    assert!((1..=NODES).any(|node| !ahead.wanted(NodeId::from_bits(node)).is_empty()), "no node prefetches the image");
-    group.bench_function("entry_in_an_update_of_5000", |bench| bench.iter(|| black_box(ahead.follow(&view, &events))));
+    let mut ahead = PrefetchPlan::of(&view);
+    assert!((1..=NODES).any(|node| !ahead.images_for(NodeId::from_bits(node)).is_empty()), "no node prefetches the image");
+    group.bench_function("entry_in_an_update_of_5000", |bench| bench.iter(|| black_box(ahead.apply_events(&view, &events))));
     group.finish();
 }
 
 criterion_group! {
     name = benches;
     config = Criterion::default().with_measurement(CpuTime);
-    targets = place, passes, questions, views, ahead
+    targets = place, passes, queries, views, ahead
 }
 criterion_main!(benches);

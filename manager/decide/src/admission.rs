@@ -13,11 +13,11 @@ use std::time::Duration;
 use cluster_types::Timestamp;
 
 /// The number of replaced nonces remembered per node.
-const REMEMBERED: usize = 16;
+const MAX_REPLACED_NONCES: usize = 16;
 
 /// The identity that an agent presents in its first message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Arrival {
+pub struct AgentInstance {
     /// Generated each time the agent starts.
     pub nonce: String,
     /// The boot ID, which changes each time the machine starts.
@@ -26,16 +26,16 @@ pub struct Arrival {
 
 /// A node's current session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Present {
+pub struct CurrentSession {
     /// The agent that opened the session.
-    pub arrival: Arrival,
+    pub arrival: AgentInstance,
     /// The time of the session's last message.
     pub heard: Timestamp,
 }
 
 /// Whether to accept a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AdmissionDecision {
     /// Accept the session and close the node's previous session, if any.
     Open,
     /// Reject: another machine has a live session with this identity.
@@ -46,27 +46,27 @@ pub enum Verdict {
 
 /// The nonces of a node's replaced agent instances.
 #[derive(Debug, Clone, Default)]
-pub struct Nonces {
+pub struct ReplacedNonces {
     replaced: VecDeque<String>,
 }
 
-impl Nonces {
+impl ReplacedNonces {
     /// Decides whether to accept a new session. A session counts as live until it has sent no
     /// message for `silence`.
     #[must_use]
-    pub fn judge(&self, present: Option<&Present>, arrival: &Arrival, silence: Duration, now: Timestamp) -> Verdict {
+    pub fn judge(&self, present: Option<&CurrentSession>, arrival: &AgentInstance, silence: Duration, now: Timestamp) -> AdmissionDecision {
         if self.replaced.contains(&arrival.nonce) {
-            return Verdict::Replaced;
+            return AdmissionDecision::Replaced;
         }
-        let Some(present) = present else { return Verdict::Open };
+        let Some(present) = present else { return AdmissionDecision::Open };
         let lives = now.since(present.heard) <= silence;
-        if lives && present.arrival.boot != arrival.boot { Verdict::Copied } else { Verdict::Open }
+        if lives && present.arrival.boot != arrival.boot { AdmissionDecision::Copied } else { AdmissionDecision::Open }
     }
 
     /// Records that the session with this nonce was replaced by a session with another nonce.
     pub fn replace(&mut self, nonce: String) {
         self.replaced.push_back(nonce);
-        if self.replaced.len() > REMEMBERED {
+        if self.replaced.len() > MAX_REPLACED_NONCES {
             self.replaced.pop_front();
         }
     }
@@ -78,42 +78,42 @@ mod tests {
 
     const SILENCE: Duration = Duration::from_secs(2);
 
-    fn arrival(nonce: &str, boot: &str) -> Arrival {
-        Arrival { nonce: nonce.into(), boot: boot.into() }
+    fn arrival(nonce: &str, boot: &str) -> AgentInstance {
+        AgentInstance { nonce: nonce.into(), boot: boot.into() }
     }
 
-    fn present(nonce: &str, boot: &str, heard: u64) -> Present {
-        Present { arrival: arrival(nonce, boot), heard: Timestamp(heard) }
+    fn present(nonce: &str, boot: &str, heard: u64) -> CurrentSession {
+        CurrentSession { arrival: arrival(nonce, boot), heard: Timestamp(heard) }
     }
 
-    fn judge(nonces: &Nonces, present: Option<Present>, arrival: &Arrival, now: u64) -> Verdict {
+    fn admit(nonces: &ReplacedNonces, present: Option<CurrentSession>, arrival: &AgentInstance, now: u64) -> AdmissionDecision {
         nonces.judge(present.as_ref(), arrival, SILENCE, Timestamp(now))
     }
 
     #[test]
     fn an_agent_that_reconnects_or_restarts_comes_in() {
-        let nonces = Nonces::default();
-        assert_eq!(judge(&nonces, None, &arrival("a", "x"), 0), Verdict::Open);
-        assert_eq!(judge(&nonces, Some(present("a", "x", 0)), &arrival("a", "x"), 1), Verdict::Open);
-        assert_eq!(judge(&nonces, Some(present("a", "x", 0)), &arrival("b", "x"), 1), Verdict::Open);
+        let nonces = ReplacedNonces::default();
+        assert_eq!(admit(&nonces, None, &arrival("a", "x"), 0), AdmissionDecision::Open);
+        assert_eq!(admit(&nonces, Some(present("a", "x", 0)), &arrival("a", "x"), 1), AdmissionDecision::Open);
+        assert_eq!(admit(&nonces, Some(present("a", "x", 0)), &arrival("b", "x"), 1), AdmissionDecision::Open);
     }
 
     #[test]
     fn a_copied_machine_is_refused_while_the_first_one_lives() {
-        let nonces = Nonces::default();
-        assert_eq!(judge(&nonces, Some(present("a", "x", 1000)), &arrival("b", "y"), 3000), Verdict::Copied);
-        assert_eq!(judge(&nonces, Some(present("a", "x", 1000)), &arrival("b", "y"), 3001), Verdict::Open);
+        let nonces = ReplacedNonces::default();
+        assert_eq!(admit(&nonces, Some(present("a", "x", 1000)), &arrival("b", "y"), 3000), AdmissionDecision::Copied);
+        assert_eq!(admit(&nonces, Some(present("a", "x", 1000)), &arrival("b", "y"), 3001), AdmissionDecision::Open);
     }
 
     #[test]
     fn a_replaced_nonce_never_comes_back() {
-        let mut nonces = Nonces::default();
+        let mut nonces = ReplacedNonces::default();
         nonces.replace("a".into());
-        assert_eq!(judge(&nonces, Some(present("b", "x", 0)), &arrival("a", "x"), 1), Verdict::Replaced);
-        assert_eq!(judge(&nonces, None, &arrival("a", "x"), 1), Verdict::Replaced);
-        for number in 0..REMEMBERED {
+        assert_eq!(admit(&nonces, Some(present("b", "x", 0)), &arrival("a", "x"), 1), AdmissionDecision::Replaced);
+        assert_eq!(admit(&nonces, None, &arrival("a", "x"), 1), AdmissionDecision::Replaced);
+        for number in 0..MAX_REPLACED_NONCES {
             nonces.replace(number.to_string());
         }
-        assert_eq!(judge(&nonces, None, &arrival("a", "x"), 1), Verdict::Open, "memory is bounded");
+        assert_eq!(admit(&nonces, None, &arrival("a", "x"), 1), AdmissionDecision::Open, "memory is bounded");
     }
 }

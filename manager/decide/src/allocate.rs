@@ -15,10 +15,10 @@ use crate::draft::Draft;
 /// Processes nodes without a number, blocks of removed nodes, and services that changed or have a
 /// pending allocation.
 pub(crate) fn step(draft: &mut Draft<'_>) {
-    numbers::give(draft);
+    numbers::assign(draft);
     draft.with_pools(|draft, pools| {
         blocks::release(draft, pools);
-        endpoints::settle(draft, pools);
+        endpoints::reconcile(draft, pools);
     });
 }
 

@@ -10,16 +10,16 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Assignments, ContainerSpec, Content, DesiredState, MountKind, NodeId, ServiceId, ServiceSpec, Task, TaskAssignment, TaskId, TaskSpec,
-    TaskState, Version, bug,
+    Assignments, ContainerSpec, DesiredState, MountKind, NamedContent, NodeId, ServiceId, ServiceSpec, Task, TaskAssignment, TaskId,
+    TaskSpec, TaskState, Version, bug,
 };
 
-use crate::template::{self, Facts};
+use crate::template::{self, TemplateContext};
 
 /// Returns a node's current assignments, which are empty if the node does not exist. The tasks in
 /// `held` are not told to stop yet; see [`crate::drain`].
 #[must_use]
-pub fn wanted(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignments {
+pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignments {
     // Tasks of the same revision share one spec, unless it contains values that are filled in per
     // task.
     let mut templates: BTreeMap<(ServiceId, Version), (Arc<TaskSpec>, bool)> = BTreeMap::new();
@@ -30,18 +30,19 @@ pub fn wanted(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignments
         let spec = view.spec_of(task)?;
         let shared = || {
             let container = &spec.task.container;
-            (Arc::new(spec.task.clone()), template::is_in(container) || container.volumes().next().is_some())
+            (Arc::new(spec.task.clone()), template::has_templates(container) || container.volumes().next().is_some())
         };
         let (template, is_filled) = templates.entry((task.service, task.spec_version)).or_insert_with(shared);
-        let facts = Facts { service: task.service, spec, task, node: told.map(|node| &**node) };
+        let facts = TemplateContext { service: task.service, spec, task, node: told.map(|node| &**node) };
         let own = if *is_filled {
             let mut container = facts.container(&template.container);
-            give_volumes(view, task, &mut container);
+            resolve_volumes(view, task, &mut container);
             Arc::new(TaskSpec { container, ..TaskSpec::clone(template) })
         } else {
             Arc::clone(template)
         };
-        let desired = if follows_held(view, task, spec, held) { DesiredState::Ready } else { desired(task, held.contains(&task.id)) };
+        let desired =
+            if waits_for_predecessor(view, task, spec, held) { DesiredState::Ready } else { desired(task, held.contains(&task.id)) };
         Some((task.id, Arc::new(assignment(task, desired, spec, own))))
     };
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
@@ -49,14 +50,14 @@ pub fn wanted(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignments
 
 /// Sets each mount's volume name and options from the replicated state, which overrides the options
 /// in the service spec.
-fn give_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
+fn resolve_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
     let named = container.mounts.iter_mut().filter_map(|mount| match &mut mount.kind {
         MountKind::Volume(volume) if !volume.name.is_empty() => Some(volume),
         MountKind::Volume(_) | MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
     });
     for (mount, id) in named.zip(&task.volumes) {
         let Some(named) = view.named(*id) else { continue };
-        if let Content::Volume(volume) = &named.content {
+        if let NamedContent::Volume(volume) = &named.content {
             mount.name.clone_from(&named.name);
             mount.options.clone_from(&volume.options);
         }
@@ -66,11 +67,11 @@ fn give_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
 /// Returns whether a task must wait because its predecessor is held and still writes to a shared
 /// volume. The node serializes the two only after it is told to stop the predecessor, and a new
 /// leader whose clock is ahead may release the new task before that.
-fn follows_held(view: &View, task: &Task, spec: &ServiceSpec, held: &BTreeSet<TaskId>) -> bool {
+fn waits_for_predecessor(view: &View, task: &Task, spec: &ServiceSpec, held: &BTreeSet<TaskId>) -> bool {
     let shares =
         |old: &Arc<Task>| (old.service, old.slot) == (task.service, task.slot) && old.volumes.iter().any(|id| task.volumes.contains(id));
     (task.desired == DesiredState::Running && task.status.state < TaskState::Starting)
-        && spec.task.container.written_volumes().next().is_some()
+        && spec.task.container.writable_volumes().next().is_some()
         && held.iter().filter_map(|old| view.task(*old)).any(shares)
 }
 

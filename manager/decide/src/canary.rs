@@ -8,28 +8,28 @@
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::route::Answers;
+use cluster_types::route::ResponseStats;
 use cluster_types::{Author, Canary, Change, Revision, Service, ServiceStep};
 
 /// The number of requests per group needed to detect a rise in the error rate from 1% to 2% with
 /// 80% power.
-const ENOUGH: u64 = 2_400;
+const MIN_REQUESTS: u64 = 2_400;
 /// The minimum number of bad responses that can count as a regression.
-const FEW: u64 = 5;
+const MIN_BAD_RESPONSES: u64 = 5;
 /// The significance thresholds, in standard errors, for the final check and for each of the many
 /// earlier checks.
-const AT_THE_END: f64 = 1.96;
-const BEFORE: f64 = 4.0;
+const FINAL_Z_SCORE: f64 = 1.96;
+const EARLY_Z_SCORE: f64 = 4.0;
 /// Users do not notice latencies below this.
-const FELT: Duration = Duration::from_millis(32);
+const MIN_NOTICEABLE_LATENCY: Duration = Duration::from_millis(32);
 
 /// The response statistics of the canaries and of the other replicas.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Sides {
+pub struct CanaryComparison {
     /// The canaries.
-    pub new: Answers,
+    pub new: ResponseStats,
     /// The other replicas.
-    pub old: Answers,
+    pub old: ResponseStats,
 }
 
 /// Returns the first of the consecutive revisions whose task spec and ports match the current spec.
@@ -53,44 +53,44 @@ pub fn share(view: &View, service: &Service) -> Option<Canary> {
 /// Returns the changes that record the verdict, which must be applied atomically. Returns no
 /// changes if it is too early to decide.
 #[must_use]
-pub fn judge(service: &Service, sides: &Sides, watched: Duration) -> Vec<Change> {
+pub fn analyze(service: &Service, sides: &CanaryComparison, watched: Duration) -> Vec<Change> {
     let is_over = service.spec.update.judge.is_some_and(|time| watched >= time);
-    let worse = sides.worse(if is_over { AT_THE_END } else { BEFORE });
+    let worse = sides.regression(if is_over { FINAL_Z_SCORE } else { EARLY_Z_SCORE });
     let back = worse.and(service.update.as_ref()).map(|update| update.base);
     let back = back.filter(|base| service.history.iter().any(|revision| revision.spec_version == *base));
     let (what, promotes) = match worse {
         Some(how) => (format!("the canaries {how}"), false),
         None if !is_over => return Vec::new(),
-        None if sides.new.count().min(sides.old.count()) < ENOUGH => {
-            (format!("too few requests to analyze the canaries (each group needs {ENOUGH})"), false)
+        None if sides.new.count().min(sides.old.count()) < MIN_REQUESTS => {
+            (format!("too few requests to analyze the canaries (each group needs {MIN_REQUESTS})"), false)
         }
         None => ("the canaries perform as well as the old tasks".to_owned(), true),
     };
-    let verdict = format!("{what}; measured over {} s: new: {}; old: {}", watched.as_secs(), figures(&sides.new), figures(&sides.old));
+    let verdict = format!("{what}; measured over {} s: new: {}; old: {}", watched.as_secs(), summarize(&sides.new), summarize(&sides.old));
     let (target, author) = (service.spec_version, Author { by: "judge".to_owned(), message: verdict.clone() });
     let back = back.map(|to| ServiceStep::RollBack { from: target, to, author });
     [ServiceStep::Judge { target, verdict, promotes }].into_iter().chain(back).map(|step| Change::Service(service.id, step)).collect()
 }
 
-impl Sides {
-    fn worse(&self, certainty: f64) -> Option<&'static str> {
+impl CanaryComparison {
+    fn regression(&self, certainty: f64) -> Option<&'static str> {
         // A response is slow if it takes more than twice the 90th percentile of the old tasks. The
         // canaries' share of slow responses must be over 5 percentage points higher.
-        let slow = |answers: &Answers| answers.slower_than((2 * self.old.percentile(90)).max(FELT));
-        let fails = self.exceeds(Answers::errors, 0.001, certainty).then_some("fail more often");
+        let slow = |answers: &ResponseStats| answers.slower_than((2 * self.old.percentile(90)).max(MIN_NOTICEABLE_LATENCY));
+        let fails = self.exceeds(ResponseStats::errors, 0.001, certainty).then_some("fail more often");
         fails.or_else(|| self.exceeds(slow, 0.05, certainty).then_some("are slower"))
     }
 
     /// Returns whether the canaries' share of bad responses is higher by more than `margin` and the
     /// difference is significant (two-proportion z-test).
-    fn exceeds(&self, bad: impl Fn(&Answers) -> u64, margin: f64, certainty: f64) -> bool {
+    fn exceeds(&self, bad: impl Fn(&ResponseStats) -> u64, margin: f64, certainty: f64) -> bool {
         let [(new_bad, new), (old_bad, old)] = [self.new, self.old].map(|side| (bad(&side) as f64, side.count() as f64));
         let (more, both) = (new_bad / new - old_bad / old, (new_bad + old_bad) / (new + old));
-        bad(&self.new) >= FEW && more > margin && more > certainty * (both * (1.0 - both) * (1.0 / new + 1.0 / old)).sqrt()
+        bad(&self.new) >= MIN_BAD_RESPONSES && more > margin && more > certainty * (both * (1.0 - both) * (1.0 / new + 1.0 / old)).sqrt()
     }
 }
 
-fn figures(answers: &Answers) -> String {
+fn summarize(answers: &ResponseStats) -> String {
     match answers.count() {
         0 => "0 requests".to_owned(),
         count => format!("{count} requests, {} failed, 95% within {} ms", answers.errors(), answers.percentile(95).as_millis()),
@@ -106,14 +106,14 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    fn answers((count, errors, ms): (u64, u64, u64)) -> Answers {
-        let mut answers = Answers::default();
-        (0..count).for_each(|number| answers.note(if number < errors { 500 } else { 200 }, ms * 1_000));
+    fn answers((count, errors, ms): (u64, u64, u64)) -> ResponseStats {
+        let mut answers = ResponseStats::default();
+        (0..count).for_each(|number| answers.record(if number < errors { 500 } else { 200 }, ms * 1_000));
         answers
     }
 
     #[test]
-    fn canaries_go_on_go_back_or_wait_for_people() {
+    fn canaries_are_promoted_rolled_back_or_left_to_the_operator() {
         use UpdateState::{Canary, RollbackStarted, Updating};
         for (new, old, watched, state, words) in [
             (
@@ -138,7 +138,7 @@ mod tests {
                 (spec.update.canary, spec.update.canary_share, spec.update.judge) = (1, Some(Ratio(100)), Some(MINUTE));
             });
             bed.settle();
-            bed.apply(judge(bed.view().service(id).unwrap(), &Sides { new: answers(new), old: answers(old) }, watched));
+            bed.apply(analyze(bed.view().service(id).unwrap(), &CanaryComparison { new: answers(new), old: answers(old) }, watched));
             let view = bed.view();
             let service = view.service(id).unwrap();
             let update = service.update.as_ref().unwrap();

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::certificate::{Issued, Proof, Setback};
+use cluster_types::certificate::{ChallengeType, IssuedCertificate, OrderBackoff};
 use cluster_types::route::wildcard_of;
-use cluster_types::{Certificate, Issuer, Items, Named, NamedKind, NodeValue, Timestamp, ValueKey, limits};
+use cluster_types::{Certificate, FileContent, FileKey, Issuer, Named, NamedKind, SyncSet, Timestamp, limits};
 
 use crate::routes;
 
@@ -19,14 +19,14 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const DAY: Duration = Duration::from_secs(86_400);
 /// The delays after successive rejections by the ACME server. Let's Encrypt allows five failures
 /// per hour. The second attempt uses the other challenge type.
-const AFTER_REFUSAL: [u64; 5] = [5, 60, 600, 6_000, 86_400];
+const REJECTION_BACKOFF_SECS: [u64; 5] = [5, 60, 600, 6_000, 86_400];
 /// The bounds of the delay after a failure that does not count against the ACME server's limits.
-const SHORTEST_PAUSE: Duration = Duration::from_secs(3);
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+const MIN_RETRY_DELAY: Duration = Duration::from_secs(3);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// The next action for a certificate name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Chore {
+pub enum CertificateAction {
     /// Order a certificate, or continue the existing order.
     Order,
     /// Ask the ACME server when to renew the certificate.
@@ -37,13 +37,13 @@ pub enum Chore {
 
 /// The kind of failure of an attempt to order a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
+pub enum OrderFailure {
     /// No quota was used: the name resolves elsewhere, or a server did not respond. The order is
     /// kept.
-    Passing,
+    Transient,
     /// The ACME server's rate limit was reached, possibly for other names. This implies nothing
     /// about this name or its challenge type.
-    Limited,
+    RateLimited,
     /// The ACME server rejected the order.
     Refused,
 }
@@ -60,15 +60,15 @@ pub fn issuers(view: &View) -> Vec<Issuer> {
     let set = |is_fallback| {
         view.named_of(NamedKind::Issuer, "").filter_map(|named| named.content.issuer()).find(|it| it.is_fallback == is_fallback)
     };
-    let usual = Issuer { directory: Issuer::USUAL.to_owned(), ..Issuer::default() };
+    let usual = Issuer { directory: Issuer::DEFAULT_DIRECTORY.to_owned(), ..Issuer::default() };
     [set(false).unwrap_or(&usual)].into_iter().chain(set(true)).cloned().collect()
 }
 
 /// Returns the next action for each name with its due time, earliest first.
 #[must_use]
-pub fn agenda(view: &View, now: Timestamp) -> Vec<(Timestamp, String, Chore)> {
+pub fn scheduled_actions(view: &View, now: Timestamp) -> Vec<(Timestamp, String, CertificateAction)> {
     let issuers = issuers(view);
-    let mut wanted = wanted(view, issuers.iter().any(|issuer| issuer.dns_program.is_some()));
+    let mut wanted = required_names(view, issuers.iter().any(|issuer| issuer.dns_program.is_some()));
     let set_at = view.named_of(NamedKind::Issuer, "").map(|named| named.meta.version).max().unwrap_or_default();
     let mut agenda = Vec::new();
     for (named, certificate) in all(view) {
@@ -76,20 +76,20 @@ pub fn agenda(view: &View, now: Timestamp) -> Vec<(Timestamp, String, Chore)> {
         let pause = certificate.setback.as_ref().filter(|_| named.meta.version > set_at).map(|setback| setback.retry_at);
         let chore = match wanted.remove(named.name.as_str()) {
             Some(from) if from <= now || certificate.issued.is_some() => {
-                Some(next(certificate, &issuers, from.max(pause.unwrap_or_default())))
+                Some(next_action(certificate, &issuers, from.max(pause.unwrap_or_default())))
             }
-            _ => end(certificate).map(|at| (at, Chore::Forget)),
+            _ => removal_time(certificate).map(|at| (at, CertificateAction::Forget)),
         };
         agenda.extend(chore.map(|(at, chore)| (at, named.name.clone(), chore)));
     }
-    agenda.extend(wanted.into_iter().map(|(name, from)| (from, name.to_owned(), Chore::Order)));
+    agenda.extend(wanted.into_iter().map(|(name, from)| (from, name.to_owned(), CertificateAction::Order)));
     agenda.sort_by_key(|(at, ..)| *at);
     agenda
 }
 
 /// Returns the names that need their own certificate, and from when. An imported certificate is
 /// used until its last day.
-fn wanted(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
+fn required_names(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
     let mut imported: BTreeMap<&str, Timestamp> = BTreeMap::new();
     for issued in all(view).filter_map(|(_, it)| it.issued.as_ref()).filter(|issued| issued.renewal.is_none()) {
         let life = issued.until.since(issued.since);
@@ -102,61 +102,62 @@ fn wanted(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
     let own = names.iter().filter_map(|name| {
         let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name).unwrap_or_default();
         let from = imported.get(name).max(imported.get(wildcard.as_str())).copied().unwrap_or_default();
-        let is_covered = can_have_wildcards && names.contains(wildcard.as_str()) && leans_on(view, name, &wildcard);
+        let is_covered = can_have_wildcards && names.contains(wildcard.as_str()) && relies_on_wildcard(view, name, &wildcard);
         (!is_covered).then(|| (*name, from.max(shared_until(view, name, &names).unwrap_or_default())))
     });
     own.collect()
 }
 
-fn of<'v>(view: &'v View, name: &str) -> Option<&'v Certificate> {
+fn certificate_named<'v>(view: &'v View, name: &str) -> Option<&'v Certificate> {
     view.named_by_name(NamedKind::Certificate, name)?.content.certificate()
 }
 
-fn good_until(view: &View, name: &str) -> Option<Timestamp> {
-    Some(of(view, name)?.issued.as_ref()?.until)
+fn expires_at(view: &View, name: &str) -> Option<Timestamp> {
+    Some(certificate_named(view, name)?.issued.as_ref()?.until)
 }
 
 /// Returns whether a name can rely on the wildcard certificate. A name that already has a
 /// certificate keeps renewing it until the wildcard is issued. No name waits for a wildcard that
 /// has been failing for an hour and is missing or about to expire.
-fn leans_on(view: &View, name: &str, wildcard: &str) -> bool {
-    let (until, setback) = (good_until(view, wildcard), of(view, wildcard).and_then(|it| it.setback.as_ref()));
+fn relies_on_wildcard(view: &View, name: &str, wildcard: &str) -> bool {
+    let (until, setback) = (expires_at(view, wildcard), certificate_named(view, wildcard).and_then(|it| it.setback.as_ref()));
     let is_lost = setback.is_some_and(|it| it.retry_at.since(it.since) > HOUR && until < Some(it.retry_at.plus(DAY)));
-    !is_lost && (until.is_some() || good_until(view, name).is_none())
+    !is_lost && (until.is_some() || expires_at(view, name).is_none())
 }
 
 /// Returns when to replace an imported certificate that other names still depend on. A name's own
 /// certificate overwrites the imported one of the same name, so it is ordered after the others, or
 /// one hour before expiry at the latest.
 fn shared_until(view: &View, name: &str, names: &BTreeSet<&str>) -> Option<Timestamp> {
-    let certificate = of(view, name)?;
+    let certificate = certificate_named(view, name)?;
     let imported = certificate.issued.as_ref().filter(|issued| issued.renewal.is_none() && issued.names.len() > 1)?;
-    let has_another = |other: &str| other == name || good_until(view, other) > Some(imported.until);
+    let has_another = |other: &str| other == name || expires_at(view, other) > Some(imported.until);
     let needs_it =
         |other: &&str| certificate.covers(other) && !has_another(other) && !wildcard_of(other).is_some_and(|it| has_another(&it));
     names.iter().any(needs_it).then(|| imported.since.plus(imported.until.since(imported.since).saturating_sub(HOUR)))
 }
 
 fn names(view: &View) -> BTreeSet<&str> {
-    routes::all(view).flat_map(|(_, route)| route.certified()).collect()
+    routes::all(view).flat_map(|(_, route)| route.certificate_names()).collect()
 }
 
-fn next(certificate: &Certificate, issuers: &[Issuer], earliest: Timestamp) -> (Timestamp, Chore) {
+fn next_action(certificate: &Certificate, issuers: &[Issuer], earliest: Timestamp) -> (Timestamp, CertificateAction) {
     let renewal = certificate.issued.as_ref().and_then(|issued| issued.renewal.as_ref()).filter(|_| certificate.order.is_none());
     // A certificate from an issuer that is no longer configured, such as a staging server, is
     // replaced immediately.
     match renewal.filter(|renewal| issuers.iter().any(|issuer| issuer.directory == renewal.directory)) {
-        Some(renewal) => {
-            renewal.ask_at.filter(|at| *at < renewal.at).map_or((renewal.at.max(earliest), Chore::Order), |at| (at, Chore::Ask))
-        }
-        None => (earliest, Chore::Order),
+        Some(renewal) => renewal
+            .ask_at
+            .filter(|at| *at < renewal.at)
+            .map_or((renewal.at.max(earliest), CertificateAction::Order), |at| (at, CertificateAction::Ask)),
+        None => (earliest, CertificateAction::Order),
     }
 }
 
 /// Returns when to remove a certificate record that no route needs. The certificate and any
 /// rejection backoff are kept until they expire, in case the route returns. Imported certificates
 /// are never removed.
-fn end(certificate: &Certificate) -> Option<Timestamp> {
+fn removal_time(certificate: &Certificate) -> Option<Timestamp> {
     match (&certificate.issued, &certificate.setback) {
         (Some(issued), _) => issued.renewal.as_ref().map(|_| issued.until),
         (None, Some(setback)) if setback.refusals > 0 => Some(setback.retry_at.plus(HOUR)),
@@ -169,7 +170,7 @@ fn end(certificate: &Certificate) -> Option<Timestamp> {
 #[must_use]
 pub fn issuer(view: &View, certificate: &Certificate, now: Timestamp) -> Issuer {
     let left = certificate.issued.as_ref().map_or(Duration::ZERO, |issued| issued.until.since(now));
-    let failed = certificate.setback.as_ref().filter(|setback| now.since(setback.since) >= (left / 2).clamp(3 * SHORTEST_PAUSE, DAY));
+    let failed = certificate.setback.as_ref().filter(|setback| now.since(setback.since) >= (left / 2).clamp(3 * MIN_RETRY_DELAY, DAY));
     let rank = |issuer: &Issuer| {
         let has_order = certificate.order.as_ref().is_some_and(|order| order.directory == issuer.directory);
         (!has_order, failed.is_some_and(|setback| setback.directory == issuer.directory))
@@ -179,30 +180,31 @@ pub fn issuer(view: &View, certificate: &Certificate, now: Timestamp) -> Issuer 
 
 /// Returns the ACME challenge type to use for a name.
 #[must_use]
-pub fn proof(name: &str, certificate: &Certificate, issuer: &Issuer) -> Proof {
-    if name.starts_with("*.") { Proof::Dns } else { issuer.proof.unwrap_or(certificate.proof) }
+pub fn challenge_type(name: &str, certificate: &Certificate, issuer: &Issuer) -> ChallengeType {
+    if name.starts_with("*.") { ChallengeType::Dns } else { issuer.proof.unwrap_or(certificate.proof) }
 }
 
 /// Records a failed attempt and schedules the retry.
-pub fn set_back(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (Fault, &str), now: Timestamp) {
-    let Setback { since, mut refusals, .. } = certificate.setback.take().unwrap_or(Setback { since: now, ..Setback::default() });
-    let mut pause = if fault == Fault::Limited { HOUR } else { (now.since(since) / 2).clamp(SHORTEST_PAUSE, LONGEST_PAUSE) };
+pub fn record_failure(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (OrderFailure, &str), now: Timestamp) {
+    let OrderBackoff { since, mut refusals, .. } =
+        certificate.setback.take().unwrap_or(OrderBackoff { since: now, ..OrderBackoff::default() });
+    let mut pause = if fault == OrderFailure::RateLimited { HOUR } else { (now.since(since) / 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY) };
     // An order that keeps failing for an hour is abandoned and counts as a rejection.
     let is_vain = certificate.order.as_ref().is_some_and(|order| now.since(order.placed.max(since)) > HOUR);
-    if fault == Fault::Refused || (fault == Fault::Passing && is_vain) {
-        pause = AFTER_REFUSAL.get(refusals as usize).map_or(DAY, |seconds| Duration::from_secs(*seconds));
+    if fault == OrderFailure::Refused || (fault == OrderFailure::Transient && is_vain) {
+        pause = REJECTION_BACKOFF_SECS.get(refusals as usize).map_or(DAY, |seconds| Duration::from_secs(*seconds));
         refusals = refusals.saturating_add(1);
         certificate.order = None;
-        certificate.proof = if certificate.proof == Proof::Http { Proof::TlsAlpn } else { Proof::Http };
+        certificate.proof = if certificate.proof == ChallengeType::Http { ChallengeType::TlsAlpn } else { ChallengeType::Http };
     }
-    let why = why[..why.floor_char_boundary(limits::ERROR_BYTES)].to_owned();
-    certificate.setback = Some(Setback { why, since, refusals, directory: issuer.directory.clone(), retry_at: now.plus(pause) });
+    let why = why[..why.floor_char_boundary(limits::MAX_ERROR_BYTES)].to_owned();
+    certificate.setback = Some(OrderBackoff { why, since, refusals, directory: issuer.directory.clone(), retry_at: now.plus(pause) });
 }
 
 /// Returns the renewal time: a point in the window that the ACME server suggests, or else after two
 /// thirds of the lifetime (half for short-lived certificates).
 #[must_use]
-pub fn renew_at(issued: &Issued, window: Option<(Timestamp, Timestamp)>) -> Timestamp {
+pub fn renew_at(issued: &IssuedCertificate, window: Option<(Timestamp, Timestamp)>) -> Timestamp {
     let life = issued.until.since(issued.since);
     let usual = issued.since.plus(if life < 10 * DAY { life / 2 } else { life / 3 * 2 });
     // The milliseconds of the issue time serve as jitter that is the same on every call.
@@ -214,7 +216,7 @@ pub fn renew_at(issued: &Issued, window: Option<(Timestamp, Timestamp)>) -> Time
 
 /// Returns the certificates and private keys that routes need, which are sent to the routers.
 #[must_use]
-pub fn served(view: &View) -> Items<NodeValue> {
+pub fn served(view: &View) -> SyncSet<FileContent> {
     let names = names(view);
     let wildcards: BTreeSet<String> = names.iter().filter_map(|name| wildcard_of(name)).collect();
     let takes_any = routes::all(view).any(|(_, route)| route.host == cluster_types::route::ANY_HOST);
@@ -225,17 +227,19 @@ pub fn served(view: &View) -> Items<NodeValue> {
     };
     let value = |(named, certificate): (&Named, &Certificate)| {
         let issued = certificate.issued.as_ref().filter(|issued| takes_any || issued.names.iter().any(is_needed))?;
-        let key = ValueKey { object: named.id, number: issued.since.0, task: None };
-        Some((key, Arc::new(NodeValue { key, data: issued.bundle.clone() })))
+        let key = FileKey { object: named.id, number: issued.since.0, task: None };
+        Some((key, Arc::new(FileContent { key, data: issued.bundle.clone() })))
     };
     all(view).filter_map(value).collect()
 }
 
 /// Describes the problem with a hostname's certificate, if there is one.
 #[must_use]
-pub fn lack(view: &View, host: &str, now: Timestamp) -> Option<String> {
+pub fn problem(view: &View, host: &str, now: Timestamp) -> Option<String> {
     let until = all(view).filter(|(_, it)| it.covers(host)).filter_map(|(_, it)| Some(it.issued.as_ref()?.until)).max();
-    let setback = of(view, host).or_else(|| of(view, &wildcard_of(host)?)).and_then(|certificate| certificate.setback.as_ref());
+    let setback = certificate_named(view, host)
+        .or_else(|| certificate_named(view, &wildcard_of(host)?))
+        .and_then(|certificate| certificate.setback.as_ref());
     let state = match until {
         None => format!("{host} has no certificate yet"),
         Some(until) if until <= now => format!("the certificate for {host} has expired"),

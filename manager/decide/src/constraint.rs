@@ -20,7 +20,7 @@ pub fn holds(node: &Node, constraint: &Constraint) -> bool {
     let equal = match &constraint.key {
         ConstraintKey::Id => node.id.to_string().eq_ignore_ascii_case(wanted),
         ConstraintKey::Hostname => node.description.hostname.eq_ignore_ascii_case(wanted),
-        ConstraintKey::Role => node.spec.role.word().eq_ignore_ascii_case(wanted),
+        ConstraintKey::Role => node.spec.role.as_str().eq_ignore_ascii_case(wanted),
         ConstraintKey::Os => node.description.platform.os.eq_ignore_ascii_case(wanted),
         ConstraintKey::Arch => architecture(&node.description.platform.arch) == architecture(wanted),
         ConstraintKey::Label(label) => node.spec.labels.get(label).is_some_and(|value| value.eq_ignore_ascii_case(wanted)),
@@ -35,7 +35,7 @@ pub fn value<'a>(node: &'a Node, key: &ConstraintKey) -> Cow<'a, str> {
     match key {
         ConstraintKey::Id => Cow::Owned(node.id.to_string()),
         ConstraintKey::Hostname => lower(&node.description.hostname),
-        ConstraintKey::Role => Cow::Borrowed(node.spec.role.word()),
+        ConstraintKey::Role => Cow::Borrowed(node.spec.role.as_str()),
         ConstraintKey::Os => lower(&node.description.platform.os),
         ConstraintKey::Arch => architecture(&node.description.platform.arch),
         ConstraintKey::Label(label) => node.spec.labels.get(label).map(|value| lower(value)).unwrap_or_default(),
@@ -63,7 +63,7 @@ pub fn fits_platform(node: &Node, placement: &Placement) -> bool {
 /// Returns whether a node satisfies the constraints and platforms, regardless of what else runs on
 /// it.
 #[must_use]
-pub fn belongs(node: &Node, placement: &Placement) -> bool {
+pub fn is_eligible(node: &Node, placement: &Placement) -> bool {
     unmet(node, &placement.constraints).is_none() && fits_platform(node, placement)
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::{Content, Event, EventKind, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, bug};
+use cluster_types::{Event, EventKind, NamedContent, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, bug};
 
 /// The objects that a pass must reconcile.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -60,7 +60,7 @@ impl Dirty {
                 }
                 let after = event.after().and_then(Object::task);
                 let before = event.before.as_ref().and_then(Object::task);
-                self.room |= before.map(weight).unwrap_or_default() != after.map(weight).unwrap_or_default();
+                self.room |= before.map(node_usage).unwrap_or_default() != after.map(node_usage).unwrap_or_default();
                 if let Some(before) = before.filter(|before| before.holds_resources() && !after.is_some_and(Task::holds_resources)) {
                     self.freed.extend(&before.addresses);
                 }
@@ -69,7 +69,7 @@ impl Dirty {
             // The location or removal of a volume affects which nodes can run a task. Other named
             // objects need no reconciliation.
             Object::Named(named) => {
-                if let Content::Volume(volume) = &named.content {
+                if let NamedContent::Volume(volume) = &named.content {
                     self.room = true;
                     // The tasks that use the volume on that node must stop.
                     self.nodes.extend(volume.node.filter(|_| volume.moving.is_some()));
@@ -81,7 +81,7 @@ impl Dirty {
 
 /// Returns whether a task uses its node's resources, and whether it counts toward its service's
 /// replicas on that node.
-fn weight(task: &Task) -> (bool, bool) {
+fn node_usage(task: &Task) -> (bool, bool) {
     let holds = task.holds_resources();
-    (holds, holds && task.is_wanted())
+    (holds, holds && task.should_run())
 }

@@ -83,7 +83,7 @@ impl<'a> Draft<'a> {
             services: BTreeMap::new(),
             tasks: BTreeMap::new(),
             created: BTreeMap::new(),
-            slots: if dirty.all { gather(view) } else { BTreeMap::new() },
+            slots: if dirty.all { slots_by_service(view) } else { BTreeMap::new() },
             pools: Pools::default(),
             before: Vec::new(),
             steps: Vec::new(),
@@ -132,7 +132,7 @@ impl<'a> Draft<'a> {
         self.tasks.get(&id).map_or_else(|| self.view.task(id).cloned(), Option::clone)
     }
 
-    fn now_is(&self, task: &Arc<Task>) -> Option<Arc<Task>> {
+    fn latest_version(&self, task: &Arc<Task>) -> Option<Arc<Task>> {
         self.tasks.get(&task.id).map_or_else(|| Some(Arc::clone(task)), Option::clone)
     }
 
@@ -152,13 +152,13 @@ impl<'a> Draft<'a> {
             return self.view.tasks_of_service(service).cloned().collect();
         }
         let created = self.created.get(&service).into_iter().flatten().filter_map(|id| self.tasks.get(id).cloned().flatten());
-        self.view.tasks_of_service(service).filter_map(|task| self.now_is(task)).chain(created).collect()
+        self.view.tasks_of_service(service).filter_map(|task| self.latest_version(task)).chain(created).collect()
     }
 
     /// Returns the tasks on a node, including finished tasks but not those that this pass schedules
     /// there.
     pub(crate) fn tasks_on(&self, node: NodeId) -> Vec<Arc<Task>> {
-        self.view.tasks_on_node(node).filter_map(|task| self.now_is(task)).collect()
+        self.view.tasks_on_node(node).filter_map(|task| self.latest_version(task)).collect()
     }
 
     // Finding the objects to reconcile.
@@ -234,7 +234,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Marks the node for reconciliation in the next pass, whenever that runs.
-    pub(crate) fn keep_looking(&mut self, node: NodeId) {
+    pub(crate) fn recheck_node(&mut self, node: NodeId) {
         self.carry.nodes.insert(node);
     }
 
@@ -256,12 +256,12 @@ impl<'a> Draft<'a> {
     }
 
     /// Records that a task of the service could not be scheduled.
-    pub(crate) fn starve(&mut self, service: ServiceId) {
+    pub(crate) fn mark_starved(&mut self, service: ServiceId) {
         self.carry.starved.insert(service);
     }
 
     /// Records that a service is waiting for an address or a port.
-    pub(crate) fn lack(&mut self, service: ServiceId) {
+    pub(crate) fn mark_allocation_pending(&mut self, service: ServiceId) {
         self.carry.lacking.insert(service);
     }
 
@@ -284,17 +284,17 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns 64 pseudo-random bits. Use them only for jitter.
-    pub(crate) fn chance(&mut self) -> u64 {
-        self.chance.word()
+    pub(crate) fn random_u64(&mut self) -> u64 {
+        self.chance.next_u64()
     }
 
     /// Creates a task from the service's current spec.
     pub(crate) fn create(&mut self, service: &Service, new: NewTask) {
-        self.create_of(service, service.spec_version, new);
+        self.create_with_spec(service, service.spec_version, new);
     }
 
     /// Creates a task from a spec version that one of the service's tasks still references.
-    pub(crate) fn create_of(&mut self, service: &Service, spec_version: Version, new: NewTask) {
+    pub(crate) fn create_with_spec(&mut self, service: &Service, spec_version: Version, new: NewTask) {
         let index = self.view.index().0;
         let ids = self.ids.entry(service.id).or_insert_with(|| IdStream::new(index, service.id.bits()));
         let task = Task {
@@ -376,8 +376,8 @@ impl<'a> Draft<'a> {
         self.carry.services.insert(task.service);
         let mut next = Task::clone(&task);
         next.meta.updated = self.now;
-        step.take_effect(&mut next, self.now, self.view.index());
-        let dropped = is_new && !next.is_wanted();
+        step.apply_to(&mut next, self.now, self.view.index());
+        let dropped = is_new && !next.should_run();
         self.tasks.insert(id, (!dropped).then(|| Arc::new(next)));
         is_new
     }
@@ -385,7 +385,7 @@ impl<'a> Draft<'a> {
     fn step_node(&mut self, id: NodeId, step: &NodeStep) {
         let Some(node) = self.node(id) else { return };
         let mut next = Node::clone(node);
-        step.take_effect(&mut next);
+        step.apply_to(&mut next);
         self.nodes.insert(id, Arc::new(next));
         self.touched_nodes.insert(id);
     }
@@ -395,14 +395,14 @@ impl<'a> Draft<'a> {
         let mut next = Service::clone(&service);
         // A rollback has no effect here: the spec changes in the next pass, and the rest of this
         // pass must not depend on it.
-        step.take_effect(&mut next);
+        step.apply_to(&mut next);
         self.services.insert(id, Arc::new(next));
         self.touch(id);
     }
 }
 
 /// Groups the tasks of all services. One scan of all tasks is cheaper than a lookup per task.
-fn gather(view: &View) -> BTreeMap<ServiceId, Rc<Slots>> {
+fn slots_by_service(view: &View) -> BTreeMap<ServiceId, Rc<Slots>> {
     let mut tasks: BTreeMap<ServiceId, Vec<Arc<Task>>> = BTreeMap::new();
     for task in view.tasks() {
         tasks.entry(task.service).or_default().push(Arc::clone(task));

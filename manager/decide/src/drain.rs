@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::route::drain_limit;
+use cluster_types::route::drain_timeout;
 use cluster_types::{DesiredState, NodeId, NodeState, Task, TaskId, TaskState, Timestamp, Version, bug};
 
 use crate::enforce::is_lost;
@@ -18,7 +18,7 @@ pub struct Traffic {
     /// When this leader was elected. Nodes receive no updates while there is no leader.
     pub leader_since: Timestamp,
     /// The version of the view that each node has applied.
-    pub applied: Applied,
+    pub applied: AppliedVersions,
     /// The task addresses that still have requests in flight, although no node sends them new
     /// requests.
     pub answering: BTreeSet<Ipv4Addr>,
@@ -26,7 +26,7 @@ pub struct Traffic {
 
 /// The state version that each node's data path has caught up with, as known to the leader. A node
 /// also counts as caught up with later versions that did not change its view.
-pub type Applied = BTreeMap<NodeId, Version>;
+pub type AppliedVersions = BTreeMap<NodeId, Version>;
 
 /// Returns the tasks on a node that must not be stopped yet, and when to check again if no
 /// acknowledgment arrives.
@@ -39,11 +39,11 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
     if is_lost(view.node(node)) || bug!(DrainSkipped) {
         return (BTreeSet::new(), None);
     }
-    let mut waiting = view.tasks_on_node(node).filter(|task| drains(task)).peekable();
+    let mut waiting = view.tasks_on_node(node).filter(|task| needs_draining(task)).peekable();
     if waiting.peek().is_none() {
         return (BTreeSet::new(), None);
     }
-    let reached = slowest(view, &traffic.applied);
+    let reached = min_applied_version(view, &traffic.applied);
     let until = |task: &Task| {
         let is_known = reached.is_none_or(|reached| reached >= task.meta.version);
         let answers = task.addresses.iter().any(|has| traffic.answering.contains(&has.address));
@@ -55,10 +55,10 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
             (false, false) if routes.is_empty() => grace,
             // Routers close streams gracefully within the drain time, counted from when they
             // receive the view.
-            _ => drain_limit(routes) + grace,
+            _ => drain_timeout(routes) + grace,
         };
-        let anew = end(traffic.leader_since, grace, now).filter(|_| !is_known);
-        end(task.meta.updated, limit, now).max(anew)
+        let anew = pending_deadline(traffic.leader_since, grace, now).filter(|_| !is_known);
+        pending_deadline(task.meta.updated, limit, now).max(anew)
     };
     let held: Vec<(TaskId, Timestamp)> = waiting.filter_map(|task| Some((task.id, until(task)?))).collect();
     let look_again = held.iter().map(|(_, until)| *until).min();
@@ -66,20 +66,20 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
 }
 
 /// Returns whether the task is stopping and may still receive traffic from other nodes.
-fn drains(task: &Task) -> bool {
+fn needs_draining(task: &Task) -> bool {
     task.desired > DesiredState::Running && task.status.state == TaskState::Running && !task.addresses.is_empty()
 }
 
 /// Returns `from + time` unless it has passed. A timestamp far in the future comes from a leader
 /// with a wrong clock and is ignored.
-fn end(from: Timestamp, time: Duration, now: Timestamp) -> Option<Timestamp> {
+fn pending_deadline(from: Timestamp, time: Duration, now: Timestamp) -> Option<Timestamp> {
     Some(from.plus(time)).filter(|end| now < *end && from <= now.plus(time))
 }
 
 /// Returns the lowest version applied by any node that may send traffic, or `None` if there is no
 /// such node.
 #[must_use]
-pub fn slowest(view: &View, applied: &Applied) -> Option<Version> {
+pub fn min_applied_version(view: &View, applied: &AppliedVersions) -> Option<Version> {
     let sends = view.nodes().filter(|node| match node.status.state {
         NodeState::Ready | NodeState::Disconnected => true,
         NodeState::Unknown | NodeState::Down => false,

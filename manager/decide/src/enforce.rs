@@ -11,12 +11,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::{
-    Availability, Node, NodeId, NodeLoss, NodeState, ObjectKey, Reservation, Service, ServiceMode, Task, TaskState, Timestamp,
+    Availability, Node, NodeId, NodeLossPolicy, NodeState, ObjectKey, Reservation, Service, ServiceMode, Task, TaskState, Timestamp,
 };
 
 use crate::constraint;
 use crate::draft::Draft;
-use crate::schedule::{Elsewhere, Kept};
+use crate::schedule::{RescheduleCheck, RetainedInstances};
 
 /// Reconciles each node that changed or whose timer expired.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -24,13 +24,13 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     // computing it scans all nodes and a service's tasks.
     let mut elsewhere = None;
     for id in nodes_due(draft) {
-        let tasks = follow_volumes(draft, draft.tasks_on(id));
+        let tasks = stop_for_volume_moves(draft, draft.tasks_on(id));
         match draft.node(id).cloned() {
-            None => clear(draft, id, &tasks, "was removed"),
-            Some(node) if node.status.state == NodeState::Down => lose(draft, &node, &tasks, &mut elsewhere),
+            None => evict_tasks(draft, id, &tasks, "was removed"),
+            Some(node) if node.status.state == NodeState::Down => evict_from_down_node(draft, &node, &tasks, &mut elsewhere),
             Some(node) => match node.spec.availability {
-                Availability::Drain => leave(draft, id, &tasks),
-                Availability::Active => evict_misfits(draft, &node, &tasks),
+                Availability::Drain => evict_from_drained_node(draft, id, &tasks),
+                Availability::Active => evict_unfit_tasks(draft, &node, &tasks),
                 Availability::Pause => {}
             },
         }
@@ -45,8 +45,8 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
 }
 
 /// Stops the tasks whose volume is moving to another node, and returns the other tasks.
-fn follow_volumes(draft: &mut Draft<'_>, tasks: Vec<Arc<Task>>) -> Vec<Arc<Task>> {
-    let (leaving, others): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|task| is_live(task) && draft.view.loses_volume(task));
+fn stop_for_volume_moves(draft: &mut Draft<'_>, tasks: Vec<Arc<Task>>) -> Vec<Arc<Task>> {
+    let (leaving, others): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|task| is_live(task) && draft.view.has_moving_volume(task));
     for task in leaving {
         draft.note(ObjectKey::Task(task.id), "one of the task's volumes is moving to another node".to_owned());
         draft.stop(&task);
@@ -67,7 +67,7 @@ fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let services = if down.is_empty() { BTreeSet::new() } else { draft.services_due() };
     for service in services {
         let slots = draft.slots(service);
-        let nodes = slots.tasks().iter().filter(|task| task.is_wanted()).filter_map(|task| task.node);
+        let nodes = slots.tasks().iter().filter(|task| task.should_run()).filter_map(|task| task.node);
         due.extend(nodes.filter(|node| down.contains(node)));
     }
     due
@@ -75,36 +75,39 @@ fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
 
 /// Returns when to replace a task on a node that went down at `since`, or `None` for never. A zero
 /// delay ignores the timestamp, which may come from a leader whose clock was ahead.
-pub(crate) fn given_up_at(policy: NodeLoss, since: Timestamp) -> Option<Timestamp> {
+pub(crate) fn replacement_time(policy: NodeLossPolicy, since: Timestamp) -> Option<Timestamp> {
     match policy {
-        NodeLoss::Keep => None,
-        NodeLoss::Replace { after } | NodeLoss::Fresh { after } if after.is_zero() => Some(Timestamp::default()),
-        NodeLoss::Replace { after } | NodeLoss::Fresh { after } => Some(since.plus(after)),
+        NodeLossPolicy::Keep => None,
+        NodeLossPolicy::Replace { after } | NodeLossPolicy::Fresh { after } if after.is_zero() => Some(Timestamp::default()),
+        NodeLossPolicy::Replace { after } | NodeLossPolicy::Fresh { after } => Some(since.plus(after)),
     }
 }
 
 /// Stops each task on a down node once its service's current spec allows it and a replacement can
 /// be scheduled.
-fn lose(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>], elsewhere: &mut Option<Elsewhere>) {
+fn evict_from_down_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>], elsewhere: &mut Option<RescheduleCheck>) {
     let mut lost = Vec::new();
     for task in tasks {
         let policy = draft.service(task.service).map(|service| service.spec.task.on_node_lost).unwrap_or_default();
-        match given_up_at(policy, node.status.since) {
+        match replacement_time(policy, node.status.since) {
             Some(at) if at > draft.now && is_live(task) => draft.wake_node(at, node.id),
             None if is_live(task) => {}
-            Some(_) if is_live_replica(draft, task) && !elsewhere.get_or_insert_with(|| Elsewhere::of(draft)).takes(draft, task) => {
-                draft.keep_looking(node.id);
+            Some(_)
+                if is_live_replica(draft, task)
+                    && !elsewhere.get_or_insert_with(|| RescheduleCheck::of(draft)).try_reserve(draft, task) =>
+            {
+                draft.recheck_node(node.id);
             }
             Some(_) | None => lost.push(Arc::clone(task)),
         }
     }
-    clear(draft, node.id, &lost, "is down");
+    evict_tasks(draft, node.id, &lost, "is down");
 }
 
-fn clear(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &str) {
+fn evict_tasks(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &str) {
     let mut moved = 0;
     let gone = draft.node(node).is_none();
-    for task in tasks.iter().filter(|task| is_live(task) || is_given_up(task, gone)) {
+    for task in tasks.iter().filter(|task| is_live(task) || is_abandoned(task, gone)) {
         draft.stop(task);
         moved += 1;
     }
@@ -115,45 +118,45 @@ fn clear(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &str) {
 
 /// Stops the tasks on a drained node, except replicas, which `moving` replaces before it stops
 /// them.
-fn leave(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>]) {
+fn evict_from_drained_node(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
     };
     let (replicas, others): (Vec<_>, Vec<_>) = tasks.iter().cloned().partition(|task| moves(draft, task));
-    clear(draft, node, &others, "is drained");
+    evict_tasks(draft, node, &others, "is drained");
     replicas.iter().for_each(|task| draft.touch(task.service));
 }
 
 /// Returns whether the next decision about the task's service may depend on this node.
 fn depends_on_node(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
     // The service may be waiting for the node to accept tasks again, or for this task to finish.
-    let is_waited_for = task.slot == 0 || task.is_wanted() == task.status.state.is_terminal();
+    let is_waited_for = task.slot == 0 || task.should_run() == task.status.state.is_terminal();
     // A migration depends on the nodes of both tasks.
-    let moves = || task.relocate || has_company(draft, task);
-    is_waited_for || (is_live(task) && (moves() || is_for_update(draft, node, task)))
+    let moves = || task.relocate || shares_slot(draft, task);
+    is_waited_for || (is_live(task) && (moves() || affects_update(draft, node, task)))
 }
 
 /// Returns whether an update of the service depends on this node: the task has an older spec, and
 /// the current spec may exclude the node.
-fn is_for_update(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
+fn affects_update(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
     let Some(service) = draft.service(task.service).filter(|service| service.spec_version != task.spec_version) else { return false };
     let placement = &service.spec.task.placement;
     let goes_on = service.update.as_ref().is_some_and(|update| !update.state.is_completed()) && !placement.constraints.is_empty();
-    goes_on || draft.node(node).is_some_and(|node| !constraint::belongs(node, placement))
+    goes_on || draft.node(node).is_some_and(|node| !constraint::is_eligible(node, placement))
 }
 
 /// Returns whether the task's slot has another wanted task.
-fn has_company(draft: &Draft<'_>, task: &Task) -> bool {
-    task.slot > 0 && draft.view.tasks_of_slot(task.service, task.slot).filter(|other| other.is_wanted()).nth(1).is_some()
+fn shares_slot(draft: &Draft<'_>, task: &Task) -> bool {
+    task.slot > 0 && draft.view.tasks_of_slot(task.service, task.slot).filter(|other| other.should_run()).nth(1).is_some()
 }
 
 /// Stops the tasks whose constraints the node no longer satisfies or whose generic resources are
 /// gone. If the reservations exceed the node's capacity, stops the newest tasks.
-fn evict_misfits(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
+fn evict_unfit_tasks(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
     let mut live: Vec<&Arc<Task>> = tasks.iter().filter(|task| is_live(task)).collect();
     live.sort_by_key(|task| (task.meta.created, task.id));
     let mut reserved = Reservation::default();
-    let mut kept = Kept::default();
+    let mut kept = RetainedInstances::default();
     for task in live {
         let Some(spec) = draft.spec_of(task).cloned() else { continue };
         let with = sum(reserved, spec.task.reservation);
@@ -180,12 +183,12 @@ fn is_live_replica(draft: &Draft<'_>, task: &Task) -> bool {
 }
 
 fn is_live(task: &Task) -> bool {
-    task.is_wanted() && !task.status.state.is_terminal()
+    task.should_run() && !task.status.state.is_terminal()
 }
 
 /// Returns whether a wanted task was orphaned, or was bound to a node that has been removed.
-fn is_given_up(task: &Task, node_is_gone: bool) -> bool {
-    task.is_wanted() && (task.status.state == TaskState::Orphaned || (node_is_gone && task.slot == 0))
+fn is_abandoned(task: &Task, node_is_gone: bool) -> bool {
+    task.should_run() && (task.status.state == TaskState::Orphaned || (node_is_gone && task.slot == 0))
 }
 
 fn sum(one: Reservation, other: Reservation) -> Reservation {

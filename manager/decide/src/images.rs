@@ -11,16 +11,16 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Author, Blob, Change, Content, ImageRef, Manifest, Meta, Named, NamedId, NamedKind, Node, NodeId, NodeState, Object, ObjectKey,
-    ServiceSpec, Tag, bug, is_home,
+    Author, Blob, Change, ImageRef, Manifest, Meta, Named, NamedContent, NamedId, NamedKind, Node, NodeId, NodeState, Object, ObjectKey,
+    ServiceSpec, Tag, bug, is_blob_holder,
 };
 
-pub use overview::{Overview, overview};
+pub use overview::{TagOverview, overview};
 pub use unused::{prune, unused};
 
 /// A request to store a manifest.
 #[derive(Debug, Clone)]
-pub struct Publication {
+pub struct ManifestPush {
     /// The repository name.
     pub repository: String,
     /// The tags to point at the manifest.
@@ -33,7 +33,7 @@ pub struct Publication {
 
 /// The actor on whose authority an image is changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Word {
+pub enum ImageActor {
     /// A user.
     User,
     /// A node alone. The real actor may be any client that reached the node's registry port, or an
@@ -44,47 +44,47 @@ pub enum Word {
 /// The error when a node tries to change a tag or manifest that it does not own.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0} was pushed by a user or another node: log in to change it")]
-pub struct Foreign(pub String);
+pub struct NotOwnerError(pub String);
 
 /// Returns the changes that store a manifest and point its tags at it. `next` generates IDs for new
 /// objects.
 ///
 /// # Errors
-/// Returns [`Foreign`] if the node does not own one of the tags.
+/// Returns [`NotOwnerError`] if the node does not own one of the tags.
 pub fn publish(
     view: &View,
-    asked: &Publication,
-    word: Word,
+    asked: &ManifestPush,
+    word: ImageActor,
     author: &Author,
     mut next: impl FnMut() -> NamedId,
-) -> Result<Vec<Change>, Foreign> {
+) -> Result<Vec<Change>, NotOwnerError> {
     let named = |id, name, content| {
         let (labels, author) = (BTreeMap::new(), author.clone());
         Arc::new(Named { meta: Meta::default(), id, name, labels, author, content })
     };
     let name = format!("{}@{}", asked.repository, asked.digest);
-    let node = if let Word::Node(node) = word { Some(node) } else { None };
+    let node = if let ImageActor::Node(node) = word { Some(node) } else { None };
     let mut changes = Vec::new();
     let manifest = Manifest { node, ..asked.manifest.clone() };
     match view.named_by_name(NamedKind::Manifest, &name) {
-        None => changes.push(Change::Create(Object::Named(named(next(), name, Content::Manifest(manifest))))),
+        None => changes.push(Change::Create(Object::Named(named(next(), name, NamedContent::Manifest(manifest))))),
         Some(known) => {
-            if let Some(manifest) = corrected(known, manifest, word) {
-                let object = Object::Named(named(known.id, name, Content::Manifest(manifest)));
+            if let Some(manifest) = merge_manifest(known, manifest, word) {
+                let object = Object::Named(named(known.id, name, NamedContent::Manifest(manifest)));
                 changes.push(Change::Update { object, expect: known.meta.version });
             }
         }
     }
-    let content = Content::Tag(Tag { digest: asked.digest.clone(), node });
+    let content = NamedContent::Tag(Tag { digest: asked.digest.clone(), node });
     for name in asked.tags.iter().map(|tag| format!("{}:{tag}", asked.repository)) {
         match view.named_by_name(NamedKind::Tag, &name) {
             None => changes.push(Change::Create(Object::Named(named(next(), name, content.clone())))),
-            Some(old) if says_enough(old, asked, word) => {}
+            Some(old) if is_tag_current(old, asked, word) => {}
             Some(old) if may_change(old, word) => {
                 let object = Object::Named(named(old.id, name, content.clone()));
                 changes.push(Change::Update { object, expect: old.meta.version });
             }
-            Some(_) => return Err(Foreign(name)),
+            Some(_) => return Err(NotOwnerError(name)),
         }
     }
     Ok(changes)
@@ -93,12 +93,12 @@ pub fn publish(
 /// Merges a pushed manifest into the stored record, and returns the result if it differs. A node
 /// could omit blobs to get them deleted, so a user's push replaces the record, while a node can
 /// only add blobs. Nodes cannot change a record that a user has verified.
-fn corrected(known: &Named, said: Manifest, word: Word) -> Option<Manifest> {
+fn merge_manifest(known: &Named, said: Manifest, word: ImageActor) -> Option<Manifest> {
     let known = known.content.manifest()?;
     let next = match word {
-        Word::User => Manifest { origin: said.origin.clone().or_else(|| known.origin.clone()), ..said },
-        Word::Node(_) if known.node.is_none() && !bug!(NodeBelieved) => return None,
-        Word::Node(_) => {
+        ImageActor::User => Manifest { origin: said.origin.clone().or_else(|| known.origin.clone()), ..said },
+        ImageActor::Node(_) if known.node.is_none() && !bug!(NodeBelieved) => return None,
+        ImageActor::Node(_) => {
             let is_new = |blob: &Blob| known.blobs.iter().all(|had| had.digest != blob.digest);
             let mut blobs = known.blobs.clone();
             blobs.extend(said.blobs.into_iter().filter(is_new));
@@ -110,22 +110,22 @@ fn corrected(known: &Named, said: Manifest, word: Word) -> Option<Manifest> {
 
 /// Returns whether a tag needs no update. A user's push of the same digest still updates a node's
 /// tag, to mark it verified.
-fn says_enough(old: &Named, asked: &Publication, word: Word) -> bool {
-    old.content.tag().is_some_and(|tag| tag.digest == asked.digest && (tag.node.is_none() || word != Word::User))
+fn is_tag_current(old: &Named, asked: &ManifestPush, word: ImageActor) -> bool {
+    old.content.tag().is_some_and(|tag| tag.digest == asked.digest && (tag.node.is_none() || word != ImageActor::User))
 }
 
-fn may_change(named: &Named, word: Word) -> bool {
+fn may_change(named: &Named, word: ImageActor) -> bool {
     match word {
-        Word::User => true,
-        Word::Node(node) => owner(named) == Some(node),
+        ImageActor::User => true,
+        ImageActor::Node(node) => owner(named) == Some(node),
     }
 }
 
 /// Returns the node that owns an unverified tag or manifest.
 fn owner(named: &Named) -> Option<NodeId> {
     match &named.content {
-        Content::Tag(tag) => tag.node,
-        Content::Manifest(manifest) => manifest.node,
+        NamedContent::Tag(tag) => tag.node,
+        NamedContent::Manifest(manifest) => manifest.node,
         _ => None,
     }
 }
@@ -135,19 +135,19 @@ fn owner(named: &Named) -> Option<NodeId> {
 /// tasks may still have to start on other nodes.
 ///
 /// # Errors
-/// Returns [`Foreign`] if the node does not own one of the objects.
-pub fn withdraw(view: &View, repository: &str, wanted: &Wanted, word: Word) -> Result<Vec<Change>, Foreign> {
+/// Returns [`NotOwnerError`] if the node does not own one of the objects.
+pub fn delete(view: &View, repository: &str, wanted: &ManifestRef, word: ImageActor) -> Result<Vec<Change>, NotOwnerError> {
     let gone: Vec<&Named> = match wanted {
-        Wanted::Tag(tag) => view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}")).into_iter().map(|tag| &**tag).collect(),
-        Wanted::Digest(digest) => {
+        ManifestRef::Tag(tag) => view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}")).into_iter().map(|tag| &**tag).collect(),
+        ManifestRef::Digest(digest) => {
             let means = |named: &&Named| named.content.tag().is_some_and(|tag| tag.digest == *digest);
             let manifest = view.named_by_name(NamedKind::Manifest, &format!("{repository}@{digest}")).map(|manifest| &**manifest);
-            let is_used = view.specs().any(|spec| unused::pin(spec) == Some(digest));
+            let is_used = view.specs().any(|spec| unused::pinned_digest(spec) == Some(digest));
             manifest.into_iter().flat_map(|manifest| tags(view, repository).filter(means).chain((!is_used).then_some(manifest))).collect()
         }
     };
     match gone.iter().find(|named| !may_change(named, word)) {
-        Some(foreign) => Err(Foreign(foreign.name.clone())),
+        Some(foreign) => Err(NotOwnerError(foreign.name.clone())),
         None => {
             Ok(gone.into_iter().map(|named| Change::Remove { key: ObjectKey::Named(named.id), expect: Some(named.meta.version) }).collect())
         }
@@ -156,7 +156,7 @@ pub fn withdraw(view: &View, repository: &str, wanted: &Wanted, word: Word) -> R
 
 /// A reference to a manifest within a repository.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ManifestRef {
     /// By a tag.
     Tag(String),
     /// By its digest.
@@ -172,58 +172,58 @@ pub fn tags<'v>(view: &'v View, repository: &str) -> impl Iterator<Item = &'v Na
 
 /// Finds a manifest by tag or digest.
 #[must_use]
-pub fn find<'v>(view: &'v View, repository: &str, wanted: &Wanted) -> Option<&'v Named> {
+pub fn find<'v>(view: &'v View, repository: &str, wanted: &ManifestRef) -> Option<&'v Named> {
     let digest = match wanted {
-        Wanted::Digest(digest) => digest,
-        Wanted::Tag(tag) => &view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}"))?.content.tag()?.digest,
+        ManifestRef::Digest(digest) => digest,
+        ManifestRef::Tag(tag) => &view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}"))?.content.tag()?.digest,
     };
     view.named_by_name(NamedKind::Manifest, &format!("{repository}@{digest}")).map(|manifest| &**manifest)
 }
 
 /// Like [`find`], but requires both the tag and the manifest to be verified.
 #[must_use]
-pub fn find_vouched<'v>(view: &'v View, repository: &str, wanted: &Wanted) -> Option<&'v Named> {
+pub fn find_verified<'v>(view: &'v View, repository: &str, wanted: &ManifestRef) -> Option<&'v Named> {
     let tag = match wanted {
-        Wanted::Digest(_) => None,
-        Wanted::Tag(tag) => Some(&**view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}"))?),
+        ManifestRef::Digest(_) => None,
+        ManifestRef::Tag(tag) => Some(&**view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}"))?),
     };
-    find(view, repository, wanted).filter(|manifest| is_vouched(manifest) && tag.is_none_or(is_vouched))
+    find(view, repository, wanted).filter(|manifest| is_verified(manifest) && tag.is_none_or(is_verified))
 }
 
 /// Returns whether a user or a manager has verified the tag or manifest.
 #[must_use]
-pub fn is_vouched(named: &Named) -> bool {
+pub fn is_verified(named: &Named) -> bool {
     owner(named).is_none()
 }
 
 /// Resolves a tag of a cluster image to its digest. An unverified tag resolves only if the
 /// reference names the cluster registry explicitly.
 #[must_use]
-pub fn meaning(view: &View, image: &ImageRef) -> Option<String> {
-    let name = format!("{}:{}", image.own_repository(), image.tag.as_deref()?);
+pub fn resolve_tag(view: &View, image: &ImageRef) -> Option<String> {
+    let name = format!("{}:{}", image.cluster_repository(), image.tag.as_deref()?);
     let tag = view.named_by_name(NamedKind::Tag, &name)?.content.tag()?;
-    (image.is_own() || tag.node.is_none()).then(|| tag.digest.clone())
+    (image.is_cluster_registry() || tag.node.is_none()).then(|| tag.digest.clone())
 }
 
 /// Returns the node that set the tag, if the reference does not resolve because the tag is
 /// unverified.
 #[must_use]
-pub fn unvouched(view: &View, image: &ImageRef) -> Option<NodeId> {
-    let name = format!("{}:{}", image.own_repository(), image.tag.as_deref()?);
-    view.named_by_name(NamedKind::Tag, &name)?.content.tag()?.node.filter(|_| !image.is_own())
+pub fn unverified_tag_owner(view: &View, image: &ImageRef) -> Option<NodeId> {
+    let name = format!("{}:{}", image.cluster_repository(), image.tag.as_deref()?);
+    view.named_by_name(NamedKind::Tag, &name)?.content.tag()?.node.filter(|_| !image.is_cluster_registry())
 }
 
 /// Returns whether the image with this digest was built, imported or pushed into the cluster, and
 /// so may not exist in any external registry.
 #[must_use]
-pub fn is_homemade(view: &View, image: &ImageRef, digest: &str) -> bool {
-    let found = find(view, &image.own_repository(), &Wanted::Digest(digest.to_owned()));
+pub fn is_cluster_built(view: &View, image: &ImageRef, digest: &str) -> bool {
+    let found = find(view, &image.cluster_repository(), &ManifestRef::Digest(digest.to_owned()));
     found.and_then(|named| named.content.manifest()).is_some_and(|manifest| manifest.origin.is_none())
 }
 
 /// Returns the nodes that store blobs, with their registry addresses. Briefly disconnected nodes
 /// are included.
-pub fn keepers(view: &View) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+pub fn blob_holders(view: &View) -> impl Iterator<Item = (NodeId, SocketAddr)> {
     let there = view.nodes().filter(|node| node.status.state != NodeState::Down);
     there.filter_map(|node| Some((node.id, address(node)?)))
 }
@@ -238,7 +238,7 @@ fn address(node: &Node) -> Option<SocketAddr> {
 /// must run it, or a mirrored index must list it. Nodes make these requests, and a compromised node
 /// must not be able to direct the managers to arbitrary servers.
 #[must_use]
-pub fn may_adopt(view: &View, image: &ImageRef) -> bool {
+pub fn may_mirror(view: &View, image: &ImageRef) -> bool {
     let Some(digest) = image.digest.as_deref() else { return false };
     let is_run = |spec: &ServiceSpec| {
         let named = spec.task.container.image.parse::<ImageRef>();
@@ -249,15 +249,15 @@ pub fn may_adopt(view: &View, image: &ImageRef) -> bool {
     let lists = |named: &Arc<Named>| {
         named.content.manifest().is_some_and(|list| list.origin.is_some() && list.blobs.iter().any(|blob| blob.digest == digest))
     };
-    let front = format!("{}@", image.own_repository());
-    !image.is_own()
-        && (view.specs().any(|spec| unused::pin(spec) == Some(digest) && is_run(spec))
+    let front = format!("{}@", image.cluster_repository());
+    !image.is_cluster_registry()
+        && (view.specs().any(|spec| unused::pinned_digest(spec) == Some(digest) && is_run(spec))
             || view.named_of(NamedKind::Manifest, &front).take_while(|named| named.name.starts_with(&front)).any(lists))
 }
 
 /// The difference between the blobs that a node has and those it should have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Review {
+pub struct BlobReconciliation {
     /// Blobs to fetch from other nodes.
     pub missing: Vec<Blob>,
     /// Unreferenced blobs, which can be deleted unless they are leased.
@@ -269,13 +269,13 @@ pub struct Review {
 
 /// Compares the blobs that a node has with those it should have.
 #[must_use]
-pub fn review(view: &View, node: NodeId, has: &BTreeSet<String>) -> Review {
-    let keepers: Vec<NodeId> = keepers(view).map(|(node, _)| node).collect();
-    let needed = needed(view, keepers.len());
-    let keeps = |digest: &str| keepers.contains(&node) && is_home(digest, node, &keepers);
+pub fn reconcile_blobs(view: &View, node: NodeId, has: &BTreeSet<String>) -> BlobReconciliation {
+    let keepers: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
+    let needed = required_blobs(view, keepers.len());
+    let keeps = |digest: &str| keepers.contains(&node) && is_blob_holder(digest, node, &keepers);
     let missing = needed.iter().filter(|(digest, _)| !has.contains(**digest) && keeps(digest));
     let (kept, unneeded): (Vec<String>, _) = has.iter().cloned().partition(|digest| needed.contains_key(digest.as_str()));
-    Review {
+    BlobReconciliation {
         missing: missing.map(|(digest, size)| Blob { digest: (*digest).to_owned(), size: *size }).collect(),
         unneeded,
         foreign: kept.into_iter().filter(|digest| !keeps(digest)).collect(),
@@ -285,7 +285,7 @@ pub fn review(view: &View, node: NodeId, has: &BTreeSet<String>) -> Review {
 /// Returns the digests and sizes of all manifests and their blobs. Mirrored images are left out if
 /// there is only one node, which already has them unpacked. If two manifests disagree on a blob's
 /// size, the verified one wins, because a fetch with the wrong size fails.
-fn needed(view: &View, keepers: usize) -> BTreeMap<&str, u64> {
+fn required_blobs(view: &View, keepers: usize) -> BTreeMap<&str, u64> {
     let manifests =
         view.named_of(NamedKind::Manifest, "").filter_map(|named| Some((named.name.split_once('@')?.1, named.content.manifest()?)));
     let manifests = manifests.filter(|(_, manifest)| keepers > 1 || manifest.origin.is_none());

@@ -16,7 +16,7 @@
 //! tasks small, however large `total` is.
 
 mod run;
-mod survey;
+mod slot_states;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Change, JobStatus, Service, ServiceId, ServiceMode, ServiceStep, Task, TaskState};
 
-use self::survey::Survey;
+use self::slot_states::JobSlotStates;
 use crate::constraint;
 use crate::draft::{Draft, NewTask};
-use crate::slots::Place;
+use crate::slots::SlotKey;
 
 /// Reconciles the jobs that changed or whose timer expired. If nodes changed, also reconciles all
 /// active global jobs.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut due: BTreeSet<ServiceId> = draft.services_due();
     if !draft.nodes_due().is_empty() {
-        due.extend(draft.services().filter(|service| runs_on_nodes(service)).map(|service| service.id));
+        due.extend(draft.services().filter(|service| is_active_global_job(service)).map(|service| service.id));
     }
     for id in due {
         if let Some(service) = draft.service(id).filter(|service| service.spec.mode.is_job()) {
@@ -43,12 +43,12 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     }
 }
 
-fn runs_on_nodes(service: &Service) -> bool {
-    service.spec.mode == ServiceMode::GlobalJob && service.job.as_ref().is_some_and(JobStatus::is_on)
+fn is_active_global_job(service: &Service) -> bool {
+    service.spec.mode == ServiceMode::GlobalJob && service.job.as_ref().is_some_and(JobStatus::is_running)
 }
 
 fn advance(draft: &mut Draft<'_>, service: &Service) {
-    let survey = Survey::of(draft, service, &service.job.clone().unwrap_or_default());
+    let survey = JobSlotStates::of(draft, service, &service.job.clone().unwrap_or_default());
     let status = run::next(draft, service, &survey);
     if service.job.as_ref() != Some(&status) {
         draft.push(Change::Service(service.id, ServiceStep::Job(status.clone())));
@@ -56,17 +56,17 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
     if let Some(at) = status.next {
         draft.wake(at, service.id);
     }
-    let is_dismissed = dismiss(draft, service, &status);
+    let is_dismissed = stop_obsolete_tasks(draft, service, &status);
     let is_same = !is_dismissed && service.job.as_ref().is_some_and(|job| job.iteration == status.iteration);
-    if status.is_on() {
-        let survey = if is_same { survey } else { Survey::of(draft, service, &status) };
+    if status.is_running() {
+        let survey = if is_same { survey } else { JobSlotStates::of(draft, service, &status) };
         fill(draft, service, &status, &survey);
     }
 }
 
 /// Stops tasks that belong to another run, whose result is committed in the job status, or whose
 /// slot exceeds `total`. Returns whether it stopped any.
-fn dismiss(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> bool {
+fn stop_obsolete_tasks(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> bool {
     let stored = draft.view.service(service.id).and_then(|service| service.job.clone()).unwrap_or_default();
     let is_booked = |task: &Task| stored.iteration == task.iteration && (stored.ended.is_some() || stored.settled.contains(task.slot));
     let is_beyond = |task: &Task| match service.spec.mode {
@@ -75,24 +75,24 @@ fn dismiss(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> bool
     };
     let slots = draft.slots(service.id);
     let is_over = |task: &Task| task.iteration != status.iteration || is_booked(task) || is_beyond(task);
-    let over: Vec<&Arc<Task>> = slots.tasks().iter().filter(|task| task.is_wanted() && is_over(task)).collect();
+    let over: Vec<&Arc<Task>> = slots.tasks().iter().filter(|task| task.should_run() && is_over(task)).collect();
     over.iter().for_each(|task| draft.stop(task));
     !over.is_empty()
 }
 
 /// Creates tasks for the slots that have none.
-fn fill(draft: &mut Draft<'_>, service: &Service, status: &JobStatus, survey: &Survey) {
+fn fill(draft: &mut Draft<'_>, service: &Service, status: &JobStatus, survey: &JobSlotStates) {
     match service.spec.mode {
         ServiceMode::ReplicatedJob { max_concurrent, total } => {
-            let room = max_concurrent.saturating_sub(survey.at_work());
-            for slot in vacant(status, survey, total).take(usize::try_from(room).unwrap_or(usize::MAX)).collect::<Vec<_>>() {
-                create(draft, service, (status, survey), Place { slot, node: None });
+            let room = max_concurrent.saturating_sub(survey.active_count());
+            for slot in vacant_slots(status, survey, total).take(usize::try_from(room).unwrap_or(usize::MAX)).collect::<Vec<_>>() {
+                create(draft, service, (status, survey), SlotKey { slot, node: None });
             }
         }
         ServiceMode::GlobalJob => {
-            let fits = |place: &Place| !survey.knows(*place);
-            let open = draft.nodes().filter(|node| node.takes_tasks() && constraint::belongs(node, &service.spec.task.placement));
-            for place in open.map(|node| Place { slot: 0, node: Some(node.id) }).filter(fits).collect::<Vec<_>>() {
+            let fits = |place: &SlotKey| !survey.is_occupied(*place);
+            let open = draft.nodes().filter(|node| node.is_schedulable() && constraint::is_eligible(node, &service.spec.task.placement));
+            for place in open.map(|node| SlotKey { slot: 0, node: Some(node.id) }).filter(fits).collect::<Vec<_>>() {
                 create(draft, service, (status, survey), place);
             }
         }
@@ -101,7 +101,7 @@ fn fill(draft: &mut Draft<'_>, service: &Service, status: &JobStatus, survey: &S
 }
 
 /// Returns the slots that have not started or finished, lowest first.
-fn vacant<'a>(status: &'a JobStatus, survey: &'a Survey, total: u64) -> impl Iterator<Item = u64> + 'a {
+fn vacant_slots<'a>(status: &'a JobStatus, survey: &'a JobSlotStates, total: u64) -> impl Iterator<Item = u64> + 'a {
     let free = move |from: u64| {
         let mut slot = from;
         loop {
@@ -109,7 +109,7 @@ fn vacant<'a>(status: &'a JobStatus, survey: &'a Survey, total: u64) -> impl Ite
             if slot > total {
                 return None;
             }
-            if !survey.knows(Place { slot, node: None }) {
+            if !survey.is_occupied(SlotKey { slot, node: None }) {
                 return Some(slot);
             }
             slot += 1;
@@ -120,7 +120,7 @@ fn vacant<'a>(status: &'a JobStatus, survey: &'a Survey, total: u64) -> impl Ite
 
 /// Creates a task that inherits the slot's failure count, so that a crash loop is still counted
 /// when it moves to another node.
-fn create(draft: &mut Draft<'_>, service: &Service, (status, survey): (&JobStatus, &Survey), place: Place) {
+fn create(draft: &mut Draft<'_>, service: &Service, (status, survey): (&JobStatus, &JobSlotStates), place: SlotKey) {
     let failures = survey.failures(place);
     draft.create(service, NewTask { slot: place.slot, node: place.node, failures, iteration: status.iteration, ..NewTask::running() });
 }
@@ -142,10 +142,10 @@ pub struct JobProgress {
 pub fn job_progress(view: &View, service: &Service) -> Option<JobProgress> {
     let status = service.job.as_ref()?;
     let mut progress = JobProgress { completed: status.completed, running: 0, wanted: status.wanted };
-    for task in view.tasks_of_service(service.id).filter(|task| task.is_wanted() && task.iteration == status.iteration) {
+    for task in view.tasks_of_service(service.id).filter(|task| task.should_run() && task.iteration == status.iteration) {
         match task.status.state {
             TaskState::Running => progress.running += 1,
-            TaskState::Complete if status.is_on() && !status.settled.contains(task.slot) => progress.completed += 1,
+            TaskState::Complete if status.is_running() && !status.settled.contains(task.slot) => progress.completed += 1,
             _ => {}
         }
     }

@@ -17,32 +17,32 @@ use std::time::Duration;
 use cluster_state::View;
 use cluster_types::{Change, Node, NodeId, NodeState, NodeStatus, NodeStep, Task, TaskStep, Timestamp};
 
-use crate::ascending::Ascending;
 use crate::draft::Draft;
 use crate::enforce;
+use crate::merge_join::MergeJoin;
 
 /// The minimum interval between a node's heartbeats.
-const PERIOD_MIN: Duration = Duration::from_millis(500);
+const MIN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 /// The maximum rate of heartbeats that the leader should receive.
-const HEARTBEATS_PER_SECOND: u64 = 1_000;
+const MAX_HEARTBEATS_PER_SECOND: u64 = 1_000;
 /// The minimum time without heartbeats before a node is marked down.
-const GRACE_MIN: Duration = Duration::from_secs(3);
+const MIN_GRACE: Duration = Duration::from_secs(3);
 /// The grace period of a node whose daemon announced a restart. It is long enough for an upgrade,
 /// during which containers keep running.
-const RESTART: Duration = Duration::from_secs(60);
+const RESTART_GRACE: Duration = Duration::from_secs(60);
 /// The grace period covers at least this many heartbeat periods.
 const GRACE_PERIODS: u32 = 4;
 /// The allowed range of a cluster's node timeout.
-pub const NODE_TIMEOUTS: RangeInclusive<Duration> = GRACE_MIN..=Duration::from_secs(60 * 60);
+pub const NODE_TIMEOUTS: RangeInclusive<Duration> = MIN_GRACE..=Duration::from_secs(60 * 60);
 /// The number of heartbeats per configured node timeout. A longer timeout also makes the sessions
 /// tolerate longer pauses.
 const TIMEOUT_PERIODS: u32 = 6;
 /// The longest heartbeat period derived from a node timeout. Agents notice a lost leader after two
 /// periods.
-const TIMEOUT_PERIOD_MAX: Duration = Duration::from_secs(5);
+const MAX_DERIVED_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
 /// The minimum time for which a node may miss heartbeats while its daemon's port still accepts
 /// connections.
-const OVERLOAD: Duration = Duration::from_secs(60);
+const OVERLOAD_GRACE: Duration = Duration::from_secs(60);
 /// The time after which the tasks of a down node are orphaned, as in Swarm.
 const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -64,27 +64,27 @@ pub struct Presence {
 /// longer in a large one to limit the leader's load.
 #[must_use]
 pub fn heartbeat_period(nodes: usize) -> Duration {
-    let millis = u64::try_from(nodes).unwrap_or(u64::MAX).saturating_mul(1_000) / HEARTBEATS_PER_SECOND;
-    PERIOD_MIN.max(Duration::from_millis(millis))
+    let millis = u64::try_from(nodes).unwrap_or(u64::MAX).saturating_mul(1_000) / MAX_HEARTBEATS_PER_SECOND;
+    MIN_HEARTBEAT_PERIOD.max(Duration::from_millis(millis))
 }
 
 /// Returns the time without heartbeats after which a node is down: 3 s in a small cluster, and
 /// never less than 4 heartbeat periods.
 #[must_use]
 pub fn grace(nodes: usize) -> Duration {
-    GRACE_MIN.max(heartbeat_period(nodes).saturating_mul(GRACE_PERIODS))
+    MIN_GRACE.max(heartbeat_period(nodes).saturating_mul(GRACE_PERIODS))
 }
 
 /// The effective heartbeat period and node timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Timing {
+pub struct HeartbeatTiming {
     /// How often each node sends a heartbeat.
     pub period: Duration,
     /// The time without heartbeats after which a node is down.
     pub grace: Duration,
 }
 
-impl Timing {
+impl HeartbeatTiming {
     /// Returns a cluster's timing, based on its size and its configured node timeout.
     #[must_use]
     pub fn of(view: &View) -> Self {
@@ -96,7 +96,7 @@ impl Timing {
     #[must_use]
     pub fn new(nodes: usize, node_timeout: Option<Duration>) -> Self {
         let timeout = node_timeout.unwrap_or_default();
-        let period = (timeout / TIMEOUT_PERIODS).min(TIMEOUT_PERIOD_MAX);
+        let period = (timeout / TIMEOUT_PERIODS).min(MAX_DERIVED_HEARTBEAT_PERIOD);
         Self { period: heartbeat_period(nodes).max(period), grace: grace(nodes).max(timeout) }
     }
 }
@@ -109,7 +109,7 @@ impl Timing {
 /// for a limited time: a daemon that hangs must be declared down eventually.
 #[must_use]
 pub fn last_sign_of_life(heard: Timestamp, accepted: Timestamp, grace: Duration) -> Timestamp {
-    let extension = OVERLOAD.saturating_sub(grace).max(grace);
+    let extension = OVERLOAD_GRACE.saturating_sub(grace).max(grace);
     accepted.clamp(heard, heard.plus(extension))
 }
 
@@ -127,18 +127,22 @@ pub(crate) fn step(draft: &mut Draft<'_>, presence: &Presence) {
 pub fn liveness(view: &View, presence: &Presence, now: Timestamp) -> (Vec<Change>, Option<Timestamp>) {
     let mut changes = Vec::new();
     let mut wake_at = None;
-    let mut sessions = Ascending::new(presence.sessions.iter().map(|(node, heard)| (*node, *heard)));
+    let mut sessions = MergeJoin::new(presence.sessions.iter().map(|(node, heard)| (*node, *heard)));
     for node in view.nodes() {
-        match judge(node, sessions.get(&node.id), presence, now) {
-            Verdict::Rests => {}
-            Verdict::WaitUntil(at) => sooner(&mut wake_at, at),
-            Verdict::Becomes(state, message, since) => changes.push(becomes(node, state, message, since)),
+        match evaluate(node, sessions.get(&node.id), presence, now) {
+            LivenessDecision::Unchanged => {}
+            LivenessDecision::WaitUntil(at) => wake_no_later_than(&mut wake_at, at),
+            LivenessDecision::Becomes(state, message, since) => changes.push(status_change(node, state, message, since)),
         }
-        if let Some(at) = lost_for_good(node).filter(|_| live_tasks(view, node.id).next().is_some()) {
-            if at <= now { orphan(view, node.id, &mut changes, |task| is_awaited(view, node, task, now)) } else { sooner(&mut wake_at, at) }
+        if let Some(at) = orphan_time(node).filter(|_| live_tasks(view, node.id).next().is_some()) {
+            if at <= now {
+                orphan(view, node.id, &mut changes, |task| is_awaited(view, node, task, now))
+            } else {
+                wake_no_later_than(&mut wake_at, at)
+            }
         }
     }
-    let mut there = Ascending::new(view.nodes().map(|node| (node.id, ())));
+    let mut there = MergeJoin::new(view.nodes().map(|node| (node.id, ())));
     for gone in view.nodes_of_tasks().filter(|id| there.get(id).is_none()) {
         orphan(view, gone, &mut changes, |_| false);
     }
@@ -146,22 +150,22 @@ pub fn liveness(view: &View, presence: &Presence, now: Timestamp) -> (Vec<Change
 }
 
 /// The result of checking a node's liveness.
-enum Verdict {
-    Rests,
+enum LivenessDecision {
+    Unchanged,
     WaitUntil(Timestamp),
     /// The new state, the reason, and the time from which the state applies.
     Becomes(NodeState, &'static str, Timestamp),
 }
 
-fn judge(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timestamp) -> Verdict {
+fn evaluate(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timestamp) -> LivenessDecision {
     let lead = presence.leader_since;
     // Ignore timestamps from a leader whose clock was ahead.
     let past = |at: Timestamp| if at <= now { at } else { Timestamp::default() };
     let since = past(node.status.since).max(past(node.meta.created));
-    let down = |words| move || Verdict::Becomes(NodeState::Down, words, now);
-    let back_by = if node.status.restarting { since.plus(RESTART) } else { Timestamp::default() };
+    let down = |words| move || LivenessDecision::Becomes(NodeState::Down, words, now);
+    let back_by = if node.status.restarting { since.plus(RESTART_GRACE) } else { Timestamp::default() };
     match (node.status.state, heard) {
-        (NodeState::Down, _) => Verdict::Rests,
+        (NodeState::Down, _) => LivenessDecision::Unchanged,
         (_, Some(heard)) => {
             unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("no heartbeat within the node timeout"))
         }
@@ -169,7 +173,7 @@ fn judge(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timest
             // Either the node never connected to this leader, so the wait began at the election, or
             // its session has just ended.
             let never_came = since <= lead && now < lead.plus(presence.grace);
-            Verdict::Becomes(NodeState::Disconnected, "no session with the leader", if never_came { lead } else { now })
+            LivenessDecision::Becomes(NodeState::Disconnected, "no session with the leader", if never_came { lead } else { now })
         }),
         (NodeState::Disconnected | NodeState::Unknown, None) => {
             unless_before(lead.max(since).plus(presence.grace).max(back_by), now, down("did not reconnect within the node timeout"))
@@ -177,25 +181,25 @@ fn judge(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timest
     }
 }
 
-fn unless_before(at: Timestamp, now: Timestamp, then: impl FnOnce() -> Verdict) -> Verdict {
-    if at <= now { then() } else { Verdict::WaitUntil(at) }
+fn unless_before(at: Timestamp, now: Timestamp, then: impl FnOnce() -> LivenessDecision) -> LivenessDecision {
+    if at <= now { then() } else { LivenessDecision::WaitUntil(at) }
 }
 
-fn becomes(node: &Node, state: NodeState, message: &str, since: Timestamp) -> Change {
+fn status_change(node: &Node, state: NodeState, message: &str, since: Timestamp) -> Change {
     let status = NodeStatus { state, message: message.to_owned(), since, restarting: false, ..node.status.clone() };
     Change::Node(node.id, NodeStep::Status(status))
 }
 
 /// Returns when a node's tasks are orphaned, if the node is down.
-fn lost_for_good(node: &Node) -> Option<Timestamp> {
+fn orphan_time(node: &Node) -> Option<Timestamp> {
     (node.status.state == NodeState::Down).then(|| node.status.since.plus(ORPHAN_AFTER))
 }
 
 /// Returns whether a task on a down node must be kept for the node's return.
 fn is_awaited(view: &View, node: &Node, task: &Task, now: Timestamp) -> bool {
     let policy = view.service(task.service).map(|service| service.spec.task.on_node_lost);
-    let given_up = policy.map(|policy| enforce::given_up_at(policy, node.status.since));
-    task.is_wanted() && given_up.is_some_and(|at| at.is_none_or(|at| at > now))
+    let given_up = policy.map(|policy| enforce::replacement_time(policy, node.status.since));
+    task.should_run() && given_up.is_some_and(|at| at.is_none_or(|at| at > now))
 }
 
 fn live_tasks(view: &View, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
@@ -207,7 +211,7 @@ fn orphan(view: &View, node: NodeId, changes: &mut Vec<Change>, stays: impl Fn(&
     changes.extend(lost.map(|task| Change::Task(task.id, TaskStep::Orphan)));
 }
 
-fn sooner(wake_at: &mut Option<Timestamp>, at: Timestamp) {
+fn wake_no_later_than(wake_at: &mut Option<Timestamp>, at: Timestamp) {
     *wake_at = Some(wake_at.map_or(at, |set: Timestamp| set.min(at)));
 }
 

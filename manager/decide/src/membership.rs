@@ -12,7 +12,7 @@ use cluster_types::{NodeId, Role};
 
 /// The leader's view of the Raft group, by Raft ID.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Group {
+pub struct RaftGroup {
     /// The leader itself.
     pub own: u64,
     /// Members that vote.
@@ -28,7 +28,7 @@ pub struct Group {
 
 /// One change to the Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipChange {
     /// Adds a node as a learner, which starts receiving the log.
     AddLearner {
         /// The node to add.
@@ -62,50 +62,50 @@ pub enum Step {
 /// removed (which only lowers the majority), then new members are added, and finally reachable
 /// members are removed.
 #[must_use]
-pub fn next(view: &View, group: &Group) -> Option<Step> {
-    let wanted = seats(view);
-    let remove = |raft_id: &u64| Step::Remove { raft_id: *raft_id };
+pub fn next_change(view: &View, group: &RaftGroup) -> Option<MembershipChange> {
+    let wanted = desired_voters(view);
+    let remove = |raft_id: &u64| MembershipChange::Remove { raft_id: *raft_id };
     let unwanted = |raft_id: &&u64| !wanted.contains_key(raft_id) && **raft_id != group.own;
-    let silent = group.voters.iter().filter(unwanted).filter(|raft_id| !group.hears(**raft_id));
-    let ready = group.learners.iter().filter(|raft_id| group.caught_up.contains(raft_id) && group.hears(**raft_id));
+    let silent = group.voters.iter().filter(unwanted).filter(|raft_id| !group.is_reachable(**raft_id));
+    let ready = group.learners.iter().filter(|raft_id| group.caught_up.contains(raft_id) && group.is_reachable(**raft_id));
     let is_new = |raft_id: u64| !group.voters.contains(&raft_id) && !group.learners.contains(&raft_id);
     let new = wanted.iter().filter(|(raft_id, _)| is_new(**raft_id));
     transfer(&wanted, group)
         .into_iter()
         .chain(group.learners.iter().filter(unwanted).chain(silent).map(remove))
-        .chain(ready.map(|raft_id| Step::Promote { raft_id: *raft_id }))
-        .chain(new.map(|(raft_id, node)| Step::AddLearner { node: *node, raft_id: *raft_id }))
+        .chain(ready.map(|raft_id| MembershipChange::Promote { raft_id: *raft_id }))
+        .chain(new.map(|(raft_id, node)| MembershipChange::AddLearner { node: *node, raft_id: *raft_id }))
         .chain(group.voters.iter().filter(unwanted).map(remove))
-        .find(|step| group.survives(*step))
+        .find(|step| group.keeps_quorum(*step))
 }
 
-fn transfer(wanted: &BTreeMap<u64, NodeId>, group: &Group) -> Option<Step> {
-    let stays = |raft_id: &&u64| **raft_id != group.own && wanted.contains_key(raft_id) && group.hears(**raft_id);
+fn transfer(wanted: &BTreeMap<u64, NodeId>, group: &RaftGroup) -> Option<MembershipChange> {
+    let stays = |raft_id: &&u64| **raft_id != group.own && wanted.contains_key(raft_id) && group.is_reachable(**raft_id);
     let heir = group.voters.iter().find(stays)?;
-    (!wanted.contains_key(&group.own)).then_some(Step::TransferLeadership { to: *heir })
+    (!wanted.contains_key(&group.own)).then_some(MembershipChange::TransferLeadership { to: *heir })
 }
 
 /// Returns the Raft IDs that should be voters: those of nodes with the manager role and a Raft
 /// membership.
-fn seats(view: &View) -> BTreeMap<u64, NodeId> {
+fn desired_voters(view: &View) -> BTreeMap<u64, NodeId> {
     let managers = view.nodes().filter(|node| node.spec.role == Role::Manager);
     managers.filter_map(|node| Some((node.manager.as_ref()?.raft_id, node.id))).collect()
 }
 
-impl Group {
-    fn hears(&self, raft_id: u64) -> bool {
+impl RaftGroup {
+    fn is_reachable(&self, raft_id: u64) -> bool {
         raft_id == self.own || self.reachable.contains(&raft_id)
     }
 
     /// Returns whether a majority of the voters is reachable after the change.
-    fn survives(&self, step: Step) -> bool {
+    fn keeps_quorum(&self, step: MembershipChange) -> bool {
         let mut voters = self.voters.clone();
         match step {
-            Step::AddLearner { .. } | Step::TransferLeadership { .. } => return true,
-            Step::Promote { raft_id } => voters.insert(raft_id),
-            Step::Remove { raft_id } => voters.remove(&raft_id),
+            MembershipChange::AddLearner { .. } | MembershipChange::TransferLeadership { .. } => return true,
+            MembershipChange::Promote { raft_id } => voters.insert(raft_id),
+            MembershipChange::Remove { raft_id } => voters.remove(&raft_id),
         };
-        voters == self.voters || voters.iter().filter(|raft_id| self.hears(**raft_id)).count() >= majority(voters.len())
+        voters == self.voters || voters.iter().filter(|raft_id| self.is_reachable(**raft_id)).count() >= majority(voters.len())
     }
 }
 
@@ -116,7 +116,7 @@ fn majority(voters: usize) -> usize {
 
 /// The reason why a manager cannot be demoted, be removed or leave.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum RemoveManagerError {
     /// No manager would be left to hold the state.
     #[error("the node is the last manager: promote another node first")]
     LastManager,
@@ -138,8 +138,8 @@ pub enum Refusal {
 /// Checks that a node can stop being a manager (`node demote`, `node rm`, `leave`). `reachable`
 /// holds the Raft IDs of the reachable members, including the leader. Always succeeds for a node
 /// that is not a Raft member.
-pub fn can_remove_manager(view: &View, node: NodeId, reachable: &BTreeSet<u64>) -> Result<(), Refusal> {
-    let seats = seats(view);
+pub fn can_remove_manager(view: &View, node: NodeId, reachable: &BTreeSet<u64>) -> Result<(), RemoveManagerError> {
+    let seats = desired_voters(view);
     if !seats.values().any(|holder| *holder == node) {
         return Ok(());
     }
@@ -147,8 +147,8 @@ pub fn can_remove_manager(view: &View, node: NodeId, reachable: &BTreeSet<u64>) 
     let (managers, answering) = (left().count(), left().filter(|raft_id| reachable.contains(raft_id)).count());
     let needed = majority(managers);
     match managers {
-        0 => Err(Refusal::LastManager),
-        _ if answering < needed => Err(Refusal::Quorum { managers, reachable: answering, needed }),
+        0 => Err(RemoveManagerError::LastManager),
+        _ if answering < needed => Err(RemoveManagerError::Quorum { managers, reachable: answering, needed }),
         _ => Ok(()),
     }
 }

@@ -3,17 +3,17 @@
 
 use std::net::Ipv4Addr;
 
-use cluster_state::{Holder, View};
+use cluster_state::{AddressHolder, View};
 use cluster_types::{Network, NetworkSpec, Subnet};
 
 use crate::validate::Problem;
 
 /// The address ranges that no network may use, with their descriptions.
-const RESERVED: [(u8, u8, &str); 3] = [(0, 8, "this host"), (127, 8, "loopback"), (224, 3, "multicast and reserved addresses")];
+const RESERVED_RANGES: [(u8, u8, &str); 3] = [(0, 8, "this host"), (127, 8, "loopback"), (224, 3, "multicast and reserved addresses")];
 
 /// The address usage of a network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Usage {
+pub struct AddressUsage {
     /// Addresses used by scheduled tasks that have not finished.
     pub tasks: u64,
     /// Addresses used as service VIPs.
@@ -26,7 +26,7 @@ pub struct Usage {
 /// subnet of the pool if none is requested.
 pub fn subnet(view: &View, spec: &NetworkSpec) -> Result<Subnet, Problem> {
     match spec.subnet {
-        Some(asked) => match refusal(view, asked) {
+        Some(asked) => match conflict(view, asked) {
             None => Ok(asked),
             Some(reason) => Err(problem(format!("{asked} {reason}"))),
         },
@@ -36,20 +36,20 @@ pub fn subnet(view: &View, spec: &NetworkSpec) -> Result<Subnet, Problem> {
 
 /// Returns a network's address usage.
 #[must_use]
-pub fn usage(view: &View, network: &Network) -> Usage {
-    let mut usage = Usage::default();
+pub fn usage(view: &View, network: &Network) -> AddressUsage {
+    let mut usage = AddressUsage::default();
     for (_, holder) in view.addresses_within(network.subnet) {
         match holder {
-            Holder::Task(_) => usage.tasks += 1,
-            Holder::Service(_) => usage.services += 1,
+            AddressHolder::Task(_) => usage.tasks += 1,
+            AddressHolder::Service(_) => usage.services += 1,
         }
     }
-    let lent: u64 = network.loans().filter_map(|(number, ..)| network.block(number)).map(Subnet::size).sum();
+    let lent: u64 = network.leases().filter_map(|(number, ..)| network.block(number)).map(Subnet::size).sum();
     usage.free = network.subnet.size().saturating_sub(usage.tasks + usage.services + lent);
     usage
 }
 
-fn refusal(view: &View, asked: Subnet) -> Option<String> {
+fn conflict(view: &View, asked: Subnet) -> Option<String> {
     if let Some((_, what)) = reserved().find(|(range, _)| range.overlaps(asked)) {
         return Some(format!("overlaps a reserved range ({what})"));
     }
@@ -62,8 +62,8 @@ fn refusal(view: &View, asked: Subnet) -> Option<String> {
 }
 
 fn reserved() -> impl Iterator<Item = (Subnet, &'static str)> {
-    let ranges = RESERVED.into_iter().map(|(first, prefix, what)| (Subnet::around(Ipv4Addr::new(first, 0, 0, 0), prefix), what));
-    let link_local = (Subnet::around(Ipv4Addr::new(169, 254, 0, 0), 16), "link-local addresses");
+    let ranges = RESERVED_RANGES.into_iter().map(|(first, prefix, what)| (Subnet::containing(Ipv4Addr::new(first, 0, 0, 0), prefix), what));
+    let link_local = (Subnet::containing(Ipv4Addr::new(169, 254, 0, 0), 16), "link-local addresses");
     ranges.chain([link_local]).filter_map(|(range, what)| Some((range?, what)))
 }
 

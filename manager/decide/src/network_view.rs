@@ -2,14 +2,14 @@
 //! by the dispatcher.
 //!
 //! Views are built from a [`Fabric`], which holds the parts shared by all nodes and is updated from
-//! events, so building one view does not scan unrelated services or tasks. [`concerns`] determines
+//! events, so building one view does not scan unrelated services or tasks. [`affected_nodes`] determines
 //! whose views an event can change.
 //!
 //! Traffic goes to tasks that are running and not stopping. A task on a node that is not ready gets
 //! no traffic from other nodes, as long as the service has another task in the network on a ready
 //! node.
 
-mod concerns;
+mod affected_nodes;
 mod fabric;
 mod peers;
 mod prepared;
@@ -18,14 +18,14 @@ mod routing;
 use cluster_state::View;
 use cluster_types::{DesiredState, NodeId, Task, ViewItems, bug};
 
-pub use self::concerns::{Concerned, concerns};
+pub use self::affected_nodes::{AffectedNodes, affected_nodes};
 pub use self::fabric::Fabric;
 
 /// Builds one node's view from scratch, for tests and one-off queries. Empty if the node has no
 /// overlay number yet.
 #[must_use]
-pub fn wanted(view: &View, node: NodeId) -> ViewItems {
-    Fabric::for_node(view, node).wanted(view, node)
+pub fn build(view: &View, node: NodeId) -> ViewItems {
+    Fabric::for_node(view, node).node_view(view, node)
 }
 
 /// Returns whether a task receives traffic: it is running, passes its health and readiness checks,

@@ -22,7 +22,7 @@ pub(crate) fn replicated(draft: &mut Draft<'_>) {
                 remove_all(draft, slots.tasks());
             }
             Some(service) => match service.spec.mode {
-                ServiceMode::Replicated { replicas } => replicated::fit(draft, &service, replicas),
+                ServiceMode::Replicated { replicas } => replicated::reconcile(draft, &service, replicas),
                 ServiceMode::Global | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => {}
             },
         }
@@ -42,7 +42,7 @@ pub(crate) fn global(draft: &mut Draft<'_>) {
     };
     for service in services {
         let everywhere = due.contains(&service.id);
-        global::fit(draft, &service, if everywhere { None } else { Some(&nodes) });
+        global::reconcile(draft, &service, if everywhere { None } else { Some(&nodes) });
     }
 }
 

@@ -10,7 +10,9 @@ use cluster_types::{Change, ObjectKey, Timestamp};
 
 use crate::draft::Draft;
 use crate::liveness::Presence;
-use crate::{Dirty, allocate, enforce, job, liveness, moving, orchestrate, reap, rebalance, restart, rollout, schedule, sealing, sidecar};
+use crate::{
+    Dirty, allocate, encryption, enforce, job, liveness, migration, orchestrate, reap, rebalance, restart, rollout, schedule, sidecar,
+};
 
 /// The result of a pass.
 #[derive(Debug, Clone, Default)]
@@ -45,7 +47,7 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
     enforce::step(&mut draft);
     restart::step(&mut draft);
     rebalance::step(&mut draft);
-    moving::step(&mut draft);
+    migration::step(&mut draft);
     sidecar::step(&mut draft);
     orchestrate::replicated(&mut draft);
     orchestrate::global(&mut draft);
@@ -54,7 +56,7 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
     allocate::step(&mut draft);
     schedule::step(&mut draft);
     reap::step(&mut draft);
-    sealing::step(&mut draft);
+    encryption::step(&mut draft);
     draft.finish()
 }
 

@@ -8,7 +8,7 @@
 //! its parallelism, and its delays are skipped.
 
 mod fields;
-mod scratch;
+mod simulation;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +19,17 @@ use cluster_types::{
     Version,
 };
 
-use self::scratch::Scratch;
-use crate::schedule::fits_never;
+use self::simulation::Simulation;
+use crate::schedule::never_fits;
 
 pub use self::fields::{FieldChange, changes};
 
 /// The maximum number of update batches in a preview.
-pub const BATCHES: u64 = 10;
+pub const MAX_PREVIEW_BATCHES: u64 = 10;
 
 /// The change to preview.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wish {
+pub enum ProposedChange {
     /// Create a service.
     Create(ServiceSpec),
     /// Change a service's spec, which includes scaling it.
@@ -66,29 +66,29 @@ pub struct Preview {
 impl Preview {
     /// Previews a change, or returns the reason why applying it would be rejected. The spec must
     /// already have passed [`crate::validate`].
-    pub fn of(view: &View, now: Timestamp, wish: &Wish) -> Result<Self, Rejection> {
+    pub fn of(view: &View, now: Timestamp, wish: &ProposedChange) -> Result<Self, Rejection> {
         let (id, old, change) = match wish {
-            Wish::Create(spec) => {
+            ProposedChange::Create(spec) => {
                 let id = IdStream::new(view.index().0, 0).next_id();
-                (id, None, Change::Create(Object::Service(Arc::new(Service::new(id, hasten(spec), Author::default())))))
+                (id, None, Change::Create(Object::Service(Arc::new(Service::new(id, with_larger_batches(spec), Author::default())))))
             }
-            Wish::Update(id, spec) => {
+            ProposedChange::Update(id, spec) => {
                 let old = view.service(*id).ok_or(Rejection::Missing(ObjectKey::Service(*id)))?;
-                let new = Service { spec: Arc::new(hasten(spec)), author: Author::default(), ..Service::clone(old) };
+                let new = Service { spec: Arc::new(with_larger_batches(spec)), author: Author::default(), ..Service::clone(old) };
                 (*id, Some(old), Change::Update { object: Object::Service(Arc::new(new)), expect: old.meta.version })
             }
         };
-        let (Wish::Create(spec) | Wish::Update(_, spec)) = wish;
-        let mut scratch = Scratch::new(view, now, id);
-        scratch.wish(change)?;
-        let settles = scratch.settle();
+        let (ProposedChange::Create(spec) | ProposedChange::Update(_, spec)) = wish;
+        let mut scratch = Simulation::new(view, now, id);
+        scratch.apply_change(change)?;
+        let settles = scratch.run_to_convergence();
         Ok(Self {
             index: view.index(),
             version: old.map(|old| old.meta.version),
             fields: changes(old.map(|old| &*old.spec), spec),
             waits: scratch.waits(),
             update: scratch.update(),
-            never: fits_never(view, spec),
+            never: never_fits(view, spec),
             settles,
             kept: scratch.kept(),
             starts: scratch.starts,
@@ -99,11 +99,11 @@ impl Preview {
 
 /// Returns the spec with batches large enough to keep the preview cheap. Changing the update
 /// settings does not itself replace tasks.
-fn hasten(spec: &ServiceSpec) -> ServiceSpec {
+fn with_larger_batches(spec: &ServiceSpec) -> ServiceSpec {
     let mut spec = spec.clone();
     let replicas = if let ServiceMode::Replicated { replicas } = spec.mode { replicas } else { 0 };
     if spec.update.parallelism > 0 {
-        spec.update.parallelism = spec.update.parallelism.max(replicas.div_ceil(BATCHES));
+        spec.update.parallelism = spec.update.parallelism.max(replicas.div_ceil(MAX_PREVIEW_BATCHES));
     }
     spec
 }

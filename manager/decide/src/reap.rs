@@ -20,7 +20,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     let gone = draft.nodes_due().into_iter().filter(|node| draft.node(*node).is_none());
     let bereft: BTreeSet<ServiceId> = gone.flat_map(|node| draft.tasks_on(node)).map(|task| task.service).collect();
     for service in draft.services_due().union(&bereft).copied() {
-        for change in of_service(draft.view, service) {
+        for change in reap_service(draft.view, service) {
             if !matches!(change, Change::Remove { key: ObjectKey::Task(task), .. } if draft.changes(task)) {
                 draft.push(change);
             }
@@ -32,27 +32,27 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
 #[must_use]
 pub fn reap(view: &View) -> Vec<Change> {
     let services: BTreeSet<ServiceId> = view.tasks().map(|task| task.service).collect();
-    services.into_iter().flat_map(|service| of_service(view, service)).collect()
+    services.into_iter().flat_map(|service| reap_service(view, service)).collect()
 }
 
 /// Returns the deletions for one service, which may have been removed. The result changes only when
 /// its tasks, its spec or one of their nodes changes.
 #[must_use]
-pub fn of_service(view: &View, service: ServiceId) -> Vec<Change> {
-    let history = history(view, service);
+pub fn reap_service(view: &View, service: ServiceId) -> Vec<Change> {
+    let history = history_limit(view, service);
     let job = view.service(service).and_then(|service| service.job.as_ref());
-    let mut ended: BTreeMap<Place, Vec<&Arc<Task>>> = BTreeMap::new();
+    let mut ended: BTreeMap<HistoryKey, Vec<&Arc<Task>>> = BTreeMap::new();
     let mut changes = Vec::new();
     for task in view.tasks_of_service(service) {
-        match fate(view, task) {
-            Fate::Stays => {}
-            Fate::Goes => changes.push(removal(task)),
-            Fate::History => ended.entry(place(task, job)).or_default().push(task),
+        match retention(view, task) {
+            Retention::Keep => {}
+            Retention::Delete => changes.push(removal(task)),
+            Retention::History => ended.entry(history_key(task, job)).or_default().push(task),
         }
     }
     for (place, mut tasks) in ended {
         tasks.sort_by_key(|task| (task.meta.version, task.id));
-        let kept = if place == Place::Done { limits::JOB_RECORDS } else { history };
+        let kept = if place == HistoryKey::Done { limits::JOB_TASK_HISTORY } else { history };
         let beyond = tasks.len().saturating_sub(kept);
         changes.extend(tasks.into_iter().take(beyond).map(|task| removal(task)));
     }
@@ -60,27 +60,27 @@ pub fn of_service(view: &View, service: ServiceId) -> Vec<Change> {
 }
 
 /// Whether a task record is kept or deleted.
-enum Fate {
+enum Retention {
     /// The task is running or about to run, or another step has not yet processed its exit.
-    Stays,
+    Keep,
     /// The record is history, which users can inspect and which is used to count restarts.
     History,
     /// The record is no longer needed.
-    Goes,
+    Delete,
 }
 
-fn fate(view: &View, task: &Task) -> Fate {
+fn retention(view: &View, task: &Task) -> Retention {
     let state = task.status.state;
     match task.desired {
-        DesiredState::Ready | DesiredState::Running => Fate::Stays,
+        DesiredState::Ready | DesiredState::Running => Retention::Keep,
         // The task was never sent to a node.
-        DesiredState::Shutdown | DesiredState::Remove if state < TaskState::Assigned => Fate::Goes,
+        DesiredState::Shutdown | DesiredState::Remove if state < TaskState::Assigned => Retention::Delete,
         // A global service's history belongs to its node.
-        DesiredState::Shutdown if state.is_terminal() && task.slot == 0 && !has_node(view, task) => Fate::Goes,
-        DesiredState::Shutdown if state.is_terminal() => Fate::History,
-        DesiredState::Shutdown => Fate::Stays,
-        DesiredState::Remove if state.is_terminal() || !has_node(view, task) || bug!(ReaperRunning) => Fate::Goes,
-        DesiredState::Remove => Fate::Stays,
+        DesiredState::Shutdown if state.is_terminal() && task.slot == 0 && !has_node(view, task) => Retention::Delete,
+        DesiredState::Shutdown if state.is_terminal() => Retention::History,
+        DesiredState::Shutdown => Retention::Keep,
+        DesiredState::Remove if state.is_terminal() || !has_node(view, task) || bug!(ReaperRunning) => Retention::Delete,
+        DesiredState::Remove => Retention::Keep,
     }
 }
 
@@ -92,7 +92,7 @@ fn has_node(view: &View, task: &Task) -> bool {
 
 /// Identifies the tasks that share one history limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Place {
+enum HistoryKey {
     Slot(u64),
     /// A node of a global service.
     Node(Option<NodeId>),
@@ -101,20 +101,20 @@ enum Place {
     Done,
 }
 
-fn place(task: &Task, job: Option<&JobStatus>) -> Place {
-    let is_done = |job: &JobStatus| !job.is_on() || task.iteration != job.iteration || job.settled.contains(task.slot);
+fn history_key(task: &Task, job: Option<&JobStatus>) -> HistoryKey {
+    let is_done = |job: &JobStatus| !job.is_running() || task.iteration != job.iteration || job.settled.contains(task.slot);
     match task.slot {
-        _ if job.is_some_and(is_done) => Place::Done,
-        0 => Place::Node(task.node),
-        slot => Place::Slot(slot),
+        _ if job.is_some_and(is_done) => HistoryKey::Done,
+        0 => HistoryKey::Node(task.node),
+        slot => HistoryKey::Slot(slot),
     }
 }
 
 /// Returns how many finished tasks are kept per slot: the history shown to users, or more if that
 /// is needed to count restart attempts.
-fn history(view: &View, service: ServiceId) -> usize {
+fn history_limit(view: &View, service: ServiceId) -> usize {
     let attempts = view.service(service).map_or(0, |service| service.spec.task.restart.max_attempts);
-    let counted = usize::try_from(attempts.min(limits::RESTART_ATTEMPTS)).unwrap_or(0);
+    let counted = usize::try_from(attempts.min(limits::MAX_RESTART_ATTEMPTS)).unwrap_or(0);
     if bug!(HistoryUnbounded) {
         return usize::MAX;
     }

@@ -20,11 +20,11 @@ use cluster_types::{Change, NodeId, ObjectKey, Service, ServiceId, TaskId, TaskS
 use self::spread::Spread;
 use crate::Dirty;
 use crate::draft::Draft;
-use crate::schedule::Fleet;
+use crate::schedule::NodeSet;
 
 /// How long a service must be unchanged, and a node available, before automatic rebalancing
 /// considers them.
-const QUIET: Duration = Duration::from_secs(30);
+const QUIET_PERIOD: Duration = Duration::from_secs(30);
 
 /// A planned move of one task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl Move {
 pub fn plan(view: &View, now: Timestamp, only: Option<ServiceId>) -> Vec<Move> {
     let dirty = Dirty::default();
     let mut draft = Draft::new(view, now, 0, &dirty);
-    let mut fleet = Fleet::of(&draft);
+    let mut fleet = NodeSet::of(&draft);
     let services: Vec<Arc<Service>> = view.services().filter(|service| only.is_none_or(|only| only == service.id)).cloned().collect();
     let mut moves = Vec::new();
     for service in services {
@@ -68,28 +68,28 @@ pub fn plan(view: &View, now: Timestamp, only: Option<ServiceId>) -> Vec<Move> {
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut fleet = None;
     for service in candidates(draft) {
-        if let Some(at) = unrest(draft, &service) {
+        if let Some(at) = quiet_at(draft, &service) {
             draft.wake(at, service.id);
             continue;
         }
-        let fleet = fleet.get_or_insert_with(|| Fleet::of(draft));
+        let fleet = fleet.get_or_insert_with(|| NodeSet::of(draft));
         let (now, mut young) = (draft.now, Vec::new());
         let settled = |since: Timestamp| {
-            let at = since.plus(QUIET);
+            let at = since.plus(QUIET_PERIOD);
             young.extend(Some(at).filter(|at| *at > now));
             at <= now
         };
         let Some(mut spread) = Spread::of(draft, fleet, &service, settled) else { continue };
         let moves = spread.even_out(fleet);
-        if spread.wants_room() {
-            draft.starve(service.id);
+        if spread.needs_capacity() {
+            draft.mark_starved(service.id);
         }
         young.into_iter().for_each(|at| draft.wake(at, service.id));
-        carry_out(draft, &service, &moves);
+        apply_moves(draft, &service, &moves);
     }
 }
 
-fn carry_out(draft: &mut Draft<'_>, service: &Service, moves: &[Move]) {
+fn apply_moves(draft: &mut Draft<'_>, service: &Service, moves: &[Move]) {
     moves.iter().for_each(|step| draft.push(step.change()));
     if !moves.is_empty() {
         draft.note(ObjectKey::Service(service.id), format!("rebalancing: moving {} tasks", moves.len()));
@@ -107,10 +107,10 @@ fn candidates(draft: &Draft<'_>) -> Vec<Arc<Service>> {
 }
 
 /// Returns the end of the service's quiet period, if one of its tasks changed recently.
-fn unrest(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
+fn quiet_at(draft: &mut Draft<'_>, service: &Service) -> Option<Timestamp> {
     let slots = draft.slots(service.id);
-    let changed = slots.tasks().iter().filter(|task| task.is_wanted()).map(|task| task.meta.updated).max()?;
-    Some(changed.plus(QUIET)).filter(|at| *at > draft.now)
+    let changed = slots.tasks().iter().filter(|task| task.should_run()).map(|task| task.meta.updated).max()?;
+    Some(changed.plus(QUIET_PERIOD)).filter(|at| *at > draft.now)
 }
 
 #[cfg(test)]

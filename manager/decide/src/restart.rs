@@ -16,7 +16,7 @@ use cluster_types::{Change, DesiredState, ObjectKey, RestartCondition, Service, 
 
 use crate::constraint;
 use crate::draft::{Draft, NewTask};
-use crate::slots::{Place, Slot};
+use crate::slots::{Slot, SlotKey};
 
 /// Reconciles each service that changed or has a restart delay pending.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -24,7 +24,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
         let Some(service) = draft.service(id) else { continue };
         for slot in draft.slots(id).iter() {
             slot.wanted().for_each(|task| end_delay(draft, &service, task));
-            succeed(draft, &service, slot);
+            restart_slot(draft, &service, slot);
         }
     }
 }
@@ -39,12 +39,12 @@ fn end_delay(draft: &mut Draft<'_>, service: &Service, task: &Task) {
 
 /// Returns the end of a task's restart delay, or `None` if it has none or it has passed.
 pub(crate) fn waits_until(service: &Service, task: &Task, now: Timestamp) -> Option<Timestamp> {
-    policy::ahead(&service.spec.task.restart, task.failures, task.not_before?, now)
+    policy::pending_until(&service.spec.task.restart, task.failures, task.not_before?, now)
 }
 
 /// Restarts a slot whose wanted tasks have all finished, if the policy allows it. Only the last of
 /// those tasks is considered.
-fn succeed(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
+fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
     let Some(last) = slot.wanted().rfind(|task| task.status.state.is_terminal()) else { return };
     let lives = slot.wanted().any(|task| !task.status.state.is_terminal());
     for other in slot.wanted().filter(|task| task.status.state.is_terminal() && (lives || task.id != last.id)) {
@@ -60,11 +60,11 @@ fn succeed(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
 /// denied restart stays denied.
 fn is_allowed(draft: &Draft<'_>, service: &Service, slot: Slot<'_>, ended: &Task) -> bool {
     let policy = &service.spec.task.restart;
-    policy::wants_successor(condition(service), ended.status.state)
+    policy::should_restart(condition(service), ended.status.state)
         && (policy.max_attempts == 0 || attempts(service, slot, ended) < policy.max_attempts)
-        && Place::of(ended).node.is_none_or(|node| {
+        && SlotKey::of(ended).node.is_none_or(|node| {
             let placement = &service.spec.task.placement;
-            draft.node(node).is_some_and(|node| node.takes_tasks() && constraint::belongs(node, placement))
+            draft.node(node).is_some_and(|node| node.is_schedulable() && constraint::is_eligible(node, placement))
         })
 }
 
@@ -89,16 +89,16 @@ fn attempts(service: &Service, slot: Slot<'_>, ended: &Task) -> u64 {
 fn replace(draft: &mut Draft<'_>, service: &Service, ended: &Arc<Task>) {
     let policy = &service.spec.task.restart;
     // A new spec may have fixed the failure, so the count starts again.
-    let spec_version = service.successor_version(ended);
+    let spec_version = service.replacement_version(ended);
     let failures = if ended.spec_version == spec_version { policy::failures_after(policy, ended) } else { 1 };
-    let chance = draft.chance();
-    let not_before = policy::delayed(policy, failures, draft.now, chance);
+    let chance = draft.random_u64();
+    let not_before = policy::restart_time(policy, failures, draft.now, chance);
     let desired = if not_before.is_some() { DesiredState::Ready } else { DesiredState::Running };
     draft.desire(ended, DesiredState::Shutdown);
-    draft.create_of(
+    draft.create_with_spec(
         service,
         spec_version,
-        NewTask { slot: ended.slot, node: Place::of(ended).node, desired, not_before, failures, iteration: ended.iteration },
+        NewTask { slot: ended.slot, node: SlotKey::of(ended).node, desired, not_before, failures, iteration: ended.iteration },
     );
     if let Some(at) = not_before {
         draft.wake(at, service.id);

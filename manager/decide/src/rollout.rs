@@ -23,19 +23,19 @@
 //! unavailable. Jobs have no rolling updates.
 
 mod advance;
-mod course;
 mod explain;
 mod replace;
+mod slot_states;
 mod stale;
-mod survey;
+mod status;
 mod verdict;
 
 use cluster_types::{Author, ObjectKey, Service, ServiceId, UpdateConfig, UpdateStatus, Version};
 
-use self::course::Course;
+use self::slot_states::UpdateSlotStates;
 pub(crate) use self::stale::{Staleness, needs_restart};
-use self::survey::Survey;
-use self::verdict::Verdict;
+use self::status::CurrentStatus;
+use self::verdict::RolloutVerdict;
 use crate::draft::Draft;
 
 /// Reconciles each service that changed or has a pending timer.
@@ -45,23 +45,23 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     let starved: Vec<ServiceId> = draft.starved().difference(&due).copied().collect();
     for id in due {
         match draft.service(id) {
-            Some(service) if !service.spec.mode.is_job() => look(draft, &service),
+            Some(service) if !service.spec.mode.is_job() => reconcile(draft, &service),
             Some(_) | None => {}
         }
     }
     for id in starved {
         match draft.service(id) {
-            Some(service) if service.update.is_some() => look(draft, &service),
+            Some(service) if service.update.is_some() => reconcile(draft, &service),
             Some(_) | None => {}
         }
     }
 }
 
-fn look(draft: &mut Draft<'_>, service: &Service) {
+fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     let slots = draft.slots(service.id);
-    let Course { mut status, kind } = Course::of(draft, service);
+    let CurrentStatus { mut status, kind } = CurrentStatus::of(draft, service);
     let config = config(service, &status);
-    let mut survey = Survey::new(&status, config);
+    let mut survey = UpdateSlotStates::new(&status, config);
     let mut staleness = Staleness::new(service);
     for slot in slots.iter() {
         if replace::release_held(draft, service, slot) {
@@ -74,15 +74,15 @@ fn look(draft: &mut Draft<'_>, service: &Service) {
     }
     survey.sort();
     if status.places == 0 {
-        status.places = survey.open_places();
+        status.places = survey.remaining_slots();
     }
-    match verdict::judge(draft, service, config, &mut status, &mut survey) {
-        Verdict::RollBack { to, why } => roll_back(draft, service, to, why),
-        Verdict::Stop => {
+    match verdict::evaluate(draft, service, config, &mut status, &mut survey) {
+        RolloutVerdict::RollBack { to, why } => roll_back(draft, service, to, why),
+        RolloutVerdict::Stop => {
             store(draft, service, status);
-            replace::take_back(draft, &slots);
+            replace::cancel_held(draft, &slots);
         }
-        Verdict::GoOn => {
+        RolloutVerdict::Continue => {
             let batch = advance::batch(draft, service, config, &mut status, &survey);
             store(draft, service, status.clone());
             // Tasks are created after the status is written, so that a truncated plan never leaves

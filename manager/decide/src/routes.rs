@@ -6,17 +6,17 @@ pub mod labels;
 use std::collections::BTreeMap;
 
 use cluster_state::View;
-use cluster_types::route::{Middleware, Target, covers};
-use cluster_types::{Event, NamedKind, Object, Protocol, Route, Routing, Scheme, Service, ServiceSpec, Timestamp};
+use cluster_types::route::{Middleware, ServiceUrl, covers};
+use cluster_types::{Event, NamedKind, Object, Protocol, Route, RoutingConfig, Scheme, Service, ServiceSpec, Timestamp};
 
 use crate::certificates;
 
 /// Returns the cluster-wide routing settings.
 #[must_use]
-pub fn routing(view: &View) -> &Routing {
-    static NOTHING: Routing =
-        Routing { chains: BTreeMap::new(), entry_points: BTreeMap::new(), trusted: Vec::new(), proxy_protocol: false };
-    view.named_by_name(NamedKind::Routing, Routing::NAME).and_then(|named| named.content.routing()).unwrap_or(&NOTHING)
+pub fn routing(view: &View) -> &RoutingConfig {
+    static NOTHING: RoutingConfig =
+        RoutingConfig { chains: BTreeMap::new(), entry_points: BTreeMap::new(), trusted: Vec::new(), proxy_protocol: false };
+    view.named_by_name(NamedKind::Routing, RoutingConfig::NAME).and_then(|named| named.content.routing()).unwrap_or(&NOTHING)
 }
 
 /// Returns every route with its service.
@@ -33,13 +33,13 @@ pub fn are_changed_by(event: &Event) -> bool {
 }
 
 /// Returns the index of the first published port that routers need (80 or 443).
-pub(crate) fn takes_port(spec: &ServiceSpec) -> Option<usize> {
+pub(crate) fn conflicting_port(spec: &ServiceSpec) -> Option<usize> {
     spec.ports.iter().position(|port| port.protocol == Protocol::Tcp && Scheme::ALL.map(Scheme::port).contains(&port.published))
 }
 
 /// Returns the service that a hostname or URL is routed to.
 #[must_use]
-pub fn leads_to<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
+pub fn service_for<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
     let asked: Route = text.parse().or_else(|_| format!("https://{text}").parse()).ok()?;
     let found = all(view).filter(|(_, route)| covers(&route.host, &asked.host));
     let fit = |route: &Route| (route.host == asked.host, asked.path.starts_with(&route.path), route.path.len());
@@ -49,51 +49,51 @@ pub fn leads_to<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
 /// Returns a line for each of a service's routes, and one for each routing node with a network
 /// error. `now` is the wall-clock time.
 #[must_use]
-pub fn why(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
+pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
     let of_route = |route: &Route| {
-        let obstacles = obstacles(view, service, route, now);
+        let obstacles = problems(view, service, route, now);
         format!(
             "{}: {}",
             route.name(),
             if obstacles.is_empty() { format!("forwards to port {}", route.port) } else { obstacles.join("; ") }
         )
     };
-    let hosts = view.nodes().filter(|node| node.spec.routes() && !service.spec.routes.is_empty());
+    let hosts = view.nodes().filter(|node| node.spec.serves_routes() && !service.spec.routes.is_empty());
     let troubles = hosts.filter_map(|node| Some(format!("on {}: {}", node.description.hostname, node.network.trouble.as_ref()?)));
     service.spec.routes.iter().map(of_route).chain(troubles).collect()
 }
 
 /// Lists the reasons why a route does not work. A rollback or two concurrent changes can produce a
 /// state that validation would reject.
-fn obstacles(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
+fn problems(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
     let name = &service.spec.name;
-    let rival = all(view).find(|(other, theirs)| other.spec.name < *name && theirs.claim() == route.claim());
+    let rival = all(view).find(|(other, theirs)| other.spec.name < *name && theirs.match_key() == route.match_key());
     let rival = rival.map(|(other, _)| format!("service {} has the same route and receives its requests", other.spec.name));
     let port = route.scheme.port();
     let publisher =
         view.service_publishing(port, Protocol::Tcp).map(|other| format!("port {port} is published by service {}", other.spec.name));
-    let serves = view.tasks_of_service(service.id).any(|task| task.is_wanted() && task.status.is_serving());
+    let serves = view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving());
     let nobody = (!serves).then(|| format!("no replica is ready for requests: see `cluster service ps {name}`"));
-    let uncertified = route.certified().filter_map(|host| certificates::lack(view, host, now));
+    let uncertified = route.certificate_names().filter_map(|host| certificates::problem(view, host, now));
     let broken = routing(view).expand(&route.chain).filter_map(|middleware| match middleware {
-        Middleware::Use(name) => Some(undefined(name)),
-        other => other.target().filter(|target| !is_reached(view, target)).map(unreached),
+        Middleware::Use(name) => Some(undefined_middleware_message(name)),
+        other => other.target().filter(|target| !is_routable(view, target)).map(unroutable_message),
     });
     [rival, publisher, nobody].into_iter().flatten().chain(uncertified).chain(broken).collect()
 }
 
-pub(crate) fn undefined(name: &str) -> String {
+pub(crate) fn undefined_middleware_message(name: &str) -> String {
     format!("middleware `{name}` is not defined: define it, for example with `cluster route define {name} allow=10.0.0.0/8`")
 }
 
-fn is_reached(view: &View, target: &Target) -> bool {
+fn is_routable(view: &View, target: &ServiceUrl) -> bool {
     all(view).any(|(service, route)| {
         let mut aliases = service.spec.task.networks.first().into_iter().flat_map(|network| &network.aliases);
         service.spec.name == target.host || covers(&route.host, &target.host) || aliases.any(|alias| *alias == target.host)
     })
 }
 
-fn unreached(target: &Target) -> String {
+fn unroutable_message(target: &ServiceUrl) -> String {
     format!(
         "its middleware sends requests to {0}, which is not a service with a route: add the route http://{0},internal to that service",
         target.host

@@ -7,21 +7,21 @@
 
 mod address;
 mod affinity;
-mod column;
-mod demand;
+mod capacity;
 mod dependency;
-mod elsewhere;
 mod explain;
+mod filters;
 mod fits;
-mod fleet;
 mod generic;
-mod instead;
+mod label_index;
+mod node_set;
 mod place;
 mod rank;
-mod remedy;
+mod replace_check;
+mod reschedule_check;
+mod service_stats;
 mod spread;
-mod standing;
-mod vacancy;
+mod suggestions;
 mod volumes;
 mod why;
 
@@ -31,30 +31,30 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::{
-    Change, GenericGrant, NodeId, NodeLoss, ServiceId, ServiceSpec, ServiceStep, Task, TaskId, TaskState, TaskStep, Timestamp, Unplaced,
-    Version,
+    Change, GenericGrant, NodeId, NodeLossPolicy, ServiceId, ServiceSpec, ServiceStep, Task, TaskId, TaskState, TaskStep, Timestamp,
+    UnschedulableReason, Version,
 };
 
-use self::address::{Addresses, Source};
+use self::address::{AddressSource, GroupAddresses};
 use self::affinity::Affinities;
-use self::place::Spot;
-use self::volumes::Volumes;
+use self::place::TaskPlacement;
+use self::volumes::TaskVolumes;
 use crate::draft::Draft;
 use crate::{Dirty, enforce, sidecar};
 
-pub use demand::{Demand, Refusal};
-pub(crate) use elsewhere::Elsewhere;
-pub use fits::fits_never;
-pub use fleet::{Fleet, Room};
-pub(crate) use generic::Kept;
-pub(crate) use instead::fits_instead;
+pub use filters::{FilterFailure, TaskRequirements};
+pub use fits::never_fits;
+pub(crate) use generic::RetainedInstances;
+pub use node_set::{NodeCapacity, NodeSet};
 pub use place::place;
-pub use standing::Standing;
-pub use why::{Level, Row, Score, Subject, Table, Verdict, refusal_after_move, why};
+pub(crate) use replace_check::fits_instead;
+pub(crate) use reschedule_check::RescheduleCheck;
+pub use service_stats::ServiceStats;
+pub use why::{Explanation, NodeExplanation, NodeVerdict, Score, SpreadLevel, Subject, failure_after_volume_move, why};
 
 /// The minimum interval between updates of an unschedulable reason, whose amounts change with every
 /// task that starts or stops.
-const EXPLAIN_AGAIN: Duration = Duration::from_secs(5);
+const REASON_UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The scheduling result for one task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,26 +74,26 @@ pub struct Decision {
 /// retries the services that had unschedulable tasks.
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let mut services = draft.services_due();
-    let about_to = services.iter().any(|service| draft.slots(*service).tasks().iter().any(|task| waits(task)));
+    let about_to = services.iter().any(|service| draft.slots(*service).tasks().iter().any(|task| is_pending(task)));
     let is_awaited = dependency::is_awaited(draft, &services);
     services.append(&mut draft.starved_due(about_to || is_awaited));
     draft.with_pools(|draft, pools| {
-        let (mut fleet, mut source) = (None, Source::new(draft.view, pools));
+        let (mut fleet, mut source) = (None, AddressSource::new(draft.view, pools));
         for service in services {
             let slots = draft.slots(service);
             let mut reasons = BTreeMap::new();
             for Decision { task, outcome, generic, before } in decide(draft, &mut fleet, Some(&mut source), slots.tasks()) {
                 before.into_iter().for_each(|change| draft.push(change));
                 match (outcome, draft.task(task)) {
-                    (Ok(node), _) => draft.push(Change::Task(task, TaskStep::Assign(node, source.given(task), generic))),
-                    (Err(reason), Some(task)) if waits_alone(draft, &task) => refuse(draft, &task, &reason),
+                    (Ok(node), _) => draft.push(Change::Task(task, TaskStep::Assign(node, source.take_allocated(task), generic))),
+                    (Err(reason), Some(task)) if has_own_reason(draft, &task) => record_task_reason(draft, &task, &reason),
                     (Err(reason), Some(task)) => {
                         reasons.entry(task.spec_version).or_insert(reason);
                     }
                     (Err(_), None) => {}
                 }
             }
-            explain(draft, service, reasons);
+            record_service_reasons(draft, service, reasons);
         }
     });
 }
@@ -115,23 +115,28 @@ pub fn place_waiting(view: &View, now: Timestamp) -> Vec<Decision> {
 
 /// Schedules the tasks of one service, which are sorted by slot. The node set is built when the
 /// first pending task is found.
-fn decide(draft: &Draft<'_>, fleet: &mut Option<Fleet>, mut source: Option<&mut Source<'_>>, tasks: &[Arc<Task>]) -> Vec<Decision> {
+fn decide(
+    draft: &Draft<'_>,
+    fleet: &mut Option<NodeSet>,
+    mut source: Option<&mut AddressSource<'_>>,
+    tasks: &[Arc<Task>],
+) -> Vec<Decision> {
     let mut decisions = Vec::new();
-    for group in waiting(tasks).values() {
-        let fleet = fleet.get_or_insert_with(|| Fleet::of(draft));
+    for group in pending_by_spec(tasks).values() {
+        let fleet = fleet.get_or_insert_with(|| NodeSet::of(draft));
         decide_group(draft, fleet, source.as_deref_mut(), (tasks, group), &mut decisions);
     }
     decisions
 }
 
-fn waits(task: &Task) -> bool {
-    task.is_wanted() && task.status.state < TaskState::Assigned
+fn is_pending(task: &Task) -> bool {
+    task.should_run() && task.status.state < TaskState::Assigned
 }
 
 /// Groups the pending tasks by spec version.
-fn waiting(tasks: &[Arc<Task>]) -> BTreeMap<Version, Vec<&Task>> {
+fn pending_by_spec(tasks: &[Arc<Task>]) -> BTreeMap<Version, Vec<&Task>> {
     let mut groups: BTreeMap<Version, Vec<&Task>> = BTreeMap::new();
-    for task in tasks.iter().filter(|task| waits(task)) {
+    for task in tasks.iter().filter(|task| is_pending(task)) {
         groups.entry(task.spec_version).or_default().push(task);
     }
     groups
@@ -139,8 +144,8 @@ fn waiting(tasks: &[Arc<Task>]) -> BTreeMap<Version, Vec<&Task>> {
 
 fn decide_group(
     draft: &Draft<'_>,
-    fleet: &mut Fleet,
-    source: Option<&mut Source<'_>>,
+    fleet: &mut NodeSet,
+    source: Option<&mut AddressSource<'_>>,
     (tasks, group): (&[Arc<Task>], &[&Task]),
     decisions: &mut Vec<Decision>,
 ) {
@@ -148,17 +153,17 @@ fn decide_group(
     if let Some(reason) = dependency::unmet(draft, spec) {
         return refuse_all(group, &Arc::from(reason), decisions);
     }
-    let addresses = match Addresses::of(source, &spec.task) {
+    let addresses = match GroupAddresses::of(source, &spec.task) {
         Ok(addresses) => addresses,
         Err(lack) => return refuse_all(group, &Arc::from(lack.to_string()), decisions),
     };
-    let demand = Demand::of(spec);
-    fleet.learn(draft, &demand);
-    let standing = standing(draft, fleet, &demand, tasks, (group[0].service, group[0].spec_version));
-    let mut placing = Placing { draft, spec, fleet, demand, standing, addresses };
+    let demand = TaskRequirements::of(spec);
+    fleet.load_usage(draft, &demand);
+    let standing = service_stats(draft, fleet, &demand, tasks, (group[0].service, group[0].spec_version));
+    let mut placing = GroupScheduler { draft, spec, fleet, demand, standing, addresses };
     let mut ready = Vec::new();
     for task in group {
-        match placing.busy(task) {
+        match placing.blocked_by_writer(task) {
             Some(reason) => decisions.push(Decision::of(task, Err(Arc::from(reason)))),
             None => ready.push(*task),
         }
@@ -172,55 +177,56 @@ fn decide_group(
 }
 
 /// Finds nodes for the pending tasks of one spec.
-struct Placing<'a, 'b, 'c> {
+struct GroupScheduler<'a, 'b, 'c> {
     draft: &'a Draft<'a>,
     spec: &'a ServiceSpec,
-    fleet: &'a mut Fleet,
-    demand: Demand,
-    standing: Standing,
-    addresses: Addresses<'b, 'c>,
+    fleet: &'a mut NodeSet,
+    demand: TaskRequirements,
+    standing: ServiceStats,
+    addresses: GroupAddresses<'b, 'c>,
 }
 
-impl<'a> Placing<'a, '_, '_> {
-    fn volumes<'v>(&'v mut self, task: &'v Task) -> Volumes<'v>
+impl<'a> GroupScheduler<'a, '_, '_> {
+    fn volumes<'v>(&'v mut self, task: &'v Task) -> TaskVolumes<'v>
     where
         'a: 'v,
     {
-        Volumes { draft: self.draft, placed: &mut self.fleet.volumes, spec: self.spec, task }
+        TaskVolumes { draft: self.draft, placed: &mut self.fleet.volumes, spec: self.spec, task }
     }
 
     /// Returns the reason if a task must wait for another task to release a volume.
-    fn busy(&mut self, task: &Task) -> Option<String> {
-        if has_volumes(self.spec) { self.volumes(task).busy() } else { None }
+    fn blocked_by_writer(&mut self, task: &Task) -> Option<String> {
+        if has_volumes(self.spec) { self.volumes(task).blocked_by_writer() } else { None }
     }
 
     /// Schedules a task that is bound to a node: its own, or that of its network parent.
     fn bind(&mut self, task: &Task) -> Decision {
-        self.demand.ties = self.volumes(task).ties();
-        let companion = self.spec.task.sidecar_of().map(|name| sidecar::companion(self.draft, name, task)).transpose();
+        self.demand.ties = self.volumes(task).affinities();
+        let companion = self.spec.task.sidecar_of().map(|name| sidecar::network_parent(self.draft, name, task)).transpose();
         let outcome = companion.and_then(|companion| {
             let node = companion.as_ref().map_or(task.node, |companion| companion.node);
             let addresses = &mut self.addresses;
-            let spot = place::admit(self.fleet, &self.demand, &mut self.standing, node, |node| addresses.give(task.id, node))?;
+            let spot = place::admit(self.fleet, &self.demand, &mut self.standing, node, |node| addresses.allocate(task.id, node))?;
             Ok((spot, companion.map(|companion| companion.id)))
         });
         let (outcome, beside) = outcome.map_or_else(|reason| (Err(Arc::from(reason)), None), |(spot, beside)| (Ok(spot), beside));
-        let mut decision = Decision::of(task, outcome).settled(self.draft, self.fleet, self.spec, task);
+        let mut decision = Decision::of(task, outcome).with_volumes(self.draft, self.fleet, self.spec, task);
         decision.before.extend(beside.map(|other| Change::Task(task.id, TaskStep::Beside(other))));
         decision
     }
 
     /// Schedules tasks that can run on any suitable node.
     fn spread(&mut self, alike: &[&Task], decisions: &mut Vec<Decision>) {
-        self.demand.ties = self.volumes(alike[0]).ties();
+        self.demand.ties = self.volumes(alike[0]).affinities();
         let addresses = &mut self.addresses;
-        let agrees = |turn: usize, node| addresses.give(alike[turn].id, node).is_none();
+        let agrees = |turn: usize, node| addresses.allocate(alike[turn].id, node).is_none();
         let places = place::place_with(self.fleet, &self.demand, &mut self.standing, alike.len(), agrees);
         let (placed, refused) = alike.split_at(places.len());
-        let settle = |(task, spot): (&&Task, Spot)| Decision::of(task, Ok(spot)).settled(self.draft, self.fleet, self.spec, task);
+        let settle =
+            |(task, spot): (&&Task, TaskPlacement)| Decision::of(task, Ok(spot)).with_volumes(self.draft, self.fleet, self.spec, task);
         decisions.extend(placed.iter().zip(places).map(settle));
         if !refused.is_empty() {
-            let why = explain::refusals(self.fleet, &self.demand, &self.standing, self.addresses.lacks());
+            let why = explain::unschedulable_reason(self.fleet, &self.demand, &self.standing, self.addresses.errors());
             refuse_all(refused, &Arc::from(why), decisions);
         }
     }
@@ -232,37 +238,37 @@ fn has_volumes(spec: &ServiceSpec) -> bool {
 
 /// Returns whether a task's unschedulable reason is specific to it, because it is bound to a node,
 /// to its volumes or to a network parent.
-fn waits_alone(draft: &Draft<'_>, task: &Task) -> bool {
+fn has_own_reason(draft: &Draft<'_>, task: &Task) -> bool {
     task.node.is_some() || draft.spec_of(task).is_some_and(|spec| has_volumes(spec) || spec.task.sidecar_of().is_some())
 }
 
 /// Computes a service's per-node statistics for the tasks of one spec.
-fn standing(
+fn service_stats(
     draft: &Draft<'_>,
-    fleet: &mut Fleet,
-    demand: &Demand,
+    fleet: &mut NodeSet,
+    demand: &TaskRequirements,
     tasks: &[Arc<Task>],
     (service, version): (ServiceId, Version),
-) -> Standing {
-    let mut standing = Standing::of(fleet, tasks, version, draft.now);
-    standing.learn_images(fleet, draft.view, &demand.image);
-    let company = |fleet: &Fleet, name: &str| affinity::company(draft, fleet, service, name);
+) -> ServiceStats {
+    let mut standing = ServiceStats::of(fleet, tasks, version, draft.now);
+    standing.load_images(fleet, draft.view, &demand.image);
+    let company = |fleet: &NodeSet, name: &str| affinity::find_peers(draft, fleet, service, name);
     standing.affinities = Affinities::of(fleet, &demand.placement.affinities, company);
     standing
 }
 
 impl Decision {
-    fn of(task: &Task, outcome: Result<Spot, Arc<str>>) -> Self {
+    fn of(task: &Task, outcome: Result<TaskPlacement, Arc<str>>) -> Self {
         match outcome {
-            Ok(Spot { node, generic }) => Self { task: task.id, outcome: Ok(node), generic, before: Vec::new() },
+            Ok(TaskPlacement { node, generic }) => Self { task: task.id, outcome: Ok(node), generic, before: Vec::new() },
             Err(reason) => Self { task: task.id, outcome: Err(reason), generic: GenericGrant::new(), before: Vec::new() },
         }
     }
 
     /// Adds the changes that place the task's volumes on its node, if it got one.
-    fn settled(mut self, draft: &Draft<'_>, fleet: &mut Fleet, spec: &ServiceSpec, task: &Task) -> Self {
+    fn with_volumes(mut self, draft: &Draft<'_>, fleet: &mut NodeSet, spec: &ServiceSpec, task: &Task) -> Self {
         if let Ok(node) = self.outcome {
-            self.before = Volumes { draft, placed: &mut fleet.volumes, spec, task }.settle(node);
+            self.before = TaskVolumes { draft, placed: &mut fleet.volumes, spec, task }.assign(node);
         }
         self
     }
@@ -274,11 +280,11 @@ fn refuse_all(tasks: &[&Task], reason: &Arc<str>, decisions: &mut Vec<Decision>)
 
 /// Records on a task why it cannot run on its own node or on the node with its volumes, unless that
 /// is already recorded.
-fn refuse(draft: &mut Draft<'_>, task: &Task, reason: &str) {
-    draft.starve(task.service);
+fn record_task_reason(draft: &mut Draft<'_>, task: &Task, reason: &str) {
+    draft.mark_starved(task.service);
     wake_for_fresh(draft, task);
     let told = task.status.error.as_deref().map(|told| (told, task.status.at));
-    if is_to_be_told(draft, task.service, told, reason) {
+    if should_update_reason(draft, task.service, told, reason) {
         draft.push(Change::Task(task.id, TaskStep::Explain(reason.to_owned())));
     }
 }
@@ -286,9 +292,9 @@ fn refuse(draft: &mut Draft<'_>, task: &Task, reason: &str) {
 /// Schedules a wake-up for when the task may abandon the volumes of a lost node.
 fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
     let Some(policy) = draft.spec_of(task).map(|spec| spec.task.on_node_lost) else { return };
-    let NodeLoss::Fresh { .. } = policy else { return };
+    let NodeLossPolicy::Fresh { .. } = policy else { return };
     let since: Vec<Timestamp> = draft.view.nodes_down().filter_map(|node| Some(draft.node(node)?.status.since)).collect();
-    let times = since.into_iter().filter_map(|since| enforce::given_up_at(policy, since));
+    let times = since.into_iter().filter_map(|since| enforce::replacement_time(policy, since));
     if let Some(at) = times.filter(|at| *at > draft.now).min() {
         draft.wake(at, task.service);
     }
@@ -296,19 +302,19 @@ fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
 
 /// Records on the service why its tasks are unschedulable. This is done once per spec, because
 /// there may be thousands of tasks.
-fn explain(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<str>>) {
+fn record_service_reasons(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<str>>) {
     let Some(service) = draft.service(id) else { return };
     if !reasons.is_empty() {
-        draft.starve(id);
+        draft.mark_starved(id);
     }
     let explain = |(spec_version, reason): (Version, Arc<str>)| {
         let known = service.unplaced.iter().find(|known| known.spec_version == spec_version);
-        match known.filter(|known| !is_to_be_told(draft, id, Some((&known.reason, known.since)), &reason)) {
+        match known.filter(|known| !should_update_reason(draft, id, Some((&known.reason, known.since)), &reason)) {
             Some(known) => known.clone(),
-            None => Unplaced { spec_version, reason: reason.to_string(), since: draft.now },
+            None => UnschedulableReason { spec_version, reason: reason.to_string(), since: draft.now },
         }
     };
-    let unplaced: Vec<Unplaced> = reasons.into_iter().map(explain).collect();
+    let unplaced: Vec<UnschedulableReason> = reasons.into_iter().map(explain).collect();
     if unplaced != service.unplaced {
         draft.push(Change::Service(id, ServiceStep::Unplaced(unplaced)));
     }
@@ -316,11 +322,11 @@ fn explain(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<
 
 /// Returns whether to store a reason. A changed reason is delayed if the previous one was stored
 /// recently.
-fn is_to_be_told(draft: &mut Draft<'_>, service: ServiceId, told: Option<(&str, Timestamp)>, reason: &str) -> bool {
+fn should_update_reason(draft: &mut Draft<'_>, service: ServiceId, told: Option<(&str, Timestamp)>, reason: &str) -> bool {
     match told {
         Some((told, _)) if told == reason => false,
-        Some((_, at)) if draft.now < at.plus(EXPLAIN_AGAIN) => {
-            draft.wake(at.plus(EXPLAIN_AGAIN), service);
+        Some((_, at)) if draft.now < at.plus(REASON_UPDATE_INTERVAL) => {
+            draft.wake(at.plus(REASON_UPDATE_INTERVAL), service);
             false
         }
         Some(_) | None => true,

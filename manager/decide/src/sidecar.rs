@@ -11,7 +11,7 @@ use std::sync::Arc;
 use cluster_types::{NetworkMode, ObjectKey, Service, ServiceMode, Task, TaskId, TaskState, bug};
 
 use crate::draft::Draft;
-use crate::{enforce, moving};
+use crate::{enforce, migration};
 
 /// Stops the sidecar tasks whose parent has stopped or is stopping. Their replacements wait for the
 /// next parent.
@@ -26,12 +26,12 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
 }
 
 fn has_ended(task: &Task) -> bool {
-    !task.is_wanted() || task.status.state.is_terminal()
+    !task.should_run() || task.status.state.is_terminal()
 }
 
 /// Returns the task whose network a sidecar task should share, or the reason why there is none. Of
 /// two tasks in a slot, it picks the one that stays.
-pub(crate) fn companion(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Arc<Task>, String> {
+pub(crate) fn network_parent(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Arc<Task>, String> {
     let service = draft.view.service_by_name(name).and_then(|service| draft.service(service.id));
     let service = service.ok_or_else(|| format!("shares the network of service {name}, which does not exist"))?;
     let found: Vec<TaskId> = match task.node.filter(|_| task.slot == 0) {
@@ -43,16 +43,16 @@ pub(crate) fn companion(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Ar
         !has_ended(other) && other.status.state == TaskState::Running && !is_lost
     };
     let companions = found.into_iter().filter_map(|id| draft.task(id)).filter(runs);
-    let chosen = companions.max_by_key(|other| (!moving::leaves(draft, other), other.meta.created, other.id));
-    match refusal(&service) {
+    let chosen = companions.max_by_key(|other| (!migration::must_move(draft, other), other.meta.created, other.id));
+    match sharing_error(&service) {
         Some(reason) => Err(reason),
-        None => chosen.ok_or_else(|| missing(&service, task.slot)),
+        None => chosen.ok_or_else(|| missing_parent_reason(&service, task.slot)),
     }
 }
 
 /// Returns why a service's network cannot be shared. Sharing host networking would grant access to
 /// the host.
-pub(crate) fn refusal(service: &Service) -> Option<String> {
+pub(crate) fn sharing_error(service: &Service) -> Option<String> {
     let name = &service.spec.name;
     match &service.spec.task.network {
         NetworkMode::Default => None,
@@ -64,7 +64,7 @@ pub(crate) fn refusal(service: &Service) -> Option<String> {
     }
 }
 
-fn missing(service: &Service, slot: u64) -> String {
+fn missing_parent_reason(service: &Service, slot: u64) -> String {
     let name = &service.spec.name;
     match service.spec.mode {
         ServiceMode::Global | ServiceMode::GlobalJob if slot > 0 => {

@@ -9,14 +9,14 @@ use cluster_types::{NodeId, Task};
 
 /// Identifies a slot within a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct SlotKey {
     /// The 1-based slot number, or 0 for a global service.
     pub(crate) slot: u64,
     /// The node of a global service's task.
     pub(crate) node: Option<NodeId>,
 }
 
-impl Place {
+impl SlotKey {
     pub(crate) fn of(task: &Task) -> Self {
         Self { slot: task.slot, node: task.node.filter(|_| task.slot == 0) }
     }
@@ -27,7 +27,7 @@ pub(crate) struct Slots(Vec<Arc<Task>>);
 
 impl Slots {
     pub(crate) fn new(mut tasks: Vec<Arc<Task>>) -> Self {
-        tasks.sort_by_cached_key(|task| (Place::of(task), task.meta.created, task.id));
+        tasks.sort_by_cached_key(|task| (SlotKey::of(task), task.meta.created, task.id));
         Self(tasks)
     }
 
@@ -37,7 +37,7 @@ impl Slots {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Slot<'_>> {
-        self.0.chunk_by(|one, other| Place::of(one) == Place::of(other)).map(Slot)
+        self.0.chunk_by(|one, other| SlotKey::of(one) == SlotKey::of(other)).map(Slot)
     }
 }
 
@@ -46,13 +46,13 @@ impl Slots {
 pub(crate) struct Slot<'a>(pub(crate) &'a [Arc<Task>]);
 
 impl<'a> Slot<'a> {
-    pub(crate) fn place(self) -> Place {
-        Place::of(&self.0[0])
+    pub(crate) fn key(self) -> SlotKey {
+        SlotKey::of(&self.0[0])
     }
 
     /// Returns the wanted tasks, oldest first.
     pub(crate) fn wanted(self) -> impl DoubleEndedIterator<Item = &'a Arc<Task>> {
-        self.0.iter().filter(|task| task.is_wanted())
+        self.0.iter().filter(|task| task.should_run())
     }
 
     /// Returns whether the slot has a wanted task. A finished task counts too, because the restart

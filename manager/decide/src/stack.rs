@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use cluster_state::{State, View};
 use cluster_types::{
-    Author, Change, Content, Entry, EntryMode, IdStream, Meta, Mount, MountKind, Named, NamedAttachment, NamedStep, Network,
-    NetworkAttachment, NetworkSpec, Object, ObjectKey, Rejection, RequestId, Service, ServiceMode, ServiceSpec, ValueKind, ValueMount,
-    Values, Version, bug, stack_of,
+    Author, Change, Entry, EntryMode, FileKind, FileMount, IdStream, Meta, Mount, MountKind, Named, NamedAttachment, NamedContent,
+    NamedStep, Network, NetworkAttachment, NetworkSpec, Object, ObjectKey, Rejection, RequestId, Service, ServiceMode, ServiceSpec,
+    Version, VersionedFile, bug, stack_of,
 };
 
 use crate::network;
@@ -27,31 +27,31 @@ pub use anonymous::ephemeral_paths;
 
 /// The label that records the replica count that the files last requested. While they request the
 /// same count, manual scaling is preserved.
-const ASKED: &str = "cluster.stack.replicas";
+const REQUESTED_REPLICAS_LABEL: &str = "cluster.stack.replicas";
 
 /// The desired state of a stack.
 #[derive(Debug, Clone, Default)]
-pub struct Wish {
+pub struct StackSpec {
     /// The stack's name.
     pub name: String,
     /// The networks to create if they are missing.
     pub networks: Vec<NetworkSpec>,
     /// The stack's services.
-    pub services: Vec<ServiceWish>,
+    pub services: Vec<StackService>,
     /// Whether to keep the stack's existing services that are not listed.
     pub keeps_others: bool,
 }
 
-impl Wish {
+impl StackSpec {
     /// Converts the services' Traefik labels to routes. Returns notes, or errors for labels that
     /// cannot be applied.
-    pub fn honour_labels(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
+    pub fn apply_labels(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
         let mut all: Vec<ServiceSpec> = self.services.iter().map(|service| service.spec.clone()).collect();
-        let stays = |old: &&Arc<Service>| is_of(old, &self.name) && self.services.iter().all(|new| new.spec.name != old.spec.name);
+        let stays = |old: &&Arc<Service>| belongs_to(old, &self.name) && self.services.iter().all(|new| new.spec.name != old.spec.name);
         all.extend(view.services().filter(|_| self.keeps_others).filter(stays).map(|old| ServiceSpec::clone(&old.spec)));
         let (mut notes, mut problems) = (Vec::new(), Vec::new());
-        for ServiceWish { spec, .. } in &mut self.services {
-            let (said, wrong) = labels::honour(view, spec, Some(&all));
+        for StackService { spec, .. } in &mut self.services {
+            let (said, wrong) = labels::apply(view, spec, Some(&all));
             notes.extend(said);
             problems.extend(wrong.into_iter().map(|problem| Problem { field: format!("{}.{}", spec.name, problem.field), ..problem }));
         }
@@ -61,7 +61,7 @@ impl Wish {
 
 /// A service of a stack.
 #[derive(Debug, Clone, Default)]
-pub struct ServiceWish {
+pub struct StackService {
     /// The service's spec, without networks.
     pub spec: ServiceSpec,
     /// The service's networks.
@@ -79,12 +79,12 @@ pub struct Plan {
     /// The changes to propose, as one log entry.
     pub changes: Vec<Change>,
     /// A description of each change for users, in the same order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<PlanStep>,
 }
 
 /// A change to one object.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Step {
+pub struct PlanStep {
     /// The object's key.
     pub key: ObjectKey,
     /// The object's type, for display.
@@ -92,12 +92,12 @@ pub struct Step {
     /// The object's name.
     pub name: String,
     /// The action.
-    pub deed: Deed,
+    pub deed: StepAction,
 }
 
 /// The action performed on an object.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Deed {
+pub enum StepAction {
     /// The object is created.
     Create,
     /// These fields change.
@@ -108,17 +108,17 @@ pub enum Deed {
 
 /// Plans the changes that reach the desired state. The plan is empty if the stack is up to date.
 /// `seed` generates the IDs of new objects.
-pub fn plan(view: &View, wish: &Wish, author: &Author, seed: u128) -> Result<Plan, Vec<Problem>> {
+pub fn plan(view: &View, wish: &StackSpec, author: &Author, seed: u128) -> Result<Plan, Vec<Problem>> {
     let mut draft =
-        Draft { stack: &wish.name, state: view.fork(), ids: IdStream::new(0, seed), plan: Plan::default(), problems: Vec::new() };
+        StackDraft { stack: &wish.name, state: view.fork(), ids: IdStream::new(0, seed), plan: Plan::default(), problems: Vec::new() };
     for spec in &wish.networks {
         draft.network(spec);
     }
     // Remove services first, because new services may need their ports and names.
-    for service in view.services().filter(|service| !wish.keeps_others && is_of(service, &wish.name)) {
+    for service in view.services().filter(|service| !wish.keeps_others && belongs_to(service, &wish.name)) {
         if wish.services.iter().all(|wanted| wanted.spec.name != service.spec.name) {
             let remove = Change::Remove { key: ObjectKey::Service(service.id), expect: None };
-            draft.push(remove, service.spec.name.clone(), Deed::Remove);
+            draft.push(remove, service.spec.name.clone(), StepAction::Remove);
         }
     }
     for service in &wish.services {
@@ -128,7 +128,7 @@ pub fn plan(view: &View, wish: &Wish, author: &Author, seed: u128) -> Result<Pla
         draft.plan.changes.pop();
     }
     if draft.problems.is_empty() {
-        draft.surroundings();
+        draft.validate_references();
     }
     if draft.problems.is_empty() { Ok(draft.plan) } else { Err(draft.problems) }
 }
@@ -136,25 +136,25 @@ pub fn plan(view: &View, wish: &Wish, author: &Author, seed: u128) -> Result<Pla
 /// Returns the state as it will be after the named secrets and configs are written, and the steps
 /// that write them. All names are validated first, so that none is written if a later one is
 /// invalid.
-pub fn with_values(view: &View, values: &[(ValueKind, String)], seed: u128) -> Result<(View, Vec<Step>), Vec<Problem>> {
-    let mut draft = Draft { stack: "", state: view.fork(), ids: IdStream::new(1, seed), plan: Plan::default(), problems: Vec::new() };
+pub fn with_versioned_files(view: &View, values: &[(FileKind, String)], seed: u128) -> Result<(View, Vec<PlanStep>), Vec<Problem>> {
+    let mut draft = StackDraft { stack: "", state: view.fork(), ids: IdStream::new(1, seed), plan: Plan::default(), problems: Vec::new() };
     for (kind, name) in values {
         let known = draft.state.view().named_by_name((*kind).into(), name).cloned();
         let (id, newest) = match known.as_deref() {
-            Some(named) => (named.id, named.newest()),
+            Some(named) => (named.id, named.latest_version()),
             None => {
-                let content = Content::Value(Values { kind: *kind, is_template: false, versions: Vec::new() });
+                let content = NamedContent::Value(VersionedFile { kind: *kind, is_template: false, versions: Vec::new() });
                 let (id, labels, author) = (draft.ids.next_id(), Default::default(), Author::default());
                 let named = Named { meta: Meta::default(), id, name: name.clone(), labels, author, content };
-                if !draft.sound(name, validate::named(&named)) {
+                if !draft.record_problems(name, validate::named(&named)) {
                     continue;
                 }
-                draft.push(Change::Create(Object::Named(Arc::new(named))), name.clone(), Deed::Create);
+                draft.push(Change::Create(Object::Named(Arc::new(named))), name.clone(), StepAction::Create);
                 (id, 0)
             }
         };
         let write = NamedStep::Write { number: newest + 1, author: Author::default(), data: vec![0].into() };
-        draft.push(Change::Named(id, write), name.clone(), Deed::Update(Vec::new()));
+        draft.push(Change::Named(id, write), name.clone(), StepAction::Update(Vec::new()));
     }
     if !draft.problems.is_empty() {
         return Err(draft.problems);
@@ -167,18 +167,18 @@ pub fn with_values(view: &View, values: &[(ValueKind, String)], seed: u128) -> R
 
 /// Returns whether a service belongs to a stack.
 #[must_use]
-pub fn is_of(service: &Service, stack: &str) -> bool {
+pub fn belongs_to(service: &Service, stack: &str) -> bool {
     stack_of(&service.spec.labels) == Some(stack)
 }
 
 /// Returns the stack's services that were created or changed after a plan was made.
 #[must_use]
 pub fn changed_since(view: &View, stack: &str, seen: Version) -> Vec<String> {
-    let services = view.services().filter(|service| is_of(service, stack) && service.spec_version > seen);
+    let services = view.services().filter(|service| belongs_to(service, stack) && service.spec_version > seen);
     services.map(|service| service.spec.name.clone()).collect()
 }
 
-struct Draft<'a> {
+struct StackDraft<'a> {
     stack: &'a str,
     state: State,
     ids: IdStream,
@@ -186,8 +186,8 @@ struct Draft<'a> {
     problems: Vec<Problem>,
 }
 
-impl Draft<'_> {
-    fn push(&mut self, change: Change, name: String, deed: Deed) {
+impl StackDraft<'_> {
+    fn push(&mut self, change: Change, name: String, deed: StepAction) {
         let (key, index) = (change.key(), self.state.index().0 + 1);
         let known = |state: &State| match key {
             ObjectKey::Named(id) => state.view().named(id).map_or("object", |named| named.content.kind().noun()),
@@ -199,7 +199,7 @@ impl Draft<'_> {
             None => {
                 self.plan.changes.push(change);
                 let noun = known(&self.state);
-                self.plan.steps.push(Step { key, noun, name, deed });
+                self.plan.steps.push(PlanStep { key, noun, name, deed });
             }
             Some(refused) => self.refused(&name, &refused),
         }
@@ -213,7 +213,7 @@ impl Draft<'_> {
         self.problems.push(Problem { field: name.to_owned(), reason });
     }
 
-    fn sound(&mut self, name: &str, problems: Vec<Problem>) -> bool {
+    fn record_problems(&mut self, name: &str, problems: Vec<Problem>) -> bool {
         let is_sound = problems.is_empty();
         self.problems.extend(problems.into_iter().map(|problem| Problem { field: format!("{name}.{}", problem.field), ..problem }));
         is_sound
@@ -223,7 +223,7 @@ impl Draft<'_> {
     /// members would lose their addresses.
     fn network(&mut self, spec: &NetworkSpec) {
         let view = self.state.view();
-        if view.network_by_name(&spec.name).is_some() || !self.sound(&spec.name, validate::network(spec)) {
+        if view.network_by_name(&spec.name).is_some() || !self.record_problems(&spec.name, validate::network(spec)) {
             return;
         }
         match network::subnet(&view, spec) {
@@ -237,15 +237,15 @@ impl Draft<'_> {
                     blocks: Default::default(),
                     names: Default::default(),
                 };
-                self.push(Change::Create(Object::Network(Arc::new(network))), spec.name.clone(), Deed::Create);
+                self.push(Change::Create(Object::Network(Arc::new(network))), spec.name.clone(), StepAction::Create);
             }
-            Err(problem) => drop(self.sound(&spec.name, vec![problem])),
+            Err(problem) => drop(self.record_problems(&spec.name, vec![problem])),
         }
     }
 
     /// Validates references after all changes are applied, because the stack's services may swap
     /// ports.
-    fn surroundings(&mut self) {
+    fn validate_references(&mut self) {
         let view = self.state.view();
         for service in self
             .plan
@@ -259,11 +259,11 @@ impl Draft<'_> {
             })
             .collect::<Vec<_>>()
         {
-            self.sound(&service.spec.name, validate::service_in(&view, &service.spec, Some(service.id)));
+            self.record_problems(&service.spec.name, validate::service_in_cluster(&view, &service.spec, Some(service.id)));
         }
     }
 
-    fn service(&mut self, wish: &ServiceWish, author: &Author) {
+    fn service(&mut self, wish: &StackService, author: &Author) {
         let (view, name) = (self.state.view(), &wish.spec.name);
         let mut spec = wish.spec.clone();
         for NamedAttachment { network, aliases, address } in &wish.networks {
@@ -278,14 +278,14 @@ impl Draft<'_> {
             }
         }
         let old = view.service_by_name(name).cloned();
-        if old.as_ref().is_some_and(|old| !is_of(old, self.stack)) {
+        if old.as_ref().is_some_and(|old| !belongs_to(old, self.stack)) {
             return self.problem(name, "a service with this name already exists and does not belong to this stack".to_owned());
         }
         if let (false, ServiceMode::Replicated { replicas }) = (wish.keeps_scale, spec.mode) {
-            spec.labels.insert(ASKED.to_owned(), replicas.to_string());
+            spec.labels.insert(REQUESTED_REPLICAS_LABEL.to_owned(), replicas.to_string());
         }
         if let Some(old) = &old {
-            keep_fillings(&view, &old.spec, &mut spec);
+            keep_volume_seeds(&view, &old.spec, &mut spec);
             spec.mode = mode(&old.spec, &spec);
             spec.task.force_update = old.spec.task.force_update;
         }
@@ -295,22 +295,22 @@ impl Draft<'_> {
             spec.task.force_update += 1;
         }
         let problems = old.as_ref().map_or_else(|| validate::service(&spec), |old| validate::update(&old.spec, &spec));
-        if !self.sound(name, problems) {
+        if !self.record_problems(name, problems) {
             return;
         }
         match old {
             None => {
                 let service = Service::new(self.ids.next_id(), spec, author.clone());
-                self.push(Change::Create(Object::Service(Arc::new(service))), name.clone(), Deed::Create);
+                self.push(Change::Create(Object::Service(Arc::new(service))), name.clone(), StepAction::Create);
             }
             Some(old) if *old.spec != spec => {
                 for volume in anonymous::inherited(&view, &old, &spec, author, &mut self.ids) {
                     let name = volume.name.clone();
-                    self.push(Change::Create(Object::Named(Arc::new(volume))), name, Deed::Create);
+                    self.push(Change::Create(Object::Named(Arc::new(volume))), name, StepAction::Create);
                 }
                 let fields = changes(Some(&old.spec), &spec);
                 let object = Object::Service(Arc::new(Service::new(old.id, spec, author.clone())));
-                self.push(Change::Update { object, expect: old.meta.version }, name.clone(), Deed::Update(fields));
+                self.push(Change::Update { object, expect: old.meta.version }, name.clone(), StepAction::Update(fields));
             }
             Some(_) => {}
         }
@@ -319,14 +319,14 @@ impl Draft<'_> {
 
 /// Keeps the old initial contents of volumes that already exist. They are already populated, so new
 /// contents are no reason to replace tasks.
-fn keep_fillings(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
+fn keep_volume_seeds(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
     let (mounts, values) = (&new.task.container.mounts, &mut new.task.container.values);
     let is_there = |mount: &&Mount| match &mount.kind {
         MountKind::Volume(volume) => view.volumes_named(&volume.name).next().is_some() && old.task.container.mounts.contains(mount),
         MountKind::Bind { .. } | MountKind::Tmpfs { .. } => false,
     };
     let targets: Vec<&str> = mounts.iter().filter(is_there).map(|mount| mount.target.as_str()).collect();
-    let stays = |value: &ValueMount| value.fills && targets.contains(&value.target.as_str());
+    let stays = |value: &FileMount| value.fills && targets.contains(&value.target.as_str());
     values.retain(|value| !stays(value));
     values.extend(old.task.container.values.iter().filter(|value| stays(value)).cloned());
 }
@@ -334,9 +334,13 @@ fn keep_fillings(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
 /// Returns the mode to deploy. Manual scaling is preserved unless the files request a different
 /// count than before.
 fn mode(old: &ServiceSpec, new: &ServiceSpec) -> ServiceMode {
-    let asked = new.labels.get(ASKED);
+    let asked = new.labels.get(REQUESTED_REPLICAS_LABEL);
     match (old.mode, new.mode) {
-        (ServiceMode::Replicated { .. }, ServiceMode::Replicated { .. }) if asked.is_none() || asked == old.labels.get(ASKED) => old.mode,
+        (ServiceMode::Replicated { .. }, ServiceMode::Replicated { .. })
+            if asked.is_none() || asked == old.labels.get(REQUESTED_REPLICAS_LABEL) =>
+        {
+            old.mode
+        }
         (_, mode) => mode,
     }
 }

@@ -26,14 +26,14 @@ const FIELDS: [&str; 11] = [
 
 /// The task, service and node that a template is expanded for.
 #[derive(Clone, Copy)]
-pub(crate) struct Facts<'a> {
+pub(crate) struct TemplateContext<'a> {
     pub(crate) service: ServiceId,
     pub(crate) spec: &'a ServiceSpec,
     pub(crate) task: &'a Task,
     pub(crate) node: Option<&'a Node>,
 }
 
-impl Facts<'_> {
+impl TemplateContext<'_> {
     /// Returns a field's value, or `None` if the field is unknown. As in Docker, a missing label is
     /// an empty string.
     fn field(&self, field: &Field<'_>) -> Option<String> {
@@ -49,14 +49,14 @@ impl Facts<'_> {
             (".Node.Platform.OS", "") => self.node.map(|node| node.description.platform.os.clone()).unwrap_or_default(),
             (".Node.Platform.Architecture", "") => self.node.map(|node| node.description.platform.arch.clone()).unwrap_or_default(),
             (".Task.ID", "") => self.task.id.to_string(),
-            (".Task.Name", "") => format!("{}.{}.{}", self.spec.name, self.place(), self.task.id),
-            (".Task.Slot", "") => self.place(),
+            (".Task.Name", "") => format!("{}.{}.{}", self.spec.name, self.slot_or_node(), self.task.id),
+            (".Task.Slot", "") => self.slot_or_node(),
             _ => return None,
         })
     }
 
     /// Returns the task's slot number, or its node ID for a global service.
-    fn place(&self) -> String {
+    fn slot_or_node(&self) -> String {
         match (self.task.slot, self.node) {
             (0, Some(node)) => node.id.to_string(),
             (slot, _) => slot.to_string(),
@@ -70,13 +70,13 @@ impl Facts<'_> {
 
     /// Evaluates the expression inside a pair of double braces, if it names a field.
     pub(crate) fn value(&self, inside: &str) -> Option<String> {
-        self.field(&Field::read(inside)?)
+        self.field(&Field::parse(inside)?)
     }
 
     /// Returns the task's container spec with all templates expanded.
     pub(crate) fn container(&self, container: &ContainerSpec) -> ContainerSpec {
         let mut container = container.clone();
-        texts(&mut container, |text| {
+        visit_templated(&mut container, |text| {
             if let Cow::Owned(filled) = self.fill(text) {
                 *text = filled;
             }
@@ -86,7 +86,7 @@ impl Facts<'_> {
 }
 
 /// Visits the container fields that may contain templates: those that Docker allows, plus labels.
-fn texts(container: &mut ContainerSpec, mut visit: impl FnMut(&mut String)) {
+fn visit_templated(container: &mut ContainerSpec, mut visit: impl FnMut(&mut String)) {
     container.env.iter_mut().chain(&mut container.hostname).chain(container.labels.values_mut()).for_each(&mut visit);
     for mount in &mut container.mounts {
         visit(&mut mount.target);
@@ -99,7 +99,7 @@ fn texts(container: &mut ContainerSpec, mut visit: impl FnMut(&mut String)) {
 }
 
 /// Returns whether a container spec contains any template.
-pub(crate) fn is_in(container: &ContainerSpec) -> bool {
+pub(crate) fn has_templates(container: &ContainerSpec) -> bool {
     let fixed = container.env.iter().chain(&container.hostname).chain(container.labels.values());
     let mounts = container.mounts.iter().flat_map(|mount| {
         let source = match &mount.kind {
@@ -114,16 +114,16 @@ pub(crate) fn is_in(container: &ContainerSpec) -> bool {
 
 /// Returns whether a text references a template field.
 pub(crate) fn has_field(text: &str) -> bool {
-    insides(text).any(|inside| Field::read(inside).is_some())
+    expressions(text).any(|inside| Field::parse(inside).is_some())
 }
 
 /// Returns whether a text depends on the task's node.
-pub(crate) fn names_node(text: &str) -> bool {
-    insides(text).filter_map(Field::read).any(|field| field.name.starts_with(".Node"))
+pub(crate) fn references_node(text: &str) -> bool {
+    expressions(text).filter_map(Field::parse).any(|field| field.name.starts_with(".Node"))
 }
 
 /// Returns whether a text could expand to `known`, judging by its prefix and suffix.
-pub(crate) fn may_be(text: &str, known: &str) -> bool {
+pub(crate) fn may_expand_to(text: &str, known: &str) -> bool {
     match (text.split_once("{{"), text.rsplit_once("}}")) {
         (Some((begin, _)), Some((_, end))) if has_field(text) => known.starts_with(begin) && known.ends_with(end),
         _ => known == text,
@@ -132,7 +132,7 @@ pub(crate) fn may_be(text: &str, known: &str) -> bool {
 
 /// Expands a text with placeholder values.
 pub(crate) fn sample(text: &str) -> Cow<'_, str> {
-    replace(text, |inside| Field::read(inside).map(|_| "1".to_owned()))
+    replace(text, |inside| Field::parse(inside).map(|_| "1".to_owned()))
 }
 
 /// Returns an error if a text references an unknown field of `.Service`, `.Node` or `.Task`.
@@ -140,7 +140,7 @@ pub(crate) fn problem(text: &str) -> Option<String> {
     let is_ours = |inside: &&str| {
         [".Service", ".Node", ".Task"].iter().any(|noun| inside.trim_start_matches("index ").trim_start().starts_with(noun))
     };
-    let unknown = insides(text).filter(is_ours).find(|inside| Field::read(inside).is_none())?;
+    let unknown = expressions(text).filter(is_ours).find(|inside| Field::parse(inside).is_none())?;
     Some(format!("uses the unknown template field {{{{{unknown}}}}}: valid fields are {}", FIELDS.join(", ")))
 }
 
@@ -152,7 +152,7 @@ struct Field<'t> {
 
 impl<'t> Field<'t> {
     /// Parses `.Task.Slot`, `.Service.Labels.tier` or `index .Service.Labels "com.example.tier"`.
-    fn read(inside: &'t str) -> Option<Self> {
+    fn parse(inside: &'t str) -> Option<Self> {
         let (path, key) = match inside.strip_prefix("index ") {
             Some(rest) => rest.trim().split_once(' ').map(|(path, key)| (path, quoted(key)))?,
             None => (inside, None),
@@ -174,12 +174,12 @@ pub(crate) fn quoted(text: &str) -> Option<&str> {
 }
 
 /// Returns the expressions inside all double braces.
-fn insides(text: &str) -> impl Iterator<Item = &str> {
-    text.split("{{").skip(1).filter_map(|rest| Some(inner(rest.split_once("}}")?.0)))
+fn expressions(text: &str) -> impl Iterator<Item = &str> {
+    text.split("{{").skip(1).filter_map(|rest| Some(trim_expression(rest.split_once("}}")?.0)))
 }
 
 /// Removes whitespace and the `-` trim markers from an expression.
-fn inner(inside: &str) -> &str {
+fn trim_expression(inside: &str) -> &str {
     inside.trim_start_matches('-').trim_end_matches('-').trim()
 }
 
@@ -190,7 +190,7 @@ pub(crate) fn replace(text: &str, mut with: impl FnMut(&str) -> Option<String>) 
     while let Some(begin) = text[from..].find("{{").map(|at| from + at) {
         let Some(end) = text[begin..].find("}}").map(|at| begin + at + 2) else { break };
         from = begin + 2;
-        let Some(value) = with(inner(&text[begin + 2..end - 2])) else { continue };
+        let Some(value) = with(trim_expression(&text[begin + 2..end - 2])) else { continue };
         let before = &text[done..begin];
         filled.push_str(if text[begin + 2..].starts_with("- ") { before.trim_end() } else { before });
         filled.push_str(&value);
@@ -219,7 +219,7 @@ mod tests {
         add_service(&mut state, spec.clone());
         add_task(&mut state, 1, 3, Some(7), TaskState::Running, DesiredState::Running);
         let view = state.view();
-        Facts { service: WEB, spec: &spec, task: view.task(task_id(1)).unwrap(), node: Some(&node) }.fill(text).into_owned()
+        TemplateContext { service: WEB, spec: &spec, task: view.task(task_id(1)).unwrap(), node: Some(&node) }.fill(text).into_owned()
     }
 
     #[test]

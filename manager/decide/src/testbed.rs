@@ -83,7 +83,7 @@ pub(crate) fn cluster() -> Cluster {
         incarnation: 0,
         ca: CaRoot { certificate: String::new(), key: String::new() },
         join: JoinSecrets { worker: secret.clone(), manager: secret },
-        network: NetworkPool::standard(),
+        network: NetworkPool::large(),
         given_up: Vec::new(),
         sealing: None,
         node_timeout: None,
@@ -93,7 +93,7 @@ pub(crate) fn cluster() -> Cluster {
 /// Returns the network of services that specify none.
 pub(crate) fn default_network() -> Network {
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
-    let subnet = NetworkPool::standard().default_network().unwrap();
+    let subnet = NetworkPool::large().default_network().unwrap();
     Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() }
 }
 
@@ -125,7 +125,7 @@ pub(crate) struct Testbed {
 impl Testbed {
     /// Creates a cluster of ready nodes, numbered from 1.
     pub(crate) fn new(nodes: u128) -> Self {
-        Self::with_pool(nodes, NetworkPool::standard())
+        Self::with_pool(nodes, NetworkPool::large())
     }
 
     pub(crate) fn with_pool(nodes: u128, network: NetworkPool) -> Self {
@@ -303,7 +303,7 @@ impl Testbed {
     /// Returns a service's wanted tasks by slot, with the status that users see.
     pub(crate) fn wanted(&self, service: ServiceId) -> Vec<Arc<Task>> {
         let view = self.view();
-        view.tasks_of_service(service).filter(|task| task.is_wanted()).map(|task| view.explained(task)).collect()
+        view.tasks_of_service(service).filter(|task| task.should_run()).map(|task| view.with_pending_reason(task)).collect()
     }
 
     /// Returns the number of a service's running tasks on each node.

@@ -15,24 +15,24 @@ mod mounts;
 mod networks;
 mod placement;
 mod ports;
+mod references;
 mod rollout;
 mod routes;
 mod security;
-mod surroundings;
+mod syntax;
 mod task;
-mod values;
+mod versioned_files;
 mod volumes;
-mod words;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use cluster_types::{Content, Named, NetworkSpec, NodeSpec, ServiceSpec, ValueKind, limits};
+use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, ServiceSpec, limits};
 
-pub use self::surroundings::service_in;
-pub use self::volumes::names_volume;
-use self::words::Words;
+pub use self::references::service_in_cluster;
+use self::syntax::Quoted;
+pub use self::volumes::may_use_volume;
 
 /// One validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,9 +53,9 @@ impl fmt::Display for Problem {
 #[must_use]
 pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
-    let bytes = cluster_state::stored::size(spec);
-    if bytes > limits::SPEC_BYTES {
-        problems.add("", format!("the encoded spec is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
+    let bytes = cluster_state::codec::encoded_size(spec);
+    if bytes > limits::MAX_SPEC_BYTES {
+        problems.add("", format!("the encoded spec is {bytes} bytes: the limit is {} bytes", limits::MAX_SPEC_BYTES));
     }
     name(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
@@ -79,18 +79,18 @@ pub fn named(object: &Named) -> Vec<Problem> {
 
 /// Validates the name and content of a named object before it is created.
 #[must_use]
-pub fn content(called: &str, content: &Content) -> Vec<Problem> {
+pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
     let mut problems = Problems::default();
     match content {
-        Content::Token(_) => name(&mut problems, "name", called),
-        Content::Value(_) => values::name(&mut problems, called),
-        Content::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
-        Content::Tag(_) => images::name(&mut problems, called),
-        Content::Login(login) => images::login(&mut problems, called, login),
-        Content::Certificate(_) => routes::host(called).unwrap_or_else(|why| problems.add("name", why)),
-        Content::Issuer(issuer) => routes::issuer(&mut problems, issuer),
-        Content::Routing(routing) => routes::routing(&mut problems, routing),
-        Content::Volume(volume) => {
+        NamedContent::Token(_) => name(&mut problems, "name", called),
+        NamedContent::Value(_) => versioned_files::name(&mut problems, called),
+        NamedContent::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
+        NamedContent::Tag(_) => images::name(&mut problems, called),
+        NamedContent::Login(login) => images::login(&mut problems, called, login),
+        NamedContent::Certificate(_) => routes::host(called).unwrap_or_else(|why| problems.add("name", why)),
+        NamedContent::Issuer(issuer) => routes::issuer(&mut problems, issuer),
+        NamedContent::Routing(routing) => routes::routing(&mut problems, routing),
+        NamedContent::Volume(volume) => {
             volumes::name(&mut problems, called);
             volumes::options(&mut problems, &volume.options);
         }
@@ -100,9 +100,9 @@ pub fn content(called: &str, content: &Content) -> Vec<Problem> {
 
 /// Validates the data of a secret or config. Returns an empty list if it is valid.
 #[must_use]
-pub fn value(kind: ValueKind, is_template: bool, data: &[u8]) -> Vec<Problem> {
+pub fn value(kind: FileKind, is_template: bool, data: &[u8]) -> Vec<Problem> {
     let mut problems = Problems::default();
-    values::content(&mut problems, kind, is_template, data);
+    versioned_files::content(&mut problems, kind, is_template, data);
     problems.list
 }
 
@@ -111,10 +111,11 @@ pub fn value(kind: ValueKind, is_template: bool, data: &[u8]) -> Vec<Problem> {
 pub fn update(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Problem> {
     let mut problems = Problems { list: service(new), ..Problems::default() };
     if new.name != old.name {
-        problems.add("name", format!("cannot be changed from {}: create another service instead", Words(&old.name)));
+        problems.add("name", format!("cannot be changed from {}: create another service instead", Quoted(&old.name)));
     }
-    if old.mode.word() != new.mode.word() {
-        problems.add("mode", format!("cannot be changed from {} to {}: create another service instead", old.mode.word(), new.mode.word()));
+    if old.mode.as_str() != new.mode.as_str() {
+        problems
+            .add("mode", format!("cannot be changed from {} to {}: create another service instead", old.mode.as_str(), new.mode.as_str()));
     }
     problems.list
 }
@@ -134,13 +135,13 @@ pub fn network(spec: &NetworkSpec) -> Vec<Problem> {
 pub fn node(spec: &NodeSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
     for (key, value) in &spec.labels {
-        if !words::is_constraint_word(key) {
-            problems.add("labels", format!("{} is not a valid label key: use letters, digits and - _ . : /", Words(key)));
+        if !syntax::is_constraint_word(key) {
+            problems.add("labels", format!("{} is not a valid label key: use letters, digits and - _ . : /", Quoted(key)));
         }
-        if !value.is_empty() && !words::is_constraint_word(value) {
+        if !value.is_empty() && !syntax::is_constraint_word(value) {
             problems.add(
-                &format!("labels[{}]", Words(key)),
-                format!("{} is not a valid label value: use letters, digits and - _ . : /", Words(value)),
+                &format!("labels[{}]", Quoted(key)),
+                format!("{} is not a valid label value: use letters, digits and - _ . : /", Quoted(value)),
             );
         }
     }
@@ -148,8 +149,8 @@ pub fn node(spec: &NodeSpec) -> Vec<Problem> {
         problems.add("drain.max_unavailable", "must be at least 1, or no task could ever move");
     }
     let bytes: usize = spec.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
-    if bytes > limits::SPEC_BYTES {
-        problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
+    if bytes > limits::MAX_SPEC_BYTES {
+        problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::MAX_SPEC_BYTES));
     }
     problems.list
 }
@@ -187,21 +188,21 @@ impl Problems {
 }
 
 fn name(problems: &mut Problems, field: &str, name: &str) {
-    if !words::is_name(name) {
-        let most = limits::NAME_CHARACTERS;
-        let like = words::dns_label_like(name).map(|like| format!(", such as `{like}`")).unwrap_or_default();
+    if !syntax::is_name(name) {
+        let most = limits::MAX_NAME_LENGTH;
+        let like = syntax::suggest_dns_label(name).map(|like| format!(", such as `{like}`")).unwrap_or_default();
         problems.add(
             field,
             format!(
                 "{} is not a valid name: use 1 to {most} characters from a-z, 0-9, - and _, with no - or _ at either end{like}",
-                Words(name)
+                Quoted(name)
             ),
         );
     }
 }
 
 fn duration(problems: &mut Problems, field: &str, duration: Duration) {
-    if duration > limits::DURATION_MAX {
+    if duration > limits::MAX_DURATION {
         problems.add(field, "must be at most 1 year");
     }
 }

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Content, Named, NamedId, Node, NodeId, NodeState, Task, Timestamp, Volume};
+use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, Task, Timestamp, Volume};
 
-use crate::schedule::{Refusal, refusal_after_move};
+use crate::schedule::{FilterFailure, failure_after_volume_move};
 
 /// The reason why a move is impossible, and a remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Obstacle {
+pub struct MoveBlocker {
     /// The reason.
     pub why: String,
     /// The remedy.
@@ -19,28 +19,28 @@ pub struct Obstacle {
 
 /// Returns the first reason why the volumes cannot move to `to`.
 #[must_use]
-pub fn obstacle(view: &View, now: Timestamp, volumes: &[Arc<Named>], to: &Node) -> Option<Obstacle> {
+pub fn find_blocker(view: &View, now: Timestamp, volumes: &[Arc<Named>], to: &Node) -> Option<MoveBlocker> {
     let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
-    let closed = (to.status.state != NodeState::Ready).then(|| Obstacle {
+    let closed = (to.status.state != NodeState::Ready).then(|| MoveBlocker {
         why: format!("{} is {}", hostname(view, to.id), state(to.status.state)),
         fix: "check the nodes: cluster node ls".to_owned(),
     });
-    let stays = || volumes.iter().find_map(|named| stays(view, named, to.id));
-    closed.or_else(stays).or_else(|| users(view, volumes).find_map(|task| stranded(view, now, task, &names, to.id)))
+    let stays = || volumes.iter().find_map(|named| volume_blocker(view, named, to.id));
+    closed.or_else(stays).or_else(|| tasks_using(view, volumes).find_map(|task| task_blocker(view, now, task, &names, to.id)))
 }
 
 /// Returns the tasks that currently use any of the volumes.
-pub fn users<'v>(view: &'v View, volumes: &[Arc<Named>]) -> impl Iterator<Item = &'v Arc<Task>> {
+pub fn tasks_using<'v>(view: &'v View, volumes: &[Arc<Named>]) -> impl Iterator<Item = &'v Arc<Task>> {
     let ids: Vec<NamedId> = volumes.iter().map(|named| named.id).collect();
     let uses = move |task: &&Arc<Task>| task.volumes.iter().any(|volume| ids.contains(volume));
-    view.tasks().filter(uses).filter(|task| task.is_wanted() && task.holds_resources())
+    view.tasks().filter(uses).filter(|task| task.should_run() && task.holds_resources())
 }
 
 /// Returns why a volume cannot move.
-fn stays(view: &View, named: &Named, to: NodeId) -> Option<Obstacle> {
-    let Content::Volume(Volume { node, each_node, options, moving, .. }) = &named.content else { return None };
+fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker> {
+    let NamedContent::Volume(Volume { node, each_node, options, moving, .. }) = &named.content else { return None };
     let name = &named.name;
-    let obstacle = |why: String, fix: String| Some(Obstacle { why: format!("volume {name} {why}"), fix });
+    let obstacle = |why: String, fix: String| Some(MoveBlocker { why: format!("volume {name} {why}"), fix });
     if *each_node {
         let fix = format!("copy it: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE");
         return obstacle("has a separate copy on each node".to_owned(), fix);
@@ -73,7 +73,7 @@ fn stays(view: &View, named: &Named, to: NodeId) -> Option<Obstacle> {
 }
 
 /// Returns why a task could not follow its volumes.
-fn stranded(view: &View, now: Timestamp, task: &Task, names: &[&str], to: NodeId) -> Option<Obstacle> {
+fn task_blocker(view: &View, now: Timestamp, task: &Task, names: &[&str], to: NodeId) -> Option<MoveBlocker> {
     let spec = view.spec_of(task)?;
     let (name, host) = (task.name(&spec.name), hostname(view, to));
     if spec.mode.is_global() {
@@ -81,14 +81,14 @@ fn stranded(view: &View, now: Timestamp, task: &Task, names: &[&str], to: NodeId
             "the volume is used by {name}, a global task that must stay on {}",
             task.node.map(|node| hostname(view, node)).unwrap_or_default()
         );
-        return Some(Obstacle { why, fix: format!("remove the service first: cluster service rm {}", spec.name) });
+        return Some(MoveBlocker { why, fix: format!("remove the service first: cluster service rm {}", spec.name) });
     }
-    Some(match refusal_after_move(view, now, task, names, to)? {
-        Refusal::Volume { volume, place } => Obstacle {
+    Some(match failure_after_volume_move(view, now, task, names, to)? {
+        FilterFailure::Volume { volume, place } => MoveBlocker {
             why: format!("{name} also uses volume {volume}, which is on {place}"),
             fix: format!("move them together: cluster volume move {} {volume} --to {host}", names.join(" ")),
         },
-        refusal => Obstacle {
+        refusal => MoveBlocker {
             why: format!("{name} uses the volume and cannot move with it: {host} {refusal}"),
             fix: format!("see which nodes could run it: cluster why {name}"),
         },
@@ -131,7 +131,7 @@ mod tests {
         let why = |bed: &Testbed, names: &[&str], to: NodeId| {
             let view = bed.view();
             let volumes: Vec<Arc<Named>> = names.iter().flat_map(|name| view.volumes_named(name).cloned()).collect();
-            obstacle(&view, bed.now, &volumes, view.node(to).unwrap()).map(|found| found.why)
+            find_blocker(&view, bed.now, &volumes, view.node(to).unwrap()).map(|found| found.why)
         };
         let (here, there) = (format!("node-{}", home.bits()), format!("node-{}", to.bits()));
         assert_eq!(why(&bed, &["data", "logs"], to), None);

@@ -16,11 +16,11 @@ use std::time::{Duration, Instant};
 use group::{Group, node};
 
 /// The duration of each measurement.
-const SPAN: Duration = Duration::from_secs(3);
+const MEASUREMENT_DURATION: Duration = Duration::from_secs(3);
 /// The approximate size of a command in bytes.
 const PADDING: usize = 256;
 
-struct Figure {
+struct Measurement {
     managers: u64,
     clients: u64,
     per_second: f64,
@@ -39,14 +39,14 @@ async fn main() {
             figures.push(measure(&group, managers, clients, &numbers).await);
         }
     }
-    let commits: Vec<String> = figures.iter().map(Figure::json).collect();
-    let stall = stall(&numbers).await;
+    let commits: Vec<String> = figures.iter().map(Measurement::json).collect();
+    let stall = measure_failover(&numbers).await;
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().unwrap_or("0");
     println!("{{\"commits\":[{}],\"failover_ms\":{stall:?},\"padding_bytes\":{PADDING},\"load\":{load}}}", commits.join(","));
 }
 
-impl Figure {
+impl Measurement {
     fn json(&self) -> String {
         format!(
             "{{\"managers\":{},\"clients\":{},\"per_second\":{:.0},\"latency_us\":{:.0},\"syncs_per_1000\":{:.0}}}",
@@ -56,7 +56,7 @@ impl Figure {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the results are only for display")]
-async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<AtomicU64>) -> Figure {
+async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<AtomicU64>) -> Measurement {
     let raft = group.leader().await.raft().clone();
     let before = raft.progress().syncs;
     let began = Instant::now();
@@ -65,7 +65,7 @@ async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<Atomi
         let (raft, numbers) = (raft.clone(), numbers.clone());
         tasks.spawn(async move {
             let mut done = 0_u64;
-            while began.elapsed() < SPAN {
+            while began.elapsed() < MEASUREMENT_DURATION {
                 let number = numbers.fetch_add(1, Ordering::Relaxed);
                 raft.propose(&node(number, PADDING)).await.expect("committed");
                 done += 1;
@@ -75,7 +75,7 @@ async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<Atomi
     }
     let done: u64 = tasks.join_all().await.iter().sum();
     let took = began.elapsed().as_secs_f64();
-    Figure {
+    Measurement {
         managers,
         clients,
         per_second: done as f64 / took,
@@ -86,7 +86,7 @@ async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<Atomi
 
 /// Kills the leader five times, and returns the milliseconds from each kill to the next committed
 /// write.
-async fn stall(numbers: &Arc<AtomicU64>) -> Vec<u128> {
+async fn measure_failover(numbers: &Arc<AtomicU64>) -> Vec<u128> {
     let mut group = Group::new(3).await;
     let mut stalls = Vec::new();
     for _ in 0..5 {
@@ -97,7 +97,7 @@ async fn stall(numbers: &Arc<AtomicU64>) -> Vec<u128> {
         group.propose(&node(numbers.fetch_add(1, Ordering::Relaxed), PADDING)).await;
         stalls.push(began.elapsed().as_millis());
         group.restart(leader).await;
-        group.settle(numbers.fetch_add(1, Ordering::Relaxed)).await;
+        group.replicate_to_all(numbers.fetch_add(1, Ordering::Relaxed)).await;
     }
     stalls
 }

@@ -14,23 +14,23 @@
 //! - [`platform`]: the execution environment, either real threads and time or a simulation.
 
 pub mod disk;
+pub mod encryption;
 pub mod log;
 pub mod machine;
 pub mod network;
 pub mod platform;
 pub mod raft;
-pub mod seal;
 pub mod types;
 
-pub use machine::feed::{Feed, Subscription};
-pub use network::dial::{Dial, PlainDial};
-pub use network::service::Seats;
+pub use encryption::{EncryptionKey, KeySet};
+pub use machine::subscription::{StateUpdate, Subscription};
+pub use network::dial::{Dial, PlaintextDial};
+pub use network::service::MembershipHandler;
 pub use raft::Raft;
 pub use raft::config::{RaftConfig, Timing};
 pub use raft::error::{MembershipError, ProposeError, StartError};
+pub use raft::force_new_cluster::{RecoveredState, force_new_cluster};
 pub use raft::leadership::Leadership;
 pub use raft::membership::{Member, Membership};
 pub use raft::propose::Committed;
-pub use raft::refound::{Remains, refound};
-pub use raft::status::Progress;
-pub use seal::{Key, Seals};
+pub use raft::status::RaftStatus;

@@ -16,9 +16,9 @@
 pub mod body;
 pub mod contents;
 pub mod frame;
+pub mod preallocate;
 pub mod record;
 pub mod recovery;
-pub mod reserve;
 pub mod segment;
 pub mod store;
 pub mod writer;
@@ -28,7 +28,7 @@ mod tests;
 
 use std::io;
 
-use crate::seal::SealError;
+use crate::encryption::DecryptError;
 
 /// An error that makes the log unusable.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,7 @@ pub enum LogError {
          so this is not a torn write. This manager cannot start, because it may have lost acknowledged entries or \
          votes. Remove it from the cluster, empty its state directory and join it again"
     )]
-    Damaged {
+    Corrupt {
         /// The segment file.
         file: String,
         /// The offset at which the valid data ends.
@@ -60,7 +60,7 @@ pub enum LogError {
         "the raft log is missing a segment between frame {before} and {file}. This manager cannot \
          start. Remove it from the cluster, empty its state directory and join it again"
     )]
-    Hole {
+    MissingSegment {
         /// The last frame before the gap.
         before: u64,
         /// The first file after the gap.
@@ -68,17 +68,17 @@ pub enum LogError {
     },
     /// A frame has a valid checksum, but its content is not recognized.
     #[error("the raft log was written by another version: {0}. Run the version that wrote it")]
-    Foreign(String),
+    Incompatible(String),
     /// A frame cannot be decrypted.
     #[error(
         "failed to decrypt the raft log segment {file}: {source}. This manager cannot start. \
          Remove it from the cluster, empty its state directory and join it again"
     )]
-    Sealed {
+    Decrypt {
         /// The segment file.
         file: String,
         /// The decryption error.
-        source: SealError,
+        source: DecryptError,
     },
     /// The writer has already stopped.
     #[error("the raft log stopped: {0}")]
@@ -96,9 +96,11 @@ impl From<LogError> for io::Error {
     fn from(error: LogError) -> Self {
         match error {
             LogError::Io { doing, source } => Self::new(source.kind(), format!("{doing}: {source}")),
-            LogError::Damaged { .. } | LogError::Hole { .. } | LogError::Foreign(_) | LogError::Sealed { .. } | LogError::Stopped(_) => {
-                Self::other(error.to_string())
-            }
+            LogError::Corrupt { .. }
+            | LogError::MissingSegment { .. }
+            | LogError::Incompatible(_)
+            | LogError::Decrypt { .. }
+            | LogError::Stopped(_) => Self::other(error.to_string()),
         }
     }
 }

@@ -4,10 +4,10 @@
 //! This is the only code that changes the state. The state is kept in memory, and is rebuilt at
 //! startup from the snapshot file and the log entries after it.
 
-pub mod feed;
 pub mod publisher;
 pub mod snapshot;
-pub mod snapshots;
+pub mod snapshot_store;
+pub mod subscription;
 
 use std::io;
 use std::marker::PhantomData;
@@ -21,25 +21,25 @@ use openraft::{EntryPayload, OptionalSend, Snapshot};
 
 use crate::platform::{Platform, Tokio};
 use crate::raft::propose::Committed;
-use crate::types::{LogEntry, LogId, Reply, SnapshotMeta, StoredMembership, Types};
+use crate::types::{LogEntry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 use publisher::Publisher;
 use snapshot::SnapshotFile;
-use snapshots::Snapshots;
+use snapshot_store::SnapshotStore;
 
 /// A snapshot in the form that openraft uses.
-pub type FileSnapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotFile>;
+pub type FileSnapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotFile>;
 
 /// The replicated state and its position in the log.
-pub struct Machine<P = Tokio> {
+pub struct StateMachine<P = Tokio> {
     platform: PhantomData<P>,
     state: State,
     applied: Option<LogId>,
     membership: StoredMembership,
     publisher: Arc<Publisher>,
-    snapshots: Arc<Snapshots>,
+    snapshots: Arc<SnapshotStore>,
 }
 
-impl<P: Platform> Machine<P> {
+impl<P: Platform> StateMachine<P> {
     /// Returns the current state.
     #[must_use]
     pub fn state(&self) -> &State {
@@ -55,7 +55,7 @@ impl<P: Platform> Machine<P> {
     ///
     /// # Errors
     /// Fails if the snapshot cannot be read or is corrupt.
-    pub fn open(publisher: Arc<Publisher>, snapshots: Arc<Snapshots>) -> io::Result<Self> {
+    pub fn open(publisher: Arc<Publisher>, snapshots: Arc<SnapshotStore>) -> io::Result<Self> {
         let mut machine = Self {
             platform: PhantomData,
             state: State::new(),
@@ -98,9 +98,9 @@ impl<P: Platform> Machine<P> {
     }
 }
 
-impl<P: Platform> RaftStateMachine<Types<P>> for Machine<P> {
+impl<P: Platform> RaftStateMachine<TypeConfig<P>> for StateMachine<P> {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder<P>;
+    type SnapshotBuilder = SnapshotBuilder<P>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
@@ -108,9 +108,9 @@ impl<P: Platform> RaftStateMachine<Types<P>> for Machine<P> {
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types<P>>>> + Unpin + OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig<P>>>> + Unpin + OptionalSend,
     {
-        let mut answers: Vec<(ApplyResponder<Types<P>>, Reply)> = Vec::new();
+        let mut answers: Vec<(ApplyResponder<TypeConfig<P>>, Reply)> = Vec::new();
         let mut events: Vec<Arc<Applied>> = Vec::new();
         while let Some((entry, responder)) = entries.try_next().await? {
             let applied = self.apply_entry(&entry)?;
@@ -129,14 +129,14 @@ impl<P: Platform> RaftStateMachine<Types<P>> for Machine<P> {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder<P> {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<P> {
         let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
-        Builder { platform: PhantomData, meta, state: self.state.clone(), snapshots: self.snapshots.clone() }
+        SnapshotBuilder { platform: PhantomData, meta, state: self.state.clone(), snapshots: self.snapshots.clone() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let (snapshots, wanted) = (self.snapshots.clone(), meta.clone());
-        let state = P::beside(move || snapshots.install(&wanted, &snapshot)).await?;
+        let state = P::run_blocking(move || snapshots.install(&wanted, &snapshot)).await?;
         if bug!(SnapshotNotTaken) {
             self.applied = meta.last_log_id;
             return Ok(());
@@ -152,19 +152,19 @@ impl<P: Platform> RaftStateMachine<Types<P>> for Machine<P> {
 
 /// Builds a snapshot of the state at the time the builder was created, concurrently with the state
 /// machine.
-pub struct Builder<P = Tokio> {
+pub struct SnapshotBuilder<P = Tokio> {
     platform: PhantomData<P>,
     meta: SnapshotMeta,
     state: State,
-    snapshots: Arc<Snapshots>,
+    snapshots: Arc<SnapshotStore>,
 }
 
-impl<P: Platform> RaftSnapshotBuilder<Types<P>> for Builder<P> {
+impl<P: Platform> RaftSnapshotBuilder<TypeConfig<P>> for SnapshotBuilder<P> {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<FileSnapshot> {
         let (meta, state, snapshots) = (self.meta.clone(), self.state.clone(), self.snapshots.clone());
-        let snapshot = P::beside(move || snapshots.build(&meta, &state)).await?;
+        let snapshot = P::run_blocking(move || snapshots.build(&meta, &state)).await?;
         Ok(Snapshot { meta: self.meta.clone(), snapshot })
     }
 }

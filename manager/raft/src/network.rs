@@ -11,9 +11,9 @@
 //! - [`pipeline`]: both sides of pipelined appends.
 
 pub mod client;
-mod contact;
 pub mod dial;
-mod matched;
+mod log_reversion;
+mod peer_health;
 pub mod pipeline;
 pub mod service;
 pub mod wire;

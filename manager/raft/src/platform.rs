@@ -15,7 +15,7 @@ pub trait Platform: Debug + Clone + Copy + Default + Ord + Send + Sync + 'static
     type Runtime: AsyncRuntime;
 
     /// Runs blocking disk work without blocking the executor.
-    fn beside<T, W>(work: W) -> impl Future<Output = io::Result<T>> + Send
+    fn run_blocking<T, W>(work: W) -> impl Future<Output = io::Result<T>> + Send
     where
         T: Send + 'static,
         W: FnOnce() -> io::Result<T> + Send + 'static;
@@ -28,7 +28,7 @@ pub struct Tokio;
 impl Platform for Tokio {
     type Runtime = TokioRuntime;
 
-    async fn beside<T, W>(work: W) -> io::Result<T>
+    async fn run_blocking<T, W>(work: W) -> io::Result<T>
     where
         T: Send + 'static,
         W: FnOnce() -> io::Result<T> + Send + 'static,

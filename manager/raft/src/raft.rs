@@ -5,15 +5,15 @@
 
 pub mod config;
 pub mod error;
+pub mod force_new_cluster;
 pub mod identity;
+pub mod leader_watch;
 pub mod leadership;
+mod maintenance;
 pub mod membership;
 pub mod propose;
-mod pulse;
-pub mod refound;
 pub mod status;
-mod upkeep;
-pub mod vigil;
+mod tick_control;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,19 +26,19 @@ use tokio::task::JoinHandle;
 
 use crate::disk::Directory;
 use crate::log::store::LogStore;
-use crate::machine::Machine;
-use crate::machine::feed::Subscription;
+use crate::machine::StateMachine;
 use crate::machine::publisher::Publisher;
-use crate::machine::snapshots::Snapshots;
-use crate::network::client::Network;
-use crate::network::service::{Seats, Service};
-use crate::network::wire::Label;
-use crate::types::Types;
+use crate::machine::snapshot_store::SnapshotStore;
+use crate::machine::subscription::Subscription;
+use crate::network::client::NetworkFactory;
+use crate::network::service::{MembershipHandler, RaftService};
+use crate::network::wire::Recipient;
+use crate::types::TypeConfig;
 use config::RaftConfig;
 use error::StartError;
 use identity::Identity;
+use leader_watch::LeaderWatch;
 use leadership::Leadership;
-use vigil::Vigil;
 
 /// A handle to this manager's member of the Raft group. Clones are cheap and refer to the same
 /// instance.
@@ -48,15 +48,15 @@ pub struct Raft {
 }
 
 struct Inner {
-    raft: openraft::Raft<Types, Machine>,
+    raft: openraft::Raft<TypeConfig, StateMachine>,
     log: LogStore,
     publisher: Arc<Publisher>,
     /// A subscription that starts at the state loaded from disk, until it is taken.
     first: Mutex<Option<(Arc<View>, Subscription)>>,
-    snapshots: Arc<Snapshots>,
+    snapshots: Arc<SnapshotStore>,
     config: RaftConfig,
     leadership: watch::Receiver<Leadership>,
-    vigil: Arc<Vigil>,
+    vigil: Arc<LeaderWatch>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -91,21 +91,21 @@ impl Raft {
     pub async fn start(config: RaftConfig) -> Result<Self, StartError> {
         let settings = Arc::new(config.timing.settings(&config.cluster_id)?);
         let opening = config.clone();
-        let opened = tokio::task::spawn_blocking(move || Opened::open(&opening));
-        let Opened { log, publisher, snapshots, machine } = opened.await.map_err(|error| StartError::Stopped(error.to_string()))??;
+        let opened = tokio::task::spawn_blocking(move || Storage::open(&opening));
+        let Storage { log, publisher, snapshots, machine } = opened.await.map_err(|error| StartError::Stopped(error.to_string()))??;
         let first = Mutex::new(Some(publisher.subscribe()));
         let (sender, leadership) = watch::channel(Leadership::default());
-        let vigil = Arc::new(Vigil::new(leadership.clone()));
-        let network = Network::new(&config, vigil.clone());
+        let vigil = Arc::new(LeaderWatch::new(leadership.clone()));
+        let network = NetworkFactory::new(&config, vigil.clone());
         let peers = network.peers();
         let raft = openraft::Raft::new(config.raft_id, settings, network, log.clone(), machine)
             .await
             .map_err(|error| StartError::Stopped(error.to_string()))?;
         let tasks = vec![
-            tokio::spawn(leadership::follow(raft.clone(), sender)),
-            tokio::spawn(pulse::run(raft.clone(), config.timing)),
-            tokio::spawn(upkeep::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
-            tokio::spawn(vigil::keep(vigil.clone(), raft.clone(), leadership.clone(), peers)),
+            tokio::spawn(leadership::track(raft.clone(), sender)),
+            tokio::spawn(tick_control::run(raft.clone(), config.timing)),
+            tokio::spawn(maintenance::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
+            tokio::spawn(leader_watch::run(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];
         Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, tasks }) })
     }
@@ -135,15 +135,15 @@ impl Raft {
     /// Returns the gRPC service that other managers call. `seats` handles membership requests from
     /// new managers.
     #[must_use]
-    pub fn service(&self, seats: Arc<dyn Seats>) -> RaftServer<Service> {
-        let label = Label { cluster: self.inner.config.cluster_id, target: self.inner.config.raft_id };
-        Service::new(label, self.inner.raft.clone(), self.inner.snapshots.clone(), self.inner.vigil.clone(), seats)
+    pub fn service(&self, seats: Arc<dyn MembershipHandler>) -> RaftServer<RaftService> {
+        let label = Recipient { cluster: self.inner.config.cluster_id, target: self.inner.config.raft_id };
+        RaftService::new(label, self.inner.raft.clone(), self.inner.snapshots.clone(), self.inner.vigil.clone(), seats)
     }
 
     /// Stops Raft and closes the log. All acknowledged data is on disk.
     pub async fn shutdown(&self) {
         // openraft waits for its last writes, which would block indefinitely on a full disk.
-        self.inner.log.end_waiting();
+        self.inner.log.cancel_waits();
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
@@ -155,24 +155,24 @@ impl Raft {
 }
 
 /// The storage components, which are opened before Raft starts.
-struct Opened {
+struct Storage {
     log: LogStore,
     publisher: Arc<Publisher>,
-    snapshots: Arc<Snapshots>,
-    machine: Machine,
+    snapshots: Arc<SnapshotStore>,
+    machine: StateMachine,
 }
 
-impl Opened {
+impl Storage {
     /// Opens the log, the snapshots and the state machine. Blocks on disk I/O.
     fn open(config: &RaftConfig) -> Result<Self, StartError> {
         let directory = StartError::directory(&config.dir);
         let disk = Arc::new(Directory::open(&config.dir).map_err(directory)?);
         Identity::of(config).check(&config.dir)?;
         let log = LogStore::open(disk.clone(), config.seals.clone())?;
-        let snapshots = Snapshots::open(Arc::new(disk.without_lock()), config.seals.clone());
+        let snapshots = SnapshotStore::open(Arc::new(disk.without_lock()), config.seals.clone());
         let snapshots = Arc::new(snapshots.map_err(StartError::directory(&config.dir))?);
         let publisher = Arc::<Publisher>::default();
-        let machine = Machine::open(publisher.clone(), snapshots.clone()).map_err(StartError::directory(&config.dir))?;
+        let machine = StateMachine::open(publisher.clone(), snapshots.clone()).map_err(StartError::directory(&config.dir))?;
         Ok(Self { log, publisher, snapshots, machine })
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use cluster_state::stored;
+use cluster_state::codec;
 use cluster_types::Entry;
 use openraft::impls::{BoxedErrorSource, InlineBatch, ProgressResponder, leader_id_adv};
 use openraft::vote::RaftLeaderId;
@@ -19,9 +19,9 @@ use crate::raft::propose::Committed;
 /// the result of applying it. Only the runtime differs between platforms; entries, votes and
 /// snapshots have the same types on all of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Types<P = Tokio>(PhantomData<P>);
+pub struct TypeConfig<P = Tokio>(PhantomData<P>);
 
-impl<P: Platform> RaftTypeConfig for Types<P> {
+impl<P: Platform> RaftTypeConfig for TypeConfig<P> {
     type D = Command;
     type R = Reply;
     type NodeId = u64;
@@ -44,15 +44,15 @@ impl<P: Platform> RaftTypeConfig for Types<P> {
 }
 
 /// Identifies a log entry by the leader that wrote it and its index.
-pub type LogId = openraft::type_config::alias::LogIdOf<Types>;
+pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 /// A log entry.
-pub type LogEntry = openraft::type_config::alias::EntryOf<Types>;
+pub type LogEntry = openraft::type_config::alias::EntryOf<TypeConfig>;
 /// A vote, which is marked as committed once its candidate is the leader.
-pub type Vote = openraft::type_config::alias::VoteOf<Types>;
+pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 /// The membership as of a log id.
-pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<Types>;
+pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// The metadata of a snapshot: its last log id and membership.
-pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
+pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 
 /// An encoded [`Entry`]. It is encoded once, when it is proposed, and passes through the log and
 /// the network unchanged.
@@ -66,7 +66,7 @@ impl Command {
     /// Fails if the entry cannot be encoded, which does not happen with our types.
     pub fn encode(entry: &Entry) -> Result<Self, rmp_serde::encode::Error> {
         let mut bytes = Vec::new();
-        stored::write(&mut bytes, entry)?;
+        codec::write(&mut bytes, entry)?;
         // The buffer is long-lived, so drop its excess capacity.
         Ok(Self(bytes.into_boxed_slice().into()))
     }
@@ -76,7 +76,7 @@ impl Command {
     /// # Errors
     /// Fails if another version wrote something that this version does not support.
     pub fn decode(&self) -> Result<Entry, rmp_serde::decode::Error> {
-        stored::read(&self.0)
+        codec::read(&self.0)
     }
 
     /// Returns the encoded size in bytes.
@@ -144,11 +144,11 @@ impl<'de> Deserialize<'de> for Reply {
 
 /// Returns the approximate size of an entry in a message or in the log.
 pub(crate) fn entry_size(entry: &LogEntry) -> usize {
-    const FRAME: usize = 64;
-    FRAME
+    const OVERHEAD_BYTES: usize = 64;
+    OVERHEAD_BYTES
         + match &entry.payload {
             EntryPayload::Blank => 0,
             EntryPayload::Normal(command) => command.size(),
-            EntryPayload::Membership(membership) => FRAME * (1 + membership.nodes().count()),
+            EntryPayload::Membership(membership) => OVERHEAD_BYTES * (1 + membership.nodes().count()),
         }
 }

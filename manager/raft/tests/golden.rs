@@ -3,9 +3,9 @@
 
 use std::fs;
 
-use cluster_raft::{Remains, Seals};
-use cluster_state::{State, stored};
-use cluster_types::{Login, Placement};
+use cluster_raft::{KeySet, RecoveredState};
+use cluster_state::{State, codec};
+use cluster_types::{Placement, RegistryCredentials};
 
 #[test]
 fn the_log_of_each_earlier_version_is_read() {
@@ -14,7 +14,8 @@ fn the_log_of_each_earlier_version_is_read() {
         for file in fs::read_dir(&written).unwrap().map(Result::unwrap) {
             fs::copy(file.path(), dir.path().join(file.file_name())).unwrap();
         }
-        let state = Remains::read(dir.path(), &Seals::default()).unwrap_or_else(|error| panic!("{}: {error:?}", written.display())).state;
+        let state =
+            RecoveredState::read(dir.path(), &KeySet::default()).unwrap_or_else(|error| panic!("{}: {error:?}", written.display())).state;
         assert_eq!(state.check(), Vec::<String>::new());
         let view = state.view();
         let shop = view.services().find(|service| service.spec.name == "shop").unwrap();
@@ -36,12 +37,12 @@ fn the_state_of_each_earlier_version_is_written_as_it_was() {
 fn credential_helpers_and_image_platforms_are_stored_as_they_were() {
     fn reread<T: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> T {
         let bytes = fs::read(cluster_golden::written(name).remove(0)).unwrap();
-        let (value, mut again) = (stored::read(&bytes).unwrap(), Vec::new());
-        stored::write(&mut again, &value).unwrap();
+        let (value, mut again) = (codec::read(&bytes).unwrap(), Vec::new());
+        codec::write(&mut again, &value).unwrap();
         assert_eq!(again, bytes, "{name}");
         value
     }
-    assert_eq!(reread::<Login>("login").helper.as_deref(), Some("ecr-login"));
+    assert_eq!(reread::<RegistryCredentials>("login").helper.as_deref(), Some("ecr-login"));
     assert_eq!(reread::<Placement>("placement").image_platforms[0].arch, "arm64");
 }
 
@@ -52,6 +53,6 @@ fn a_node_timeout_is_stored_with_format_15() {
     let state = State::decode(&bytes).unwrap();
     let view = state.view();
     assert_eq!(view.cluster().unwrap().node_timeout, Some(std::time::Duration::from_secs(45)));
-    assert_eq!(view.format(), cluster_types::Format::SERVERS);
+    assert_eq!(view.format(), cluster_types::FormatVersion::SERVERS);
     assert!(state.encode() == bytes, "{} is written differently now", written.display());
 }

@@ -6,9 +6,9 @@ mod group;
 
 use std::time::{Duration, Instant};
 
-use cluster_raft::{Feed, ProposeError, Raft, StartError, Timing};
+use cluster_raft::{ProposeError, Raft, StartError, StateUpdate, Timing};
 use cluster_types::{Object, RequestId};
-use group::{Group, config, dialled, node, node_id, shows};
+use group::{Group, config, dial_count, node, node_id, wait_for_view};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_elects_and_replicates_to_every_manager() {
@@ -16,7 +16,7 @@ async fn a_group_elects_and_replicates_to_every_manager() {
     let committed = group.propose(&node(1, 0)).await;
     assert_eq!(committed.outcomes, [Ok(())]);
     for manager in &group.managers {
-        shows(manager.raft(), "node 1", |view| view.node(node_id(1)).is_some()).await;
+        wait_for_view(manager.raft(), "node 1", |view| view.node(node_id(1)).is_some()).await;
         assert_eq!(manager.raft().membership().voters.len(), 3);
     }
 }
@@ -34,18 +34,18 @@ async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
     assert_ne!(group.leader().await.id, old);
     group.restart(old).await;
     for manager in &group.managers {
-        shows(manager.raft(), "101 nodes", |view| (0..=100).all(|number| view.node(node_id(number)).is_some())).await;
+        wait_for_view(manager.raft(), "101 nodes", |view| (0..=100).all(|number| view.node(node_id(number)).is_some())).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_process_died_is_replaced_without_waiting_for_its_lease() {
     // With these timeouts, waiting for the lease would exceed the test's timeout.
-    let timing = Timing { election_min: 2 * group::PATIENCE, election_max: 3 * group::PATIENCE, ..Timing::default() };
+    let timing = Timing { election_min: 2 * group::WAIT_TIMEOUT, election_max: 3 * group::WAIT_TIMEOUT, ..Timing::default() };
     let mut group = Group::with(3, timing).await;
     for round in 0..3 {
         let old = group.leader().await.id;
-        group.settle(2 * round).await;
+        group.replicate_to_all(2 * round).await;
         group.kill(old).await;
         group.propose(&node(2 * round + 1, 0)).await;
         assert_ne!(group.leader().await.id, old);
@@ -72,14 +72,14 @@ async fn a_manager_that_is_down_is_called_now_and_then() {
     group.kill(down).await;
     group.propose(&node(1, 0)).await;
     let address = group.manager(down).address;
-    let (before, since) = (dialled(address), Instant::now());
-    while dialled(address) < before + 10 {
+    let (before, since) = (dial_count(address), Instant::now());
+    while dial_count(address) < before + 10 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let each = since.elapsed() / 10;
     assert!(each > Duration::from_millis(20), "its closed port is dialed every {each:?}");
     group.restart(down).await;
-    shows(group.manager(down).raft(), "node 1", |view| view.node(node_id(1)).is_some()).await;
+    wait_for_view(group.manager(down).raft(), "node 1", |view| view.node(node_id(1)).is_some()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,36 +114,36 @@ async fn a_manager_far_behind_and_a_new_one_get_a_snapshot() {
     leader.snapshot_and_purge().await.expect("a snapshot");
     group.propose(&node(300, 0)).await;
     group.restart(behind).await;
-    shows(group.manager(behind).raft(), "301 nodes", |view| view.node_count() == 301).await;
+    wait_for_view(group.manager(behind).raft(), "301 nodes", |view| view.node_count() == 301).await;
 
     // A manager that lost its disk rejoins with a new id.
     let mut lost = group.take(behind);
     group.leader().await.raft().remove(behind).await.expect("removed");
     let renewed = tokio::task::spawn_blocking(move || {
         lost.kill();
-        lost.renew(17);
+        lost.restart_empty(17);
         lost
     });
     group.managers.push(renewed.await.expect("renewed"));
-    group.seat(group.manager(17)).await;
-    shows(group.manager(17).raft(), "301 nodes", |view| view.node_count() == 301).await;
+    group.add_voter(group.manager(17)).await;
+    wait_for_view(group.manager(17).raft(), "301 nodes", |view| view.node_count() == 301).await;
     let ids: Vec<u64> = group.leader().await.raft().membership().voters.iter().map(|member| member.id).collect();
     assert!(ids.contains(&17) && !ids.contains(&behind), "{ids:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_manager_founds_the_group_anew_and_the_old_ones_cannot_disturb_it() {
+async fn a_forced_new_cluster_is_not_disturbed_by_the_old_managers() {
     let mut group = Group::new(3).await;
     for number in 0..50 {
         group.propose(&node(number, 10)).await;
     }
-    group.settle(50).await;
+    group.replicate_to_all(50).await;
     for id in 1..=3 {
         group.kill(id).await;
     }
     let mut alone = Group { managers: vec![group.take(2)] };
     alone = tokio::task::spawn_blocking(move || {
-        alone.managers.iter_mut().for_each(|survivor| survivor.refound(1_000));
+        alone.managers.iter_mut().for_each(|survivor| survivor.force_new_cluster(1_000));
         alone
     })
     .await
@@ -174,13 +174,13 @@ async fn a_request_that_is_proposed_twice_is_applied_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lead_is_handed_on_and_the_old_leader_says_where_it_is() {
+async fn after_a_leadership_transfer_the_old_leader_redirects_to_the_new_one() {
     let group = Group::new(3).await;
     let old = group.leader().await;
     let next = group.managers.iter().find(|manager| manager.id != old.id).expect("a follower");
     let mut leadership = next.raft().leadership();
     old.raft().transfer_leader(next.id).await.expect("asked");
-    tokio::time::timeout(group::PATIENCE, leadership.wait_for(|seen| seen.is_self_and_ready)).await.expect("in time").expect("it runs");
+    tokio::time::timeout(group::WAIT_TIMEOUT, leadership.wait_for(|seen| seen.is_self_and_ready)).await.expect("in time").expect("it runs");
     let mut known = old.raft().leadership();
     known.wait_for(|seen| seen.leader == Some((next.id, next.address))).await.expect("it runs");
     assert_eq!(old.raft().propose(&node(1, 0)).await, Err(ProposeError::NotLeader { leader: Some(next.address) }));
@@ -190,7 +190,7 @@ async fn the_lead_is_handed_on_and_the_old_leader_says_where_it_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_that_is_alone_keeps_the_lead_that_it_would_hand_over() {
     let group = Group::new(1).await;
-    group.leader().await.raft().hand_over().await.expect("it runs");
+    group.leader().await.raft().hand_over_leadership().await.expect("it runs");
     group.propose(&node(1, 0)).await;
 }
 
@@ -221,7 +221,7 @@ async fn a_subscriber_sees_every_event_once_and_in_order() {
     }
     let mut seen = Vec::new();
     while seen.len() < 20 {
-        let Some(Feed::Applied(applied)) = feed.next().await else { panic!("no gap is expected") };
+        let Some(StateUpdate::Applied(applied)) = feed.next().await else { panic!("no gap is expected") };
         assert!(applied.index > view.index());
         for event in &applied.events {
             let Object::Node(node) = &event.object else { panic!("only nodes are created") };
@@ -255,13 +255,13 @@ async fn a_manager_whose_disk_was_set_back_stops_nobody_else() {
     let mut group = Group::new(3).await;
     let leader = group.leader().await.id;
     let rolled = (1..=3).find(|id| *id != leader).expect("a follower");
-    group.settle(0).await;
+    group.replicate_to_all(0).await;
     group.kill(rolled).await;
     let mut manager = group.take(rolled);
     let backup = manager.backup();
     group.managers.push(manager);
     group.restart(rolled).await;
-    group.settle(1).await;
+    group.replicate_to_all(1).await;
     group.kill(rolled).await;
     manager = group.take(rolled);
     manager.dir = backup;
@@ -299,6 +299,6 @@ async fn a_manager_that_came_back_behind_does_not_keep_the_other_from_being_elec
         group.propose(&node(number, 0)).await;
         group.restart(leader).await;
         number += 1;
-        group.settle(number).await;
+        group.replicate_to_all(number).await;
     }
 }

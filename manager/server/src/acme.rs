@@ -4,43 +4,43 @@
 //! Each step of an order is committed to the log before the next one starts, so that a new leader
 //! can continue the same order.
 
-mod authority;
 pub(crate) mod bundle;
-mod check;
+mod client;
 mod dns;
 mod order;
+mod preflight;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::ApiError;
-use cluster_decide::certificates::{self, Chore, Fault};
+use cluster_decide::certificates::{self, CertificateAction, OrderFailure};
 use cluster_decide::routes;
-use cluster_raft::Feed;
-use cluster_types::{Author, Certificate, Change, Content, Event, Named, NamedKind, ObjectKey, Version};
+use cluster_raft::StateUpdate;
+use cluster_types::{Author, Certificate, Change, Event, Named, NamedContent, NamedKind, ObjectKey, Version};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
-pub(crate) use self::authority::reach;
+pub(crate) use self::client::check_reachable;
 use crate::core::Core;
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// The maximum number of certificates that are processed concurrently.
-const AT_ONCE: usize = 8;
+const MAX_CONCURRENT_JOBS: usize = 8;
 /// The maximum time between scans, because the wall clock may be changed while the leader sleeps.
-const LONGEST_SLEEP: Duration = Duration::from_secs(600);
+const MAX_SLEEP: Duration = Duration::from_secs(600);
 /// The minimum time between scans of all routes. The delay after a failed write to the log is a
 /// multiple of it.
-const BREATH: Duration = Duration::from_millis(250);
+const MIN_SCAN_INTERVAL: Duration = Duration::from_millis(250);
 /// The overall timeout of one attempt to obtain a certificate.
-const PATIENCE: Duration = Duration::from_secs(900);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The kind of failure of an attempt, and a message for users.
-struct Failed(Fault, String);
+struct AttemptError(OrderFailure, String);
 
 /// The work on the certificate for one domain name.
-struct Case<'a> {
+struct CertificateJob<'a> {
     core: &'a Core,
     name: String,
     /// The certificate object as this job last read or wrote it. A concurrent change to it aborts
@@ -54,23 +54,25 @@ pub(crate) async fn run(core: &Core) {
     let (mut cases, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
         let ((view, mut feed), now) = (core.raft.subscribe(), core.clock.wall());
-        let mut sleep = LONGEST_SLEEP;
-        for (at, name, chore) in certificates::agenda(&view, now) {
+        let mut sleep = MAX_SLEEP;
+        for (at, name, chore) in certificates::scheduled_actions(&view, now) {
             if at > now {
                 sleep = sleep.min(at.since(now));
-            } else if busy.len() < AT_ONCE && busy.insert(name.clone()) {
+            } else if busy.len() < MAX_CONCURRENT_JOBS && busy.insert(name.clone()) {
                 let known = view.named_by_name(NamedKind::Certificate, &name).cloned();
                 let certificate = known.as_ref().and_then(|named| named.content.certificate()).cloned().unwrap_or_default();
-                cases.push(Case { core, name, known, certificate }.attend(chore));
+                cases.push(CertificateJob { core, name, known, certificate }.run(chore));
             }
         }
-        let news = async { while matches!(feed.next().await, Some(Feed::Applied(applied)) if !applied.events.iter().any(matters)) {} };
+        let news = async {
+            while matches!(feed.next().await, Some(StateUpdate::Applied(applied)) if !applied.events.iter().any(affects_certificates)) {}
+        };
         tokio::select! {
             Some(name) = cases.next() => drop(busy.remove(&name)),
             _ = tokio::time::timeout(sleep, news) => {}
         }
         // With thousands of names, a scan is too expensive to repeat after every job.
-        let mut breath = std::pin::pin!(tokio::time::sleep(BREATH));
+        let mut breath = std::pin::pin!(tokio::time::sleep(MIN_SCAN_INTERVAL));
         loop {
             tokio::select! {
                 Some(name) = cases.next() => drop(busy.remove(&name)),
@@ -80,61 +82,61 @@ pub(crate) async fn run(core: &Core) {
     }
 }
 
-fn matters(event: &Event) -> bool {
+fn affects_certificates(event: &Event) -> bool {
     let kind = event.object.object().map(|named| named.content.kind());
     matches!(kind, Some(NamedKind::Certificate | NamedKind::Issuer)) || routes::are_changed_by(event)
 }
 
-impl Case<'_> {
+impl CertificateJob<'_> {
     /// Performs the action, and returns the job's domain name.
-    async fn attend(mut self, chore: Chore) -> String {
+    async fn run(mut self, chore: CertificateAction) -> String {
         let written = match chore {
-            Chore::Order => self.try_once().await,
-            Chore::Ask => self.ask().await,
-            Chore::Forget => self.forget().await,
+            CertificateAction::Order => self.try_once().await,
+            CertificateAction::Ask => self.fetch_renewal_info().await,
+            CertificateAction::Forget => self.remove().await,
         };
         if let Err(error) = written {
             tracing::warn!(name = self.name, %error, "failed to store the result of a certificate action");
-            tokio::time::sleep(20 * BREATH).await;
+            tokio::time::sleep(20 * MIN_SCAN_INTERVAL).await;
         }
         self.name
     }
 
     async fn try_once(&mut self) -> Result<(), ApiError> {
         let issuer = certificates::issuer(&self.core.raft.view(), &self.certificate, self.core.clock.wall());
-        let tried = tokio::time::timeout(PATIENCE, self.obtain(&issuer)).await;
-        match tried.unwrap_or_else(|_| Err(Failed::passing("timed out waiting for the ACME server to complete the order"))) {
+        let tried = tokio::time::timeout(ATTEMPT_TIMEOUT, self.obtain(&issuer)).await;
+        match tried.unwrap_or_else(|_| Err(AttemptError::transient("timed out waiting for the ACME server to complete the order"))) {
             Ok(issued) => {
                 tracing::info!(name = self.name, issuer = issuer.directory, "obtained a certificate");
                 self.certificate = Certificate { issued: Some(issued), order: None, setback: None, proof: self.certificate.proof };
             }
-            Err(Failed(fault, why)) => {
+            Err(AttemptError(fault, why)) => {
                 tracing::warn!(name = self.name, issuer = issuer.directory, why, "failed to obtain a certificate");
-                if why == authority::FORGOTTEN {
-                    authority::forget(self.core, &issuer).await?;
+                if why == client::ACCOUNT_NOT_FOUND {
+                    client::discard_account(self.core, &issuer).await?;
                 }
-                certificates::set_back(&mut self.certificate, &issuer, (fault, &why), self.core.clock.wall());
+                certificates::record_failure(&mut self.certificate, &issuer, (fault, &why), self.core.clock.wall());
             }
         }
         self.save().await.map(drop)
     }
 
-    async fn ask(&mut self) -> Result<(), ApiError> {
+    async fn fetch_renewal_info(&mut self) -> Result<(), ApiError> {
         if let Some(issued) = &mut self.certificate.issued {
-            authority::advise(self.core, issued).await;
+            client::update_renewal_info(self.core, issued).await;
         }
         self.save().await.map(drop)
     }
 
-    async fn forget(&self) -> Result<(), ApiError> {
+    async fn remove(&self) -> Result<(), ApiError> {
         let remove = self.known.iter().map(|named| Change::Remove { key: ObjectKey::Named(named.id), expect: Some(named.meta.version) });
-        self.core.propose(Key::random(), remove.collect()).await.map(drop)
+        self.core.propose(IdempotencyKey::random(), remove.collect()).await.map(drop)
     }
 
     /// Stores the certificate's current state and returns its new version.
     async fn save(&mut self) -> Result<Version, ApiError> {
-        let content = Content::Certificate(self.certificate.clone().into());
-        let named = self.core.keep(Key::random(), self.known.as_deref(), &self.name, author(), content).await?;
+        let content = NamedContent::Certificate(self.certificate.clone().into());
+        let named = self.core.upsert_named(IdempotencyKey::random(), self.known.as_deref(), &self.name, author(), content).await?;
         Ok(self.known.insert(named).meta.version)
     }
 }
@@ -143,18 +145,18 @@ fn author() -> Author {
     Author { by: "acme".to_owned(), message: String::new() }
 }
 
-impl Failed {
-    fn passing(why: impl ToString) -> Self {
-        Self(Fault::Passing, why.to_string())
+impl AttemptError {
+    fn transient(why: impl ToString) -> Self {
+        Self(OrderFailure::Transient, why.to_string())
     }
 
     fn refused(why: impl ToString) -> Self {
-        Self(Fault::Refused, why.to_string())
+        Self(OrderFailure::Refused, why.to_string())
     }
 }
 
-impl From<ApiError> for Failed {
+impl From<ApiError> for AttemptError {
     fn from(error: ApiError) -> Self {
-        Self::passing(error)
+        Self::transient(error)
     }
 }

@@ -10,12 +10,12 @@ mod root;
 mod service;
 mod token;
 
-pub use certificate::{NodeCertificate, key_and_request};
-pub(crate) use probe::Probes;
-pub use root::{digest, make_root};
+pub use certificate::{NodeCertificate, generate_key_and_csr};
+pub(crate) use probe::ProbeHandler;
+pub use root::{digest, generate_root};
 pub(crate) use service::CaService;
-pub use service::certify_own;
-pub use token::{TokenRefused, join_secret, join_token};
+pub use service::issue_own_certificate;
+pub use token::{JoinTokenError, join_secret, join_token};
 
 /// An error from issuing a certificate.
 #[derive(Debug, thiserror::Error)]

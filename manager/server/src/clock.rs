@@ -7,7 +7,7 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cluster_types::{Moment, Steady, Timestamp};
+use cluster_types::{ClockReading, MonotonicClock, Timestamp};
 
 /// The manager's source of time.
 pub trait Clock: Send + Sync + 'static {
@@ -15,7 +15,7 @@ pub trait Clock: Send + Sync + 'static {
     fn now(&self) -> Timestamp;
     /// Advances the clock to another manager's timestamp if that is later, so that cluster time
     /// does not go backward when the leader changes.
-    fn reach(&self, at: Timestamp);
+    fn advance_to(&self, at: Timestamp);
     /// Returns the wall-clock time, which is used for certificates.
     fn wall(&self) -> Timestamp;
 }
@@ -24,37 +24,37 @@ pub trait Clock: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct SystemClock {
     begun: Instant,
-    steady: Mutex<Steady>,
+    steady: Mutex<MonotonicClock>,
 }
 
 impl Default for SystemClock {
     fn default() -> Self {
-        Self { begun: Instant::now(), steady: Mutex::new(Steady::begin(Moment { running: Duration::ZERO, wall: wall() })) }
+        Self { begun: Instant::now(), steady: Mutex::new(MonotonicClock::new(ClockReading { running: Duration::ZERO, wall: wall() })) }
     }
 }
 
 impl SystemClock {
     /// Locks the clock state and samples the host's clocks. Sampling under the lock keeps the
     /// readings in order.
-    fn at_present(&self) -> (MutexGuard<'_, Steady>, Moment) {
+    fn lock_and_sample(&self) -> (MutexGuard<'_, MonotonicClock>, ClockReading) {
         let steady = self.steady.lock().unwrap_or_else(PoisonError::into_inner);
-        (steady, Moment { running: self.begun.elapsed(), wall: wall() })
+        (steady, ClockReading { running: self.begun.elapsed(), wall: wall() })
     }
 }
 
 impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
-        let (mut steady, now) = self.at_present();
+        let (mut steady, now) = self.lock_and_sample();
         steady.read(now)
     }
 
-    fn reach(&self, at: Timestamp) {
-        let (mut steady, now) = self.at_present();
-        steady.reach(at, now);
+    fn advance_to(&self, at: Timestamp) {
+        let (mut steady, now) = self.lock_and_sample();
+        steady.advance_to(at, now);
     }
 
     fn wall(&self) -> Timestamp {
-        Timestamp::of(wall())
+        Timestamp::from_unix(wall())
     }
 }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SystemClock};
 use crate::prober::Prober;
-use crate::tags::Tags;
+use crate::tag_resolver::TagResolver;
 
 /// The default validity period of node certificates: 90 days, as in Swarm.
-const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
+const DEFAULT_CERTIFICATE_LIFETIME: Duration = Duration::from_secs(90 * 86_400);
 
 /// The configuration of a manager.
 #[derive(Clone)]
@@ -23,12 +23,12 @@ pub struct ManagerConfig {
     /// Probes the overlay network for joining nodes. If `None`, nodes join without a probe.
     pub prober: Option<Arc<dyn Prober>>,
     /// Resolves image tags to digests. If `None`, service images are not pinned.
-    pub tags: Option<Arc<dyn Tags>>,
+    pub tags: Option<Arc<dyn TagResolver>>,
 }
 
 impl Default for ManagerConfig {
     fn default() -> Self {
         let clock = Arc::new(SystemClock::default());
-        Self { certificate_lifetime: CERTIFICATE_LIFETIME, clock, search: Duration::ZERO, prober: None, tags: None }
+        Self { certificate_lifetime: DEFAULT_CERTIFICATE_LIFETIME, clock, search: Duration::ZERO, prober: None, tags: None }
     }
 }

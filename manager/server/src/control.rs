@@ -6,10 +6,11 @@
 //! There is one submodule per resource.
 
 mod backup;
-mod by;
+mod caller;
 mod certificate;
 mod cluster;
 mod conflicts;
+mod connect_back;
 mod events;
 mod explain;
 mod image_volumes;
@@ -26,47 +27,46 @@ mod reference;
 mod routing;
 mod service;
 mod stack;
-mod summon;
 mod task;
 mod token;
 mod usage;
-mod value;
+mod versioned_file;
 mod volume;
 mod watch;
 
 use std::sync::Arc;
 
 use cluster_api::pb::control_server::Control;
-use cluster_api::place::OLD;
+use cluster_api::rpc_routing::STALE_HEADER;
 use cluster_api::{ApiError, Caller, pb};
 use futures::stream::BoxStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
-use self::by::By;
-use self::volume::moving::{self, Moves};
-use crate::chronicle::Chronicle;
+use self::caller::Requester;
+use self::volume::migration::{self, ActiveMoves};
 use crate::core::{Core, Freshness};
-use crate::logs::Broker;
+use crate::event_history::EventHistory;
+use crate::logs::LogBroker;
 use crate::relay::{self, Relay};
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// The control service of one manager.
 #[derive(Clone)]
 pub(crate) struct ControlService {
     pub(crate) core: Arc<Core>,
-    pub(crate) logs: Arc<Broker>,
+    pub(crate) logs: Arc<LogBroker>,
     pub(crate) relay: Arc<Relay>,
-    pub(crate) chronicle: Arc<Chronicle>,
-    pub(crate) moves: Arc<Moves>,
+    pub(crate) chronicle: Arc<EventHistory>,
+    pub(crate) moves: Arc<ActiveMoves>,
 }
 
 /// Builds a response, and marks it if it may be stale.
-fn answer<T>((message, freshness): (T, Freshness)) -> Response<T> {
+fn response_with_freshness<T>((message, freshness): (T, Freshness)) -> Response<T> {
     let mut response = Response::new(message);
     match freshness {
         Freshness::Current => {}
-        Freshness::Stale => drop(response.metadata_mut().insert(OLD, MetadataValue::from_static("true"))),
+        Freshness::Stale => drop(response.metadata_mut().insert(STALE_HEADER, MetadataValue::from_static("true"))),
     }
     response
 }
@@ -75,7 +75,7 @@ fn answer<T>((message, freshness): (T, Freshness)) -> Response<T> {
 /// the audit log together with its caller.
 macro_rules! read {
     ($self:ident, $function:path, $request:ident) => {
-        Ok(answer($function(&$self.core, $request.into_inner()).await.map_err(Status::from)?))
+        Ok(response_with_freshness($function(&$self.core, $request.into_inner()).await.map_err(Status::from)?))
     };
 }
 macro_rules! write {
@@ -91,7 +91,7 @@ macro_rules! write_by {
 }
 macro_rules! audited {
     ($self:ident, $request:ident, $method:literal, $key:ident, $by:ident, $work:expr) => {{
-        let ($key, $by) = (Key::of($method, &$request), By::of(&$self.core, &$request)?);
+        let ($key, $by) = (IdempotencyKey::of($method, &$request), Requester::of(&$self.core, &$request)?);
         let caller = $by.to_string();
         let outcome = $work.await;
         let error = outcome.as_ref().err().map(tracing::field::display);
@@ -121,8 +121,8 @@ impl Control for ControlService {
     type BackupStream = BoxStream<'static, Result<pb::BackupResponse, Status>>;
 
     async fn backup(&self, request: Request<pb::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        tracing::info!(target: "audit", method = "Backup", caller = %By::of(&self.core, &request)?, "control");
-        Ok(answer(backup::take(&self.core).await?))
+        tracing::info!(target: "audit", method = "Backup", caller = %Requester::of(&self.core, &request)?, "control");
+        Ok(response_with_freshness(backup::take(&self.core).await?))
     }
 
     async fn list_nodes(&self, request: Request<pb::ListNodesRequest>) -> Result<Response<pb::ListNodesResponse>, Status> {
@@ -245,23 +245,23 @@ impl Control for ControlService {
     }
 
     async fn create_value(&self, request: Request<pb::CreateValueRequest>) -> Result<Response<pb::CreateValueResponse>, Status> {
-        write_by!(self, value::create, request, "CreateValue")
+        write_by!(self, versioned_file::create, request, "CreateValue")
     }
 
     async fn write_value(&self, request: Request<pb::WriteValueRequest>) -> Result<Response<pb::WriteValueResponse>, Status> {
-        write_by!(self, value::write, request, "WriteValue")
+        write_by!(self, versioned_file::write, request, "WriteValue")
     }
 
     async fn remove_value(&self, request: Request<pb::RemoveValueRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        write!(self, value::remove, request, "RemoveValue")
+        write!(self, versioned_file::remove, request, "RemoveValue")
     }
 
     async fn list_values(&self, request: Request<pb::ListValuesRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
-        read!(self, value::list, request)
+        read!(self, versioned_file::list, request)
     }
 
     async fn read_config(&self, request: Request<pb::ReadConfigRequest>) -> Result<Response<pb::ReadConfigResponse>, Status> {
-        read!(self, value::read, request)
+        read!(self, versioned_file::read, request)
     }
 
     async fn create_volume(&self, request: Request<pb::CreateVolumeRequest>) -> Result<Response<pb::CreateVolumeResponse>, Status> {
@@ -276,13 +276,13 @@ impl Control for ControlService {
         read!(self, volume::list, request)
     }
 
-    type MoveVolumesStream = moving::Heard;
+    type MoveVolumesStream = migration::ProgressStream;
 
     async fn move_volumes(&self, request: Request<pb::MoveVolumesRequest>) -> Result<Response<Self::MoveVolumesStream>, Status> {
-        let by = By::of(&self.core, &request)?;
+        let by = Requester::of(&self.core, &request)?;
         let request = request.into_inner();
         tracing::info!(target: "audit", method = "MoveVolumes", caller = %by, volumes = ?request.references, node = request.node, "control");
-        Ok(Response::new(moving::open(self, request).await?))
+        Ok(Response::new(migration::open(self, request).await?))
     }
 
     async fn list_tasks(&self, request: Request<pb::ListTasksRequest>) -> Result<Response<pb::ListTasksResponse>, Status> {
@@ -295,10 +295,10 @@ impl Control for ControlService {
         Ok(Response::new(watch::open(&self.core, &request.into_inner()).await?))
     }
 
-    type EventsStream = events::Read;
+    type EventsStream = events::EventStream;
 
     async fn events(&self, request: Request<pb::EventsRequest>) -> Result<Response<Self::EventsStream>, Status> {
-        Ok(answer(events::open(&self.core, &self.chronicle, request.into_inner()).await?))
+        Ok(response_with_freshness(events::open(&self.core, &self.chronicle, request.into_inner()).await?))
     }
 
     type LogsStream = BoxStream<'static, Result<pb::LogsResponse, Status>>;
@@ -316,28 +316,28 @@ impl Control for ControlService {
     type RelayStream = BoxStream<'static, Result<pb::FromNode, Status>>;
 
     async fn relay(&self, request: Request<Streaming<pb::ToNode>>) -> Result<Response<Self::RelayStream>, Status> {
-        let caller = Caller::of(&request)?;
-        let summon = async |id: &str, errand| summon::by_leader(self, caller, id, errand).await;
+        let caller = Caller::from_request(&request)?;
+        let summon = async |id: &str, errand| connect_back::request_via_leader(self, caller, id, errand).await;
         Ok(Response::new(relay::open(&self.core, &self.relay, request.into_inner(), summon).await?))
     }
 
     async fn summon(&self, request: Request<pb::SummonRequest>) -> Result<Response<pb::SummonResponse>, Status> {
-        let by = By::of(&self.core, &request)?;
+        let by = Requester::of(&self.core, &request)?;
         let request = request.into_inner();
         let reference = request.errand.as_ref().map(|errand| errand.reference.as_str()).unwrap_or_default();
         tracing::info!(target: "audit", method = "Summon", caller = %by, reference, "control");
-        Ok(Response::new(summon::summon(&self.core, &by, request).await?))
+        Ok(Response::new(connect_back::request_connect_back(&self.core, &by, request).await?))
     }
 }
 
 impl ControlService {
     /// Cleans up after volume moves until the future is dropped. Runs on the leader.
-    pub(crate) async fn tidy_volumes(&self) {
-        moving::tidy(self).await;
+    pub(crate) async fn clean_up_volumes(&self) {
+        migration::run_cleanup(self).await;
     }
 }
 
 /// Returns the value of a required field, or an error if it is missing.
-pub(crate) fn needed<T>(field: &str, value: Option<T>) -> Result<T, ApiError> {
+pub(crate) fn required<T>(field: &str, value: Option<T>) -> Result<T, ApiError> {
     value.ok_or_else(|| cluster_api::FieldError::new(field, "is missing").into())
 }

@@ -2,40 +2,40 @@
 //! sessions. It also has the operations that they all need: reading the state, proposing changes
 //! and finding the leader.
 
-mod leading;
+mod leadership;
 mod managers;
+mod no_leader_cache;
 mod proposing;
-mod succession;
-mod vain;
+mod recovery_check;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cluster_api::guard::Standing;
+use cluster_api::authz::CallerStatus;
 use cluster_api::{ApiError, Credentials, Identity, tls};
-use cluster_decide::ahead::Ahead;
+use cluster_decide::prefetch::PrefetchPlan;
 use cluster_raft::Raft;
 use cluster_state::View;
 use cluster_types::{Cluster, NodeId};
 use tonic::transport::Channel;
 
-pub(crate) use leading::{Leader, Term};
-pub(crate) use managers::{Managers, manager_addresses};
+pub(crate) use leadership::{LeaderLocation, LeaderTerm};
+pub(crate) use managers::{ManagerPresence, manager_addresses};
 
 use crate::clock::Clock;
 use crate::config::ManagerConfig;
-use crate::looks::Looks;
-use crate::questions::Questions;
-use crate::reports::Reports;
+use crate::pending_requests::PendingRequests;
+use crate::reports::ReportQueue;
 use crate::sessions::Sessions;
-use crate::tags::Tags;
+use crate::tag_resolver::TagResolver;
+use crate::view_rounds::ViewRounds;
 
 /// How long a quorum may take to confirm that this manager is still the leader.
-const BARRIER: Duration = Duration::from_millis(800);
+const BARRIER_TIMEOUT: Duration = Duration::from_millis(800);
 /// The maximum number of cached channels to other managers.
-const CHANNELS: usize = 64;
+const MAX_CACHED_CHANNELS: usize = 64;
 
 /// The shared state of one manager.
 pub(crate) struct Core {
@@ -48,10 +48,10 @@ pub(crate) struct Core {
     /// See [`ManagerConfig`].
     pub(crate) search: Duration,
     pub(crate) sessions: Sessions,
-    pub(crate) looks: Looks,
-    ahead: Mutex<Ahead>,
-    pub(crate) reports: Reports,
-    pub(crate) questions: Questions,
+    pub(crate) looks: ViewRounds,
+    ahead: Mutex<PrefetchPlan>,
+    pub(crate) reports: ReportQueue,
+    pub(crate) questions: PendingRequests,
     /// Serializes the planning and deployment of stacks.
     pub(crate) deploys: tokio::sync::Mutex<()>,
     /// Serializes the creation of ACME accounts, because all certificate jobs need the account at
@@ -62,11 +62,11 @@ pub(crate) struct Core {
     /// it.
     pub(crate) adoptions: [tokio::sync::Mutex<()>; 16],
     /// Resolves image tags. If `None`, tags are not pinned.
-    pub(crate) tags: Option<Arc<dyn Tags>>,
+    pub(crate) tags: Option<Arc<dyn TagResolver>>,
     /// Whether a later recovery of the cluster has superseded this manager's group.
-    successor: succession::Successor,
-    leading: leading::Leading,
-    vain: vain::Vain,
+    successor: recovery_check::RecoveryWatch,
+    leading: leadership::CurrentTerm,
+    vain: no_leader_cache::NoLeaderCache,
     channels: Mutex<BTreeMap<SocketAddr, Channel>>,
 }
 
@@ -93,20 +93,20 @@ impl Core {
             adoptions: Default::default(),
             tags: config.tags,
             sessions: Sessions::default(),
-            looks: Looks::default(),
+            looks: ViewRounds::default(),
             ahead: Mutex::default(),
-            reports: Reports::default(),
-            questions: Questions::default(),
-            successor: succession::Successor::default(),
-            leading: leading::Leading::default(),
-            vain: vain::Vain::default(),
+            reports: ReportQueue::default(),
+            questions: PendingRequests::default(),
+            successor: recovery_check::RecoveryWatch::default(),
+            leading: leadership::CurrentTerm::default(),
+            vain: no_leader_cache::NoLeaderCache::default(),
             channels: Mutex::default(),
         }
     }
 
     /// Locks the set of images for nodes to prefetch, as of the last routed event. The guard must
     /// not be held across an await.
-    pub(crate) fn ahead(&self) -> MutexGuard<'_, Ahead> {
+    pub(crate) fn prefetch(&self) -> MutexGuard<'_, PrefetchPlan> {
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -121,15 +121,15 @@ impl Core {
 
     /// Reads the state with a quorum, for requests that will change it.
     pub(crate) async fn read_current(&self) -> Result<Arc<View>, ApiError> {
-        let refused = match tokio::time::timeout(self.patience(BARRIER), self.raft.barrier()).await {
+        let refused = match tokio::time::timeout(self.leader_timeout(BARRIER_TIMEOUT), self.raft.barrier()).await {
             Ok(Ok(_)) => {
-                self.not_in_vain();
+                self.clear_no_leader();
                 return Ok(self.raft.view());
             }
-            Ok(Err(error)) => self.refused(error).await,
-            Err(_) => self.no_leader().await,
+            Ok(Err(error)) => self.propose_error(error).await,
+            Err(_) => self.no_leader_error().await,
         };
-        self.waited_in_vain();
+        self.record_no_leader();
         Err(refused)
     }
 
@@ -140,7 +140,7 @@ impl Core {
             return Ok(channel.clone());
         }
         let channel = tls::connect(&address.to_string(), &self.credentials).map_err(|error| ApiError::internal(error.to_string()))?;
-        if channels.len() >= CHANNELS {
+        if channels.len() >= MAX_CACHED_CHANNELS {
             channels.clear();
         }
         channels.insert(address, channel.clone());
@@ -154,22 +154,24 @@ impl Core {
     ///
     /// An expired certificate is accepted only if it is the last one that the node used. This works
     /// however long the cluster was down, and makes old copies of a key useless.
-    pub(crate) fn standing(&self, node: NodeId, shown: Option<&Identity>) -> Standing {
+    pub(crate) fn caller_status(&self, node: NodeId, shown: Option<&Identity>) -> CallerStatus {
         let view = self.raft.view();
         let known = view.node(node);
         let newer = shown.is_none_or(|certificate| certificate.edition > view.edition()) || view.cluster().is_none();
         let is_ahead = newer && self.term().is_none();
         match known.map(|node| node.role()) {
-            _ if view.was_removed(node) => Standing::Removed,
-            _ if known.zip(shown).is_some_and(|(node, certificate)| certificate.is_outlived(node.status.certified)) => Standing::Outlived,
-            known if is_ahead => Standing::Ahead(known),
-            Some(known) => Standing::Member(known),
-            None => Standing::Removed,
+            _ if view.was_removed(node) => CallerStatus::Removed,
+            _ if known.zip(shown).is_some_and(|(node, certificate)| certificate.is_superseded(node.status.certified)) => {
+                CallerStatus::Superseded
+            }
+            known if is_ahead => CallerStatus::NewerCertificate(known),
+            Some(known) => CallerStatus::Member(known),
+            None => CallerStatus::Removed,
         }
     }
 }
 
 /// Returns the cluster object. Every manager has it once it has applied the first entry.
-pub(crate) fn in_cluster(view: &View) -> Result<&Arc<Cluster>, ApiError> {
+pub(crate) fn require_cluster(view: &View) -> Result<&Arc<Cluster>, ApiError> {
     view.cluster().ok_or_else(|| ApiError::unavailable("this manager has not yet received the cluster's state; try again in a moment"))
 }

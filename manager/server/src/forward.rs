@@ -12,15 +12,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_api::caller::FORWARDED;
-use cluster_api::guard::STRANGERS_BYTES;
+use cluster_api::authz::MAX_ANONYMOUS_REQUEST_BYTES;
+use cluster_api::caller::FORWARDED_HEADER;
 use cluster_api::pb::GetRootRequest;
 use cluster_api::pb::ca_client::CaClient;
-use cluster_api::place::{Place, place};
+use cluster_api::rpc_routing::{RpcTarget, rpc_target};
 use cluster_api::status::{self, code};
-use cluster_api::{ApiError, Caller, Kind};
-use cluster_types::bytes::print_bytes;
-use cluster_types::limits::MESSAGE_BYTES;
+use cluster_api::{ApiError, ApiErrorKind, Caller};
+use cluster_types::bytes::format_bytes;
+use cluster_types::limits::MAX_MESSAGE_BYTES;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -31,27 +31,27 @@ use tonic::server::NamedService;
 use tonic::transport::Channel;
 use tower::Service;
 
-use crate::core::{Core, Leader};
-use crate::request::{Key, REQUEST_HEADER};
+use crate::core::{Core, LeaderLocation};
+use crate::request::{IdempotencyKey, REQUEST_HEADER};
 
 /// How long a request waits for a leader. Including the last attempt, it ends within 2 s.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The delay between attempts while the leadership does not change.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the leader may take to start responding before it is assumed to be frozen or
 /// partitioned.
-const TRY: Duration = Duration::from_millis(1_500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The attempt timeout for methods that wait for other managers.
-const LONG_TRY: Duration = Duration::from_secs(15);
+const LONG_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The methods during which the leader may wait for an external registry. They get
 /// [`LONG_ATTEMPT_TIMEOUT`] as long as the leader responds to probes.
-const USING_REGISTRIES: [&str; 6] = ["CreateService", "UpdateService", "PreviewService", "DeployStack", "SetLogin", "AdoptImage"];
+const REGISTRY_METHODS: [&str; 6] = ["CreateService", "UpdateService", "PreviewService", "DeployStack", "SetLogin", "AdoptImage"];
 /// The header that marks a forwarded request, which is never forwarded again.
-const HOP: &str = "cluster-hop";
+const HOP_HEADER: &str = "cluster-hop";
 /// The timeout for receiving the request body.
-const READING: Duration = Duration::from_secs(10);
+const BODY_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The message limit plus the five-byte gRPC frame header.
-const BODY_BYTES: usize = MESSAGE_BYTES + 5;
+const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES + 5;
 
 /// Middleware that adds forwarding to a generated gRPC server.
 #[derive(Clone)]
@@ -84,14 +84,14 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let place = place(request.uri().path());
-        if place == Place::Here {
+        let place = rpc_target(request.uri().path());
+        if place == RpcTarget::Here {
             return Box::pin(self.inner.call(request));
         }
         let (inner, core) = (self.inner.clone(), Arc::clone(&self.core));
         Box::pin(async move {
-            let answer = match Held::hold(request).await {
-                Ok(held) => held.bring(place, &core, inner).await,
+            let answer = match BufferedRequest::read(request).await {
+                Ok(held) => held.send_with_retries(place, &core, inner).await,
                 Err(status) => Err(status),
             };
             Ok(answer.unwrap_or_else(Status::into_http))
@@ -100,83 +100,86 @@ where
 }
 
 /// A fully buffered request, which can be retried.
-struct Held {
+struct BufferedRequest {
     head: http::request::Parts,
     body: Bytes,
 }
 
-impl Held {
+impl BufferedRequest {
     /// Reads the whole request, and adds an idempotency key if it has none.
-    async fn hold(request: Request<Body>) -> Result<Self, Status> {
+    async fn read(request: Request<Body>) -> Result<Self, Status> {
         let (mut head, body) = request.into_parts();
-        let reading = tokio::time::timeout(READING, Limited::new(body, BODY_BYTES).collect());
-        let body =
-            reading.await.map_err(|_| Status::deadline_exceeded(format!("the request was not received within {} s", READING.as_secs())))?;
-        let body = body.map_err(|error| unread(error.as_ref()))?.to_bytes();
+        let reading = tokio::time::timeout(BODY_READ_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect());
+        let body = reading
+            .await
+            .map_err(|_| Status::deadline_exceeded(format!("the request was not received within {} s", BODY_READ_TIMEOUT.as_secs())))?;
+        let body = body.map_err(|error| body_error(error.as_ref()))?.to_bytes();
         if !head.headers.contains_key(REQUEST_HEADER) {
-            let key = HeaderValue::from_str(&Key::random().request().to_string());
+            let key = HeaderValue::from_str(&IdempotencyKey::random().request().to_string());
             head.headers.insert(REQUEST_HEADER, key.map_err(|error| Status::internal(error.to_string()))?);
         }
         Ok(Self { head, body })
     }
 
     /// Sends the request to the leader, retrying until it responds or the time is up.
-    async fn bring<S>(self, place: Place, core: &Arc<Core>, inner: S) -> Result<Response<Body>, Status>
+    async fn send_with_retries<S>(self, place: RpcTarget, core: &Arc<Core>, inner: S) -> Result<Response<Body>, Status>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
     {
-        let hopped = self.head.headers.contains_key(HOP);
-        let until = Instant::now() + core.patience(PATIENCE);
+        let hopped = self.head.headers.contains_key(HOP_HEADER);
+        let until = Instant::now() + core.leader_timeout(LEADER_WAIT_TIMEOUT);
         let mut leadership = core.raft.leadership();
         loop {
             match core.leader() {
-                Leader::Here => {
+                LeaderLocation::Here => {
                     let answer = call_here(inner.clone(), self.request()).await;
-                    if !lost_leader(&answer) {
+                    if !is_not_leader_response(&answer) {
                         return Ok(answer);
                     }
                 }
-                Leader::At(address) if !hopped => match self.pass_on(place, core, address).await {
-                    Ok(answer) if !lost_leader(&answer) => return Ok(answer),
+                LeaderLocation::At(address) if !hopped => match self.forward_to(place, core, address).await {
+                    Ok(answer) if !is_not_leader_response(&answer) => return Ok(answer),
                     Ok(_) => {}
                     Err(error) => tracing::debug!(%address, %error, "failed to forward a request to the leader"),
                 },
-                Leader::At(_) | Leader::Nobody => {}
+                LeaderLocation::At(_) | LeaderLocation::Unknown => {}
             }
             if hopped || Instant::now() >= until {
-                core.waited_in_vain();
+                core.record_no_leader();
                 return self.without_leader(place, core, inner).await;
             }
             // Retry when the leadership changes, or after the interval with the same leader.
-            drop(tokio::time::timeout(PAUSE, leadership.changed()).await);
+            drop(tokio::time::timeout(RETRY_INTERVAL, leadership.changed()).await);
         }
     }
 
     /// Handles a request when no leader responded: serves a stale read if the method allows it, and
     /// fails otherwise.
-    async fn without_leader<S>(&self, place: Place, core: &Core, inner: S) -> Result<Response<Body>, Status>
+    async fn without_leader<S>(&self, place: RpcTarget, core: &Core, inner: S) -> Result<Response<Body>, Status>
     where
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
     {
         match place {
-            Place::LeaderOrOld if !self.head.headers.contains_key(HOP) => Ok(call_here(inner, self.request()).await),
-            Place::LeaderOrOld | Place::Leader | Place::LeaderAtLength | Place::Here => Err(core.no_leader().await.into()),
+            RpcTarget::LeaderOrOld if !self.head.headers.contains_key(HOP_HEADER) => Ok(call_here(inner, self.request()).await),
+            RpcTarget::LeaderOrOld | RpcTarget::Leader | RpcTarget::LeaderAtLength | RpcTarget::Here => {
+                Err(core.no_leader_error().await.into())
+            }
         }
     }
 
-    async fn pass_on(&self, place: Place, core: &Core, address: SocketAddr) -> Result<Response<Body>, String> {
+    async fn forward_to(&self, place: RpcTarget, core: &Core, address: SocketAddr) -> Result<Response<Body>, String> {
         let mut request = self.request();
         let caller = caller(&request);
-        let value = HeaderValue::from_str(&caller.forwarded()).map_err(|error| error.to_string())?;
-        request.headers_mut().insert(FORWARDED, value);
-        request.headers_mut().insert(HOP, HeaderValue::from_static("1"));
+        let value = HeaderValue::from_str(&caller.to_forwarded()).map_err(|error| error.to_string())?;
+        request.headers_mut().insert(FORWARDED_HEADER, value);
+        request.headers_mut().insert(HOP_HEADER, HeaderValue::from_static("1"));
         *request.extensions_mut() = http::Extensions::new();
         let mut channel = core.channel(address).map_err(|error| error.to_string())?;
-        let timeout = if place == Place::LeaderAtLength { LONG_TRY } else { core.patience(TRY) };
+        let timeout = if place == RpcTarget::LeaderAtLength { LONG_ATTEMPT_TIMEOUT } else { core.leader_timeout(ATTEMPT_TIMEOUT) };
         let probed = channel.clone();
         let expired = async {
-            if self.head.uri.path().rsplit('/').next().is_some_and(|method| USING_REGISTRIES.contains(&method)) {
-                drop(tokio::time::timeout(LONG_TRY, until_silent(probed, timeout)).await);
+            if self.head.uri.path().rsplit('/').next().is_some_and(|method| REGISTRY_METHODS.contains(&method)) {
+                drop(tokio::time::timeout(LONG_ATTEMPT_TIMEOUT, wait_until_unresponsive(probed, timeout)).await);
             } else {
                 tokio::time::sleep(timeout).await;
             }
@@ -204,7 +207,7 @@ impl Held {
 }
 
 /// Returns when a manager has not responded to a probe for `limit`.
-async fn until_silent(channel: Channel, limit: Duration) {
+async fn wait_until_unresponsive(channel: Channel, limit: Duration) {
     let mut client = CaClient::new(channel);
     loop {
         tokio::time::sleep(limit / 3).await;
@@ -215,16 +218,16 @@ async fn until_silent(channel: Channel, limit: Duration) {
 }
 
 /// Converts an error from reading the request body into a status.
-fn unread(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Status {
+fn body_error(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Status {
     // Search the whole error chain, because the lower limit for unauthenticated clients is enforced
     // in an outer layer.
     let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     if !causes.any(|cause| cause.is::<LengthLimitError>()) {
         return ApiError::unavailable(format!("the request was interrupted: {error}")).into();
     }
-    let (most, strangers) = (print_bytes(MESSAGE_BYTES as u64), print_bytes(STRANGERS_BYTES as u64));
+    let (most, strangers) = (format_bytes(MAX_MESSAGE_BYTES as u64), format_bytes(MAX_ANONYMOUS_REQUEST_BYTES as u64));
     let what = format!("the request is too large: the limit is {most}, or {strangers} without a certificate");
-    let error = ApiError::new(Kind::Full, code::LIMIT, what);
+    let error = ApiError::new(ApiErrorKind::Full, code::LIMIT, what);
     error.hint("keep large data out of environment variables and arguments; mount a host file with --mount type=bind instead").into()
 }
 
@@ -244,6 +247,6 @@ where
 }
 
 /// Returns whether a response only reports that the manager is not the leader or is not ready.
-fn lost_leader(answer: &Response<Body>) -> bool {
-    Status::from_header_map(answer.headers()).is_some_and(|status| status::is_elsewhere(&status))
+fn is_not_leader_response(answer: &Response<Body>) -> bool {
+    Status::from_header_map(answer.headers()).is_some_and(|status| status::is_not_leader(&status))
 }

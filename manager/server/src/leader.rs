@@ -2,47 +2,47 @@
 //! any of them exits, the manager gives up leadership, because a leader that makes no decisions is
 //! worse than none.
 
+mod canary_analysis;
 mod decide;
-mod judge;
 mod overload;
 mod stall;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_decide::ahead::Ahead;
-use cluster_raft::Feed;
+use cluster_decide::prefetch::PrefetchPlan;
+use cluster_raft::StateUpdate;
 use cluster_state::View;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::acme;
 use crate::control::ControlService;
-use crate::core::{Core, Leader, Term};
-use crate::dispatcher::routes;
-use crate::leader::overload::Overload;
-use crate::leader::stall::Listening;
-use crate::seat;
+use crate::core::{Core, LeaderLocation, LeaderTerm};
+use crate::dispatcher::event_routing;
+use crate::leader::overload::OverloadDetector;
+use crate::leader::stall::StallDetector;
+use crate::membership;
 
 /// The interval between quorum checks after this manager gave up leadership and no other manager
 /// took over.
-const BREATH: Duration = Duration::from_secs(1);
+const QUORUM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// An upper bound on a normal election. After a gap shorter than this, agents find the new leader
 /// immediately.
-const ELECTION: Duration = Duration::from_secs(5);
+const MAX_ELECTION_TIME: Duration = Duration::from_secs(5);
 /// The longest time that an agent needs to try all managers when most of them are down.
-pub const SEARCH: Duration = Duration::from_secs(30);
+pub const MAX_LEADER_SEARCH_TIME: Duration = Duration::from_secs(30);
 
 /// Runs the leader's tasks whenever Raft elects this manager, until `stop` is canceled.
 pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
     let core = Arc::clone(&control.core);
     let mut leadership = core.raft.leadership();
-    let mut unled = Unled { at_start: core.search, since: None };
+    let mut unled = LeaderlessTimer { at_start: core.search, since: None };
     loop {
         let now = *leadership.borrow_and_update();
-        unled.note(core.leader());
+        unled.observe(core.leader());
         let end = async {
-            if now.is_self_and_ready && may_lead(&core).await && lead(&control, now.term, unled.search()).await == End::GaveUp {
+            if now.is_self_and_ready && may_lead(&core).await && lead(&control, now.term, unled.search_time()).await == TermEnd::GaveUp {
                 await_majority(&core, now.term).await;
             } else if leadership.changed().await.is_err() {
                 stop.cancel();
@@ -53,7 +53,7 @@ pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
             () = end => {},
         }
         if now.is_self_and_ready {
-            unled = Unled::default();
+            unled = LeaderlessTimer::default();
         }
     }
 }
@@ -63,76 +63,76 @@ pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
 /// its own agent, the agent would keep sending traffic to the hosts that are gone.
 async fn await_majority(core: &Core, term: u64) {
     let confirmed = async {
-        tokio::time::sleep(BREATH).await;
+        tokio::time::sleep(QUORUM_RETRY_INTERVAL).await;
         while core.raft.barrier().await.is_err() {
-            tokio::time::sleep(BREATH).await;
+            tokio::time::sleep(QUORUM_RETRY_INTERVAL).await;
         }
     };
     tokio::select! {
         () = confirmed => {}
-        () = over(core, term) => {}
+        () = wait_for_term_end(core, term) => {}
     }
 }
 
 /// Measures how long the cluster has had no leader, as seen by this manager.
 #[derive(Debug, Default)]
-struct Unled {
+struct LeaderlessTimer {
     /// The minimum search time, which applies until the first leader is seen.
     at_start: Duration,
     since: Option<Instant>,
 }
 
-impl Unled {
-    fn note(&mut self, leader: Leader) {
+impl LeaderlessTimer {
+    fn observe(&mut self, leader: LeaderLocation) {
         match leader {
-            Leader::At(_) => *self = Self::default(),
-            Leader::Here | Leader::Nobody => self.since = self.since.or_else(|| Some(Instant::now())),
+            LeaderLocation::At(_) => *self = Self::default(),
+            LeaderLocation::Here | LeaderLocation::Unknown => self.since = self.since.or_else(|| Some(Instant::now())),
         }
     }
 
     /// Returns how long agents may need to find the next leader. They back off between attempts,
     /// and each manager that is down costs them a timeout. A node that is still searching is not
     /// down, so its containers must not be replaced.
-    fn search(&self) -> Duration {
-        let unled = self.since.map(|since| since.elapsed()).filter(|unled| *unled >= ELECTION).unwrap_or_default();
-        unled.min(SEARCH).max(self.at_start)
+    fn search_time(&self) -> Duration {
+        let unled = self.since.map(|since| since.elapsed()).filter(|unled| *unled >= MAX_ELECTION_TIME).unwrap_or_default();
+        unled.min(MAX_LEADER_SEARCH_TIME).max(self.at_start)
     }
 }
 
 /// Returns whether this manager may lead. It first checks that no later recovery superseded it
 /// while it was down.
 async fn may_lead(core: &Core) -> bool {
-    core.asked_for_successor().await;
-    core.succeeded_by().is_none()
+    core.wait_for_recovery_check().await;
+    core.superseded_by().is_none()
 }
 
 /// How a term ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum TermEnd {
     /// Raft reports that this manager is no longer the leader, or a later recovery superseded it.
-    Over,
+    Lost,
     /// One of the leader's tasks exited.
     GaveUp,
 }
 
 /// Acts as the leader until the term ends.
-async fn lead(control: &ControlService, number: u64, search: Duration) -> End {
+async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEnd {
     let core = &control.core;
     let term = core.begin_term(number);
     tracing::info!(term = number, "this manager is now the leader");
-    let mut parts = start(control, &term, search);
+    let mut parts = spawn_leader_tasks(control, &term, search);
     let end = tokio::select! {
-        () = over(core, number) => End::Over,
-        () = core.succeeded() => End::Over,
+        () = wait_for_term_end(core, number) => TermEnd::Lost,
+        () = core.wait_until_superseded() => TermEnd::Lost,
         ended = parts.join_next() => {
             tracing::error!(?ended, "a leader task exited; giving up leadership");
-            End::GaveUp
+            TermEnd::GaveUp
         }
     };
     parts.shutdown().await;
     core.end_term();
-    if end == End::GaveUp
-        && let Err(error) = core.raft.hand_over().await
+    if end == TermEnd::GaveUp
+        && let Err(error) = core.raft.hand_over_leadership().await
     {
         tracing::error!(%error, "failed to transfer leadership");
     }
@@ -140,40 +140,40 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> End {
     end
 }
 
-fn start(control: &ControlService, term: &Term, search: Duration) -> JoinSet<()> {
+fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
     let (core, tidier) = (&control.core, control.clone());
     let mut parts = JoinSet::new();
     let [decider, router, reporter, members, looker, orderer, judge] = std::array::from_fn(|_| Arc::clone(core));
-    let listening = Arc::new(Listening::new(term.since));
+    let listening = Arc::new(StallDetector::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
-    let overload = Arc::new(Overload::default());
+    let overload = Arc::new(OverloadDetector::default());
     let (prober, probes, since) = (Arc::clone(core), Arc::clone(&overload), term.since);
-    parts.spawn(async move { decide::run(&decider, &decide::Signs { listening, overload, search }).await });
+    parts.spawn(async move { decide::run(&decider, &decide::LivenessSignals { listening, overload, search }).await });
     parts.spawn(async move { probes.probe(&prober, since).await });
     parts.spawn(async move { ticking.tick(ticker.clock.as_ref()).await });
-    parts.spawn(async move { route(&router).await });
+    parts.spawn(async move { route_entries(&router).await });
     parts.spawn(async move { looker.looks.run(&looker.raft).await });
     parts.spawn(async move { reporter.reports.run(|changes| reporter.propose_each(changes)).await });
-    parts.spawn(async move { seat::members(&members).await });
-    parts.spawn(async move { tidier.tidy_volumes().await });
+    parts.spawn(async move { membership::reconcile_members(&members).await });
+    parts.spawn(async move { tidier.clean_up_volumes().await });
     parts.spawn(async move { acme::run(&orderer).await });
-    parts.spawn(async move { judge::run(&judge).await });
+    parts.spawn(async move { canary_analysis::run(&judge).await });
     parts
 }
 
 /// Wakes the sessions that each applied entry affects.
-async fn route(core: &Core) {
+async fn route_entries(core: &Core) {
     let (view, mut feed) = core.raft.subscribe();
     // Start with a resync, which covers all changes before the subscription.
-    begin(core, &view);
+    resync(core, &view);
     while let Some(message) = feed.next().await {
         match message {
-            Feed::Applied(applied) => {
-                core.looks.note(&applied);
-                routes::follow(core, &applied.events);
+            StateUpdate::Applied(applied) => {
+                core.looks.record(&applied);
+                event_routing::route_events(core, &applied.events);
             }
-            Feed::Resync => {
-                begin(core, &core.raft.view());
+            StateUpdate::Resync => {
+                resync(core, &core.raft.view());
             }
         }
     }
@@ -181,13 +181,13 @@ async fn route(core: &Core) {
 
 /// Recomputes everything that sessions send, because no events will arrive for changes before this
 /// view.
-fn begin(core: &Core, view: &View) {
-    *core.ahead() = Ahead::of(view);
-    core.looks.begin(view.index());
+fn resync(core: &Core, view: &View) {
+    *core.prefetch() = PrefetchPlan::of(view);
+    core.looks.reset(view.index());
     core.sessions.wake_all();
 }
 
-async fn over(core: &Core, number: u64) {
+async fn wait_for_term_end(core: &Core, number: u64) {
     let mut leadership = core.raft.leadership();
     // An error means that Raft has shut down.
     drop(leadership.wait_for(|now| !now.is_self_and_ready || now.term != number).await);

@@ -13,31 +13,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cluster_api::merge::Timed;
+use cluster_api::merge::Timestamped;
 use cluster_api::pb;
 use cluster_types::{NodeId, TaskId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-pub(crate) use reader::{Followed, Read, Wanted, has_container};
+pub(crate) use reader::{LogQuery, LogStream, TaskSelector, has_container};
 
 /// The number of lines buffered for one reader.
-const LINES: usize = 256;
+const READER_BUFFER_LINES: usize = 256;
 /// The number of lines buffered per node for merging.
-const AHEAD: usize = 64;
+const NODE_BUFFER_LINES: usize = 64;
 /// The maximum number of concurrent readers.
 const MAX_READERS: usize = 1_000;
 /// How long a node may take to start responding to a request.
-const ANSWER: Duration = Duration::from_secs(2);
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval for checking whether a node has connected or reconnected.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long new lines are delayed in case an idle node sends earlier ones.
-const HOLD: Duration = Duration::from_millis(200);
+const MERGE_DELAY: Duration = Duration::from_millis(200);
 
 /// The log readers on this manager.
 #[derive(Default)]
-pub(crate) struct Broker {
+pub(crate) struct LogBroker {
     subscriptions: Mutex<BTreeMap<String, Arc<Subscription>>>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Broker {
 pub(crate) struct Subscription {
     id: String,
     lines: mpsc::Sender<Result<pb::LogsResponse, Status>>,
-    nodes: Mutex<BTreeMap<NodeId, Asked>>,
+    nodes: Mutex<BTreeMap<NodeId, NodeRequests>>,
     /// Whether it reads all tasks of a service. If so, tasks whose containers were removed are
     /// skipped silently.
     of_service: bool,
@@ -55,10 +55,10 @@ pub(crate) struct Subscription {
 
 /// A log line that can be merged by timestamp. [`LineStream`] carries the lines of one response in
 /// order.
-struct Line(pb::LogLine);
-type Lines = ReceiverStream<Line>;
+struct TimedLine(pb::LogLine);
+type LineStream = ReceiverStream<TimedLine>;
 
-impl Timed for Line {
+impl Timestamped for TimedLine {
     fn at_ns(&self) -> u64 {
         self.0.at_ns
     }
@@ -66,16 +66,16 @@ impl Timed for Line {
 
 /// The log requests sent to one node, and their progress.
 #[derive(Default)]
-struct Asked {
+struct NodeRequests {
     tasks: BTreeSet<TaskId>,
     /// The requests by id, each with the sender for its lines until the node's response takes it.
-    requests: BTreeMap<String, Option<mpsc::Sender<Line>>>,
+    requests: BTreeMap<String, Option<mpsc::Sender<TimedLine>>>,
     /// The number of the node's session at the time of the first request, or `None` if it had no
     /// session.
     session: Option<u64>,
 }
 
-impl Broker {
+impl LogBroker {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Subscription>>> {
         self.subscriptions.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -103,27 +103,32 @@ impl Broker {
 }
 
 impl Subscription {
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, Asked>> {
+    fn nodes(&self) -> MutexGuard<'_, BTreeMap<NodeId, NodeRequests>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a request to a node for the logs of tasks. Returns the request id (an agent responds
     /// to each id once), the tasks that were not requested before, and the stream of lines.
-    fn ask(&self, node: NodeId, session: Option<u64>, tasks: impl IntoIterator<Item = TaskId>) -> Option<(String, Vec<TaskId>, Lines)> {
+    fn add_request(
+        &self,
+        node: NodeId,
+        session: Option<u64>,
+        tasks: impl IntoIterator<Item = TaskId>,
+    ) -> Option<(String, Vec<TaskId>, LineStream)> {
         let mut nodes = self.nodes();
-        let asked = nodes.entry(node).or_insert_with(|| Asked { session, ..Asked::default() });
+        let asked = nodes.entry(node).or_insert_with(|| NodeRequests { session, ..NodeRequests::default() });
         let new: Vec<TaskId> = tasks.into_iter().filter(|task| asked.tasks.insert(*task)).collect();
         if new.is_empty() && (self.routed.is_empty() || !asked.requests.is_empty()) {
             return None;
         }
         let request = format!("{}.{}", self.id, asked.requests.len());
-        let (sender, lines) = mpsc::channel(AHEAD);
+        let (sender, lines) = mpsc::channel(NODE_BUFFER_LINES);
         asked.requests.insert(request.clone(), Some(sender));
         Some((request, new, ReceiverStream::new(lines)))
     }
 
     /// Abandons the requests that a node has not started to respond to.
-    fn give_up(&self, node: NodeId) {
+    fn abandon_requests(&self, node: NodeId) {
         if let Some(asked) = self.nodes().get_mut(&node) {
             asked.requests.values_mut().for_each(|way| *way = None);
         }
@@ -131,27 +136,27 @@ impl Subscription {
 
     /// Takes the sender for a request's lines when the node starts responding. Returns `None` if
     /// the request is unknown or already has a response.
-    fn begins(&self, node: NodeId, request: &str) -> Option<mpsc::Sender<Line>> {
+    fn take_sender(&self, node: NodeId, request: &str) -> Option<mpsc::Sender<TimedLine>> {
         self.nodes().get_mut(&node)?.requests.get_mut(request)?.take()
     }
 
-    fn was_asked(&self, node: NodeId, task: TaskId) -> bool {
+    fn was_requested(&self, node: NodeId, task: TaskId) -> bool {
         self.nodes().get(&node).is_some_and(|asked| asked.tasks.contains(&task))
     }
 
     /// Returns the nodes that have not responded to any request.
-    fn silent(&self) -> Vec<NodeId> {
-        let silent = |asked: &Asked| !asked.requests.is_empty() && asked.requests.values().all(Option::is_some);
+    fn unresponsive_nodes(&self) -> Vec<NodeId> {
+        let silent = |asked: &NodeRequests| !asked.requests.is_empty() && asked.requests.values().all(Option::is_some);
         self.nodes().iter().filter(|(_, asked)| silent(asked)).map(|(node, _)| *node).collect()
     }
 
     /// Sends an item to the reader, waiting if it is slow. Returns whether the reader is still
     /// connected.
-    async fn tell(&self, item: pb::logs_response::Item) -> bool {
+    async fn send(&self, item: pb::logs_response::Item) -> bool {
         self.lines.send(Ok(pb::LogsResponse { item: Some(item) })).await.is_ok()
     }
 
-    async fn notice(&self, node: String, text: impl Into<String>) -> bool {
-        self.tell(pb::logs_response::Item::Notice(pb::LogNotice { node, text: text.into() })).await
+    async fn send_notice(&self, node: String, text: impl Into<String>) -> bool {
+        self.send(pb::logs_response::Item::Notice(pb::LogNotice { node, text: text.into() })).await
     }
 }

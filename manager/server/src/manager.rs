@@ -6,28 +6,28 @@ pub mod recovery;
 use std::sync::Arc;
 
 use cluster_api::Credentials;
-use cluster_api::guard::Admit;
+use cluster_api::authz::SharedIdentityLookup;
 use cluster_api::pb::ca_server::CaServer;
 use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::dispatcher_server::DispatcherServer;
 use cluster_api::pb::images_server::ImagesServer;
 use cluster_raft::Raft;
-use cluster_types::limits::MESSAGE_BYTES;
+use cluster_types::limits::MAX_MESSAGE_BYTES;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 
-pub use creation::{Birth, FIRST_RAFT_ID, NewCluster};
+pub use creation::{FIRST_RAFT_ID, FirstNode, NewCluster};
 
-use crate::ca::{CaService, Probes};
-use crate::chronicle::Chronicle;
+use crate::ca::{CaService, ProbeHandler};
 use crate::config::ManagerConfig;
 use crate::control::ControlService;
 use crate::core::Core;
 use crate::dispatcher::DispatcherService;
+use crate::event_history::EventHistory;
 use crate::forward::Forward;
 use crate::leader;
-use crate::seat::SeatGiver;
+use crate::membership::MembershipService;
 
 /// A running manager. Dropping it stops its leader tasks. Raft keeps running until its owner shuts
 /// it down.
@@ -35,7 +35,7 @@ pub struct Manager {
     core: Arc<Core>,
     control: ControlService,
     dispatcher: DispatcherService,
-    probes: Probes,
+    probes: ProbeHandler,
     stop: CancellationToken,
     leading: JoinHandle<()>,
     watching: JoinHandle<()>,
@@ -47,14 +47,14 @@ impl Manager {
     /// renewed, new connections use the new ones.
     #[must_use]
     pub fn start(config: ManagerConfig, raft: Raft, credentials: Credentials) -> Self {
-        let probes = Probes::new(config.prober.clone());
+        let probes = ProbeHandler::new(config.prober.clone());
         let core = Arc::new(Core::new(raft, config, credentials));
         // These are shared, because clients connect to the control service and nodes to the
         // dispatcher.
         let (logs, relay) = (Arc::default(), Arc::default());
-        let (chronicle, asking) = Chronicle::new();
+        let (chronicle, asking) = EventHistory::new();
         let (raft, written) = (core.raft.clone(), Arc::clone(&chronicle));
-        let writing = tokio::spawn(async move { written.write(&raft, asking).await });
+        let writing = tokio::spawn(async move { written.run(&raft, asking).await });
         let control = ControlService {
             core: Arc::clone(&core),
             logs: Arc::clone(&logs),
@@ -66,18 +66,18 @@ impl Manager {
         let stop = CancellationToken::new();
         let leading = tokio::spawn(leader::run(control.clone(), stop.clone()));
         let watcher = Arc::clone(&core);
-        let watching = tokio::spawn(async move { watcher.look_for_successors().await });
+        let watching = tokio::spawn(async move { watcher.run_recovery_check().await });
         Self { core, control, dispatcher, probes, stop, leading, watching, writing }
     }
 
     /// Returns the services for the mutual TLS port: Control, Images, Ca, Dispatcher and Raft. They
-    /// must be wrapped in a [`cluster_api::guard::GuardLayer`] with [`Manager::identity_lookup`].
+    /// must be wrapped in a [`cluster_api::authz::AuthzLayer`] with [`Manager::identity_lookup`].
     #[must_use]
     pub fn serve(&self) -> Routes {
         let core = || Arc::clone(&self.core);
-        let ca = CaServer::new(CaService { core: core(), probes: self.probes.clone() }).max_decoding_message_size(MESSAGE_BYTES);
-        let dispatcher = DispatcherServer::new(self.dispatcher.clone()).max_decoding_message_size(MESSAGE_BYTES);
-        let raft = self.core.raft.service(Arc::new(SeatGiver { core: core() }));
+        let ca = CaServer::new(CaService { core: core(), probes: self.probes.clone() }).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let dispatcher = DispatcherServer::new(self.dispatcher.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let raft = self.core.raft.service(Arc::new(MembershipService { core: core() }));
         self.control()
             .add_service(Forward::new(&self.core, ca))
             .add_service(Forward::new(&self.core, dispatcher))
@@ -88,16 +88,16 @@ impl Manager {
     /// the authorization layer.
     #[must_use]
     pub fn control(&self) -> Routes {
-        let control = ControlServer::new(self.control.clone()).max_decoding_message_size(MESSAGE_BYTES);
-        let images = ImagesServer::new(self.control.clone()).max_decoding_message_size(MESSAGE_BYTES);
+        let control = ControlServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let images = ImagesServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Routes::new(Forward::new(&self.core, control)).add_service(Forward::new(&self.core, images))
     }
 
     /// Returns the lookup that the authorization layer uses to check callers against the cluster
     /// state.
     #[must_use]
-    pub fn admit(&self) -> Admit {
-        Arc::clone(&self.core) as Admit
+    pub fn identity_lookup(&self) -> SharedIdentityLookup {
+        Arc::clone(&self.core) as SharedIdentityLookup
     }
 
     /// Returns the Raft handle, for status and shutdown.

@@ -12,19 +12,19 @@ pub trait Prober: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns a message for users that explains why probing is not possible.
-    async fn stand(&self) -> Result<Stand, String>;
+    async fn source(&self) -> Result<ProbeSource, String>;
 
     /// Sends a few probes to another host and receives that host's probes. Both directions use the
     /// overlay's UDP port and carry the nonce.
     ///
     /// # Errors
     /// Returns a message for users that explains why probing is not possible.
-    async fn exchange(&self, probe: Probe) -> Result<Heard, String>;
+    async fn exchange(&self, probe: Probe) -> Result<ProbeResult, String>;
 }
 
 /// The address and MTU that a manager probes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stand {
+pub struct ProbeSource {
     /// The manager's overlay address.
     pub address: Ipv4Addr,
     /// The MTU of the interface with that address, which is the size of a full-size probe.
@@ -46,7 +46,7 @@ pub struct Probe {
 
 /// The result of a probe exchange.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Heard {
+pub struct ProbeResult {
     /// Whether a small probe arrived.
     pub small: bool,
     /// Whether a probe with the other host's full MTU arrived.

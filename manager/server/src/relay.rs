@@ -14,7 +14,7 @@ use std::time::Duration;
 use cluster_api::pb::from_node::Item as Said;
 use cluster_api::pb::to_node::Item as Asked;
 use cluster_api::{ApiError, pb};
-use cluster_types::{Format, NodeId, RequestId};
+use cluster_types::{FormatVersion, NodeId, RequestId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::{mpsc, oneshot};
@@ -29,21 +29,21 @@ use crate::core::Core;
 /// The maximum number of clients that wait for a node at the same time.
 const MAX_WAITING_CLIENTS: usize = 2_000;
 /// How long a client or a node may take to send its first message.
-const ERRAND: Duration = Duration::from_secs(5);
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to connect back.
-const ANSWER: Duration = Duration::from_secs(5);
+const CONNECT_BACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of messages buffered for a node.
-const MESSAGES: usize = 4;
+const NODE_BUFFER_MESSAGES: usize = 4;
 
 type ToCaller = BoxStream<'static, Result<pb::FromNode, Status>>;
 type ToNode = BoxStream<'static, Result<pb::ToNode, Status>>;
 
 /// The clients that are waiting for a node to connect back, by request id.
 #[derive(Default)]
-pub(crate) struct Relay(Mutex<BTreeMap<String, oneshot::Sender<Visit>>>);
+pub(crate) struct Relay(Mutex<BTreeMap<String, oneshot::Sender<NodeConnection>>>);
 
 /// The stream of a node that has connected back.
-pub(crate) struct Visit {
+pub(crate) struct NodeConnection {
     node: NodeId,
     /// The node's initial flow control window for input, in bytes.
     takes: u32,
@@ -52,17 +52,17 @@ pub(crate) struct Visit {
 }
 
 /// Keeps a client registered as waiting until it is dropped.
-struct Waiting<'a> {
+struct WaitGuard<'a> {
     relay: &'a Relay,
     id: String,
 }
 
 impl Relay {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, oneshot::Sender<Visit>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, oneshot::Sender<NodeConnection>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wait(&self) -> Result<(Waiting<'_>, oneshot::Receiver<Visit>), Status> {
+    fn register(&self) -> Result<(WaitGuard<'_>, oneshot::Receiver<NodeConnection>), Status> {
         let mut waiting = self.lock();
         if waiting.len() >= MAX_WAITING_CLIENTS {
             return Err(Status::resource_exhausted(format!(
@@ -72,11 +72,11 @@ impl Relay {
         let id = RequestId::from_bits(rand::random()).to_string();
         let (meets, met) = oneshot::channel();
         waiting.insert(id.clone(), meets);
-        Ok((Waiting { relay: self, id }, met))
+        Ok((WaitGuard { relay: self, id }, met))
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
         self.relay.lock().remove(&self.id);
     }
@@ -88,35 +88,40 @@ pub(crate) async fn open<S>(core: &Core, relay: &Relay, mut asked: Streaming<pb:
 where
     S: AsyncFnOnce(&str, pb::Errand) -> Result<pb::Reached, Status>,
 {
-    let first =
-        timeout(ERRAND, asked.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
+    let first = timeout(FIRST_MESSAGE_TIMEOUT, asked.message())
+        .await
+        .map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
     let Some(pb::ToNode { item: Some(Asked::Errand(errand)) }) = first else {
         return Err(Status::invalid_argument("the first message from a client must be a relay request"));
     };
-    let (waiting, met) = relay.wait()?;
+    let (waiting, met) = relay.register()?;
     let reached = summon(&waiting.id, errand).await?;
-    let slow = || Status::from(absent(core, &reached));
-    let visit = timeout(ANSWER, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
+    let slow = || Status::from(connect_back_error(core, &reached));
+    let visit = timeout(CONNECT_BACK_TIMEOUT, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
     if visit.node.to_string() != reached.node {
         return Err(Status::permission_denied("a different node connected than the one that was requested"));
     }
-    tokio::spawn(pass_on(asked, visit.hears));
+    tokio::spawn(forward_to_node(asked, visit.hears));
     let first = pb::FromNode { item: Some(Said::Reached(reached)), takes: visit.takes };
     Ok(futures::stream::once(async { Ok(first) }).chain(visit.said).boxed())
 }
 
 /// Connects the manager itself to a node. `summon` sends a connect-back request with the given id.
-pub(crate) async fn call(relay: &Relay, node: NodeId, summon: impl AsyncFnOnce(&str) -> Result<(), ApiError>) -> Result<Visit, ApiError> {
+pub(crate) async fn connect_node(
+    relay: &Relay,
+    node: NodeId,
+    summon: impl AsyncFnOnce(&str) -> Result<(), ApiError>,
+) -> Result<NodeConnection, ApiError> {
     let full = |status: Status| ApiError::unavailable(status.message().to_owned());
-    let (waiting, met) = relay.wait().map_err(full)?;
+    let (waiting, met) = relay.register().map_err(full)?;
     summon(&waiting.id).await?;
-    let slow = || ApiError::unavailable(format!("it did not connect within {} s", ANSWER.as_secs()));
-    let visit = timeout(ANSWER, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
+    let slow = || ApiError::unavailable(format!("it did not connect within {} s", CONNECT_BACK_TIMEOUT.as_secs()));
+    let visit = timeout(CONNECT_BACK_TIMEOUT, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
     if visit.node == node { Ok(visit) } else { Err(ApiError::denied("a different node connected than the one that was requested")) }
 }
 
 /// Waits until a node has completed its relay request.
-pub(crate) async fn done(mut visit: Visit) -> Result<(), ApiError> {
+pub(crate) async fn wait_for_completion(mut visit: NodeConnection) -> Result<(), ApiError> {
     while let Ok(Some(message)) = visit.said.message().await {
         match message.item {
             Some(Said::Exited(_)) => return Ok(()),
@@ -128,12 +133,12 @@ pub(crate) async fn done(mut visit: Visit) -> Result<(), ApiError> {
 }
 
 /// Returns the error for a node that did not connect back.
-fn absent(core: &Core, reached: &pb::Reached) -> ApiError {
+fn connect_back_error(core: &Core, reached: &pb::Reached) -> ApiError {
     let host = &reached.node_hostname;
     let view = core.raft.view();
     let node = reached.node.parse().ok().and_then(|node| view.node(node));
-    if node.is_some_and(|node| node.knows(Format::LENT_NAMES)) {
-        let what = format!("node {host} did not connect within {} s", ANSWER.as_secs());
+    if node.is_some_and(|node| node.supports(FormatVersion::LEASED_NAMES)) {
+        let what = format!("node {host} did not connect within {} s", CONNECT_BACK_TIMEOUT.as_secs());
         return ApiError::unavailable(what).hint(format!("check the node: cluster node inspect {host}"));
     }
     // `cluster upgrade` matches "has an older version of cluster" in this message.
@@ -143,20 +148,21 @@ fn absent(core: &Core, reached: &pb::Reached) -> ApiError {
 
 /// Accepts a node that connects back, and returns the stream of messages from its client.
 pub(crate) async fn serve(relay: &Relay, node: NodeId, mut said: Streaming<pb::FromNode>) -> Result<ToNode, Status> {
-    let first =
-        timeout(ERRAND, said.message()).await.map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request id"))??;
+    let first = timeout(FIRST_MESSAGE_TIMEOUT, said.message())
+        .await
+        .map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request id"))??;
     let Some(pb::FromNode { item: Some(Said::Errand(id)), takes }) = first else {
         return Err(Status::invalid_argument("the first message from a node must be the relay request id"));
     };
-    let (hears, heard) = mpsc::channel(MESSAGES);
+    let (hears, heard) = mpsc::channel(NODE_BUFFER_MESSAGES);
     let gone = || Status::not_found("no client is waiting for this relay request");
     let meets = relay.lock().remove(&id).ok_or_else(gone)?;
-    meets.send(Visit { node, takes, said, hears }).map_err(|_| gone())?;
+    meets.send(NodeConnection { node, takes, said, hears }).map_err(|_| gone())?;
     Ok(ReceiverStream::new(heard).boxed())
 }
 
 /// Forwards the client's messages until either side disconnects. The node's stream then ends.
-async fn pass_on(mut asked: Streaming<pb::ToNode>, hears: mpsc::Sender<Result<pb::ToNode, Status>>) {
+async fn forward_to_node(mut asked: Streaming<pb::ToNode>, hears: mpsc::Sender<Result<pb::ToNode, Status>>) {
     loop {
         let message = tokio::select! {
             () = hears.closed() => return,

@@ -9,43 +9,43 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use cluster_raft::ProposeError;
-use cluster_state::Entries;
+use cluster_state::EntryBatches;
 use cluster_types::{Change, NodeId, TaskId, TaskStatus, TaskStep};
 use futures::future::try_join_all;
 use tokio::sync::Notify;
 
-use crate::sessions::Handle;
+use crate::sessions::SessionHandle;
 
 /// The delay before a failed proposal is retried.
-const RETRY: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The reports that are waiting for the next proposal.
 #[derive(Default)]
-pub(crate) struct Reports {
-    pending: Mutex<Pending>,
+pub(crate) struct ReportQueue {
+    pending: Mutex<PendingReports>,
     filled: Notify,
 }
 
 #[derive(Default)]
-struct Pending {
+struct PendingReports {
     /// Node changes, in order.
     nodes: Vec<Change>,
     /// The newest status of each task.
     tasks: BTreeMap<TaskId, (NodeId, TaskStatus)>,
     /// The sessions to acknowledge after the commit, each with its total status count.
-    acknowledge: BTreeMap<u64, (Arc<Handle>, u64)>,
+    acknowledge: BTreeMap<u64, (Arc<SessionHandle>, u64)>,
 }
 
-impl Reports {
+impl ReportQueue {
     /// Queues a node change.
-    pub(crate) fn node(&self, change: Change) {
+    pub(crate) fn push_node_change(&self, change: Change) {
         self.lock().nodes.push(change);
         self.filled.notify_one();
     }
 
     /// Queues task statuses from a session. `received` is the total number that the session has
     /// received.
-    pub(crate) fn tasks(&self, session: &Arc<Handle>, statuses: Vec<(TaskId, TaskStatus)>, received: u64) {
+    pub(crate) fn push_task_statuses(&self, session: &Arc<SessionHandle>, statuses: Vec<(TaskId, TaskStatus)>, received: u64) {
         let mut pending = self.lock();
         for (task, status) in statuses {
             pending.tasks.insert(task, (session.node, status));
@@ -70,35 +70,35 @@ impl Reports {
     /// Discards the queued reports after leadership is lost. The agents send them again to the new
     /// leader.
     pub(crate) fn clear(&self) {
-        *self.lock() = Pending::default();
+        *self.lock() = PendingReports::default();
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Pending> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, PendingReports> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Proposes a batch, then acknowledges it to the sessions.
-async fn flush<T, F>(propose: impl Fn(Vec<Change>) -> F, pending: Pending)
+async fn flush<T, F>(propose: impl Fn(Vec<Change>) -> F, pending: PendingReports)
 where
     F: Future<Output = Result<T, ProposeError>>,
 {
     let mut changes = pending.nodes;
     changes.extend(pending.tasks.into_iter().map(|(task, (node, status))| Change::Task(task, TaskStep::Report(node, status))));
-    let cut = Entries::of(changes);
-    let losers = losers(&cut.too_large);
-    until_logged(|| try_join_all(cut.entries.iter().map(|entry| propose(entry.clone())))).await;
+    let cut = EntryBatches::split(changes);
+    let losers = nodes_with_dropped_reports(&cut.too_large);
+    retry_until_committed(|| try_join_all(cut.entries.iter().map(|entry| propose(entry.clone())))).await;
     for (session, received) in pending.acknowledge.into_values() {
         if losers.contains(&session.node) {
-            session.lose();
+            session.mark_report_dropped();
         }
-        session.committed(received);
+        session.set_committed(received);
     }
 }
 
 /// Returns the nodes with a status that is too large for an entry. There should be none, because
 /// reports are truncated on arrival.
-fn losers(too_large: &[Change]) -> BTreeSet<NodeId> {
+fn nodes_with_dropped_reports(too_large: &[Change]) -> BTreeSet<NodeId> {
     let node = |change: &Change| {
         tracing::error!(about = %change.key(), "dropping a node report that is too large for the log");
         if let Change::Task(_, TaskStep::Report(node, _)) = change { Some(*node) } else { None }
@@ -109,7 +109,7 @@ fn losers(too_large: &[Change]) -> BTreeSet<NodeId> {
 /// Retries a proposal until it is committed. A proposal that timed out may be applied twice, which
 /// is harmless because a status never moves backward. If leadership is lost, this future is
 /// dropped, the sessions end, and the agents report to the new leader.
-async fn until_logged<T, F>(propose: impl Fn() -> F) -> T
+async fn retry_until_committed<T, F>(propose: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<T, ProposeError>>,
 {
@@ -121,7 +121,7 @@ where
             Err(_) => {}
         }
         is_told = true;
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -134,7 +134,7 @@ mod tests {
     #[tokio::test]
     async fn a_report_is_proposed_until_it_is_in_the_log() {
         let left = RefCell::new(vec![Ok(2), Ok(1), Err(ProposeError::Timeout), Err(ProposeError::Timeout)]);
-        let logged = until_logged(|| std::future::ready(left.borrow_mut().pop().unwrap())).await;
+        let logged = retry_until_committed(|| std::future::ready(left.borrow_mut().pop().unwrap())).await;
         assert_eq!((logged, left.into_inner().len()), (1, 1));
     }
 }

@@ -12,27 +12,27 @@ pub(crate) const REQUEST_HEADER: &str = "cluster-request";
 
 /// The idempotency key of one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Key(RequestId);
+pub(crate) struct IdempotencyKey(RequestId);
 
 /// A message that can carry a client-supplied key.
-pub(crate) trait Keyed {
+pub(crate) trait HasRequestId {
     /// Returns the client's key, which is empty if it supplied none.
     fn request_id(&self) -> &str;
 }
 
-impl Key {
+impl IdempotencyKey {
     /// Returns the key of a request to `method`. The same client key gives different keys for
     /// different methods.
-    pub(crate) fn of<T: Keyed>(method: &str, request: &Request<T>) -> Self {
+    pub(crate) fn of<T: HasRequestId>(method: &str, request: &Request<T>) -> Self {
         match request.get_ref().request_id() {
-            "" => Self::added(method, request.metadata()),
+            "" => Self::from_header(method, request.metadata()),
             own => Self::hashed(&[method, "own", own]),
         }
     }
 
     /// Returns the key of a request without a client key: derived from the header that a manager
     /// added, or else random.
-    pub(crate) fn added(method: &str, headers: &tonic::metadata::MetadataMap) -> Self {
+    pub(crate) fn from_header(method: &str, headers: &tonic::metadata::MetadataMap) -> Self {
         match headers.get(REQUEST_HEADER).and_then(|value| value.to_str().ok()) {
             Some(added) => Self::hashed(&[method, "added", added]),
             None => Self::random(),
@@ -45,7 +45,7 @@ impl Key {
     }
 
     /// Returns the key for retry number `times` of the same request against a newer state.
-    pub(crate) fn again(self, times: u32) -> Self {
+    pub(crate) fn for_attempt(self, times: u32) -> Self {
         if times == 0 { self } else { Self::hashed(&["again", &self.0.to_string(), &times.to_string()]) }
     }
 
@@ -67,14 +67,14 @@ impl Key {
     }
 
     /// Returns the id of the object that the request creates, which is the same for every retry.
-    pub(crate) fn made<K>(self) -> Id<K> {
+    pub(crate) fn object_id<K>(self) -> Id<K> {
         IdStream::new(0, self.0.bits()).next_id()
     }
 }
 
 macro_rules! keyed {
     ($($message:ident),*) => {
-        $(impl Keyed for cluster_api::pb::$message {
+        $(impl HasRequestId for cluster_api::pb::$message {
             fn request_id(&self) -> &str {
                 &self.request_id
             }
@@ -118,11 +118,11 @@ mod tests {
     #[test]
     fn the_same_key_for_the_same_method_is_the_same_request() {
         let create = |id: &str| Request::new(CreateServiceRequest { request_id: id.into(), ..Default::default() });
-        assert_eq!(Key::of("CreateService", &create("a")), Key::of("CreateService", &create("a")));
-        assert_ne!(Key::of("CreateService", &create("a")), Key::of("CreateService", &create("b")));
-        assert_ne!(Key::of("CreateService", &create("")), Key::of("CreateService", &create("")));
+        assert_eq!(IdempotencyKey::of("CreateService", &create("a")), IdempotencyKey::of("CreateService", &create("a")));
+        assert_ne!(IdempotencyKey::of("CreateService", &create("a")), IdempotencyKey::of("CreateService", &create("b")));
+        assert_ne!(IdempotencyKey::of("CreateService", &create("")), IdempotencyKey::of("CreateService", &create("")));
         let update = Request::new(UpdateServiceRequest { request_id: "a".into(), ..Default::default() });
-        assert_ne!(Key::of("CreateService", &create("a")), Key::of("UpdateService", &update));
+        assert_ne!(IdempotencyKey::of("CreateService", &create("a")), IdempotencyKey::of("UpdateService", &update));
     }
 
     #[test]
@@ -132,7 +132,7 @@ mod tests {
             request.metadata_mut().insert(REQUEST_HEADER, "x".parse().unwrap());
             request
         };
-        assert_eq!(Key::of("CreateService", &request("")), Key::of("CreateService", &request("")));
-        assert_ne!(Key::of("CreateService", &request("")), Key::of("CreateService", &request("x")));
+        assert_eq!(IdempotencyKey::of("CreateService", &request("")), IdempotencyKey::of("CreateService", &request("")));
+        assert_ne!(IdempotencyKey::of("CreateService", &request("")), IdempotencyKey::of("CreateService", &request("x")));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_api::pb::manager_message::Item;
-use cluster_state::{Load, View};
+use cluster_state::{NodeUsage, View};
 use cluster_types::{NodeId, TaskId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -18,73 +18,73 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::core::Core;
-use crate::questions::Asked;
+use crate::pending_requests::UsageResponses;
 
 /// How long a node may take to respond.
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of responses buffered for a slow client.
-const WAITING: usize = 16;
+const RESPONSE_BUFFER: usize = 16;
 
 /// The stream of the nodes' responses.
-pub(crate) type Answers = BoxStream<'static, Result<pb::UsageResponse, Status>>;
+pub(crate) type UsageStream = BoxStream<'static, Result<pb::UsageResponse, Status>>;
 
 /// Returns a query to every router for the request counts of `services`, or of all services if it
 /// is empty.
-pub(crate) fn of_routers(view: &View, services: Vec<String>) -> BTreeMap<NodeId, pb::UsageWanted> {
+pub(crate) fn router_queries(view: &View, services: Vec<String>) -> BTreeMap<NodeId, pb::UsageWanted> {
     let wanted = pb::UsageWanted { routes: true, services, ..pb::UsageWanted::default() };
-    view.nodes().filter(|node| node.spec.routes()).map(|node| (node.id, wanted.clone())).collect()
+    view.nodes().filter(|node| node.spec.serves_routes()).map(|node| (node.id, wanted.clone())).collect()
 }
 
 /// Sends a query to each node and returns the stream of responses.
-pub(crate) fn ask(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>) -> Result<Answers, Status> {
-    let asked = core.questions.ask(wanted.keys().copied())?;
-    let (tell, told) = mpsc::channel(WAITING);
-    tokio::spawn(answer(Arc::clone(core), wanted, asked, tell));
+pub(crate) fn query(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>) -> Result<UsageStream, Status> {
+    let asked = core.questions.register(wanted.keys().copied())?;
+    let (tell, told) = mpsc::channel(RESPONSE_BUFFER);
+    tokio::spawn(collect_responses(Arc::clone(core), wanted, asked, tell));
     Ok(ReceiverStream::new(told).boxed())
 }
 
 /// Sends the queries and forwards the responses, until all nodes have responded, the timeout
 /// expires or the client disconnects.
-async fn answer(
+async fn collect_responses(
     core: Arc<Core>,
     wanted: BTreeMap<NodeId, pb::UsageWanted>,
-    mut asked: Asked,
+    mut asked: UsageResponses,
     tell: mpsc::Sender<Result<pb::UsageResponse, Status>>,
 ) {
-    let until = Instant::now() + ANSWER;
-    let loads: BTreeMap<NodeId, Load> = core.raft.view().loads().collect();
+    let until = Instant::now() + RESPONSE_TIMEOUT;
+    let loads: BTreeMap<NodeId, NodeUsage> = core.raft.view().node_usage().collect();
     for (node, wanted) in wanted {
         let question = Item::UsageWanted(pb::UsageWanted { question: asked.id.clone(), ..wanted });
-        let sent = core.sessions.of(node).is_some_and(|session| session.send(question));
-        if !sent && asked.give_up(node) && tell.send(Ok(silent(&core.raft.view(), node, "is not connected"))).await.is_err() {
+        let sent = core.sessions.get(node).is_some_and(|session| session.send(question));
+        if !sent && asked.abandon(node) && tell.send(Ok(unreachable_response(&core.raft.view(), node, "is not connected"))).await.is_err() {
             return;
         }
     }
     while let Ok(Some((node, usage))) = timeout_at(until, asked.next()).await {
-        if tell.send(Ok(filled(&core.raft.view(), node, loads.get(&node).copied().unwrap_or_default(), usage))).await.is_err() {
+        if tell.send(Ok(enriched_response(&core.raft.view(), node, loads.get(&node).copied().unwrap_or_default(), usage))).await.is_err() {
             return;
         }
     }
-    let late = format!("did not respond within {} s", ANSWER.as_secs());
-    for node in asked.silent() {
-        if tell.send(Ok(silent(&core.raft.view(), node, &late))).await.is_err() {
+    let late = format!("did not respond within {} s", RESPONSE_TIMEOUT.as_secs());
+    for node in asked.pending_nodes() {
+        if tell.send(Ok(unreachable_response(&core.raft.view(), node, &late))).await.is_err() {
             return;
         }
     }
 }
 
-fn silent(view: &View, node: NodeId, why: &str) -> pb::UsageResponse {
-    pb::UsageResponse { silent: why.to_owned(), ..named(view, node) }
+fn unreachable_response(view: &View, node: NodeId, why: &str) -> pb::UsageResponse {
+    pb::UsageResponse { silent: why.to_owned(), ..base_response(view, node) }
 }
 
-fn named(view: &View, node: NodeId) -> pb::UsageResponse {
+fn base_response(view: &View, node: NodeId) -> pb::UsageResponse {
     let hostname = view.node(node).map_or_else(|| node.short(), |node| node.description.hostname.clone());
     pb::UsageResponse { node: node.to_string(), node_hostname: hostname, ..pb::UsageResponse::default() }
 }
 
 /// Adds data from the state to a node's response. Tasks that are not on that node are dropped,
 /// because a node may only report its own.
-fn filled(view: &View, id: NodeId, load: Load, usage: pb::NodeUsage) -> pb::UsageResponse {
+fn enriched_response(view: &View, id: NodeId, load: NodeUsage, usage: pb::NodeUsage) -> pb::UsageResponse {
     let own = |usage: pb::TaskUsage| {
         let task = usage.task.parse().ok().and_then(|task: TaskId| view.task(task)).filter(|task| task.node == Some(id))?;
         let spec = view.spec_of(task)?;
@@ -107,6 +107,6 @@ fn filled(view: &View, id: NodeId, load: Load, usage: pb::NodeUsage) -> pb::Usag
         tasks: usage.tasks.into_iter().filter_map(own).collect(),
         volumes: usage.volumes,
         routes: usage.routes,
-        ..named(view, id)
+        ..base_response(view, id)
     }
 }

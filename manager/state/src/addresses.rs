@@ -9,7 +9,7 @@ use imbl::OrdMap;
 
 /// The object that an address is allocated to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Holder {
+pub enum AddressHolder {
     /// A task that is assigned to a node and has not terminated.
     Task(TaskId),
     /// A service.
@@ -18,21 +18,21 @@ pub enum Holder {
 
 /// All addresses that are in use.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Addresses(OrdMap<Ipv4Addr, Holder>);
+pub(crate) struct Addresses(OrdMap<Ipv4Addr, AddressHolder>);
 
 impl Addresses {
-    pub(crate) fn get(&self, address: Ipv4Addr) -> Option<Holder> {
+    pub(crate) fn get(&self, address: Ipv4Addr) -> Option<AddressHolder> {
         self.0.get(&address).copied()
     }
 
     /// The addresses in use in a subnet, in order.
-    pub(crate) fn within(&self, subnet: Subnet) -> impl Iterator<Item = (Ipv4Addr, Holder)> {
+    pub(crate) fn within(&self, subnet: Subnet) -> impl Iterator<Item = (Ipv4Addr, AddressHolder)> {
         self.0.range(subnet.range()).map(|(address, holder)| (*address, *holder))
     }
 
     /// Updates the index for an event. Old addresses are released before new ones are added, so
     /// that an object can keep an address that it already has.
-    pub(crate) fn follow(&mut self, event: &Event) {
+    pub(crate) fn apply_event(&mut self, event: &Event) {
         let before = event.before.as_ref().map(held).unwrap_or_default();
         let after = event.after().map(held).unwrap_or_default();
         if before == after {
@@ -56,7 +56,7 @@ impl Addresses {
 }
 
 /// Returns the addresses allocated to an object.
-pub(crate) fn held(object: &Object) -> Vec<(Ipv4Addr, Holder)> {
+pub(crate) fn held(object: &Object) -> Vec<(Ipv4Addr, AddressHolder)> {
     match object {
         Object::Task(task) => held_by_task(task),
         Object::Service(service) => held_by_service(service),
@@ -64,13 +64,13 @@ pub(crate) fn held(object: &Object) -> Vec<(Ipv4Addr, Holder)> {
     }
 }
 
-fn held_by_task(task: &Task) -> Vec<(Ipv4Addr, Holder)> {
+fn held_by_task(task: &Task) -> Vec<(Ipv4Addr, AddressHolder)> {
     if !task.holds_resources() {
         return Vec::new();
     }
-    task.addresses.iter().map(|has| (has.address, Holder::Task(task.id))).collect()
+    task.addresses.iter().map(|has| (has.address, AddressHolder::Task(task.id))).collect()
 }
 
-fn held_by_service(service: &Service) -> Vec<(Ipv4Addr, Holder)> {
-    service.endpoint.vips.values().map(|address| (*address, Holder::Service(service.id))).collect()
+fn held_by_service(service: &Service) -> Vec<(Ipv4Addr, AddressHolder)> {
+    service.endpoint.vips.values().map(|address| (*address, AddressHolder::Service(service.id))).collect()
 }

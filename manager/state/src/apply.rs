@@ -11,8 +11,8 @@ use cluster_types::{
     Service, ServiceId, ServiceStep, Task, TaskState, TaskStep, Version, bug,
 };
 
-use crate::departed::Departure;
-use crate::requests::Outcomes;
+use crate::dedup::Outcomes;
+use crate::removed_nodes::RemovedNode;
 use crate::service;
 use crate::steps;
 use crate::table::Stamp;
@@ -34,7 +34,7 @@ impl State {
             return Applied { index: stamp.index, at: stamp.at, outcomes: outcomes.clone(), events: Vec::new() };
         }
         let (outcomes, events) = match entry.mode {
-            EntryMode::Atomic => self.apply_together(stamp, entry),
+            EntryMode::Atomic => self.apply_atomic(stamp, entry),
             EntryMode::Each => self.apply_each(stamp, &entry.changes),
         };
         Applied { index: stamp.index, at: stamp.at, outcomes, events }
@@ -51,7 +51,7 @@ impl State {
 
     /// Applies all changes or none. The first rejection rolls the entry back and marks the other
     /// changes as aborted.
-    fn apply_together(&mut self, stamp: Stamp, entry: &Entry) -> (Outcomes, Vec<Event>) {
+    fn apply_atomic(&mut self, stamp: Stamp, entry: &Entry) -> (Outcomes, Vec<Event>) {
         let before = self.clone();
         let mut outcomes: Outcomes = vec![Ok(()); entry.changes.len()];
         let mut events = Vec::new();
@@ -109,11 +109,11 @@ impl State {
             Change::Named(id, step) => self.step_named(stamp, *id, step),
         }?;
         if let Some(event) = &event {
-            self.loads.follow(event, &self.revisions);
-            self.stock.follow(event, &self.revisions);
-            self.addresses.follow(event);
-            self.generics.follow(event);
-            self.revisions.follow(event);
+            self.loads.apply_event(event, &self.revisions);
+            self.stock.apply_event(event, &self.revisions);
+            self.addresses.apply_event(event);
+            self.generics.apply_event(event);
+            self.revisions.apply_event(event);
         }
         Ok(event)
     }
@@ -175,7 +175,7 @@ impl State {
 
     /// Checks that the writer of a spec has seen the current spec. Status updates that the cluster
     /// made in the meantime do not count as a conflict.
-    fn check_spec_seen(&self, id: ServiceId, expected: Version) -> Result<(), Rejection> {
+    fn check_spec_version(&self, id: ServiceId, expected: Version) -> Result<(), Rejection> {
         let service = self.services.at_version(id, None)?;
         let (key, found) = (ObjectKey::Service(id), service.meta.version);
         let has_seen = (service.spec_version..=found).contains(&expected);
@@ -230,10 +230,10 @@ impl State {
                 })
             }
             Object::Service(new) => {
-                self.check_spec_seen(new.id, expect)?;
+                self.check_spec_version(new.id, expect)?;
                 self.check_spec_networks(&new.spec)?;
                 self.check_spec_values(&new.spec)?;
-                self.services.change(stamp, new.id, |service| service::respec(service, &new.spec, &new.author, stamp))
+                self.services.change(stamp, new.id, |service| service::update_spec(service, &new.spec, &new.author, stamp))
             }
             Object::Task(new) => {
                 let reason = "a task can only be changed by individual steps, not replaced as a whole".to_owned();
@@ -241,12 +241,12 @@ impl State {
             }
             Object::Network(new) => {
                 self.networks.at_version(new.id, Some(expect))?;
-                self.networks.change(stamp, new.id, |network| steps::respec_network(network, &new.spec))
+                self.networks.change(stamp, new.id, |network| steps::update_network_spec(network, &new.spec))
             }
             Object::Named(new) => {
                 self.named.at_version(new.id, Some(expect))?;
                 self.check_tag(new)?;
-                self.named.change(stamp, new.id, |named| steps::rewrite(named, new))
+                self.named.change(stamp, new.id, |named| steps::update_named(named, new))
             }
         }
     }
@@ -256,7 +256,7 @@ impl State {
             ObjectKey::Cluster(_) => Err(Rejection::Refused { key, reason: "the cluster itself cannot be removed".to_owned() }),
             ObjectKey::Node(id) => {
                 let event = self.nodes.remove(stamp, id, expect)?;
-                self.departed.insert(Departure { node: id, at: stamp.at });
+                self.departed.insert(RemovedNode { node: id, at: stamp.at });
                 Ok(event)
             }
             ObjectKey::Service(id) => self.services.remove(stamp, id, expect),

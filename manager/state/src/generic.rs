@@ -22,22 +22,22 @@ pub(crate) type Instance = (NodeId, String, String);
 /// All instances in use. Each node's map is shared with readers, because a pass that places one
 /// task reads the maps of all nodes but changes only one. Empty maps are removed.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Generics(OrdMap<NodeId, Arc<Instances>>);
+pub(crate) struct GenericResources(OrdMap<NodeId, Arc<Instances>>);
 
-impl Generics {
+impl GenericResources {
     /// Iterates over the instances in use, by node.
     pub(crate) fn in_use(&self) -> impl Iterator<Item = (NodeId, &Arc<Instances>)> {
         self.0.iter().map(|(node, instances)| (*node, instances))
     }
 
     /// Updates the index for an event. Old instances are released before new ones are added.
-    pub(crate) fn follow(&mut self, event: &Event) {
+    pub(crate) fn apply_event(&mut self, event: &Event) {
         let before = event.before.as_ref().map(held).unwrap_or_default();
         let after = event.after().map(held).unwrap_or_default();
         if before == after {
             return;
         }
-        before.iter().for_each(|(instance, _)| self.give_back(instance));
+        before.iter().for_each(|(instance, _)| self.release(instance));
         self.extend(after);
     }
 
@@ -62,7 +62,7 @@ impl Generics {
         }
     }
 
-    fn give_back(&mut self, (node, kind, name): &Instance) {
+    fn release(&mut self, (node, kind, name): &Instance) {
         let Some(shared) = self.0.get_mut(node) else { return };
         let instances = Arc::make_mut(shared);
         if let Some(names) = instances.get_mut(kind) {

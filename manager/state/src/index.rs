@@ -18,7 +18,7 @@ pub(crate) trait Index<R>: Clone + Default + PartialEq + Debug {
     /// Removes a row. `row` is identical to the row that was inserted.
     fn remove(&mut self, row: &R);
     /// Returns whether an update changes the row's index keys. Most updates do not.
-    fn moves(before: &R, after: &R) -> bool;
+    fn keys_differ(before: &R, after: &R) -> bool;
 }
 
 /// The index of kinds that are only looked up by id.
@@ -29,7 +29,7 @@ impl Index<Cluster> for NoIndex {
     fn insert(&mut self, _: &Cluster) {}
     fn remove(&mut self, _: &Cluster) {}
 
-    fn moves(_: &Cluster, _: &Cluster) -> bool {
+    fn keys_differ(_: &Cluster, _: &Cluster) -> bool {
         false
     }
 }
@@ -37,14 +37,14 @@ impl Index<Cluster> for NoIndex {
 /// Indexes nodes by hostname (not unique) and by overlay node number (unique). Also tracks the few
 /// nodes that are down or drained, because passes query them constantly.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct NodeKeys {
+pub(crate) struct NodeIndex {
     hostnames: OrdMap<String, OrdSet<NodeId>>,
     numbers: OrdMap<u16, NodeId>,
     down: OrdSet<NodeId>,
     drained: OrdSet<NodeId>,
 }
 
-impl NodeKeys {
+impl NodeIndex {
     /// Returns the nodes with a hostname, ordered by id.
     pub(crate) fn get(&self, hostname: &str) -> impl Iterator<Item = NodeId> {
         self.hostnames.get(hostname).into_iter().flatten().copied()
@@ -71,7 +71,7 @@ impl NodeKeys {
     }
 }
 
-impl Index<Node> for NodeKeys {
+impl Index<Node> for NodeIndex {
     fn insert(&mut self, node: &Node) {
         self.hostnames.entry(node.description.hostname.clone()).or_default().insert(node.id);
         if let Some(number) = node.number {
@@ -99,7 +99,7 @@ impl Index<Node> for NodeKeys {
         }
     }
 
-    fn moves(before: &Node, after: &Node) -> bool {
+    fn keys_differ(before: &Node, after: &Node) -> bool {
         before.description.hostname != after.description.hostname
             || before.number != after.number
             || is_down(before) != is_down(after)
@@ -117,13 +117,13 @@ fn is_drained(node: &Node) -> bool {
 
 /// Indexes services by name and by ingress port, both unique, and by attached network.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Names {
+pub(crate) struct ServiceIndex {
     names: OrdMap<String, ServiceId>,
     ports: OrdMap<(u16, Protocol), ServiceId>,
     networks: OrdSet<(NetworkId, ServiceId)>,
 }
 
-impl Names {
+impl ServiceIndex {
     /// Returns the service with the given name.
     pub(crate) fn get(&self, name: &str) -> Option<ServiceId> {
         self.names.get(name).copied()
@@ -141,7 +141,7 @@ impl Names {
     }
 }
 
-impl Index<Service> for Names {
+impl Index<Service> for ServiceIndex {
     fn insert(&mut self, service: &Service) {
         self.names.insert(service.spec.name.clone(), service.id);
         self.ports.extend(service.endpoint.ports.iter().map(|port| ((port.published, port.protocol), service.id)));
@@ -158,7 +158,7 @@ impl Index<Service> for Names {
         }
     }
 
-    fn moves(before: &Service, after: &Service) -> bool {
+    fn keys_differ(before: &Service, after: &Service) -> bool {
         before.spec.name != after.spec.name
             || before.endpoint.ports != after.endpoint.ports
             || !before.spec.task.network_ids().eq(after.spec.task.network_ids())
@@ -220,7 +220,7 @@ impl<R: Unique> Index<R> for ByName<R> {
         self.0.remove(&row.unique());
     }
 
-    fn moves(before: &R, after: &R) -> bool {
+    fn keys_differ(before: &R, after: &R) -> bool {
         before.unique() != after.unique()
     }
 }
@@ -228,7 +228,7 @@ impl<R: Unique> Index<R> for ByName<R> {
 /// Indexes tasks by service and slot, and by node. Also tracks the few sidecar tasks, because every
 /// pass queries them.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Places {
+pub(crate) struct TaskIndex {
     slots: OrdSet<(ServiceId, u64, TaskId)>,
     nodes: OrdSet<(NodeId, TaskId)>,
     /// The number of tasks on each node. Every pass lists the nodes that have tasks, and skipping
@@ -237,30 +237,30 @@ pub(crate) struct Places {
     sidecars: OrdSet<TaskId>,
 }
 
-const FIRST: TaskId = TaskId::from_bits(0);
-const LAST: TaskId = TaskId::from_bits(u128::MAX);
+const MIN_TASK_ID: TaskId = TaskId::from_bits(0);
+const MAX_TASK_ID: TaskId = TaskId::from_bits(u128::MAX);
 
-impl Places {
+impl TaskIndex {
     /// Returns the tasks of a service, ordered by slot and then by id.
     pub(crate) fn of_service(&self, service: ServiceId) -> impl Iterator<Item = TaskId> {
-        self.slots.range((service, 0, FIRST)..=(service, u64::MAX, LAST)).map(|&(_, _, task)| task)
+        self.slots.range((service, 0, MIN_TASK_ID)..=(service, u64::MAX, MAX_TASK_ID)).map(|&(_, _, task)| task)
     }
 
     /// Returns the tasks in one slot of a service, ordered by id.
     pub(crate) fn of_slot(&self, service: ServiceId, slot: u64) -> impl Iterator<Item = TaskId> {
-        self.slots.range((service, slot, FIRST)..=(service, slot, LAST)).map(|&(_, _, task)| task)
+        self.slots.range((service, slot, MIN_TASK_ID)..=(service, slot, MAX_TASK_ID)).map(|&(_, _, task)| task)
     }
 
     /// Returns the tasks on a node, ordered by id.
     pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = TaskId> {
-        self.nodes.range((node, FIRST)..=(node, LAST)).map(|&(_, task)| task)
+        self.nodes.range((node, MIN_TASK_ID)..=(node, MAX_TASK_ID)).map(|&(_, task)| task)
     }
 
     /// Returns each service that has a task, once. Skips from service to service instead of
     /// visiting every task.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
         let first = self.slots.get_min().map(|(service, _, _)| *service);
-        let beyond = |service: ServiceId| (Bound::Excluded((service, u64::MAX, LAST)), Bound::Unbounded);
+        let beyond = |service: ServiceId| (Bound::Excluded((service, u64::MAX, MAX_TASK_ID)), Bound::Unbounded);
         std::iter::successors(first, move |service| self.slots.range(beyond(*service)).next().map(|(service, _, _)| *service))
     }
 
@@ -282,7 +282,7 @@ impl Places {
     }
 }
 
-impl Index<Task> for Places {
+impl Index<Task> for TaskIndex {
     fn insert(&mut self, task: &Task) {
         self.slots.insert((task.service, task.slot, task.id));
         if let Some(node) = task.node {
@@ -301,7 +301,7 @@ impl Index<Task> for Places {
         self.sidecars.remove(&task.id);
     }
 
-    fn moves(before: &Task, after: &Task) -> bool {
+    fn keys_differ(before: &Task, after: &Task) -> bool {
         (before.service, before.slot, before.node, before.beside) != (after.service, after.slot, after.node, after.beside)
     }
 }

@@ -7,35 +7,35 @@
 
 mod addresses;
 mod apply;
-mod check;
-mod departed;
+pub mod codec;
+mod dedup;
 mod entries;
 mod generic;
+mod image_locality;
 mod images;
 mod index;
-mod loads;
+mod invariants;
 mod network;
+mod node_usage;
 mod record;
-mod requests;
+mod removed_nodes;
 mod revisions;
 mod service;
 mod snapshot;
 mod state;
 mod steps;
-mod stock;
-pub mod stored;
 mod table;
 #[cfg(test)]
 mod tests;
-mod values;
+mod versioned_files;
 mod view;
 mod volumes;
 
-pub use addresses::Holder;
-pub use entries::Entries;
+pub use addresses::AddressHolder;
+pub use dedup::DEDUP_CAPACITY;
+pub use entries::EntryBatches;
 pub use generic::Instances;
-pub use loads::Load;
-pub use requests::REQUESTS_KEPT;
+pub use node_usage::NodeUsage;
 pub use snapshot::DecodeError;
 pub use state::{Applied, State};
 pub use view::View;

@@ -9,7 +9,7 @@ use cluster_types::{
     Cluster, ClusterId, Meta, Named, NamedId, Network, NetworkId, Node, NodeId, Object, ObjectKey, Service, ServiceId, Task, TaskId,
 };
 
-use crate::index::{ByName, Index, Names, NoIndex, NodeKeys, Places};
+use crate::index::{ByName, Index, NoIndex, NodeIndex, ServiceIndex, TaskIndex};
 
 /// An object that a table can hold.
 pub(crate) trait Record: Clone + PartialEq + Debug {
@@ -55,8 +55,8 @@ macro_rules! record {
 }
 
 record!(Cluster, ClusterId, NoIndex);
-record!(Node, NodeId, NodeKeys);
-record!(Service, ServiceId, Names);
-record!(Task, TaskId, Places);
+record!(Node, NodeId, NodeIndex);
+record!(Service, ServiceId, ServiceIndex);
+record!(Task, TaskId, TaskIndex);
 record!(Network, NetworkId, ByName<Network>);
 record!(Named, NamedId, ByName<Named>);

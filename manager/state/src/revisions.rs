@@ -34,18 +34,18 @@ impl Revisions {
 
     /// Updates the reference counts for an event. New references are added first, so that a
     /// revision that is referenced both before and after the event is not dropped.
-    pub(crate) fn follow(&mut self, event: &Event) {
-        event.after().into_iter().for_each(|after| self.hold(after));
-        event.before.iter().flat_map(held).for_each(|key| self.release(key));
+    pub(crate) fn apply_event(&mut self, event: &Event) {
+        event.after().into_iter().for_each(|after| self.add_references(after));
+        event.before.iter().flat_map(referenced_revisions).for_each(|key| self.release(key));
     }
 
     /// Adds a reference to each revision that an object refers to. For a service, also stores its
     /// current spec.
-    pub(crate) fn hold(&mut self, object: &Object) {
+    pub(crate) fn add_references(&mut self, object: &Object) {
         if let Some(service) = object.service() {
             self.add((service.id, service.spec_version), &service.spec);
         }
-        for key in held(object) {
+        for key in referenced_revisions(object) {
             if let Some(revision) = self.0.get_mut(&key) {
                 revision.holds += 1;
             }
@@ -69,7 +69,7 @@ impl Revisions {
 }
 
 /// Returns the revisions that an object refers to.
-fn held(object: &Object) -> Vec<RevisionKey> {
+fn referenced_revisions(object: &Object) -> Vec<RevisionKey> {
     match object {
         Object::Service(service) => service.history.iter().map(|revision| (service.id, revision.spec_version)).collect(),
         Object::Task(task) => vec![(task.service, task.spec_version)],

@@ -8,47 +8,47 @@
 use std::sync::Arc;
 
 use cluster_types::{
-    Author, JobStatus, Revision, Scaling, Service, ServiceSpec, ServiceStep, Steer, UpdateState, UpdateStatus, Version, limits,
+    Author, JobStatus, Revision, RolloutAction, Scaling, Service, ServiceSpec, ServiceStep, UpdateState, UpdateStatus, Version, limits,
 };
 
 use crate::revisions::Revisions;
 use crate::table::Stamp;
-use crate::values::renewed;
+use crate::versioned_files::spec_with_version;
 
 /// Applies one step to a service. `revisions` provides the specs that it can be rolled back to.
 pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisions, stamp: Stamp) -> Result<(), String> {
     match step {
         ServiceStep::Update(status) => {
-            is_current(service, status.target)?;
-            has_seen(service, status)?;
+            check_current(service, status.target)?;
+            check_actions_seen(service, status)?;
         }
-        ServiceStep::Job(job) => job_goes_on(service, job)?,
+        ServiceStep::Job(job) => check_job_progress(service, job)?,
         ServiceStep::Endpoint(_) | ServiceStep::Unplaced(_) => {}
         ServiceStep::RollBack { from, to, author } => {
-            is_current(service, *from)?;
+            check_current(service, *from)?;
             let spec = revisions.get(service.id, *to).ok_or_else(|| format!("spec version {} is not in its history", to.0))?;
             roll_back(service, *to, &Arc::clone(spec), author, stamp)?;
             // Jobs have no rolling update: the restored spec starts a new run.
             service.update = service.update.take().filter(|_| !service.spec.mode.is_job());
         }
         ServiceStep::Renew { object, number, author } => {
-            let spec = Arc::new(renewed(service, *object, *number)?);
-            respec(service, &spec, author, stamp)?;
+            let spec = Arc::new(spec_with_version(service, *object, *number)?);
+            update_spec(service, &spec, author, stamp)?;
         }
         ServiceStep::Judge { target, verdict, promotes } => {
-            is_current(service, *target)?;
-            judge(service, verdict, *promotes, stamp)?;
+            check_current(service, *target)?;
+            apply_canary_verdict(service, verdict, *promotes, stamp)?;
         }
         ServiceStep::Steer(target, steer) => {
-            is_current(service, *target)?;
-            steer_update(service, *steer, stamp)?;
+            check_current(service, *target)?;
+            apply_rollout_action(service, *steer, stamp)?;
         }
     }
-    step.take_effect(service);
+    step.apply_to(service);
     Ok(())
 }
 
-fn is_current(service: &Service, version: Version) -> Result<(), String> {
+fn check_current(service: &Service, version: Version) -> Result<(), String> {
     if version == service.spec_version {
         return Ok(());
     }
@@ -57,7 +57,7 @@ fn is_current(service: &Service, version: Version) -> Result<(), String> {
 
 /// Rejects a status that was computed before the latest pause, resume or promote action. The action
 /// takes precedence, and the rollout must re-evaluate.
-fn has_seen(service: &Service, status: &UpdateStatus) -> Result<(), String> {
+fn check_actions_seen(service: &Service, status: &UpdateStatus) -> Result<(), String> {
     let steered = service.update.as_ref().map_or(Version::default(), |update| update.steered);
     if status.steered == steered {
         return Ok(());
@@ -69,7 +69,7 @@ fn has_seen(service: &Service, status: &UpdateStatus) -> Result<(), String> {
 }
 
 /// Replaces the spec of a service. An identical spec is a no-op.
-pub(crate) fn respec(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Author, stamp: Stamp) -> Result<(), String> {
+pub(crate) fn update_spec(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Author, stamp: Stamp) -> Result<(), String> {
     if spec.name != service.spec.name {
         return Err(format!("the name cannot change from `{}` to `{}`", service.spec.name, spec.name));
     }
@@ -79,7 +79,7 @@ pub(crate) fn respec(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Au
     let is_scaled = ServiceSpec { mode: spec.mode, ..ServiceSpec::clone(&service.spec) } == **spec;
     match spec.mode.tasks().filter(|_| is_scaled) {
         Some(tasks) => scale(service, spec, Scaling { tasks, at: stamp.at, author: author.clone() }, stamp),
-        None => revise(service, spec, author, None, stamp),
+        None => add_revision(service, spec, author, None, stamp),
     }
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn respec(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Au
 /// its references to the old spec version are moved to the new one.
 fn scale(service: &mut Service, spec: &Arc<ServiceSpec>, scaling: Scaling, stamp: Stamp) -> Result<(), String> {
     let before = service.spec_version;
-    is_new(before, stamp)?;
+    check_not_yet_written(before, stamp)?;
     service.spec = Arc::clone(spec);
     service.spec_version = stamp.index;
     if let Some(revision) = service.history.last_mut() {
@@ -102,7 +102,7 @@ fn scale(service: &mut Service, spec: &Arc<ServiceSpec>, scaling: Scaling, stamp
     Ok(())
 }
 
-fn is_new(version: Version, stamp: Stamp) -> Result<(), String> {
+fn check_not_yet_written(version: Version, stamp: Stamp) -> Result<(), String> {
     if version == stamp.index { Err("its spec was already changed by this log entry".to_owned()) } else { Ok(()) }
 }
 
@@ -111,11 +111,17 @@ pub(crate) fn first_revision(author: &Author, stamp: Stamp) -> Vec<Revision> {
     vec![Revision { number: 1, spec_version: stamp.index, at: stamp.at, author: author.clone(), restores: None, scaled: None }]
 }
 
-fn revise(service: &mut Service, spec: &Arc<ServiceSpec>, author: &Author, restores: Option<u64>, stamp: Stamp) -> Result<(), String> {
-    is_new(service.spec_version, stamp)?;
+fn add_revision(
+    service: &mut Service,
+    spec: &Arc<ServiceSpec>,
+    author: &Author,
+    restores: Option<u64>,
+    stamp: Stamp,
+) -> Result<(), String> {
+    check_not_yet_written(service.spec_version, stamp)?;
     let number = service.history.last().map_or(1, |last| last.number + 1);
     service.history.push(Revision { number, spec_version: stamp.index, at: stamp.at, author: author.clone(), restores, scaled: None });
-    let superfluous = service.history.len().saturating_sub(limits::REVISIONS);
+    let superfluous = service.history.len().saturating_sub(limits::REVISION_HISTORY);
     service.history.drain(..superfluous);
     service.author = author.clone();
     service.spec_version = stamp.index;
@@ -133,7 +139,7 @@ fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author
         return Err(format!("its spec already matches revision {restores}"));
     }
     let (left, config) = (service.spec_version, service.spec.rollback);
-    revise(service, &spec, author, Some(restores), stamp)?;
+    add_revision(service, &spec, author, Some(restores), stamp)?;
     let why = if author.message.is_empty() { String::new() } else { format!(": {}", author.message) };
     service.update = Some(UpdateStatus {
         state: UpdateState::RollbackStarted,
@@ -152,33 +158,35 @@ fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author
     Ok(())
 }
 
-fn steer_update(service: &mut Service, steer: Steer, stamp: Stamp) -> Result<(), String> {
+fn apply_rollout_action(service: &mut Service, steer: RolloutAction, stamp: Stamp) -> Result<(), String> {
     use UpdateState::{Canary, Paused, RollbackPaused, RollbackStarted, Updating};
     let current = service.spec_version;
     let Some(update) = service.update.as_mut().filter(|update| update.target == current) else {
         return Err("its current spec has no update".to_owned());
     };
     let state = match (steer, update.state) {
-        (Steer::Pause, Updating | Canary) => Paused,
-        (Steer::Pause, RollbackStarted) => RollbackPaused,
-        (Steer::Resume, Paused) => Updating,
-        (Steer::Resume, RollbackPaused) => RollbackStarted,
-        (Steer::Promote, Canary) => Updating,
-        (Steer::Pause | Steer::Resume | Steer::Promote, state) => return Err(format!("the update is {}", state.word())),
+        (RolloutAction::Pause, Updating | Canary) => Paused,
+        (RolloutAction::Pause, RollbackStarted) => RollbackPaused,
+        (RolloutAction::Resume, Paused) => Updating,
+        (RolloutAction::Resume, RollbackPaused) => RollbackStarted,
+        (RolloutAction::Promote, Canary) => Updating,
+        (RolloutAction::Pause | RolloutAction::Resume | RolloutAction::Promote, state) => {
+            return Err(format!("the update is {}", state.as_str()));
+        }
     };
     update.message = match steer {
-        Steer::Pause => "paused by a user",
-        Steer::Resume => "resumed by a user",
-        Steer::Promote => "promoted by a user",
+        RolloutAction::Pause => "paused by a user",
+        RolloutAction::Resume => "resumed by a user",
+        RolloutAction::Promote => "promoted by a user",
     }
     .to_owned();
     update.state = state;
     update.steered = stamp.index;
-    update.promoted |= steer == Steer::Promote;
-    if steer != Steer::Pause {
+    update.promoted |= steer == RolloutAction::Promote;
+    if steer != RolloutAction::Pause {
         (update.progressed, update.not_before) = (stamp.at, Some(stamp.at));
     }
-    if steer == Steer::Resume {
+    if steer == RolloutAction::Resume {
         (update.failed, update.counted, update.forgiven) = (0, stamp.index, stamp.index);
     }
     Ok(())
@@ -186,12 +194,12 @@ fn steer_update(service: &mut Service, steer: Steer, stamp: Stamp) -> Result<(),
 
 /// Records the verdict of a canary analysis. As with a user's action, rollout statuses computed
 /// before the verdict are rejected.
-fn judge(service: &mut Service, verdict: &str, promotes: bool, stamp: Stamp) -> Result<(), String> {
-    if !service.awaits_verdict() {
+fn apply_canary_verdict(service: &mut Service, verdict: &str, promotes: bool, stamp: Stamp) -> Result<(), String> {
+    if !service.awaits_canary_analysis() {
         return Err("no canaries are waiting for analysis".to_owned());
     }
     if promotes {
-        steer_update(service, Steer::Promote, stamp)?;
+        apply_rollout_action(service, RolloutAction::Promote, stamp)?;
     }
     if let Some(update) = &mut service.update {
         (update.message, update.verdict, update.steered) = (verdict.to_owned(), Some(verdict.to_owned()), stamp.index);
@@ -201,7 +209,7 @@ fn judge(service: &mut Service, verdict: &str, promotes: bool, stamp: Stamp) -> 
 
 /// Checks that a job's status only moves forward. Settled work must stay settled, because the tasks
 /// that prove it may already have been removed.
-fn job_goes_on(service: &Service, job: &JobStatus) -> Result<(), String> {
+fn check_job_progress(service: &Service, job: &JobStatus) -> Result<(), String> {
     let found = service.job.clone().unwrap_or_default();
     if job.iteration < found.iteration {
         return Err(format!("run {} has already started; cannot go back to run {}", found.iteration, job.iteration));

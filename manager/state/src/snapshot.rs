@@ -8,26 +8,26 @@ use std::sync::Arc;
 
 use cluster_types::{
     Author, Cluster, Endpoint, JobStatus, Meta, Named, Network, Node, Object, RequestId, Revision, Service, ServiceId, ServiceSpec, Task,
-    Timestamp, Unplaced, UpdateStatus, Version,
+    Timestamp, UnschedulableReason, UpdateStatus, Version,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::departed::Departure;
-use crate::requests::Outcomes;
-use crate::{State, stored};
+use crate::dedup::Outcomes;
+use crate::removed_nodes::RemovedNode;
+use crate::{State, codec};
 
 /// The supported snapshot formats. The second is used if the state has named objects, which
 /// versions that only support the first would drop.
 const FORMAT: u8 = 3;
 const FORMAT_WITH_NAMED: u8 = 4;
-const HEADER: usize = 5;
+const HEADER_LEN: usize = 5;
 
 /// An error from decoding a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The data is shorter than the header.
     #[error("the snapshot is truncated after {0} bytes; fetch it again from another manager")]
-    Short(usize),
+    Truncated(usize),
     /// The format version is not supported.
     #[error(
         "the snapshot has format {0}, but this version only supports formats up to \
@@ -47,13 +47,13 @@ pub enum DecodeError {
     Content(#[from] rmp_serde::decode::Error),
     /// The decoded state violates an invariant.
     #[error("the snapshot is inconsistent: {0}")]
-    Unsound(String),
+    Inconsistent(String),
 }
 
 /// The serialized form of the state.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Saved {
+struct SnapshotBody {
     index: Version,
     #[serde(default)]
     time: Timestamp,
@@ -65,7 +65,7 @@ struct Saved {
     networks: Vec<Arc<Network>>,
     requests: Vec<SavedRequest>,
     #[serde(default)]
-    departed: Vec<Departure>,
+    departed: Vec<RemovedNode>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     named: Vec<Arc<Named>>,
 }
@@ -89,7 +89,7 @@ struct SavedService {
     endpoint: Endpoint,
     job: Option<JobStatus>,
     #[serde(default)]
-    unplaced: Vec<Unplaced>,
+    unplaced: Vec<UnschedulableReason>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -104,16 +104,16 @@ impl State {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![self.snapshot_format(), 0, 0, 0, 0];
         #[expect(clippy::expect_used, reason = "serializing plain data to memory cannot fail; the property tests cover every kind")]
-        stored::write(&mut bytes, &self.saved()).expect("serializing to memory cannot fail");
-        let checksum = crc32c::crc32c(&bytes[HEADER..]);
-        bytes[1..HEADER].copy_from_slice(&checksum.to_le_bytes());
+        codec::write(&mut bytes, &self.snapshot_body()).expect("serializing to memory cannot fail");
+        let checksum = crc32c::crc32c(&bytes[HEADER_LEN..]);
+        bytes[1..HEADER_LEN].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
 
     /// Decodes a snapshot. Never panics on any input, and the returned state passes
     /// [`State::check`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let [format, c0, c1, c2, c3, content @ ..] = bytes else { return Err(DecodeError::Short(bytes.len())) };
+        let [format, c0, c1, c2, c3, content @ ..] = bytes else { return Err(DecodeError::Truncated(bytes.len())) };
         if !matches!(*format, FORMAT | FORMAT_WITH_NAMED) {
             return Err(DecodeError::Format(*format));
         }
@@ -121,13 +121,13 @@ impl State {
         if expected != found {
             return Err(DecodeError::Checksum { expected, found });
         }
-        let state = Self::restore(stored::read(content)?)?;
+        let state = Self::restore(codec::read(content)?)?;
         if *format != state.snapshot_format() {
-            return Err(DecodeError::Unsound("its content does not match the format in its header".to_owned()));
+            return Err(DecodeError::Inconsistent("its content does not match the format in its header".to_owned()));
         }
         match state.check().into_iter().next() {
             None => Ok(state),
-            Some(problem) => Err(DecodeError::Unsound(problem)),
+            Some(problem) => Err(DecodeError::Inconsistent(problem)),
         }
     }
 
@@ -142,7 +142,7 @@ impl State {
         if self.named.len() == 0 { FORMAT } else { FORMAT_WITH_NAMED }
     }
 
-    fn saved(&self) -> Saved {
+    fn snapshot_body(&self) -> SnapshotBody {
         let revision = |(&(service, version), revision): (&(_, _), &crate::revisions::Revision)| SavedRevision {
             service,
             version,
@@ -167,7 +167,7 @@ impl State {
             addresses: _,
             generics: _,
         } = self;
-        Saved {
+        SnapshotBody {
             index: *index,
             time: *time,
             clusters: clusters.rows().cloned().collect(),
@@ -182,29 +182,29 @@ impl State {
         }
     }
 
-    fn restore(saved: Saved) -> Result<Self, DecodeError> {
+    fn restore(saved: SnapshotBody) -> Result<Self, DecodeError> {
         let mut state = Self { index: saved.index, time: saved.time, ..Self::new() };
         saved.revisions.iter().for_each(|revision| state.revisions.add((revision.service, revision.version), &revision.spec));
         for service in saved.services {
             let service = Arc::new(service.with_spec(&state)?);
             let object = Object::Service(Arc::clone(&service));
-            state.revisions.hold(&object);
+            state.revisions.add_references(&object);
             state.addresses.restore(&object);
-            once(state.services.restore(service))?;
+            reject_duplicate(state.services.restore(service))?;
         }
         for task in saved.tasks {
             let object = Object::Task(Arc::clone(&task));
-            state.revisions.hold(&object);
+            state.revisions.add_references(&object);
             state.addresses.restore(&object);
             state.generics.restore(&object);
             state.loads.restore(&task, &state.revisions);
             state.stock.add(&task, &state.revisions);
-            once(state.tasks.restore(task))?;
+            reject_duplicate(state.tasks.restore(task))?;
         }
-        saved.clusters.into_iter().try_for_each(|cluster| once(state.clusters.restore(cluster)))?;
-        saved.nodes.into_iter().try_for_each(|node| once(state.nodes.restore(node)))?;
-        saved.networks.into_iter().try_for_each(|network| once(state.networks.restore(network)))?;
-        saved.named.into_iter().try_for_each(|named| once(state.named.restore(named)))?;
+        saved.clusters.into_iter().try_for_each(|cluster| reject_duplicate(state.clusters.restore(cluster)))?;
+        saved.nodes.into_iter().try_for_each(|node| reject_duplicate(state.nodes.restore(node)))?;
+        saved.networks.into_iter().try_for_each(|network| reject_duplicate(state.networks.restore(network)))?;
+        saved.named.into_iter().try_for_each(|named| reject_duplicate(state.named.restore(named)))?;
         saved.requests.into_iter().for_each(|saved| state.requests.insert(saved.request, saved.outcomes));
         saved.departed.into_iter().for_each(|departure| state.departed.insert(departure));
         Ok(state)
@@ -219,13 +219,13 @@ impl SavedService {
 
     fn with_spec(self, state: &State) -> Result<Service, DecodeError> {
         let Self { meta, id, spec_version, history, author, update, endpoint, job, unplaced } = self;
-        let missing = || DecodeError::Unsound(format!("service {id} has no spec of version {}", spec_version.0));
+        let missing = || DecodeError::Inconsistent(format!("service {id} has no spec of version {}", spec_version.0));
         let spec = state.revisions.get(id, spec_version).map(Arc::clone).ok_or_else(missing)?;
         Ok(Service { meta, id, spec, spec_version, history, author, update, endpoint, job, unplaced })
     }
 }
 
 /// Fails if inserting a row replaced another row with the same id.
-fn once<R>(before: Option<R>) -> Result<(), DecodeError> {
-    before.map_or(Ok(()), |_| Err(DecodeError::Unsound("it contains a duplicate object".to_owned())))
+fn reject_duplicate<R>(before: Option<R>) -> Result<(), DecodeError> {
+    before.map_or(Ok(()), |_| Err(DecodeError::Inconsistent("it contains a duplicate object".to_owned())))
 }

@@ -4,12 +4,12 @@ use cluster_types::{Cluster, Event, Named, Network, Node, Rejection, Service, Ta
 
 use crate::View;
 use crate::addresses::Addresses;
-use crate::departed::Departed;
-use crate::generic::Generics;
-use crate::loads::Loads;
-use crate::requests::Requests;
+use crate::dedup::DedupCache;
+use crate::generic::GenericResources;
+use crate::image_locality::ImageLocality;
+use crate::node_usage::UsageIndex;
+use crate::removed_nodes::RemovedNodes;
 use crate::revisions::Revisions;
-use crate::stock::Stock;
 use crate::table::Table;
 
 /// All data that the managers replicate. Cloning is cheap, because unchanged data is shared.
@@ -24,12 +24,12 @@ pub struct State {
     pub(crate) networks: Table<Network>,
     pub(crate) named: Table<Named>,
     pub(crate) revisions: Revisions,
-    pub(crate) loads: Loads,
-    pub(crate) stock: Stock,
+    pub(crate) loads: UsageIndex,
+    pub(crate) stock: ImageLocality,
     pub(crate) addresses: Addresses,
-    pub(crate) generics: Generics,
-    pub(crate) requests: Requests,
-    pub(crate) departed: Departed,
+    pub(crate) generics: GenericResources,
+    pub(crate) requests: DedupCache,
+    pub(crate) departed: RemovedNodes,
 }
 
 /// The result of applying one entry.
@@ -55,7 +55,7 @@ impl State {
     /// Returns an immutable view of the current state.
     #[must_use]
     pub fn view(&self) -> View {
-        View::of(self.clone())
+        View::new(self.clone())
     }
 
     /// Returns the log index of the last applied entry, or 0 if there is none.

@@ -4,7 +4,7 @@
 //! rejection.
 
 use cluster_types::{
-    BlockOwner, Content, Named, Network, NetworkSpec, NetworkStep, Node, NodeId, NodeStep, Task, TaskState, TaskStep, bug,
+    BlockOwner, Named, NamedContent, Network, NetworkSpec, NetworkStep, Node, NodeId, NodeStep, Task, TaskState, TaskStep, bug,
 };
 
 use crate::table::Stamp;
@@ -12,43 +12,43 @@ use crate::table::Stamp;
 /// Applies one step to a task. `exists` returns whether a node exists.
 pub(crate) fn step_task(task: &mut Task, step: &TaskStep, stamp: Stamp, exists: impl Fn(NodeId) -> bool) -> Result<(), String> {
     match step {
-        TaskStep::Assign(node, ..) => may_assign(task, *node, exists(*node)),
-        TaskStep::Explain(_) | TaskStep::Volumes(_) | TaskStep::Beside(_) => is_unplaced(task),
+        TaskStep::Assign(node, ..) => check_assign(task, *node, exists(*node)),
+        TaskStep::Explain(_) | TaskStep::Volumes(_) | TaskStep::Beside(_) => check_unassigned(task),
         TaskStep::Desire(desired) if *desired < task.desired => {
             Err(format!("its desired state is already {} and cannot go back to {desired}", task.desired))
         }
-        TaskStep::Due | TaskStep::Relocate(true) => is_wanted(task),
-        TaskStep::Report(node, status) => may_report(task, *node, status.state),
-        TaskStep::Orphan => may_be_lost(task),
+        TaskStep::Due | TaskStep::Relocate(true) => check_wanted(task),
+        TaskStep::Report(node, status) => check_report(task, *node, status.state),
+        TaskStep::Orphan => check_orphan(task),
         TaskStep::Desire(_) | TaskStep::Relocate(false) => Ok(()),
     }?;
-    step.take_effect(task, stamp.at, stamp.index);
+    step.apply_to(task, stamp.at, stamp.index);
     Ok(())
 }
 
-fn is_wanted(task: &Task) -> Result<(), String> {
-    if task.is_wanted() { Ok(()) } else { Err(format!("it is no longer meant to run: its desired state is {}", task.desired)) }
+fn check_wanted(task: &Task) -> Result<(), String> {
+    if task.should_run() { Ok(()) } else { Err(format!("it is no longer meant to run: its desired state is {}", task.desired)) }
 }
 
-fn is_unplaced(task: &Task) -> Result<(), String> {
+fn check_unassigned(task: &Task) -> Result<(), String> {
     let state = task.status.state;
     if state < TaskState::Assigned { Ok(()) } else { Err(format!("it is already assigned to a node: its state is {state}")) }
 }
 
 /// Checks that a task can be assigned to a node. A task of a global service is bound to a node at
 /// creation and can only be assigned there.
-fn may_assign(task: &Task, node: NodeId, exists: bool) -> Result<(), String> {
-    is_unplaced(task)?;
+fn check_assign(task: &Task, node: NodeId, exists: bool) -> Result<(), String> {
+    check_unassigned(task)?;
     if let Some(own) = task.node.filter(|own| *own != node) {
         return Err(format!("it is bound to node {own}"));
     }
-    is_wanted(task)?;
+    check_wanted(task)?;
     if exists { Ok(()) } else { Err(format!("node {node} does not exist")) }
 }
 
 /// Checks a status report. A report may repeat the current state to add details such as an address
 /// or a PID.
-fn may_report(task: &Task, node: NodeId, state: TaskState) -> Result<(), String> {
+fn check_report(task: &Task, node: NodeId, state: TaskState) -> Result<(), String> {
     if task.node != Some(node) {
         return Err(format!("node {node} reported a task that is not assigned to it"));
     }
@@ -62,7 +62,7 @@ fn may_report(task: &Task, node: NodeId, state: TaskState) -> Result<(), String>
     Ok(())
 }
 
-fn may_be_lost(task: &Task) -> Result<(), String> {
+fn check_orphan(task: &Task) -> Result<(), String> {
     if task.node.is_none() {
         return Err("it cannot be orphaned because it has no node".to_owned());
     }
@@ -80,7 +80,7 @@ pub(crate) fn step_node(node: &mut Node, step: &NodeStep) -> Result<(), String> 
         (NodeStep::Number(number), Some(has)) if has != *number => return Err(format!("it already has node number {has}")),
         _ => {}
     }
-    step.take_effect(node);
+    step.apply_to(node);
     Ok(())
 }
 
@@ -98,18 +98,19 @@ pub(crate) fn step_network(network: &mut Network, step: &NetworkStep) -> Result<
         }
         NetworkStep::TakeBack(node, loan) => network.blocks.retain(|_, owner| *owner != BlockOwner::Lent { node: *node, loan: *loan }),
         NetworkStep::Names(node, names) => {
-            let others = network.names.iter().filter(|(address, _)| network.borrower(**address) != Some(*node));
-            let own = names.iter().filter(|(address, _)| network.borrower(**address) == Some(*node));
+            let others = network.names.iter().filter(|(address, _)| network.lease_holder(**address) != Some(*node));
+            let own = names.iter().filter(|(address, _)| network.lease_holder(**address) == Some(*node));
             network.names = others.chain(own).map(|(address, names)| (*address, names.clone())).collect();
         }
     }
     // Remove the DNS names in blocks that are no longer leased.
-    network.names = std::mem::take(&mut network.names).into_iter().filter(|(address, _)| network.borrower(*address).is_some()).collect();
+    network.names =
+        std::mem::take(&mut network.names).into_iter().filter(|(address, _)| network.lease_holder(*address).is_some()).collect();
     Ok(())
 }
 
 /// Replaces the spec of a network. Only the labels may differ.
-pub(crate) fn respec_network(network: &mut Network, spec: &NetworkSpec) -> Result<(), String> {
+pub(crate) fn update_network_spec(network: &mut Network, spec: &NetworkSpec) -> Result<(), String> {
     if (NetworkSpec { labels: network.spec.labels.clone(), ..spec.clone() }) != network.spec {
         return Err("only the labels of a network can be changed".to_owned());
     }
@@ -118,21 +119,21 @@ pub(crate) fn respec_network(network: &mut Network, spec: &NetworkSpec) -> Resul
 }
 
 /// Replaces a named object. Its name and kind must stay the same.
-pub(crate) fn rewrite(named: &mut Named, new: &Named) -> Result<(), String> {
+pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String> {
     if (new.content.kind(), &new.name) != (named.content.kind(), &named.name) {
         return Err("its name and kind cannot be changed".to_owned());
     }
     // Keep the content of secrets and configs, whose versions are written individually and must
     // stay while in use. Keep the content of volumes as well.
     let content = match &named.content {
-        Content::Value(_) | Content::Volume(_) => named.content.clone(),
-        Content::Token(_)
-        | Content::Manifest(_)
-        | Content::Tag(_)
-        | Content::Login(_)
-        | Content::Certificate(_)
-        | Content::Issuer(_)
-        | Content::Routing(_) => new.content.clone(),
+        NamedContent::Value(_) | NamedContent::Volume(_) => named.content.clone(),
+        NamedContent::Token(_)
+        | NamedContent::Manifest(_)
+        | NamedContent::Tag(_)
+        | NamedContent::Login(_)
+        | NamedContent::Certificate(_)
+        | NamedContent::Issuer(_)
+        | NamedContent::Routing(_) => new.content.clone(),
     };
     *named = Named { meta: named.meta, content, ..new.clone() };
     Ok(())

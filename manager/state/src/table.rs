@@ -65,7 +65,7 @@ impl<R: Record> Table<R> {
     /// a snapshot.
     pub(crate) fn restore(&mut self, row: Arc<R>) -> Option<Arc<R>> {
         let before = self.rows.insert(row.id(), Arc::clone(&row));
-        if before.as_ref().is_none_or(|before| R::Index::moves(before, &row)) {
+        if before.as_ref().is_none_or(|before| R::Index::keys_differ(before, &row)) {
             before.iter().for_each(|before| self.index.remove(before));
             self.index.insert(&row);
         }

@@ -6,11 +6,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use cluster_types::{
-    Cluster, Edition, Format, Named, NamedId, NamedKind, Network, NetworkId, Node, NodeId, NodeState, Protocol, Rejection, RequestId,
-    Service, ServiceId, ServiceSpec, Subnet, Task, TaskId, TaskState, TaskStatus, Timestamp, Version,
+    Cluster, FormatVersion, Named, NamedId, NamedKind, Network, NetworkId, Node, NodeId, NodeState, Protocol, Rejection, RequestId,
+    Service, ServiceId, ServiceSpec, StateVersion, Subnet, Task, TaskId, TaskState, TaskStatus, Timestamp, Version,
 };
 
-use crate::{Holder, Instances, Load, State};
+use crate::{AddressHolder, Instances, NodeUsage, State};
 
 /// The state at [`View::index`]. All iteration order is deterministic.
 #[derive(Debug, Clone, Default)]
@@ -19,7 +19,7 @@ pub struct View {
 }
 
 impl View {
-    pub(crate) fn of(state: State) -> Self {
+    pub(crate) fn new(state: State) -> Self {
         Self { state }
     }
 
@@ -51,14 +51,14 @@ impl View {
     /// may be valid.
     #[must_use]
     pub fn was_removed(&self, id: NodeId) -> bool {
-        self.state.departed.has(id) && self.node(id).is_none()
+        self.state.departed.contains(id) && self.node(id).is_none()
     }
 
     /// Returns the state version, which orders all states of the cluster: the incarnation and the
     /// log index.
     #[must_use]
-    pub fn edition(&self) -> Edition {
-        Edition { incarnation: self.cluster().map_or(0, |cluster| cluster.incarnation), index: self.index() }
+    pub fn edition(&self) -> StateVersion {
+        StateVersion { incarnation: self.cluster().map_or(0, |cluster| cluster.incarnation), index: self.index() }
     }
 
     /// Returns all nodes, ordered by id.
@@ -130,13 +130,13 @@ impl View {
     /// Returns a task as it should be shown to users. If the task is waiting for a node, its status
     /// includes the reason, even if that reason is stored on the service.
     #[must_use]
-    pub fn explained(&self, task: &Arc<Task>) -> Arc<Task> {
-        if let Some((volume, node)) = self.waits_with(task).filter(|(_, node)| node.status.state == NodeState::Down) {
+    pub fn with_pending_reason(&self, task: &Arc<Task>) -> Arc<Task> {
+        if let Some((volume, node)) = self.pinning_volume(task).filter(|(_, node)| node.status.state == NodeState::Down) {
             let error = format!("waiting for {}, which is down and has volume {volume}", node.description.hostname);
             return Arc::new(Task { status: TaskStatus { error: Some(error), ..task.status.clone() }, ..Task::clone(task) });
         }
         let service = self.service(task.service);
-        let Some(unplaced) = service.and_then(|service| service.why_unplaced(task)) else { return Arc::clone(task) };
+        let Some(unplaced) = service.and_then(|service| service.unschedulable_reason(task)) else { return Arc::clone(task) };
         let (error, message) = (Some(unplaced.reason.clone()), "waits for a node".to_owned());
         let status = TaskStatus { state: TaskState::Pending, at: unplaced.since, message, error, ..TaskStatus::default() };
         Arc::new(Task { status, ..Task::clone(task) })
@@ -144,8 +144,8 @@ impl View {
 
     /// Returns the name of the volume that pins an assigned task to its node, and that node.
     #[must_use]
-    pub fn waits_with(&self, task: &Task) -> Option<(&str, &Arc<Node>)> {
-        let node = task.node.filter(|_| !task.volumes.is_empty() && task.is_wanted() && task.holds_resources())?;
+    pub fn pinning_volume(&self, task: &Task) -> Option<(&str, &Arc<Node>)> {
+        let node = task.node.filter(|_| !task.volumes.is_empty() && task.should_run() && task.holds_resources())?;
         Some((self.state.volume_on(&task.volumes, node)?, self.node(node)?))
     }
 
@@ -244,29 +244,29 @@ impl View {
 
     /// Returns whether one of a task's volumes is being moved to another node.
     #[must_use]
-    pub fn loses_volume(&self, task: &Task) -> bool {
-        task.volumes.iter().any(|volume| self.state.moves(*volume))
+    pub fn has_moving_volume(&self, task: &Task) -> bool {
+        task.volumes.iter().any(|volume| self.state.is_moving(*volume))
     }
 
     /// Returns whether the last move of one of a task's volumes was canceled.
     #[must_use]
-    pub fn keeps_volume(&self, task: &Task) -> bool {
-        task.volumes.iter().any(|volume| self.state.returned(*volume))
+    pub fn has_canceled_volume_move(&self, task: &Task) -> bool {
+        task.volumes.iter().any(|volume| self.state.is_move_canceled(*volume))
     }
 
     /// Returns a task that uses a volume and either should be running or may still be running.
     #[must_use]
     pub fn volume_user(&self, volume: NamedId) -> Option<&Task> {
-        self.state.user(volume)
+        self.state.volume_user(volume)
     }
 
     /// Returns the storage format that a node must support to read the entire state.
     #[must_use]
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> FormatVersion {
         let named = self.state.named.rows().map(|named| named.format()).max().unwrap_or_default();
-        let cluster = self.cluster().map_or(Format::FIRST, |cluster| cluster.format());
+        let cluster = self.cluster().map_or(FormatVersion::FIRST, |cluster| cluster.format());
         let networks = self.networks().map(|network| network.format());
-        self.services().map(|service| service.spec.format()).chain(networks).fold(named.max(cluster), Format::max)
+        self.services().map(|service| service.spec.format()).chain(networks).fold(named.max(cluster), FormatVersion::max)
     }
 
     /// Returns the services whose current spec attaches to a network, ordered by id.
@@ -287,24 +287,24 @@ impl View {
 
     /// Returns the holder of an address: a service, or an assigned task that has not terminated.
     #[must_use]
-    pub fn address_holder(&self, address: Ipv4Addr) -> Option<Holder> {
+    pub fn address_holder(&self, address: Ipv4Addr) -> Option<AddressHolder> {
         self.state.addresses.get(address)
     }
 
     /// Returns the addresses in use in a subnet, in order.
-    pub fn addresses_within(&self, subnet: Subnet) -> impl Iterator<Item = (Ipv4Addr, Holder)> {
+    pub fn addresses_within(&self, subnet: Subnet) -> impl Iterator<Item = (Ipv4Addr, AddressHolder)> {
         self.state.addresses.within(subnet)
     }
 
     /// Returns the resource usage of each node that has active tasks, ordered by node id.
-    pub fn loads(&self) -> impl Iterator<Item = (NodeId, Load)> {
+    pub fn node_usage(&self) -> impl Iterator<Item = (NodeId, NodeUsage)> {
         self.state.loads.iter()
     }
 
     /// Returns the nodes that have an image, as inferred from their current and past tasks, ordered
     /// by id. The image must be pinned to a digest.
     pub fn nodes_with_image(&self, image: &str) -> impl Iterator<Item = NodeId> {
-        self.state.stock.with(image)
+        self.state.stock.nodes_with(image)
     }
 
     /// Returns each host port that is in use by a task once, ordered by node.

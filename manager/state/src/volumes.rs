@@ -2,8 +2,10 @@
 //! volume on each node. A task must run where its volumes are, and a volume in use cannot be
 //! removed. Called by [`crate::apply`].
 
-use cluster_types::volume::is_on_node;
-use cluster_types::{Content, Named, NamedId, NamedKind, NodeId, NodeState, ObjectKey, Rejection, Task, TaskId, Volume, VolumeStep, bug};
+use cluster_types::volume::is_node_local;
+use cluster_types::{
+    Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, ObjectKey, Rejection, Task, TaskId, Volume, VolumeStep, bug,
+};
 
 use crate::State;
 
@@ -22,7 +24,7 @@ impl State {
     /// Checks that a single volume and per-node volumes do not share a name, because they would use
     /// the same directory on disk.
     pub(crate) fn check_new_volume(&self, new: &Named) -> Result<(), Rejection> {
-        let Content::Volume(volume) = &new.content else { return Ok(()) };
+        let NamedContent::Volume(volume) = &new.content else { return Ok(()) };
         let holder = match volume.each_node {
             true => self.named.index().get(&(NamedKind::Volume, new.name.clone())),
             false => self.volumes_of_nodes(&new.name).next(),
@@ -49,19 +51,19 @@ impl State {
         if named != task.volumes.len() {
             return Err(refusal(task.id, format!("it has {} of its {named} volumes", task.volumes.len())));
         }
-        if task.volumes.iter().any(|id| self.moves(*id)) {
+        if task.volumes.iter().any(|id| self.is_moving(*id)) {
             return Err(refusal(task.id, "one of its volumes is being moved to another node".to_owned()));
         }
-        self.strays(task, node).map_or(Ok(()), |reason| Err(refusal(task.id, reason)))
+        self.volume_conflict(task, node).map_or(Ok(()), |reason| Err(refusal(task.id, reason)))
     }
 
     /// Returns whether the data of a volume is being moved to another node.
-    pub(crate) fn moves(&self, id: NamedId) -> bool {
+    pub(crate) fn is_moving(&self, id: NamedId) -> bool {
         self.volume(id).is_some_and(|(_, volume)| volume.moving.is_some())
     }
 
     /// Returns whether the last move of a volume was canceled.
-    pub(crate) fn returned(&self, id: NamedId) -> bool {
+    pub(crate) fn is_move_canceled(&self, id: NamedId) -> bool {
         self.volume(id).is_some_and(|(_, volume)| volume.returned)
     }
 
@@ -75,7 +77,7 @@ impl State {
             VolumeStep::Arrive(_) => moving.map(|moving| moving.to),
             VolumeStep::Stay(_) | VolumeStep::Clear(_) => None,
         };
-        match (to.filter(|to| self.nodes.get(*to).is_none()), self.user(id)) {
+        match (to.filter(|to| self.nodes.get(*to).is_none()), self.volume_user(id)) {
             (Some(gone), _) => Err(Rejection::Missing(ObjectKey::Node(gone))),
             (None, Some(task)) if matches!(step, VolumeStep::Arrive(_)) && !bug!(MoveWaitsForNobody) => {
                 refuse(format!("it is still in use by task {}", task.id.short()))
@@ -85,10 +87,10 @@ impl State {
     }
 
     /// Returns the reason why one of a task's volumes cannot be used on a node, if any.
-    fn strays(&self, task: &Task, node: NodeId) -> Option<String> {
+    fn volume_conflict(&self, task: &Task, node: NodeId) -> Option<String> {
         task.volumes.iter().find_map(|id| match self.volume(*id) {
             None => Some(format!("volume {id} no longer exists")),
-            Some((name, volume)) if is_on_node(&volume.options) && volume.node != Some(node) => {
+            Some((name, volume)) if is_node_local(&volume.options) && volume.node != Some(node) => {
                 Some(format!("volume {name} is not on node {node}"))
             }
             Some(_) => None,
@@ -97,38 +99,38 @@ impl State {
 
     /// Checks that a volume can be placed on a node. It cannot leave its current node while that
     /// node is up or a task is waiting for it.
-    pub(crate) fn check_place(&self, id: NamedId, node: NodeId) -> Result<(), Rejection> {
+    pub(crate) fn check_volume_placement(&self, id: NamedId, node: NodeId) -> Result<(), Rejection> {
         let refuse = |reason: String| Err(Rejection::Refused { key: ObjectKey::Named(id), reason });
         let Some((_, volume)) = self.volume(id) else { return refuse("it is not a volume".to_owned()) };
         if self.nodes.get(node).is_none() {
             return Err(Rejection::Missing(ObjectKey::Node(node)));
         }
         let Some(has) = volume.node.filter(|has| *has != node) else { return Ok(()) };
-        if (volume.each_node || volume.moving.is_some() || self.is_there(has)) && !bug!(VolumeMoves) {
+        if (volume.each_node || volume.moving.is_some() || self.is_node_up(has)) && !bug!(VolumeMoves) {
             return refuse(format!("its data is on node {has}"));
         }
-        match self.user(id) {
+        match self.volume_user(id) {
             Some(task) => refuse(format!("task {} is waiting for node {has}", task.id.short())),
             None => Ok(()),
         }
     }
 
-    fn is_there(&self, node: NodeId) -> bool {
+    fn is_node_up(&self, node: NodeId) -> bool {
         self.nodes.get(node).is_some_and(|node| node.status.state != NodeState::Down)
     }
 
     /// Returns a task that uses a volume and either should be running or may still be running.
-    pub(crate) fn user(&self, id: NamedId) -> Option<&Task> {
+    pub(crate) fn volume_user(&self, id: NamedId) -> Option<&Task> {
         let uses = |task: &&Task| task.volumes.contains(&id) && task.holds_resources();
-        let may_run = |task: &&Task| task.is_wanted() || task.node.is_some_and(|node| self.is_there(node));
+        let may_run = |task: &&Task| task.should_run() || task.node.is_some_and(|node| self.is_node_up(node));
         self.tasks.rows().map(|task| &**task).filter(uses).find(may_run)
     }
 
     /// Checks that every task that should run has its volumes on its node, and that no two volumes
     /// share a directory.
     pub(crate) fn check_volumes(&self, problems: &mut Vec<String>) {
-        let placed = self.tasks.rows().filter(|task| task.is_wanted() && task.holds_resources());
-        problems.extend(placed.filter_map(|task| Some(format!("task {}: {}", task.id, self.strays(task, task.node?)?))));
+        let placed = self.tasks.rows().filter(|task| task.should_run() && task.holds_resources());
+        problems.extend(placed.filter_map(|task| Some(format!("task {}: {}", task.id, self.volume_conflict(task, task.node?)?))));
         let shared = self.named.rows().filter(|named| self.check_new_volume(named).is_err());
         problems
             .extend(shared.map(|named| format!("volume {}: the name is used by both a single volume and per-node volumes", named.name)));

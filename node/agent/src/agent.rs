@@ -12,31 +12,31 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::ahead::Ahead;
 use crate::applier::applier;
 use crate::clock::{Clock, SystemClock};
 use crate::data_path::{DataPath, NoDataPath};
 use crate::dial::Dial;
-use crate::errands::Errands;
-use crate::ledger::{Ledger, LedgerError};
-use crate::reports::Reports;
-use crate::session::{Book, Connector, Removal};
-use crate::store::{NoStore, Store};
-use crate::successor::{NoSuccessor, Successor};
-use crate::worker::{Command, Worker, WorkerConfig};
+use crate::prefetch::ImagePrefetcher;
+use crate::relay::RelayHandler;
+use crate::reports::ReportQueue;
+use crate::session::{Connector, ManagerList, RemovalDetector};
+use crate::store::{HostStore, NoHostStore};
+use crate::task_store::{TaskStore, TaskStoreError};
+use crate::upgrade::{NoUpgrader, Upgrader};
+use crate::worker::{Worker, WorkerCommand, WorkerConfig};
 
 /// The number of commands that can be queued for the worker.
-const COMMANDS: usize = 64;
+const COMMAND_QUEUE_CAPACITY: usize = 64;
 
 /// How long to wait for the managers to record that this agent is restarting.
-const FAREWELL: Duration = Duration::from_secs(2);
+const RESTART_NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long the managers may take to record that this node's tasks are not ready, and how often
 /// that is checked.
-const WITHDRAWAL: Duration = Duration::from_secs(10);
-const WITHDRAWAL_POLL: Duration = Duration::from_millis(50);
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
+const WITHDRAWAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait for all nodes to apply the resulting network view.
-const PROPAGATION: Duration = Duration::from_secs(2);
+const VIEW_PROPAGATION_DELAY: Duration = Duration::from_secs(2);
 
 /// The configuration of an agent.
 #[derive(Clone)]
@@ -58,9 +58,9 @@ pub struct AgentConfig {
     /// The data path that carries the node's traffic.
     pub data_path: Arc<dyn DataPath>,
     /// Receives a new binary during an upgrade.
-    pub successor: Arc<dyn Successor>,
+    pub successor: Arc<dyn Upgrader>,
     /// The node's image store.
-    pub store: Arc<dyn Store>,
+    pub store: Arc<dyn HostStore>,
     /// The lowest accepted incarnation. Managers with a lower one are rejected, regardless of the
     /// fence in the task store.
     pub incarnation: u64,
@@ -79,8 +79,8 @@ impl AgentConfig {
             dial,
             clock: Arc::new(SystemClock::default()),
             data_path: Arc::new(NoDataPath),
-            successor: Arc::new(NoSuccessor),
-            store: Arc::new(NoStore),
+            successor: Arc::new(NoUpgrader),
+            store: Arc::new(NoHostStore),
             incarnation: 0,
             boot_id: String::new(),
         }
@@ -89,10 +89,10 @@ impl AgentConfig {
 
 /// The state of the agent's session with the managers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Presence {
+pub enum SessionState {
     /// The agent has no session and is trying to open one. Containers keep running.
     #[default]
-    Searching,
+    Connecting,
     /// A session is open.
     Open {
         /// The leader's address.
@@ -113,7 +113,7 @@ pub enum Presence {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AgentStatus {
     /// The state of the session with the managers.
-    pub presence: Presence,
+    pub presence: SessionState,
     /// Why the last session ended or could not be opened.
     pub trouble: Option<String>,
     /// The number of sessions opened since the agent started.
@@ -128,9 +128,9 @@ pub struct AgentStatus {
 impl AgentStatus {
     /// Marks the session as closed. Returns whether a session was open.
     pub(crate) fn leave_session(&mut self) -> bool {
-        let was_open = matches!(self.presence, Presence::Open { .. });
+        let was_open = matches!(self.presence, SessionState::Open { .. });
         if was_open {
-            self.presence = Presence::Searching;
+            self.presence = SessionState::Connecting;
         }
         was_open
     }
@@ -139,8 +139,8 @@ impl AgentStatus {
 /// A running agent. Dropping it stops the agent immediately and leaves the containers running.
 pub struct Agent {
     status: watch::Receiver<AgentStatus>,
-    reports: Arc<Reports>,
-    commands: mpsc::WeakSender<Command>,
+    reports: Arc<ReportQueue>,
+    commands: mpsc::WeakSender<WorkerCommand>,
     farewell: CancellationToken,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -152,21 +152,21 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the task store can be neither read nor recreated.
-    pub async fn start(config: AgentConfig, runtime: Arc<dyn Runtime>) -> Result<Self, LedgerError> {
-        let ledger = open_ledger(config.data_dir.clone()).await?;
+    pub async fn start(config: AgentConfig, runtime: Arc<dyn Runtime>) -> Result<Self, TaskStoreError> {
+        let ledger = open_task_store(config.data_dir.clone()).await?;
         let contents = ledger.contents();
-        let book = Book::new(config.managers, contents.managers.clone());
+        let book = ManagerList::new(config.managers, contents.managers.clone());
         let fence = Fence { incarnation: contents.fence.0, term: contents.fence.1 };
         let fence = fence.max(Fence { incarnation: config.incarnation, term: 0 });
-        config.dial.know(&contents.known);
-        let reports = Arc::new(Reports::default());
-        let (commands, heard) = mpsc::channel(COMMANDS);
+        config.dial.set_known_managers(&contents.known);
+        let reports = Arc::new(ReportQueue::default());
+        let (commands, heard) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let own_commands = commands.downgrade();
         let (status, watched) = watch::channel(AgentStatus { managers: contents.managers.clone(), ..AgentStatus::default() });
         let (farewell, stop) = (CancellationToken::new(), CancellationToken::new());
         let (views, applier) = applier(Arc::clone(&config.data_path));
         let (dial, stopped) = (Arc::clone(&config.dial), stop.clone());
-        let errands = Errands::new(dial, Arc::clone(&runtime), config.successor, config.store, watched.clone(), stopped);
+        let errands = RelayHandler::new(dial, Arc::clone(&runtime), config.successor, config.store, watched.clone(), stopped);
         let connector = Connector {
             errands,
             dial: config.dial,
@@ -181,9 +181,9 @@ impl Agent {
             nonce: nonce(),
             book,
             fence,
-            removal: Removal::default(),
+            removal: RemovalDetector::default(),
             views,
-            ahead: Ahead::new(Arc::clone(&runtime)),
+            ahead: ImagePrefetcher::new(Arc::clone(&runtime)),
             data_path: config.data_path,
         };
         let worker = WorkerConfig {
@@ -235,7 +235,7 @@ impl Agent {
 
     /// Returns a function that reads [`Agent::running_committed`] without a reference to the agent.
     #[must_use]
-    pub fn started(&self) -> Arc<dyn Fn() -> u64 + Send + Sync> {
+    pub fn running_committed_reader(&self) -> Arc<dyn Fn() -> u64 + Send + Sync> {
         let reports = Arc::clone(&self.reports);
         Arc::new(move || reports.running_committed())
     }
@@ -261,10 +261,10 @@ impl Agent {
 
     /// Like [`Agent::shutdown`], but first notifies the managers that the agent is restarting, so
     /// that they do not reschedule its tasks.
-    pub async fn part(&self) {
+    pub async fn shutdown_for_restart(&self) {
         self.farewell.cancel();
         // The session loop exits first, which stops the other loops.
-        if tokio::time::timeout(FAREWELL, self.tasks.wait()).await.is_err() {
+        if tokio::time::timeout(RESTART_NOTICE_TIMEOUT, self.tasks.wait()).await.is_err() {
             tracing::warn!("timed out notifying the managers that the daemon is stopping; this node's tasks may be replaced soon");
         }
         self.shutdown().await;
@@ -275,15 +275,15 @@ impl Agent {
     pub async fn withdraw(&self) {
         let recorded = async {
             let (count, counted) = tokio::sync::oneshot::channel();
-            self.commands.upgrade()?.send(Command::Withdraw(count)).await.ok()?;
+            self.commands.upgrade()?.send(WorkerCommand::Withdraw(count)).await.ok()?;
             counted.await.ok().filter(|count| *count > 0)?;
             while !self.is_settled() {
-                tokio::time::sleep(WITHDRAWAL_POLL).await;
+                tokio::time::sleep(WITHDRAWAL_POLL_INTERVAL).await;
             }
             Some(())
         };
-        match tokio::time::timeout(WITHDRAWAL, recorded).await {
-            Ok(Some(())) => tokio::time::sleep(PROPAGATION).await,
+        match tokio::time::timeout(WITHDRAWAL_TIMEOUT, recorded).await {
+            Ok(Some(())) => tokio::time::sleep(VIEW_PROPAGATION_DELAY).await,
             Ok(None) => {}
             Err(_) => tracing::warn!("no manager confirmed that this node's tasks were removed from load balancing; stopping them anyway"),
         }
@@ -312,11 +312,11 @@ fn spawn(tasks: &TaskTracker, stop: &CancellationToken, work: impl Future<Output
     });
 }
 
-async fn open_ledger(folder: Option<PathBuf>) -> Result<Ledger, LedgerError> {
-    let Some(folder) = folder else { return Ok(Ledger::in_memory()) };
+async fn open_task_store(folder: Option<PathBuf>) -> Result<TaskStore, TaskStoreError> {
+    let Some(folder) = folder else { return Ok(TaskStore::in_memory()) };
     let path = folder.clone();
-    let opened = tokio::task::spawn_blocking(move || Ledger::open(&folder)).await;
-    let opened = opened.unwrap_or_else(|error| Err(LedgerError::Io { path, what: "opened", source: std::io::Error::other(error) }))?;
+    let opened = tokio::task::spawn_blocking(move || TaskStore::open(&folder)).await;
+    let opened = opened.unwrap_or_else(|error| Err(TaskStoreError::Io { path, what: "opened", source: std::io::Error::other(error) }))?;
     if let Some(aside) = opened.damaged {
         tracing::error!(path = %aside.display(), "the task store was corrupt and has been moved aside; containers keep running, and the managers will resend the assignments");
     }

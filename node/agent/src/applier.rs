@@ -8,24 +8,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Misfit, Version, ViewDelivery, ViewItems};
+use cluster_types::{DeltaMismatch, Version, ViewItems, ViewUpdate};
 use tokio::sync::watch;
 
 use crate::data_path::DataPath;
 
 /// The delay before a view that failed to apply is retried.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The node's latest network view. It outlives sessions, and a full view replaces it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Known {
+pub(crate) struct DesiredView {
     items: Arc<ViewItems>,
-    stamp: Applied,
+    stamp: ViewStamp,
 }
 
 /// Identifies a complete network view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Applied {
+pub(crate) struct ViewStamp {
     /// The session that delivered the view. The version is acknowledged only in that session,
     /// because versions are not comparable across incarnations.
     pub(crate) session: u64,
@@ -33,43 +33,43 @@ pub(crate) struct Applied {
 }
 
 /// The session's handle for sending views to the applier.
-pub(crate) struct Views {
-    known: watch::Sender<Known>,
-    applied: watch::Receiver<Applied>,
+pub(crate) struct ViewSender {
+    known: watch::Sender<DesiredView>,
+    applied: watch::Receiver<ViewStamp>,
 }
 
 /// The task that applies views to the data path.
 pub(crate) struct Applier {
     data_path: Arc<dyn DataPath>,
-    known: watch::Receiver<Known>,
-    applied: watch::Sender<Applied>,
+    known: watch::Receiver<DesiredView>,
+    applied: watch::Sender<ViewStamp>,
 }
 
 /// Creates a view sender and its applier. Nothing is applied until the first view arrives.
-pub(crate) fn applier(data_path: Arc<dyn DataPath>) -> (Views, Applier) {
-    let (known, wanted) = watch::channel(Known::default());
-    let (applied, done) = watch::channel(Applied::default());
-    (Views { known, applied: done }, Applier { data_path, known: wanted, applied })
+pub(crate) fn applier(data_path: Arc<dyn DataPath>) -> (ViewSender, Applier) {
+    let (known, wanted) = watch::channel(DesiredView::default());
+    let (applied, done) = watch::channel(ViewStamp::default());
+    (ViewSender { known, applied: done }, Applier { data_path, known: wanted, applied })
 }
 
-impl Views {
+impl ViewSender {
     /// Applies an update from a session, which produces the view with this version.
-    pub(crate) fn take(&self, session: u64, version: Version, delivery: ViewDelivery) -> Result<(), Misfit> {
+    pub(crate) fn update(&self, session: u64, version: Version, delivery: ViewUpdate) -> Result<(), DeltaMismatch> {
         let mut result = Ok(());
         self.known.send_if_modified(|known| {
-            result = delivery.apply(Arc::make_mut(&mut known.items)).map(|()| known.stamp = Applied { session, version });
+            result = delivery.apply(Arc::make_mut(&mut known.items)).map(|()| known.stamp = ViewStamp { session, version });
             result.is_ok()
         });
         result
     }
 
     /// Clears the view. Called when the node is removed from the cluster.
-    pub(crate) fn forget(&self) {
-        self.known.send_replace(Known::default());
+    pub(crate) fn clear(&self) {
+        self.known.send_replace(DesiredView::default());
     }
 
     /// Returns a receiver that is notified of each view applied from now on.
-    pub(crate) fn applied(&self) -> watch::Receiver<Applied> {
+    pub(crate) fn applied(&self) -> watch::Receiver<ViewStamp> {
         let mut applied = self.applied.clone();
         applied.mark_unchanged();
         applied
@@ -95,16 +95,16 @@ impl Applier {
                         tracing::error!(%error, version, "failed to apply the network view; retrying");
                     }
                     trouble = Some(error);
-                    self.pause().await;
+                    self.wait_before_retry().await;
                 }
             }
         }
     }
 
     /// Waits for the retry delay or a newer view, then marks the view as pending.
-    async fn pause(&mut self) {
+    async fn wait_before_retry(&mut self) {
         // A newer view is applied without delay. If the sender was dropped, the loop ends.
-        let _ = tokio::time::timeout(RETRY, self.known.changed()).await;
+        let _ = tokio::time::timeout(RETRY_DELAY, self.known.changed()).await;
         self.known.mark_changed();
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use cluster_types::{Moment, Steady, Timestamp};
+use cluster_types::{ClockReading, MonotonicClock, Timestamp};
 
 /// A source of the current time.
 pub trait Clock: Send + Sync + 'static {
@@ -19,12 +19,12 @@ pub trait Clock: Send + Sync + 'static {
 #[derive(Debug)]
 pub struct SystemClock {
     begun: Instant,
-    steady: Mutex<Steady>,
+    steady: Mutex<MonotonicClock>,
 }
 
 impl Default for SystemClock {
     fn default() -> Self {
-        Self { begun: Instant::now(), steady: Mutex::new(Steady::begin(Moment { running: Duration::ZERO, wall: wall() })) }
+        Self { begun: Instant::now(), steady: Mutex::new(MonotonicClock::new(ClockReading { running: Duration::ZERO, wall: wall() })) }
     }
 }
 
@@ -32,11 +32,11 @@ impl Clock for SystemClock {
     fn now(&self) -> Timestamp {
         let mut steady = self.steady.lock().unwrap_or_else(PoisonError::into_inner);
         // The clocks are read under the lock so that readings are ordered.
-        steady.read(Moment { running: self.begun.elapsed(), wall: wall() })
+        steady.read(ClockReading { running: self.begun.elapsed(), wall: wall() })
     }
 
     fn wall(&self) -> Timestamp {
-        Timestamp::of(wall())
+        Timestamp::from_unix(wall())
     }
 }
 

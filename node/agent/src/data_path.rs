@@ -8,7 +8,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster_runtime::{LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
-use cluster_types::{Delivery, NodeNetwork, NodeValue, Version, ViewItems};
+use cluster_types::{FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
 use tokio::sync::watch;
 
 /// The data path of a node.
@@ -35,12 +35,12 @@ pub trait DataPath: Send + Sync + 'static {
     /// this node but still have requests in flight. By the time a view is applied, the set includes
     /// the busy containers that the view removes. If the sender has been dropped, the set stays
     /// empty.
-    fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+    fn draining(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         watch::channel(BTreeSet::new()).1
     }
 
     /// Updates the routes' certificates and private keys.
-    fn certify(&self, _: &Delivery<NodeValue>) {}
+    fn update_certificates(&self, _: &SyncUpdate<FileContent>) {}
 
     /// Returns the router's traffic statistics for the named services, or for all services if the
     /// list is empty.
@@ -49,7 +49,7 @@ pub trait DataPath: Send + Sync + 'static {
     }
 
     /// Returns the router's access log for a service, with one line per request.
-    fn requests(&self, _service: String, _: LogOptions) -> LogStream {
+    fn access_log(&self, _service: String, _: LogOptions) -> LogStream {
         Box::pin(futures::stream::empty())
     }
 }

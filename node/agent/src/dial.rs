@@ -27,7 +27,7 @@ pub trait Dial: Send + Sync + 'static {
 
     /// Sets the identities of the current managers. From now on, no other peer may be accepted as a
     /// manager.
-    fn know(&self, _managers: &KnownManagers) {}
+    fn set_known_managers(&self, _managers: &KnownManagers) {}
 }
 
 /// Uses mutual TLS with the certificate that the node has at the time of the dial.
@@ -36,7 +36,7 @@ impl Dial for Credentials {
         cluster_api::tls::connect(address, self).map_err(|error| DialError { address: address.to_owned(), reason: error.to_string() })
     }
 
-    fn know(&self, managers: &KnownManagers) {
-        Self::know(self, managers);
+    fn set_known_managers(&self, managers: &KnownManagers) {
+        Self::set_managers(self, managers);
     }
 }

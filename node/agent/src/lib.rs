@@ -11,28 +11,28 @@
 //!
 //! The agent does not run containers or route packets itself, and it makes no scheduling decisions.
 //! The worker keeps running while no manager is reachable. The daemon starts one agent, and
-//! [`bench::FakeFleet`] starts thousands.
+//! [`fixture::FakeFleet`] starts thousands.
 
 pub mod agent;
-mod ahead;
 mod applier;
 pub mod clock;
 pub mod data_path;
 pub mod dial;
-mod errands;
-mod ledger;
 mod logs;
+mod prefetch;
+mod relay;
 mod reports;
 mod session;
 pub mod store;
-mod successor;
+mod task_store;
+mod upgrade;
 mod usage;
 mod worker;
 
-pub use agent::{Agent, AgentConfig, AgentStatus, Presence};
+pub use agent::{Agent, AgentConfig, AgentStatus, SessionState};
 pub use clock::{Clock, SystemClock};
 pub use data_path::{DataPath, NoDataPath};
 pub use dial::{Dial, DialError};
-pub use ledger::LedgerError;
-pub use store::{NoStore, Store};
-pub use successor::{NoSuccessor, Successor};
+pub use store::{HostStore, NoHostStore};
+pub use task_store::TaskStoreError;
+pub use upgrade::{NoUpgrader, Upgrader};

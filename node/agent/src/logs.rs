@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::merge::{Merge, Timed};
+use cluster_api::merge::{LogMerger, Timestamped};
 use cluster_api::pb;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_runtime::{LogLine, LogOptions, LogStream, Runtime, RuntimeError};
@@ -25,42 +25,42 @@ use crate::data_path::DataPath;
 
 /// The maximum number of concurrent subscriptions. Each one follows the log files of its
 /// containers.
-const SUBSCRIPTIONS: usize = 64;
+const MAX_SUBSCRIPTIONS: usize = 64;
 /// The maximum number of lines in a message. At 16 KiB per line, this is half of the maximum
 /// message size.
-const LINES: usize = 32;
+const MAX_LINES_PER_MESSAGE: usize = 32;
 /// The number of messages that can be queued. A slow client slows down the reading of logs, but
 /// never the containers that write them.
-const MESSAGES: usize = 4;
+const OUTGOING_QUEUE_CAPACITY: usize = 4;
 /// How long lines are held back in case a container that has no line ready produces an earlier one.
-const HOLD: Duration = Duration::from_millis(50);
+const MERGE_DELAY: Duration = Duration::from_millis(50);
 /// How long a manager may take to accept the end of the stream.
-const CLOSING: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Publishes the logs that a session requests. Dropping it with the session closes all its streams.
 pub(crate) struct LogPublisher {
     channel: Channel,
-    sources: Sources,
+    sources: LogSources,
     open: BTreeMap<String, AbortOnDropHandle<()>>,
 }
 
 /// The sources of log lines: container output and the router's access log.
 #[derive(Clone)]
-struct Sources {
+struct LogSources {
     runtime: Arc<dyn Runtime>,
     data_path: Arc<dyn DataPath>,
 }
 
 impl LogPublisher {
     pub(crate) fn new(channel: Channel, runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>) -> Self {
-        Self { channel, sources: Sources { runtime, data_path }, open: BTreeMap::new() }
+        Self { channel, sources: LogSources { runtime, data_path }, open: BTreeMap::new() }
     }
 
     /// Starts publishing a subscription. Does nothing if the subscription is already open or the
     /// limit is reached.
     pub(crate) fn open(&mut self, wanted: pb::LogsWanted) {
         self.open.retain(|_, publishing| !publishing.is_finished());
-        if self.open.len() >= SUBSCRIPTIONS {
+        if self.open.len() >= MAX_SUBSCRIPTIONS {
             return tracing::warn!(subscription = wanted.subscription, "too many concurrent log subscriptions; ignoring a new one");
         }
         let (channel, sources) = (self.channel.clone(), self.sources.clone());
@@ -75,9 +75,9 @@ impl LogPublisher {
     }
 }
 
-async fn publish(channel: Channel, sources: Sources, wanted: pb::LogsWanted) {
+async fn publish(channel: Channel, sources: LogSources, wanted: pb::LogsWanted) {
     let subscription = wanted.subscription.clone();
-    let (outgoing, messages) = mpsc::channel(MESSAGES);
+    let (outgoing, messages) = mpsc::channel(OUTGOING_QUEUE_CAPACITY);
     let mut client = DispatcherClient::new(channel);
     let call = client.publish_logs(ReceiverStream::new(messages));
     let feed = feed(sources, wanted, outgoing);
@@ -87,7 +87,7 @@ async fn publish(channel: Channel, sources: Sources, wanted: pb::LogsWanted) {
             answer = &mut call => return answer.map(drop),
             () = &mut feed => {}
         }
-        tokio::time::timeout(CLOSING, call)
+        tokio::time::timeout(CLOSE_TIMEOUT, call)
             .await
             .unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("timed out waiting for a response")))
             .map(drop)
@@ -98,19 +98,19 @@ async fn publish(channel: Channel, sources: Sources, wanted: pb::LogsWanted) {
 }
 
 /// Batches lines into messages until the logs end or the receiver is dropped.
-async fn feed(sources: Sources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<pb::PublishLogsRequest>) {
+async fn feed(sources: LogSources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<pb::PublishLogsRequest>) {
     let (lines, notices) = open_all(&sources, &wanted).await;
     let message = |lines, notices| pb::PublishLogsRequest { subscription: wanted.subscription.clone(), lines, notices };
     // The first message is sent even if it is empty, to show that this node has responded.
     if outgoing.send(message(Vec::new(), notices)).await.is_err() {
         return;
     }
-    let mut chunks = lines.ready_chunks(LINES);
+    let mut chunks = lines.ready_chunks(MAX_LINES_PER_MESSAGE);
     while let Some(chunk) = chunks.next().await {
         let mut ready = message(Vec::new(), Vec::new());
-        for Tagged { task, line } in chunk {
+        for TaggedLine { task, line } in chunk {
             match line {
-                Ok(line) => ready.lines.push(published(&task, line)),
+                Ok(line) => ready.lines.push(to_published_line(&task, line)),
                 Err(error) => ready.notices.push(notice(&task, &error)),
             }
         }
@@ -121,12 +121,12 @@ async fn feed(sources: Sources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<p
 }
 
 /// A log line or read error, with the task that it belongs to.
-struct Tagged {
+struct TaggedLine {
     task: String,
     line: Result<LogLine, RuntimeError>,
 }
 
-impl Timed for Tagged {
+impl Timestamped for TaggedLine {
     fn at_ns(&self) -> u64 {
         self.line.as_ref().map_or(0, |line| line.at_ns)
     }
@@ -134,21 +134,23 @@ impl Timed for Tagged {
 
 /// Opens all requested logs and merges them by timestamp. Also returns a notice for each log that
 /// cannot be read.
-async fn open_all(sources: &Sources, wanted: &pb::LogsWanted) -> (Merge<BoxStream<'static, Tagged>>, Vec<pb::TaskNotice>) {
+async fn open_all(sources: &LogSources, wanted: &pb::LogsWanted) -> (LogMerger<BoxStream<'static, TaggedLine>>, Vec<pb::TaskNotice>) {
     let since_ns = wanted.since_ms.map(|ms| ms.saturating_mul(1_000_000));
     let options = LogOptions { follow: wanted.follow, tail: wanted.tail, since_ns };
-    let (mut lines, mut notices) = (Merge::new(HOLD), Vec::new());
+    let (mut lines, mut notices) = (LogMerger::new(MERGE_DELAY), Vec::new());
     for task in &wanted.tasks {
         match open_one(&*sources.runtime, task, options).await {
             Ok(log) => {
                 let task = task.clone();
-                lines.push(log.map(move |line| Tagged { task: task.clone(), line }).boxed());
+                lines.push(log.map(move |line| TaggedLine { task: task.clone(), line }).boxed());
             }
             Err(error) => notices.push(notice(task, &error)),
         }
     }
     for service in wanted.requests.clone() {
-        lines.push(sources.data_path.requests(service.clone(), options).map(move |line| Tagged { task: service.clone(), line }).boxed());
+        lines.push(
+            sources.data_path.access_log(service.clone(), options).map(move |line| TaggedLine { task: service.clone(), line }).boxed(),
+        );
     }
     (lines, notices)
 }
@@ -158,7 +160,7 @@ async fn open_one(runtime: &dyn Runtime, name: &str, options: LogOptions) -> Res
     runtime.logs(task, options).await
 }
 
-fn published(task: &str, line: LogLine) -> pb::PublishedLine {
+fn to_published_line(task: &str, line: LogLine) -> pb::PublishedLine {
     pb::PublishedLine { task: task.to_owned(), at_ns: line.at_ns, stderr: line.stderr, text: line.text, partial: line.partial }
 }
 

@@ -15,26 +15,26 @@ use tokio::time::{Instant, sleep_until};
 
 /// The maximum length of a status message or error. 200 statuses stay below the maximum message
 /// size.
-const LONGEST_TEXT: usize = 1024;
+const MAX_TEXT_BYTES: usize = 1024;
 /// The limit on the total text in one batch. It is needed because the output of probes and failed
 /// containers can be longer than a message.
-const BATCH_TEXT: usize = 512 * 1024;
+const MAX_BATCH_TEXT_BYTES: usize = 512 * 1024;
 
 /// The minimum time between two messages, so that statuses that change together are batched. When
 /// the queue has been idle, a status is sent immediately.
-const GATHER: Duration = Duration::from_millis(5);
+const BATCH_DELAY: Duration = Duration::from_millis(5);
 /// The additional delay of a running status for each other task that is still starting, up to
 /// `MAX_BATCH_DELAY`. Each message costs the managers a pass over the service and every node a
 /// network view update.
-const GATHER_EACH: Duration = Duration::from_millis(20);
+const BATCH_DELAY_PER_STARTING_TASK: Duration = Duration::from_millis(20);
 /// The delay of a transient state. Usually the next state has replaced it by then, which saves an
 /// entry in the managers' log.
-const PASSING: Duration = Duration::from_millis(250);
+const TRANSIENT_STATE_DELAY: Duration = Duration::from_millis(250);
 /// The maximum delay caused by tasks that are still starting.
-const LONGEST: Duration = Duration::from_secs(1);
+const MAX_BATCH_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-pub(crate) struct Reports {
+pub(crate) struct ReportQueue {
     inner: Mutex<Inner>,
     changed: Notify,
     /// The number of running statuses committed to the managers' log, for benchmarks.
@@ -58,25 +58,25 @@ struct Inner {
     is_withdrawn: bool,
 }
 
-impl Reports {
+impl ReportQueue {
     /// Queues a task's latest status.
     pub(crate) fn put(&self, task: TaskId, status: &TaskStatus) {
         let mut status = status.clone();
-        clip(&mut status.message);
-        status.error.as_mut().map(clip);
+        truncate_text(&mut status.message);
+        status.error.as_mut().map(truncate_text);
         let mut inner = self.lock();
         if inner.is_withdrawn && status.state == TaskState::Running {
             let state = status.health.as_ref().map_or(HealthState::Healthy, |health| health.state);
             status.health = Some(TaskHealth { state, ready: false, output: "the host is shutting down".to_owned() });
         }
-        let due = if is_passing(status.state) {
+        let due = if is_transient(status.state) {
             inner.under_way.insert(task);
-            Instant::now() + inner.rush().max(PASSING)
+            Instant::now() + inner.startup_delay().max(TRANSIENT_STATE_DELAY)
         } else {
             inner.under_way.remove(&task);
-            inner.after(GATHER + if status.state == TaskState::Running { inner.rush() } else { Duration::ZERO })
+            inner.next_send_time(BATCH_DELAY + if status.state == TaskState::Running { inner.startup_delay() } else { Duration::ZERO })
         };
-        inner.hurry(due);
+        inner.schedule_by(due);
         inner.waiting.insert(task, status);
         drop(inner);
         self.changed.notify_one();
@@ -114,10 +114,10 @@ impl Reports {
         let mut inner = self.lock();
         let (mut batch, mut text) = (Vec::new(), 0);
         while batch.len() < most
-            && text < BATCH_TEXT
+            && text < MAX_BATCH_TEXT_BYTES
             && let Some(next) = inner.waiting.pop_first()
         {
-            text += text_of(&next.1);
+            text += text_len(&next.1);
             batch.push(next);
         }
         inner.taken = Some(Instant::now());
@@ -149,8 +149,8 @@ impl Reports {
         // Iterating from the newest keeps the newer of two unacknowledged statuses of a task.
         while let Some((task, status)) = inner.sent.pop_back() {
             inner.waiting.entry(task).or_insert(status);
-            let due = inner.after(GATHER);
-            inner.hurry(due);
+            let due = inner.next_send_time(BATCH_DELAY);
+            inner.schedule_by(due);
         }
         drop(inner);
         self.changed.notify_one();
@@ -175,16 +175,16 @@ impl Reports {
 
 impl Inner {
     /// Returns how long a status waits for the tasks that are still starting.
-    fn rush(&self) -> Duration {
-        GATHER_EACH.saturating_mul(u32::try_from(self.under_way.len()).unwrap_or(u32::MAX)).min(LONGEST)
+    fn startup_delay(&self) -> Duration {
+        BATCH_DELAY_PER_STARTING_TASK.saturating_mul(u32::try_from(self.under_way.len()).unwrap_or(u32::MAX)).min(MAX_BATCH_DELAY)
     }
 
-    fn hurry(&mut self, latest: Instant) {
+    fn schedule_by(&mut self, latest: Instant) {
         self.due = Some(self.due.map_or(latest, |due| due.min(latest)));
     }
 
     /// Returns the earliest time to send: now, or `gather` after the last batch if that is later.
-    fn after(&self, gather: Duration) -> Instant {
+    fn next_send_time(&self, gather: Duration) -> Instant {
         let now = Instant::now();
         self.taken.map_or(now, |taken| now.max(taken + gather))
     }
@@ -192,20 +192,20 @@ impl Inner {
 
 /// Returns whether a task leaves this state on its own, so that nothing waits for it to be
 /// reported.
-fn is_passing(state: TaskState) -> bool {
+fn is_transient(state: TaskState) -> bool {
     matches!(state, TaskState::Assigned | TaskState::Accepted | TaskState::Preparing | TaskState::Starting)
 }
 
 /// Returns the total length of a status's text fields in bytes.
-fn text_of(status: &TaskStatus) -> usize {
+fn text_len(status: &TaskStatus) -> usize {
     let health = status.health.as_ref().map_or(0, |health| health.output.len());
     let others = [&status.error, &status.output].into_iter().flatten().map(String::len).sum::<usize>();
     status.message.len() + health + others
 }
 
-fn clip(text: &mut String) {
-    if text.len() > LONGEST_TEXT {
-        text.truncate(text.floor_char_boundary(LONGEST_TEXT));
+fn truncate_text(text: &mut String) {
+    if text.len() > MAX_TEXT_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn the_newest_status_wins_and_unconfirmed_ones_are_sent_again() {
-        let reports = Reports::default();
+        let reports = ReportQueue::default();
         let (first, second) = (TaskId::from_bits(1), TaskId::from_bits(2));
         reports.put(first, &status(TaskState::Preparing));
         reports.put(first, &status(TaskState::Starting));
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn a_restart_never_brings_an_older_status_back() {
-        let reports = Reports::default();
+        let reports = ReportQueue::default();
         let task = TaskId::from_bits(1);
         for state in [TaskState::Starting, TaskState::Running] {
             reports.put(task, &status(state));
@@ -253,23 +253,23 @@ mod tests {
     }
 
     #[test]
-    fn news_goes_at_once_after_a_rest_and_waits_for_more_after_a_message() {
-        let reports = Reports::default();
+    fn a_status_is_sent_at_once_when_idle_and_batched_after_a_message() {
+        let reports = ReportQueue::default();
         reports.put(TaskId::from_bits(1), &status(TaskState::Running));
         assert!(reports.lock().due.unwrap() <= Instant::now(), "nothing was sent before it");
         let before = Instant::now();
         assert_eq!(reports.take(9).len(), 1);
         reports.put(TaskId::from_bits(2), &status(TaskState::Running));
         reports.put(TaskId::from_bits(3), &status(TaskState::Failed));
-        assert!(reports.lock().due.unwrap() >= before + GATHER, "both statuses are batched");
+        assert!(reports.lock().due.unwrap() >= before + BATCH_DELAY, "both statuses are batched");
         assert_eq!(reports.take(9).len(), 2);
         assert_eq!(reports.lock().due, None);
     }
 
     #[test]
-    fn that_a_task_runs_waits_for_those_on_their_way_and_a_failure_does_not() {
+    fn a_running_status_waits_for_starting_tasks_and_a_failure_does_not() {
         let waited = |others: u128, state| {
-            let reports = Reports::default();
+            let reports = ReportQueue::default();
             (0..=others).for_each(|task| reports.put(TaskId::from_bits(task), &status(TaskState::Starting)));
             reports.take(usize::MAX);
             // The time is far in the future so that the duration of the test does not matter.
@@ -278,13 +278,16 @@ mod tests {
             reports.put(TaskId::from_bits(0), &status(state));
             reports.lock().due.unwrap() - taken
         };
-        assert_eq!([0, 10, 1_000].map(|others| waited(others, TaskState::Running) - GATHER), [Duration::ZERO, GATHER_EACH * 10, LONGEST]);
-        assert_eq!(waited(1_000, TaskState::Failed), GATHER);
+        assert_eq!(
+            [0, 10, 1_000].map(|others| waited(others, TaskState::Running) - BATCH_DELAY),
+            [Duration::ZERO, BATCH_DELAY_PER_STARTING_TASK * 10, MAX_BATCH_DELAY]
+        );
+        assert_eq!(waited(1_000, TaskState::Failed), BATCH_DELAY);
     }
 
     #[test]
     fn a_lying_manager_confirms_nothing_that_was_not_sent() {
-        let reports = Reports::default();
+        let reports = ReportQueue::default();
         reports.committed(u64::MAX);
         reports.put(TaskId::from_bits(1), &status(TaskState::Running));
         assert_eq!(reports.take(9).len(), 1);
@@ -293,8 +296,8 @@ mod tests {
 
     #[test]
     fn long_texts_are_cut_at_a_character() {
-        let reports = Reports::default();
+        let reports = ReportQueue::default();
         reports.put(TaskId::from_bits(1), &TaskStatus { error: Some("ü".repeat(2000)), ..status(TaskState::Failed) });
-        assert_eq!(reports.take(1)[0].1.error.as_ref().unwrap().len(), LONGEST_TEXT);
+        assert_eq!(reports.take(1)[0].1.error.as_ref().unwrap().len(), MAX_TEXT_BYTES);
     }
 }

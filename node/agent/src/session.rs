@@ -5,40 +5,40 @@
 //! a full set of assignments, so error recovery uses the same code as a normal start. The worker
 //! and its containers keep running while no manager is reachable.
 
-mod book;
-mod link;
-mod news;
+mod connection;
+mod manager_list;
+mod network_status;
 mod removal;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use cluster_task::Fence;
-use cluster_types::{Delivery, NodeDescription};
+use cluster_types::{NodeDescription, SyncUpdate};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::agent::{AgentStatus, Presence};
-use crate::ahead::Ahead;
-use crate::applier::Views;
+use crate::agent::{AgentStatus, SessionState};
+use crate::applier::ViewSender;
 use crate::data_path::DataPath;
 use crate::dial::Dial;
-use crate::errands::Errands;
-use crate::reports::Reports;
-use crate::worker::Command;
+use crate::prefetch::ImagePrefetcher;
+use crate::relay::RelayHandler;
+use crate::reports::ReportQueue;
+use crate::worker::WorkerCommand;
 
-pub(crate) use book::Book;
-use link::{End, Link};
-pub(crate) use removal::Removal;
+use connection::{SessionConnection, SessionEnd};
+pub(crate) use manager_list::ManagerList;
+pub(crate) use removal::RemovalDetector;
 
 /// Opens sessions and holds the state that outlives them.
 pub(crate) struct Connector {
     pub(crate) dial: Arc<dyn Dial>,
     pub(crate) describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
     pub(crate) runtime: Arc<dyn cluster_runtime::Runtime>,
-    pub(crate) errands: Errands,
-    pub(crate) reports: Arc<Reports>,
-    pub(crate) commands: mpsc::Sender<Command>,
+    pub(crate) errands: RelayHandler,
+    pub(crate) reports: Arc<ReportQueue>,
+    pub(crate) commands: mpsc::Sender<WorkerCommand>,
     pub(crate) status: watch::Sender<AgentStatus>,
     /// Cancelled when the agent is about to restart and must notify the managers.
     pub(crate) farewell: CancellationToken,
@@ -46,13 +46,13 @@ pub(crate) struct Connector {
     pub(crate) boot_id: String,
     /// Distinguishes this agent process from others that use the same node identity.
     pub(crate) nonce: String,
-    pub(crate) book: Book,
+    pub(crate) book: ManagerList,
     pub(crate) fence: Fence,
-    pub(crate) removal: Removal,
+    pub(crate) removal: RemovalDetector,
     /// The network view, which is kept across sessions.
-    pub(crate) views: Views,
+    pub(crate) views: ViewSender,
     /// The prefetched images, which are kept across sessions.
-    pub(crate) ahead: Ahead,
+    pub(crate) ahead: ImagePrefetcher,
     /// The data path, which supplies its status and traffic statistics.
     pub(crate) data_path: Arc<dyn DataPath>,
 }
@@ -65,31 +65,31 @@ impl Connector {
                 tracing::error!("no manager address is known; containers keep running, but the node receives no updates");
                 return self.stop.cancelled().await;
             };
-            let end = Link::run(&mut self, &manager).await;
+            let end = SessionConnection::run(&mut self, &manager).await;
             self.status.send_if_modified(|status| status.leave_session());
             match end {
-                End::Stopped => return,
-                End::Redirected(leader) => {
+                SessionEnd::Stopped => return,
+                SessionEnd::Redirected(leader) => {
                     tracing::debug!(%manager, %leader, "redirected to the leader");
-                    self.removal.deferred(&manager);
+                    self.removal.record_redirect(&manager);
                     self.book.redirected(leader);
                 }
-                End::Removed(reason) => {
+                SessionEnd::Removed(reason) => {
                     tracing::warn!(%manager, %reason, "a manager rejected this node as removed");
-                    if self.removal.said(&manager, self.book.managers(), Instant::now()) {
-                        return self.removed(reason).await;
+                    if self.removal.record_rejection(&manager, self.book.managers(), Instant::now()) {
+                        return self.handle_removal(reason).await;
                     }
                 }
-                End::Copied(reason) => {
+                SessionEnd::DuplicateIdentity(reason) => {
                     tracing::error!(%manager, %reason, "another host is using this node's identity");
-                    self.trouble(reason);
+                    self.set_last_error(reason);
                 }
-                End::Lost(reason) => {
+                SessionEnd::Lost(reason) => {
                     tracing::info!(%manager, %reason, "session ended or could not be opened");
-                    self.trouble(format!("{manager}: {reason}"));
+                    self.set_last_error(format!("{manager}: {reason}"));
                 }
             }
-            let pause = self.book.pause();
+            let pause = self.book.next_backoff();
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 () = self.farewell.cancelled() => return,
@@ -98,18 +98,18 @@ impl Connector {
         }
     }
 
-    fn trouble(&self, reason: String) {
+    fn set_last_error(&self, reason: String) {
         self.status.send_modify(|status| status.trouble = Some(reason));
     }
 
-    async fn removed(&mut self, reason: String) {
+    async fn handle_removal(&mut self, reason: String) {
         tracing::error!(%reason, "this node was removed from the cluster; stopping its containers");
-        self.views.forget();
-        self.data_path.certify(&Delivery { full: true, ..Delivery::default() });
+        self.views.clear();
+        self.data_path.update_certificates(&SyncUpdate { full: true, ..SyncUpdate::default() });
         self.ahead.clear();
         // If the worker has exited, there is nothing to stop.
-        let _ = self.commands.send(Command::Evict).await;
-        self.status.send_modify(|status| status.presence = Presence::Removed { reason });
+        let _ = self.commands.send(WorkerCommand::Evict).await;
+        self.status.send_modify(|status| status.presence = SessionState::Removed { reason });
         self.stop.cancelled().await;
     }
 }

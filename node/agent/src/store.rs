@@ -8,7 +8,7 @@ use tokio::net::UnixStream;
 
 /// The daemon operations that relay requests can invoke.
 #[async_trait]
-pub trait Store: Send + Sync {
+pub trait HostStore: Send + Sync {
     /// Creates an image from a container on this node.
     ///
     /// # Errors
@@ -25,15 +25,15 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// Returns an error message for the client.
-    async fn daemon(&self) -> Result<UnixStream, String>;
+    async fn connect_daemon(&self) -> Result<UnixStream, String>;
 }
 
 /// An implementation that fails every request, for agents without a real host.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct NoStore;
+pub struct NoHostStore;
 
 #[async_trait]
-impl Store for NoStore {
+impl HostStore for NoHostStore {
     async fn commit(&self, _: TaskId, _: pb::Commit) -> Result<pb::Committed, String> {
         Err("this host does not run real containers, so it has no images".to_owned())
     }
@@ -42,7 +42,7 @@ impl Store for NoStore {
         Err("this host does not run real containers, so it has no disk usage to report".to_owned())
     }
 
-    async fn daemon(&self) -> Result<UnixStream, String> {
+    async fn connect_daemon(&self) -> Result<UnixStream, String> {
         Err("this agent has no daemon".to_owned())
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_api::{pb, pieces};
+use cluster_api::{chunking, pb};
 use cluster_runtime::{Counters, Runtime, Usage};
 use cluster_types::TaskId;
 use tokio::task::JoinSet;
@@ -13,38 +13,38 @@ use tokio::task::JoinSet;
 use crate::data_path::DataPath;
 
 /// The maximum number of samples in progress.
-const READINGS: usize = 8;
+const MAX_CONCURRENT_SAMPLES: usize = 8;
 /// The maximum number of containers in a response. A larger message would end the session, and no
 /// host runs this many.
-const CONTAINERS: usize = 8_000;
+const MAX_CONTAINERS_PER_RESPONSE: usize = 8_000;
 
 /// Takes the usage samples of one session. Samples in progress are cancelled when the session ends.
-pub(crate) struct Readings {
+pub(crate) struct UsageSampler {
     runtime: Arc<dyn Runtime>,
     data_path: Arc<dyn DataPath>,
     under_way: JoinSet<pb::NodeUsage>,
 }
 
-impl Readings {
+impl UsageSampler {
     pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>) -> Self {
         Self { runtime, data_path, under_way: JoinSet::new() }
     }
 
     /// Starts taking a sample. A request over the limit is dropped, and the manager reports the
     /// missing response to the client.
-    pub(crate) fn begin(&mut self, wanted: pb::UsageWanted) {
-        if self.under_way.len() >= READINGS {
+    pub(crate) fn start_sample(&mut self, wanted: pb::UsageWanted) {
+        if self.under_way.len() >= MAX_CONCURRENT_SAMPLES {
             return tracing::warn!("too many concurrent usage requests; ignoring a new one");
         }
         let (runtime, data_path) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path));
         self.under_way.spawn(async move {
             if wanted.routes {
-                let routes = pieces::traffic(data_path.traffic(wanted.services).await);
+                let routes = chunking::traffic(data_path.traffic(wanted.services).await);
                 return pb::NodeUsage { question: wanted.question, routes, ..pb::NodeUsage::default() };
             }
             let tasks: BTreeSet<TaskId> = wanted.tasks.iter().filter_map(|task| task.parse().ok()).collect();
             let usage = runtime.usage(Some(&tasks).filter(|_| !wanted.all)).await;
-            pb::NodeUsage { volumes: volumes(&*runtime, &wanted.volumes).await, ..answer(wanted.question, &usage) }
+            pb::NodeUsage { volumes: volumes(&*runtime, &wanted.volumes).await, ..usage_response(wanted.question, &usage) }
         });
     }
 
@@ -60,8 +60,8 @@ impl Readings {
     }
 }
 
-fn answer(question: String, usage: &Usage) -> pb::NodeUsage {
-    let tasks = usage.containers.iter().take(CONTAINERS).map(|(task, counted)| pb::TaskUsage {
+fn usage_response(question: String, usage: &Usage) -> pb::NodeUsage {
+    let tasks = usage.containers.iter().take(MAX_CONTAINERS_PER_RESPONSE).map(|(task, counted)| pb::TaskUsage {
         task: task.to_string(),
         counters: Some(counters(counted)),
         ..pb::TaskUsage::default()

@@ -9,46 +9,46 @@
 //! The worker is independent of sessions: it receives [`WorkerCommand`]s and writes to the
 //! [`ReportQueue`].
 
-mod held;
 mod job;
 mod probes;
 mod round;
+mod task_entry;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use cluster_runtime::{ContainerEvent, Runtime};
-use cluster_task::HeldTask;
-use cluster_types::{Delivery, Items, KnownManagers, NodeId, NodeValue, TaskAssignment, TaskId, TaskState, Timestamp};
+use cluster_task::TrackedTask;
+use cluster_types::{FileContent, KnownManagers, NodeId, SyncSet, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp};
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
-use crate::ledger::{Contents, Ledger, Record};
-use crate::reports::Reports;
+use crate::reports::ReportQueue;
+use crate::task_store::{Record, StoreContents, TaskStore};
 
-use job::{Finished, Permits};
-use probes::Probed;
+use job::{ConcurrencyLimits, JobResult};
+use probes::FinishedProbe;
 
 /// The delay before retrying a failed operation: listing containers, inspecting one or writing to
 /// the task store.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The interval at which every container is inspected, in case an event was lost.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A command from the session to the worker.
 #[derive(Debug)]
-pub(crate) enum Command {
+pub(crate) enum WorkerCommand {
     /// A session with a leader was opened, or the set of managers changed.
     Opened { incarnation: u64, term: u64, managers: Vec<String>, known: KnownManagers },
     /// An update of the secrets and configs that the node's tasks need. It arrives before their
     /// assignments.
-    Hold(Delivery<NodeValue>),
+    UpdateSecretsAndConfigs(SyncUpdate<FileContent>),
     /// An update of the node's assignments.
-    Assign(Delivery<TaskAssignment>),
+    Assign(SyncUpdate<TaskAssignment>),
     /// The node was removed from the cluster, so all its tasks must be removed.
     Evict,
     /// The host is shutting down: running tasks are reported as not ready. The response is their
@@ -61,8 +61,8 @@ pub(crate) struct WorkerConfig {
     pub(crate) node: NodeId,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) reports: Arc<Reports>,
-    pub(crate) ledger: Ledger,
+    pub(crate) reports: Arc<ReportQueue>,
+    pub(crate) ledger: TaskStore,
     pub(crate) boot_id: String,
 }
 
@@ -70,24 +70,24 @@ pub(crate) struct Worker {
     node: NodeId,
     runtime: Arc<dyn Runtime>,
     clock: Arc<dyn Clock>,
-    reports: Arc<Reports>,
+    reports: Arc<ReportQueue>,
     /// The task store, or `None` for fake agents, which persist nothing.
-    ledger: Option<Arc<Mutex<Ledger>>>,
-    held: BTreeMap<TaskId, HeldTask>,
+    ledger: Option<Arc<Mutex<TaskStore>>>,
+    held: BTreeMap<TaskId, TrackedTask>,
     /// The secrets and configs of tasks that have yet to start. They are never persisted, and the
     /// managers resend them after a restart.
-    values: Items<NodeValue>,
+    values: SyncSet<FileContent>,
     /// Containers that are not in the task store. They are left alone until the first full set of
     /// assignments shows whether they are orphaned.
     strays: BTreeSet<TaskId>,
     /// The tasks to step in the next round.
     ready: BTreeSet<TaskId>,
     wakes: BTreeSet<(Timestamp, TaskId)>,
-    jobs: JoinSet<Finished>,
+    jobs: JoinSet<JobResult>,
     /// The probes in progress. They are separate from the jobs, so a slow probe blocks nothing
     /// else, not even actions on its own container.
-    probes: JoinSet<Probed>,
-    permits: Permits,
+    probes: JoinSet<FinishedProbe>,
+    permits: ConcurrencyLimits,
     unsaved: Vec<Record>,
     unsaved_matters: bool,
     incarnation: u64,
@@ -100,13 +100,13 @@ impl Worker {
         let contents = config.ledger.contents().clone();
         let mut worker = Self {
             node: config.node,
-            permits: Permits::default(),
+            permits: ConcurrencyLimits::default(),
             runtime: config.runtime,
             clock: config.clock,
             reports: config.reports,
             ledger: (!config.ledger.is_in_memory()).then(|| Arc::new(Mutex::new(config.ledger))),
             held: BTreeMap::new(),
-            values: Items::new(),
+            values: SyncSet::new(),
             strays: BTreeSet::new(),
             ready: BTreeSet::new(),
             wakes: BTreeSet::new(),
@@ -127,17 +127,17 @@ impl Worker {
                 Ok(tasks) => return tasks.into_iter().collect(),
                 Err(error) => tracing::error!(%error, "failed to list containers; retrying"),
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Restores the tasks of a previous run of the agent.
-    fn adopt(&mut self, contents: Contents, mut present: BTreeSet<TaskId>, boot_id: &str) {
+    fn adopt(&mut self, contents: StoreContents, mut present: BTreeSet<TaskId>, boot_id: &str) {
         let rebooted = !contents.boot_id.is_empty() && contents.boot_id != boot_id;
         for (task, known) in contents.tasks {
-            let mut held = HeldTask::adopted(known.assignment, known.memory, present.remove(&task));
+            let mut held = TrackedTask::adopted(known.assignment, known.memory, present.remove(&task));
             if rebooted && held.mark_rebooted() {
-                self.unsaved.push(held::record(&held, task));
+                self.unsaved.push(task_entry::memory_record(&held, task));
             }
             if held.assignment.is_some() {
                 // The status is reported again because it is unknown whether the managers received
@@ -155,10 +155,10 @@ impl Worker {
     }
 
     /// Runs until `stop` is cancelled. Containers are left running.
-    pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<Command>, stop: CancellationToken) {
+    pub(crate) async fn run(mut self, mut commands: mpsc::Receiver<WorkerCommand>, stop: CancellationToken) {
         let mut events = self.runtime.events();
         let mut commands_open = true;
-        let mut survey = tokio::time::interval_at(tokio::time::Instant::now() + LOOK_AGAIN, LOOK_AGAIN);
+        let mut survey = tokio::time::interval_at(tokio::time::Instant::now() + POLL_INTERVAL, POLL_INTERVAL);
         survey.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             self.round().await;
@@ -166,13 +166,13 @@ impl Worker {
             tokio::select! {
                 () = stop.cancelled() => break,
                 command = commands.recv(), if commands_open => match command {
-                    Some(command) => self.hear(command),
+                    Some(command) => self.handle_command(command),
                     None => commands_open = false,
                 },
-                event = events.recv() => self.notice(event).await,
-                Some(finished) = self.jobs.join_next(), if !self.jobs.is_empty() => self.take_in(finished),
-                Some(probed) = self.probes.join_next(), if !self.probes.is_empty() => self.take_in_probe(probed),
-                _ = survey.tick() => self.look_again_at_all(),
+                event = events.recv() => self.handle_event(event).await,
+                Some(finished) = self.jobs.join_next(), if !self.jobs.is_empty() => self.handle_job_result(finished),
+                Some(probed) = self.probes.join_next(), if !self.probes.is_empty() => self.handle_probe_result(probed),
+                _ = survey.tick() => self.mark_all_stale(),
                 () = tokio::time::sleep(wake.unwrap_or_default()), if wake.is_some() => {}
             }
             self.drain(&mut commands, &mut events).await;
@@ -185,36 +185,36 @@ impl Worker {
 
     /// Handles all pending commands, results and events, so that one write to the task store covers
     /// them all.
-    async fn drain(&mut self, commands: &mut mpsc::Receiver<Command>, events: &mut broadcast::Receiver<ContainerEvent>) {
+    async fn drain(&mut self, commands: &mut mpsc::Receiver<WorkerCommand>, events: &mut broadcast::Receiver<ContainerEvent>) {
         while let Ok(command) = commands.try_recv() {
-            self.hear(command);
+            self.handle_command(command);
         }
         while let Some(finished) = self.jobs.try_join_next() {
-            self.take_in(finished);
+            self.handle_job_result(finished);
         }
         while let Some(probed) = self.probes.try_join_next() {
-            self.take_in_probe(probed);
+            self.handle_probe_result(probed);
         }
         loop {
             match events.try_recv() {
-                Ok(event) => self.notice(Ok(event)).await,
+                Ok(event) => self.handle_event(Ok(event)).await,
                 Err(broadcast::error::TryRecvError::Lagged(missed)) => {
-                    self.notice(Err(broadcast::error::RecvError::Lagged(missed))).await;
+                    self.handle_event(Err(broadcast::error::RecvError::Lagged(missed))).await;
                 }
                 Err(broadcast::error::TryRecvError::Empty | broadcast::error::TryRecvError::Closed) => return,
             }
         }
     }
 
-    fn hear(&mut self, command: Command) {
+    fn handle_command(&mut self, command: WorkerCommand) {
         match command {
-            Command::Opened { incarnation, term, managers, known } => {
+            WorkerCommand::Opened { incarnation, term, managers, known } => {
                 self.save(Record::KnownManagers(known));
-                self.opened(incarnation, term, managers);
+                self.handle_session_opened(incarnation, term, managers);
             }
-            Command::Hold(delivery) => delivery.apply(&mut self.values),
-            Command::Assign(delivery) => self.assign(delivery),
-            Command::Withdraw(count) => {
+            WorkerCommand::UpdateSecretsAndConfigs(delivery) => delivery.apply(&mut self.values),
+            WorkerCommand::Assign(delivery) => self.assign(delivery),
+            WorkerCommand::Withdraw(count) => {
                 self.reports.withdraw();
                 let running =
                     self.held.iter().filter(|(_, held)| held.assignment.is_some() && held.memory.status.state == TaskState::Running);
@@ -222,14 +222,14 @@ impl Worker {
                 // The caller may have given up waiting.
                 let _ = count.send(withdrawn);
             }
-            Command::Evict => {
+            WorkerCommand::Evict => {
                 self.values.clear();
-                self.assign(Delivery::whole(&BTreeMap::new()));
+                self.assign(SyncUpdate::full(&BTreeMap::new()));
             }
         }
     }
 
-    fn opened(&mut self, incarnation: u64, term: u64, managers: Vec<String>) {
+    fn handle_session_opened(&mut self, incarnation: u64, term: u64, managers: Vec<String>) {
         self.save(Record::Fence(incarnation, term));
         if !managers.is_empty() {
             self.save(Record::Managers(managers));
@@ -241,12 +241,12 @@ impl Worker {
         }
     }
 
-    fn assign(&mut self, delivery: Delivery<TaskAssignment>) {
+    fn assign(&mut self, delivery: SyncUpdate<TaskAssignment>) {
         if delivery.full {
             let wanted: BTreeSet<TaskId> = delivery.put.iter().map(|assignment| assignment.task).collect();
             let strays = std::mem::take(&mut self.strays);
             for task in strays {
-                self.held.entry(task).or_insert_with(HeldTask::unseen);
+                self.held.entry(task).or_insert_with(TrackedTask::unobserved);
             }
             let gone: Vec<TaskId> = self.held.keys().filter(|task| !wanted.contains(*task)).copied().collect();
             gone.into_iter().for_each(|task| self.unassign(task));
@@ -254,7 +254,7 @@ impl Worker {
         for assignment in delivery.put {
             let task = assignment.task;
             let stray = self.strays.remove(&task);
-            let held = self.held.entry(task).or_insert_with(|| if stray { HeldTask::unseen() } else { HeldTask::default() });
+            let held = self.held.entry(task).or_insert_with(|| if stray { TrackedTask::unobserved() } else { TrackedTask::default() });
             if held.assignment.as_ref() != Some(&assignment) {
                 held.assignment = Some(Arc::clone(&assignment));
                 self.save(Record::Assigned(assignment));
@@ -274,23 +274,23 @@ impl Worker {
     }
 
     /// Handles a container event. If events were missed, all containers are inspected.
-    async fn notice(&mut self, event: Result<ContainerEvent, broadcast::error::RecvError>) {
+    async fn handle_event(&mut self, event: Result<ContainerEvent, broadcast::error::RecvError>) {
         match event {
-            Ok(event) => self.look_again(event.task),
-            Err(broadcast::error::RecvError::Lagged(_)) => self.look_again_at_all(),
+            Ok(event) => self.mark_stale(event.task),
+            Err(broadcast::error::RecvError::Lagged(_)) => self.mark_all_stale(),
             Err(broadcast::error::RecvError::Closed) => {
                 tracing::error!("the runtime's event stream was closed");
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
     }
 
-    fn look_again_at_all(&mut self) {
+    fn mark_all_stale(&mut self) {
         self.held.values_mut().for_each(|held| held.stale = true);
         self.ready.extend(self.held.keys());
     }
 
-    fn look_again(&mut self, task: TaskId) {
+    fn mark_stale(&mut self, task: TaskId) {
         if let Some(held) = self.held.get_mut(&task) {
             held.stale = true;
             self.ready.insert(task);

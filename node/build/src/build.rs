@@ -4,25 +4,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_dockerfile::{Base, Recipe};
-use cluster_image::{Built, Image};
+use cluster_dockerfile::{Base, Dockerfile};
+use cluster_image::{BuiltImage, Image};
 use cluster_types::Limits;
 use futures::future::try_join_all;
 use tempfile::TempDir;
 use tokio::sync::{Mutex, MutexGuard, OnceCell, mpsc, watch};
 
-use crate::progress::{Event, Teller};
+use crate::progress::{ProgressEvent, ProgressSender};
 use crate::run::Runner;
 use crate::stage::Stage;
-use crate::{BuildError, Builder, Order};
+use crate::{BuildError, BuildRequest, Builder};
 
 /// The state that the stages of a build share.
 pub(crate) struct Build<'a> {
     pub(crate) builder: &'a Builder,
-    pub(crate) order: &'a Order,
-    pub(crate) recipe: Recipe,
+    pub(crate) order: &'a BuildRequest,
+    pub(crate) recipe: Dockerfile,
     pub(crate) workshop: Arc<TempDir>,
-    pub(crate) teller: Teller,
+    pub(crate) teller: ProgressSender,
     /// `SOURCE_DATE_EPOCH`, in seconds. File times in new layers are clamped to it.
     pub(crate) latest: Option<i64>,
     runner: OnceCell<Runner>,
@@ -33,11 +33,12 @@ pub(crate) struct Build<'a> {
 }
 
 /// Builds an image.
-pub(crate) async fn build(builder: &Builder, order: &Order, say: mpsc::Sender<Event>) -> Result<Image, BuildError> {
-    let recipe = Recipe::read(&order.recipe)?;
-    let needed = recipe.needed(&order.options)?;
-    let workshop = Arc::new(builder.images.workshop()?);
-    let latest = order.options.arguments.get("SOURCE_DATE_EPOCH").map(|time| time.parse().map_err(|_| BuildError::Epoch(time.clone())));
+pub(crate) async fn build(builder: &Builder, order: &BuildRequest, say: mpsc::Sender<ProgressEvent>) -> Result<Image, BuildError> {
+    let recipe = Dockerfile::parse(&order.recipe)?;
+    let needed = recipe.required_stages(&order.options)?;
+    let workshop = Arc::new(builder.images.build_dir()?);
+    let latest =
+        order.options.arguments.get("SOURCE_DATE_EPOCH").map(|time| time.parse().map_err(|_| BuildError::InvalidEpoch(time.clone())));
     let latest = latest.transpose()?;
     let stages = needed.iter().map(|(place, _)| (*place, watch::Sender::new(None))).collect();
     let build = Build {
@@ -45,22 +46,22 @@ pub(crate) async fn build(builder: &Builder, order: &Order, say: mpsc::Sender<Ev
         order,
         recipe,
         workshop,
-        teller: Teller::new(say),
+        teller: ProgressSender::new(say),
         latest,
         runner: OnceCell::new(),
         turn: Mutex::default(),
         stages,
     };
     let made = tokio::select! {
-        made = build.all(&needed) => made,
-        () = build.teller.gone() => Err(BuildError::Gone),
+        made = build.build_stages(&needed) => made,
+        () = build.teller.closed() => Err(BuildError::Canceled),
     };
     if let Some(runner) = build.runner.get() {
         runner.close().await;
     }
     let Stage { mut scene, layers, history, base, created, .. } = made?;
     scene.settings.labels.extend(order.labels.clone());
-    let built = Built {
+    let built = BuiltImage {
         layers: layers.into_iter().skip(base.as_ref().map_or(0, |base| base.layers)).collect(),
         base: base.map(|base| base.digest),
         settings: serde_json::to_value(&scene.settings).unwrap_or_default(),
@@ -69,18 +70,18 @@ pub(crate) async fn build(builder: &Builder, order: &Order, say: mpsc::Sender<Ev
         names: order.names.clone(),
         author: None,
     };
-    Ok(builder.images.keep(built).await?)
+    Ok(builder.images.add_built(built).await?)
 }
 
 impl Build<'_> {
     /// Builds the required stages and returns the last one.
-    async fn all(&self, needed: &[(usize, Base)]) -> Result<Stage, BuildError> {
-        let stages = try_join_all(needed.iter().map(|(place, base)| self.one(*place, base))).await?;
-        stages.into_iter().last().ok_or(BuildError::Nothing)
+    async fn build_stages(&self, needed: &[(usize, Base)]) -> Result<Stage, BuildError> {
+        let stages = try_join_all(needed.iter().map(|(place, base)| self.build_stage(*place, base))).await?;
+        stages.into_iter().last().ok_or(BuildError::NoImage)
     }
 
-    async fn one(&self, place: usize, base: &Base) -> Result<Stage, BuildError> {
-        let made = Stage::make(self, place, base).await?;
+    async fn build_stage(&self, place: usize, base: &Base) -> Result<Stage, BuildError> {
+        let made = Stage::build(self, place, base).await?;
         if let Some(done) = self.stages.get(&place) {
             done.send_replace(Some(made.clone()));
         }
@@ -88,7 +89,7 @@ impl Build<'_> {
     }
 
     /// Waits for a stage. If it fails, the whole build is canceled, including all waiters.
-    pub(crate) async fn stage(&self, place: usize) -> Option<Stage> {
+    pub(crate) async fn wait_for_stage(&self, place: usize) -> Option<Stage> {
         let mut done = self.stages.get(&place)?.subscribe();
         done.wait_for(Option::is_some).await.ok()?.clone()
     }
@@ -102,7 +103,7 @@ impl Build<'_> {
     }
 
     /// If the build has resource limits, waits until no other command is running.
-    pub(crate) async fn turn(&self) -> Option<MutexGuard<'_, ()>> {
+    pub(crate) async fn lock_limits(&self) -> Option<MutexGuard<'_, ()>> {
         if self.order.limits == Limits::default() { None } else { Some(self.turn.lock().await) }
     }
 

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use cluster_dockerfile::{Owned, Sharing};
-use cluster_image::{Holding, Holdings};
+use cluster_dockerfile::{Ownership, Sharing};
+use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_runtime::{RuntimeError, disk};
 use rustix::fs::{CWD, Mode, RenameFlags, chmod, renameat_with};
 use rustix::io::Errno;
@@ -20,25 +20,25 @@ use tokio::sync::RwLock;
 use crate::{BuildError, Builder};
 
 /// The time limit for measuring all caches.
-const COUNTING: Duration = Duration::from_secs(5);
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The lock of each cache directory. In-process locks suffice because only one process uses a
 /// host's image store.
-static USERS: Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>> = Mutex::new(BTreeMap::new());
+static CACHE_LOCKS: Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>> = Mutex::new(BTreeMap::new());
 
 /// The directory that holds all cache mounts.
 #[derive(Debug, Clone)]
-pub(crate) struct Caches(pub(crate) PathBuf);
+pub(crate) struct CacheMounts(pub(crate) PathBuf);
 
 /// Keeps a cache directory locked while it is in use.
-pub(crate) struct Borrowed {
+pub(crate) struct CacheGuard {
     folder: PathBuf,
     _turn: Box<dyn Any + Send + Sync>,
 }
 
-impl Caches {
+impl CacheMounts {
     /// Locks a cache directory according to its sharing mode, waiting if necessary.
-    pub(crate) async fn borrow(&self, id: &str, sharing: Sharing) -> Borrowed {
+    pub(crate) async fn acquire(&self, id: &str, sharing: Sharing) -> CacheGuard {
         let name: String = Sha256::digest(id).iter().map(|byte| format!("{byte:02x}")).collect();
         let mut folder = self.0.join(&name);
         let turn: Box<dyn Any + Send + Sync> = match sharing {
@@ -55,7 +55,7 @@ impl Caches {
                 }
             }
         };
-        Borrowed { folder, _turn: turn }
+        CacheGuard { folder, _turn: turn }
     }
 }
 
@@ -64,18 +64,18 @@ impl Builder {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub async fn cache_mounts(&self) -> Result<Holdings, BuildError> {
+    pub async fn cache_mounts(&self) -> Result<DiskUsage, BuildError> {
         let folders = self.images.cache_mounts();
         let count = move || {
-            let until = Instant::now() + COUNTING;
-            let things = all(&folders)?.into_iter().map(|folder| {
+            let until = Instant::now() + MEASURE_TIMEOUT;
+            let things = list_caches(&folders)?.into_iter().map(|folder| {
                 let name = fs::read_to_string(folder.join("id")).unwrap_or_default();
                 let id = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                Holding { id, name, size: disk::size(&folder, until).bytes, is_used: lock(&folder).try_write().is_err() }
+                DiskUsageItem { id, name, size: disk::size(&folder, until).bytes, is_used: lock(&folder).try_write().is_err() }
             });
-            Ok(Holdings::of(things.collect()))
+            Ok(DiskUsage::from_items(things.collect()))
         };
-        aside(count).await
+        run_blocking(count).await
     }
 
     /// Deletes the cache mounts that are not in use and returns the number of bytes freed.
@@ -85,8 +85,8 @@ impl Builder {
     pub async fn clear_cache_mounts(&self) -> Result<u64, BuildError> {
         let folders = self.images.cache_mounts();
         let clear = move || {
-            let (until, mut free) = (Instant::now() + COUNTING, 0);
-            for folder in all(&folders)? {
+            let (until, mut free) = (Instant::now() + MEASURE_TIMEOUT, 0);
+            for folder in list_caches(&folders)? {
                 let turn = lock(&folder);
                 if let Ok(_alone) = turn.try_write() {
                     free += disk::size(&folder, until).bytes;
@@ -95,30 +95,30 @@ impl Builder {
             }
             Ok(free)
         };
-        aside(clear).await
+        run_blocking(clear).await
     }
 }
 
-fn all(folders: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_caches(folders: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(folders) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.path())).collect(),
     }
 }
 
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, BuildError> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, BuildError> {
     let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)));
     done.map_err(|error| RuntimeError::Failed(format!("cannot read or delete the build cache mounts: {error}")).into())
 }
 
 fn lock(folder: &Path) -> Arc<RwLock<()>> {
-    Arc::clone(USERS.lock().unwrap_or_else(PoisonError::into_inner).entry(folder.to_owned()).or_default())
+    Arc::clone(CACHE_LOCKS.lock().unwrap_or_else(PoisonError::into_inner).entry(folder.to_owned()).or_default())
 }
 
-impl Borrowed {
+impl CacheGuard {
     /// Returns the cache's data directory. A new one is populated under a temporary name and then
     /// renamed.
-    pub(crate) fn data(&self, id: &str, owned: Owned, fill: impl FnOnce(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
+    pub(crate) fn data(&self, id: &str, owned: Ownership, fill: impl FnOnce(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
         let failed = |error: io::Error| format!("cannot use the cache {id}: {error}");
         let data = self.folder.join("data");
         fs::create_dir_all(&self.folder).map_err(failed)?;

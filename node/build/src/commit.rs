@@ -1,18 +1,18 @@
 //! Creates an image from a container (`docker commit`) by adding its writable layer to its image's
 //! layers. Mounted data and the mount points created for it are excluded.
 
-use cluster_dockerfile::{Settings, change};
-use cluster_image::{Built, HistoryEntry, Image};
+use cluster_dockerfile::{ImageConfig, apply_changes};
+use cluster_image::{BuiltImage, HistoryEntry, Image};
 use cluster_runtime::record::Record;
 use cluster_runtime::{EmbeddedRuntime, RuntimeError};
 use cluster_types::{ContainerSpec, TaskId};
 
-use crate::stubs::Stubs;
+use crate::stubs::MountStubs;
 use crate::{BuildError, Builder, copy};
 
 /// A request to create an image from a container.
 #[derive(Debug, Clone, Default)]
-pub struct Commit {
+pub struct CommitRequest {
     /// The fully qualified names for the image.
     pub names: Vec<String>,
     /// The image's author.
@@ -30,22 +30,22 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if a task's container is not running, a change is invalid, or an I/O error occurs.
-    pub async fn commit(&self, runtime: &EmbeddedRuntime, task: TaskId, order: Commit) -> Result<Image, BuildError> {
+    pub async fn commit(&self, runtime: &EmbeddedRuntime, task: TaskId, order: CommitRequest) -> Result<Image, BuildError> {
         let record = runtime.record(task)?;
-        let _hold = self.images.hold(&record.image_id)?;
-        let image = self.images.resolve(&record.image_id).ok_or(BuildError::Nothing)?;
-        let below = self.images.foundation(&image.digest)?;
+        let _hold = self.images.lease(&record.image_id)?;
+        let image = self.images.resolve(&record.image_id).ok_or(BuildError::NoImage)?;
+        let below = self.images.base_image(&image.digest)?;
         let unread = |error: serde_json::Error| BuildError::Image(record.config.spec.container.image.clone(), error.to_string());
         let settings = settings(serde_json::from_value(below.settings).map_err(unread)?, &record);
         let what = [settings.entrypoint.as_slice(), &settings.cmd].concat().join(" ");
-        let settings = change(settings, &order.changes).map_err(BuildError::Change)?;
+        let settings = apply_changes(settings, &order.changes).map_err(BuildError::Change)?;
 
-        let workshop = self.images.workshop()?;
+        let workshop = self.images.build_dir()?;
         let layer = workshop.path().join("layer");
         let (frozen, into) = (runtime.freeze(task, order.goes_on).await?, layer.clone());
         let copied = move || {
-            let stubs = Stubs::of(&image.layers, record.targets().iter().map(String::as_str))?;
-            let copied = std::fs::create_dir(&into).and_then(|()| copy::written(frozen.written(), &into));
+            let stubs = MountStubs::of(&image.layers, record.mount_targets().iter().map(String::as_str))?;
+            let copied = std::fs::create_dir(&into).and_then(|()| copy::copy_writable_layer(frozen.upper_dir(), &into));
             drop(frozen);
             copied.and_then(|()| stubs.clear(&into)).map_err(|error| error.to_string())
         };
@@ -53,8 +53,8 @@ impl Builder {
         tokio::task::spawn_blocking(copied).await.map_err(|error| failed(error.to_string()))?.map_err(failed)?;
 
         let created = jiff::Timestamp::now().to_string();
-        let layer = self.images.take_layer(layer, below.layers, None, created.clone()).await?;
-        let built = Built {
+        let layer = self.images.add_layer(layer, below.layers, None, created.clone()).await?;
+        let built = BuiltImage {
             base: Some(image.digest),
             layers: vec![layer],
             settings: serde_json::to_value(&settings).unwrap_or_default(),
@@ -63,19 +63,19 @@ impl Builder {
             names: order.names,
             author: order.author,
         };
-        Ok(self.images.keep(built).await?)
+        Ok(self.images.add_built(built).await?)
     }
 }
 
 /// Returns the new image's configuration: that of the original image with the container's
 /// overrides.
-fn settings(image: Settings, record: &Record) -> Settings {
+fn settings(image: ImageConfig, record: &Record) -> ImageConfig {
     let ContainerSpec { command, args, env, dir, user, labels, stop_signal, .. } = record.config.spec.container.clone();
     let name = |pair: &String| pair.split('=').next().map(str::to_owned);
     let inherited = image.env.iter().filter(|pair| !env.iter().any(|given| name(given) == name(pair)));
     let cmd = if command.is_none() && args.is_empty() { image.cmd } else { args };
-    let ports = record.ports.iter().map(|port| (format!("{}/{}", port.target, port.protocol.word()), Default::default()));
-    Settings {
+    let ports = record.ports.iter().map(|port| (format!("{}/{}", port.target, port.protocol.as_str()), Default::default()));
+    ImageConfig {
         env: env.iter().filter(|pair| pair.contains('=')).chain(inherited).cloned().collect(),
         entrypoint: command.unwrap_or(image.entrypoint),
         cmd,

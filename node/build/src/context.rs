@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
-use cluster_dockerfile::Ignored;
+use cluster_dockerfile::IgnorePatterns;
 use cluster_runtime::overlay;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
 
@@ -20,11 +20,11 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, ut
 pub fn view(folder: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf>> {
     let mut hidden = Vec::new();
     if !ignored.trim().is_empty() {
-        hide(folder, Path::new(""), &Ignored::read(ignored), &mut hidden)?;
+        collect_ignored(folder, Path::new(""), &IgnorePatterns::parse(ignored), &mut hidden)?;
     }
     let mut layers = vec![folder.to_owned()];
     if !hidden.is_empty() {
-        write(folder, &hidden, into)?;
+        write_whiteouts(folder, &hidden, into)?;
         layers.push(into.to_owned());
     }
     overlay::readable(&layers)?;
@@ -32,15 +32,15 @@ pub fn view(folder: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf
 }
 
 /// Collects the ignored paths in a directory. Returns whether anything in it remains visible.
-fn hide(folder: &Path, path: &Path, ignored: &Ignored, hidden: &mut Vec<PathBuf>) -> io::Result<bool> {
+fn collect_ignored(folder: &Path, path: &Path, ignored: &IgnorePatterns, hidden: &mut Vec<PathBuf>) -> io::Result<bool> {
     let mut is_seen = false;
     for entry in fs::read_dir(folder.join(path))? {
         let (entry, before) = (entry?, hidden.len());
         let path = path.join(entry.file_name());
         let text = path.to_string_lossy();
-        let is_left_out = ignored.has(&text);
-        let is_searched = entry.file_type()?.is_dir() && (!is_left_out || ignored.may_hold(&text));
-        let has_more = is_searched && hide(folder, &path, ignored, hidden)?;
+        let is_left_out = ignored.is_ignored(&text);
+        let is_searched = entry.file_type()?.is_dir() && (!is_left_out || ignored.may_include_below(&text));
+        let has_more = is_searched && collect_ignored(folder, &path, ignored, hidden)?;
         is_seen |= !is_left_out || has_more;
         if is_left_out && !has_more {
             hidden.truncate(before);
@@ -51,7 +51,7 @@ fn hide(folder: &Path, path: &Path, ignored: &Ignored, hidden: &mut Vec<PathBuf>
 }
 
 /// Writes the whiteout layer. Its directories copy the metadata of those that they overlay.
-fn write(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
+fn write_whiteouts(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
     let above: BTreeSet<&Path> = hidden.iter().flat_map(|path| path.ancestors().skip(1)).collect();
     for path in above.iter().filter(|path| !path.as_os_str().is_empty()) {
         fs::create_dir(into.join(path))?;
@@ -59,10 +59,10 @@ fn write(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
     for path in hidden {
         mknodat(CWD, into.join(path), FileType::CharacterDevice, Mode::empty(), 0)?;
     }
-    above.iter().rev().try_for_each(|path| dress(&into.join(path), &fs::symlink_metadata(folder.join(path))?))
+    above.iter().rev().try_for_each(|path| copy_metadata(&into.join(path), &fs::symlink_metadata(folder.join(path))?))
 }
 
-fn dress(folder: &Path, like: &Metadata) -> io::Result<()> {
+fn copy_metadata(folder: &Path, like: &Metadata) -> io::Result<()> {
     chown(folder, Some(like.uid()), Some(like.gid()))?;
     fs::set_permissions(folder, like.permissions())?;
     let time = Timespec { tv_sec: like.mtime(), tv_nsec: like.mtime_nsec() };
@@ -82,7 +82,7 @@ mod tests {
         }
         let hidden = |ignored: &str| {
             let mut hidden = Vec::new();
-            hide(folder.path(), Path::new(""), &Ignored::read(ignored), &mut hidden).unwrap();
+            collect_ignored(folder.path(), Path::new(""), &IgnorePatterns::parse(ignored), &mut hidden).unwrap();
             hidden.sort();
             hidden.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
         };

@@ -17,8 +17,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use cluster_archive as archive;
-use cluster_dockerfile::{Copy, Ignored, fits};
-use cluster_image::Hold;
+use cluster_dockerfile::{Copy, IgnorePatterns, glob_matches};
+use cluster_image::Lease;
 use cluster_runtime::overlay;
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, OFlags, Stat, Timespec, Timestamps, XattrFlags, fchmod, fchown, fgetxattr, fsetxattr, fstat, futimens,
@@ -27,46 +27,46 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use self::flags::Flags;
-use self::mode::Change;
-use crate::files::Files;
-use crate::place::{OPAQUE, Owner, Place, hides, names, own, path_of};
-use crate::room::LAYER;
+use self::mode::ModeChange;
+use crate::files::StageLayers;
+use crate::quota::MAX_LAYER_BYTES;
+use crate::rooted_dir::{OPAQUE_XATTR, Owner, RootedDir, is_opaque, names, path_of, set_owner};
 
 /// The maximum size of a `security.capability` value.
-const CAPABILITY: usize = 64;
+const MAX_CAPABILITY_BYTES: usize = 64;
 
 /// The maximum length of a symlink chain.
-const LINKS: usize = 40;
+const MAX_SYMLINKS: usize = 40;
 /// Files below this size are copied with a single read.
-const SMALL: u64 = 64 << 10;
+const SMALL_FILE_BYTES: u64 = 64 << 10;
 
 /// The file tree that a copy reads from.
-pub(crate) struct From {
-    place: Place,
+pub(crate) struct SourceTree {
+    place: RootedDir,
     /// Whether owners are preserved, as they are for stages and images.
     keeps_owners: bool,
     /// The layer directories, lowest first.
     pub(crate) layers: Vec<PathBuf>,
-    _hold: Option<Hold>,
+    _hold: Option<Lease>,
 }
 
-impl From {
+impl SourceTree {
     /// Opens the build context.
     pub(crate) fn context(layers: &[PathBuf]) -> Result<Self, String> {
         let folder = overlay::readable(layers).map_err(|error| format!("cannot read the build context: {error}"))?;
-        Ok(Self { place: Place::new(folder), keeps_owners: false, layers: layers.to_vec(), _hold: None })
+        Ok(Self { place: RootedDir::new(folder), keeps_owners: false, layers: layers.to_vec(), _hold: None })
     }
 
     /// Opens the files of a stage or an image.
-    pub(crate) fn files(files: &Files) -> Result<Self, String> {
-        Ok(Self { place: files.look()?, keeps_owners: true, layers: files.layers().to_vec(), _hold: None })
+    pub(crate) fn files(files: &StageLayers) -> Result<Self, String> {
+        Ok(Self { place: files.open_read_only()?, keeps_owners: true, layers: files.layers().to_vec(), _hold: None })
     }
 
     /// Adds the directory of downloaded files as another layer.
-    pub(crate) fn with(self, fetched: PathBuf) -> Result<Self, String> {
+    pub(crate) fn with_downloads(self, fetched: PathBuf) -> Result<Self, String> {
         let layers = [self.layers, vec![fetched]].concat();
         let files = overlay::readable(&layers).map_err(|error| format!("cannot read the downloaded files: {error}"))?;
-        Ok(Self { place: Place::new(files), layers, ..self })
+        Ok(Self { place: RootedDir::new(files), layers, ..self })
     }
 
     /// Opens a path, following a final symlink.
@@ -80,12 +80,12 @@ impl From {
         })
     }
 
-    pub(crate) fn holding(self, hold: Hold) -> Self {
+    pub(crate) fn with_lease(self, hold: Lease) -> Self {
         Self { _hold: Some(hold), ..self }
     }
 
     /// Expands a source to paths. A wildcard pattern may match none.
-    fn found(&self, source: &str) -> Result<Vec<String>, String> {
+    fn expand_pattern(&self, source: &str) -> Result<Vec<String>, String> {
         let is_pattern = |part: &str| part.contains(['*', '?', '[']);
         let mut paths = vec![String::new()];
         for part in parts(source) {
@@ -96,7 +96,7 @@ impl From {
                     next.push(inside(part));
                 } else if let Ok(folder) = self.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY) {
                     let names = names(folder.as_fd()).map_err(|error| format!("{path}: {error}"))?;
-                    next.extend(names.iter().filter_map(|name| name.to_str()).filter(|name| fits(part, name)).map(inside));
+                    next.extend(names.iter().filter_map(|name| name.to_str()).filter(|name| glob_matches(part, name)).map(inside));
                 }
             }
             paths = next;
@@ -122,33 +122,33 @@ fn parts(path: &str) -> Vec<&str> {
 }
 
 /// Executes a `COPY` or `ADD` instruction.
-pub(crate) fn copy(copy: &Copy, from: &From, to: &Place) -> Result<(), String> {
+pub(crate) fn copy(copy: &Copy, from: &SourceTree, to: &RootedDir) -> Result<(), String> {
     let flags = Flags::read(copy)?;
     let mut copier = Copier {
-        owner: copy.owner.as_ref().map(|owner| numbers(to, owner)).transpose()?,
-        mode: copy.mode.as_ref().map(|mode| Change::read(mode)).transpose()?,
+        owner: copy.owner.as_ref().map(|owner| resolve_owner(to, owner)).transpose()?,
+        mode: copy.mode.as_ref().map(|mode| ModeChange::read(mode)).transpose()?,
         keeps_owners: from.keeps_owners,
         excluded: flags.excluded.clone(),
         ..Copier::default()
     };
     let mut paths = Vec::new();
     for source in &copy.sources {
-        paths.extend(from.found(source)?.into_iter().map(|path| (source, path)));
+        paths.extend(from.expand_pattern(source)?.into_iter().map(|path| (source, path)));
     }
-    paths.retain(|(_, path)| path.is_empty() || !flags.excluded.has(name_of(path)));
+    paths.retain(|(_, path)| path.is_empty() || !flags.excluded.is_ignored(name_of(path)));
     let is_one = paths.len() + copy.files.len() == 1;
     for (source, path) in &paths {
         let found = from.open(path)?;
         let what = fstat(&found).map_err(|error| format!("{path}: {error}"))?;
         let failed = |error: io::Error| format!("{path}: {error}");
         if flags.has_parents {
-            let (folder, name) = parents::lead(from, to, (parents::from_pivot(source, path), path), &copy.target, &copier)?;
+            let (folder, name) = parents::create_parents(from, to, (parents::from_pivot(source, path), path), &copy.target, &copier)?;
             copier.entry(folder.source.as_fd(), folder.target.as_fd(), name.as_ref()).map_err(failed)?;
         } else if FileType::from_raw_mode(what.st_mode) == FileType::Directory {
-            let folder = to.folder(&copy.target, &copier.new_owner())?;
+            let folder = to.ensure_dir(&copy.target, &copier.new_owner())?;
             copier.contents(found.as_fd(), folder.as_fd()).and_then(|()| Ok(times(&folder, &what)?)).map_err(failed)?;
-        } else if flags.unpacks(path) && archives::is_one(&found, &what) {
-            let folder = to.folder(&copy.target, &copier.new_owner())?;
+        } else if flags.unpacks(path) && archives::is_tar_archive(&found, &what) {
+            let folder = to.ensure_dir(&copy.target, &copier.new_owner())?;
             archives::unpack(&found, &folder, copier.owner).map_err(failed)?;
         } else {
             let (folder, name) = target(to, &copy.target, name_of(path), is_one, copier.new_owner())?;
@@ -167,7 +167,7 @@ fn name_of(path: &str) -> &str {
 }
 
 /// Copies the contents of the directory `path` into `into`.
-pub(crate) fn fill(from: &From, path: &str, into: &Path) -> Result<(), String> {
+pub(crate) fn populate(from: &SourceTree, path: &str, into: &Path) -> Result<(), String> {
     let failed = |error: io::Error| format!("{path}: {error}");
     let folder = from.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY).map_err(|error| failed(error.into()))?;
     let mut copier = Copier { keeps_owners: from.keeps_owners, ..Copier::default() };
@@ -175,13 +175,13 @@ pub(crate) fn fill(from: &From, path: &str, into: &Path) -> Result<(), String> {
 }
 
 /// Copies a container's writable layer. The container may still be running.
-pub(crate) fn written(folder: &Path, into: &Path) -> io::Result<()> {
+pub(crate) fn copy_writable_layer(folder: &Path, into: &Path) -> io::Result<()> {
     let mut copier = Copier { keeps_owners: true, is_layer: true, ..Copier::default() };
     copier.contents(File::open(folder)?.as_fd(), File::open(into)?.as_fd())
 }
 
 /// Resolves a `--chown` value. A single number is both the user and the group ID.
-fn numbers(to: &Place, owner: &str) -> Result<Owner, String> {
+fn resolve_owner(to: &RootedDir, owner: &str) -> Result<Owner, String> {
     match owner.parse() {
         Ok(number) => Ok(Owner { uid: number, gid: number }),
         Err(_) => to.owner(owner),
@@ -190,17 +190,17 @@ fn numbers(to: &Place, owner: &str) -> Result<Owner, String> {
 
 /// Returns the destination directory and name of a file. If the destination is a symlink, its
 /// target is replaced.
-fn target(to: &Place, target: &str, name: &str, is_one: bool, owner: Owner) -> Result<(OwnedFd, String), String> {
+fn target(to: &RootedDir, target: &str, name: &str, is_one: bool, owner: Owner) -> Result<(OwnedFd, String), String> {
     if target.ends_with('/') || to.open(target, OFlags::PATH | OFlags::DIRECTORY).is_ok() {
-        return Ok((to.folder(target, &owner)?, name.to_owned()));
+        return Ok((to.ensure_dir(target, &owner)?, name.to_owned()));
     }
     if !is_one {
         return Err(format!("cannot copy multiple files to {target}: the destination must be a directory, such as {target}/"));
     }
     let mut target = target.to_owned();
-    for _ in 0..LINKS {
+    for _ in 0..MAX_SYMLINKS {
         let (above, name) = target.rsplit_once('/').unwrap_or(("", &target));
-        let folder = to.folder(above, &owner)?;
+        let folder = to.ensure_dir(above, &owner)?;
         let Ok(link) = readlinkat(&folder, name, Vec::new()) else { return Ok((folder, name.to_owned())) };
         let link = link.to_string_lossy().into_owned();
         target = if link.starts_with('/') { link } else { format!("{above}/{link}") };
@@ -212,12 +212,12 @@ fn target(to: &Place, target: &str, name: &str, is_one: bool, owner: Owner) -> R
 #[derive(Default)]
 struct Copier {
     owner: Option<Owner>,
-    mode: Option<Change>,
+    mode: Option<ModeChange>,
     keeps_owners: bool,
     /// Whether the source is an overlay layer, whose whiteouts and opaque markers are copied too.
     is_layer: bool,
     /// The `--exclude` patterns, relative to the source.
-    excluded: Ignored,
+    excluded: IgnorePatterns,
     /// The current path, relative to the source.
     path: String,
     /// The first copy of each hard-linked file, by device and inode.
@@ -259,13 +259,13 @@ impl Copier {
         self.path.extend((length > 0).then_some('/'));
         self.path.push_str(&name.to_string_lossy());
         let what = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let may_hold = || FileType::from_raw_mode(what.st_mode) == FileType::Directory && self.excluded.may_hold(&self.path);
-        let copied = if self.excluded.has(&self.path) && !may_hold() { Ok(()) } else { self.thing(from, to, name, &what) };
+        let may_hold = || FileType::from_raw_mode(what.st_mode) == FileType::Directory && self.excluded.may_include_below(&self.path);
+        let copied = if self.excluded.is_ignored(&self.path) && !may_hold() { Ok(()) } else { self.copy_by_type(from, to, name, &what) };
         self.path.truncate(length);
         copied
     }
 
-    fn thing(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &OsStr, what: &Stat) -> io::Result<()> {
+    fn copy_by_type(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &OsStr, what: &Stat) -> io::Result<()> {
         match FileType::from_raw_mode(what.st_mode) {
             FileType::Directory => {
                 let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -277,17 +277,17 @@ impl Copier {
                 let (source, folder) = (openat(from, name, flags, Mode::empty())?, openat(to, name, flags, Mode::empty())?);
                 self.contents(source.as_fd(), folder.as_fd())?;
                 if is_new || self.mode.is_some() {
-                    self.dress(&folder, what)?;
+                    self.set_owner_and_mode(&folder, what)?;
                 }
-                if self.is_layer && hides(&source) {
-                    fsetxattr(&folder, OPAQUE, b"y", XattrFlags::empty())?;
+                if self.is_layer && is_opaque(&source) {
+                    fsetxattr(&folder, OPAQUE_XATTR, b"y", XattrFlags::empty())?;
                 }
                 Ok(times(&folder, what)?)
             }
             FileType::Symlink => {
-                clear(to, name)?;
+                remove_existing(to, name)?;
                 symlinkat(readlinkat(from, name, Vec::new())?, to, name)?;
-                own(to, name, self.owner(what))?;
+                set_owner(to, name, self.owner(what))?;
                 Ok(utimensat(to, name, &stamps(what), AtFlags::SYMLINK_NOFOLLOW)?)
             }
             FileType::RegularFile | FileType::Fifo => {
@@ -304,19 +304,19 @@ impl Copier {
     }
 
     fn file(&mut self, source: &OwnedFd, what: &Stat, folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
-        clear(folder, name)?;
+        remove_existing(folder, name)?;
         let key = (what.st_dev, what.st_ino);
         if let Some(first) = self.first.get(&key) {
             return Ok(linkat(CWD, path_of(first), folder, name, AtFlags::SYMLINK_FOLLOW)?);
         }
         if FileType::from_raw_mode(what.st_mode) == FileType::Fifo {
             mknodat(folder, name, FileType::Fifo, self.mode(what), 0)?;
-            return Ok(own(folder, name, self.owner(what))?);
+            return Ok(set_owner(folder, name, self.owner(what))?);
         }
-        let (from, file) = (File::open(path_of(source))?, new(folder, name)?);
-        pour(&from, &file, what)?;
-        self.dress(&file, what)?;
-        capability(&from, &file)?;
+        let (from, file) = (File::open(path_of(source))?, create_file(folder, name)?);
+        copy_content(&from, &file, what)?;
+        self.set_owner_and_mode(&file, what)?;
+        copy_capability(&from, &file)?;
         times(&file, what)?;
         if what.st_nlink > 1 {
             self.first.insert(key, file.into());
@@ -326,16 +326,16 @@ impl Copier {
 
     /// Writes a file from a heredoc in the Dockerfile.
     fn write(&self, content: &str, folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
-        clear(folder, name)?;
-        let mut file = new(folder, name)?;
+        remove_existing(folder, name)?;
+        let mut file = create_file(folder, name)?;
         file.write_all(content.as_bytes())?;
         let mode = self.mode.as_ref().map_or(0o644, |change| change.apply(0o644, false));
-        own(folder, name, self.new_owner())?;
+        set_owner(folder, name, self.new_owner())?;
         Ok(fchmod(&file, Mode::from_raw_mode(mode))?)
     }
 
     /// Sets the owner and then the mode, because `chown` clears setuid bits.
-    fn dress(&self, file: impl AsFd, what: &Stat) -> io::Result<()> {
+    fn set_owner_and_mode(&self, file: impl AsFd, what: &Stat) -> io::Result<()> {
         let Owner { uid, gid } = self.owner(what);
         fchown(&file, Some(rustix::fs::Uid::from_raw(uid)), Some(rustix::fs::Gid::from_raw(gid)))?;
         Ok(fchmod(&file, self.mode(what))?)
@@ -345,15 +345,15 @@ impl Copier {
 /// Copies a file's content. A small file is read directly, which is faster than an in-kernel copy.
 /// For larger files only the data extents are copied, because a sparse file can be larger than the
 /// disk.
-fn pour(mut from: &File, mut to: &File, what: &Stat) -> io::Result<()> {
+fn copy_content(mut from: &File, mut to: &File, what: &Stat) -> io::Result<()> {
     let size = u64::try_from(what.st_size).unwrap_or_default();
-    if size < SMALL {
+    if size < SMALL_FILE_BYTES {
         let mut all = Vec::with_capacity(usize::try_from(size).unwrap_or_default() + 1);
-        from.take(SMALL).read_to_end(&mut all)?;
+        from.take(SMALL_FILE_BYTES).read_to_end(&mut all)?;
         return to.write_all(&all);
     }
     check_size(size)?;
-    for (begin, length) in archive::parts(from, &from.metadata()?)? {
+    for (begin, length) in archive::data_extents(from, &from.metadata()?)? {
         from.seek(SeekFrom::Start(begin))?;
         to.seek(SeekFrom::Start(begin))?;
         io::copy(&mut from.take(length), &mut to)?;
@@ -362,13 +362,13 @@ fn pour(mut from: &File, mut to: &File, what: &Stat) -> io::Result<()> {
 }
 
 fn check_size(size: u64) -> io::Result<()> {
-    let error = || io::Error::other(format!("the file is larger than the layer size limit of {} GiB", LAYER >> 30));
-    (size <= LAYER).then_some(()).ok_or_else(error)
+    let error = || io::Error::other(format!("the file is larger than the layer size limit of {} GiB", MAX_LAYER_BYTES >> 30));
+    (size <= MAX_LAYER_BYTES).then_some(()).ok_or_else(error)
 }
 
 /// Copies file capabilities. This must follow `chown`, which clears them.
-fn capability(from: &File, to: &File) -> io::Result<()> {
-    let mut value = [0; CAPABILITY];
+fn copy_capability(from: &File, to: &File) -> io::Result<()> {
+    let mut value = [0; MAX_CAPABILITY_BYTES];
     match fgetxattr(from, "security.capability", &mut value[..]) {
         Ok(length) => Ok(fsetxattr(to, "security.capability", &value[..length], XattrFlags::empty())?),
         Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(()),
@@ -376,13 +376,13 @@ fn capability(from: &File, to: &File) -> io::Result<()> {
     }
 }
 
-fn new(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<File> {
+fn create_file(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<File> {
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(openat(folder, name, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
 /// Removes an existing file so that it can be replaced. Fails for a directory.
-fn clear(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
+fn remove_existing(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
     match unlinkat(folder, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(Errno::ISDIR) => Err(io::Error::other("a directory with that name already exists")),

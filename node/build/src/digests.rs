@@ -8,18 +8,18 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustix::fs::Stat;
 
 /// The capacity of the cache, about 5 MB.
-const MOST: usize = 50_000;
+const MAX_ENTRIES: usize = 50_000;
 /// Two changes within one clock tick have the same ctime, so files changed more recently than this
 /// are not cached.
-const DOUBT: u64 = 1;
+const CTIME_GRANULARITY_SECS: u64 = 1;
 
 /// A shared cache of file digests.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Digests(Arc<Mutex<HashMap<Version, Content>>>);
+pub(crate) struct DigestCache(Arc<Mutex<HashMap<FileVersion, ContentDigest>>>);
 
 /// Identifies one version of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Version {
+struct FileVersion {
     device: u64,
     inode: u64,
     size: i64,
@@ -28,35 +28,35 @@ struct Version {
 
 /// The digest of a file's content, and its file capabilities.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Content {
+pub(crate) struct ContentDigest {
     pub(crate) digest: [u8; 32],
     pub(crate) capability: Vec<u8>,
 }
 
-impl Digests {
-    pub(crate) fn get(&self, what: &Stat) -> Option<Content> {
+impl DigestCache {
+    pub(crate) fn get(&self, what: &Stat) -> Option<ContentDigest> {
         self.lock().get(&version(what)).cloned()
     }
 
-    pub(crate) fn put(&self, what: &Stat, content: &Content) {
+    pub(crate) fn put(&self, what: &Stat, content: &ContentDigest) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        if u64::try_from(what.st_ctime).is_ok_and(|changed| changed + DOUBT < now) {
+        if u64::try_from(what.st_ctime).is_ok_and(|changed| changed + CTIME_GRANULARITY_SECS < now) {
             let mut known = self.lock();
-            if known.len() >= MOST {
+            if known.len() >= MAX_ENTRIES {
                 known.clear();
             }
             known.insert(version(what), content.clone());
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Version, Content>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<FileVersion, ContentDigest>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn version(what: &Stat) -> Version {
+fn version(what: &Stat) -> FileVersion {
     let nanoseconds = i64::try_from(what.st_ctime_nsec).unwrap_or_default();
-    Version { device: what.st_dev, inode: what.st_ino, size: what.st_size, changed: (what.st_ctime, nanoseconds) }
+    FileVersion { device: what.st_dev, inode: what.st_ino, size: what.st_size, changed: (what.st_ctime, nanoseconds) }
 }
 
 #[cfg(test)]
@@ -69,7 +69,7 @@ mod tests {
         let path = folder.path().join("f");
         std::fs::write(&path, "one").unwrap();
         let fresh = rustix::fs::stat(&path).unwrap();
-        let (known, content) = (Digests::default(), Content { digest: [1; 32], capability: Vec::new() });
+        let (known, content) = (DigestCache::default(), ContentDigest { digest: [1; 32], capability: Vec::new() });
         known.put(&fresh, &content);
         assert_eq!(known.get(&fresh), None, "a recently changed file may change again within the same clock tick");
         let mut old = fresh;

@@ -2,28 +2,28 @@
 
 use std::fmt;
 
-use cluster_dockerfile::{Instruction, Problem};
+use cluster_dockerfile::{DockerfileError, Instruction};
 use cluster_image::ImageError;
 use cluster_runtime::RuntimeError;
 
 /// The number of Dockerfile lines shown before and after the failed one.
-const AROUND: usize = 2;
+const CONTEXT_LINES: usize = 2;
 
 /// The reason why an image was not built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// The Dockerfile is invalid.
     #[error("Dockerfile, {0}")]
-    Recipe(#[from] Problem),
+    Dockerfile(#[from] DockerfileError),
     /// An instruction in a commit's changes is invalid.
     #[error("change {}: {}", .0.line, .0.what)]
-    Change(Problem),
+    Change(DockerfileError),
     /// A step failed.
     #[error(transparent)]
-    Step(#[from] Box<Failed>),
+    Step(#[from] Box<StepFailure>),
     /// `SOURCE_DATE_EPOCH` is not a valid timestamp.
     #[error("invalid SOURCE_DATE_EPOCH {0}: must be a whole number of seconds since 1970")]
-    Epoch(String),
+    InvalidEpoch(String),
     /// The configuration of a base image cannot be parsed.
     #[error("cannot use {0} as a base image: {1}")]
     Image(String, String),
@@ -38,15 +38,15 @@ pub enum BuildError {
     Host(#[from] RuntimeError),
     /// The client disconnected.
     #[error("the build was canceled because the client disconnected")]
-    Gone,
+    Canceled,
     /// There is no stage to build.
     #[error("the Dockerfile produces no image")]
-    Nothing,
+    NoImage,
 }
 
 /// A failed step, with its location, the reason and its last output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Failed {
+pub struct StepFailure {
     /// The line number in the Dockerfile.
     pub line: usize,
     /// The text of the instruction.
@@ -59,16 +59,16 @@ pub struct Failed {
     excerpt: String,
 }
 
-impl Failed {
+impl StepFailure {
     pub(crate) fn new(instruction: &Instruction, reason: String, output: Vec<String>, recipe: &str) -> Box<Self> {
         let (line, text) = (instruction.line, instruction.text.clone());
         Box::new(Self { line, text, reason, output, excerpt: excerpt(recipe, line) })
     }
 }
 
-impl std::error::Error for Failed {}
+impl std::error::Error for StepFailure {}
 
-impl fmt::Display for Failed {
+impl fmt::Display for StepFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { line, text, reason, output, excerpt } = self;
         write!(f, "Dockerfile, line {line}: {}: {reason}\n{excerpt}", text.lines().next().unwrap_or_default())?;
@@ -82,7 +82,7 @@ impl fmt::Display for Failed {
 /// Formats the lines around `line`, which is marked with `>`.
 fn excerpt(text: &str, line: usize) -> String {
     let lines = text.lines().enumerate().map(|(place, text)| (place + 1, text));
-    let near = lines.filter(|(place, _)| place.abs_diff(line) <= AROUND);
+    let near = lines.filter(|(place, _)| place.abs_diff(line) <= CONTEXT_LINES);
     let shown = near.map(|(place, text)| format!("{} {place:3} | {text}", if place == line { '>' } else { ' ' }).trim_end().to_owned());
     shown.collect::<Vec<_>>().join("\n")
 }

@@ -10,28 +10,28 @@ use cluster_dockerfile::{Copy, Step};
 use reqwest::Url;
 
 /// The directory of downloaded sources, which is overlaid on the build context.
-pub(crate) const FETCHED: &str = ".fetched-by-cluster";
+pub(crate) const DOWNLOADS_DIR: &str = ".fetched-by-cluster";
 
 /// Returns whether a path is in the downloads directory.
 pub(crate) fn is_fetched(path: &str) -> bool {
-    path.trim_start_matches('/').starts_with(FETCHED)
+    path.trim_start_matches('/').starts_with(DOWNLOADS_DIR)
 }
 
 /// A remote source.
 enum Remote {
-    File(http::Remote),
-    Repository(git::Source),
+    File(http::RemoteFile),
+    Repository(git::GitSource),
 }
 
 /// The remote sources of one instruction.
-pub(crate) struct Remotes {
+pub(crate) struct RemoteSources {
     copy: Copy,
     /// One entry per source, which is `None` if it is local.
     sources: Vec<Option<Remote>>,
     checksum: Option<String>,
 }
 
-impl Remotes {
+impl RemoteSources {
     /// Returns `None` if the step has no remote sources.
     pub(crate) fn of(step: &Step) -> Result<Option<Self>, String> {
         let Step::Copy(copy) = step else { return Ok(None) };
@@ -55,12 +55,12 @@ impl Remotes {
 
     /// Downloads all remote sources into a directory, and returns the instruction rewritten to use
     /// their local paths.
-    pub(crate) async fn bring(self, folder: &Path) -> Result<Copy, String> {
+    pub(crate) async fn download(self, folder: &Path) -> Result<Copy, String> {
         let Self { mut copy, sources, checksum } = self;
         let keeps_git = flag(&copy, "keep-git-dir") == Some("true");
         for (number, (remote, source)) in sources.into_iter().zip(&mut copy.sources).enumerate() {
             let Some(remote) = remote else { continue };
-            let place = PathBuf::from(FETCHED).join(number.to_string());
+            let place = PathBuf::from(DOWNLOADS_DIR).join(number.to_string());
             let into = folder.join(&place);
             std::fs::create_dir_all(&into).map_err(|error| error.to_string())?;
             let path = match remote {
@@ -78,7 +78,7 @@ fn flag<'a>(copy: &'a Copy, name: &str) -> Option<&'a str> {
 }
 
 fn remote(source: &str) -> Result<Option<Remote>, String> {
-    if let Some(repository) = git::Source::read(source) {
+    if let Some(repository) = git::GitSource::read(source) {
         return Ok(Some(Remote::Repository(repository)));
     }
     let is_url = ["http://", "https://"]
@@ -87,16 +87,16 @@ fn remote(source: &str) -> Result<Option<Remote>, String> {
     if !is_url {
         return Ok(None);
     }
-    Url::parse(source).map(|url| Some(Remote::File(http::Remote::new(url)))).map_err(|error| format!("invalid URL {source}: {error}"))
+    Url::parse(source).map(|url| Some(Remote::File(http::RemoteFile::new(url)))).map_err(|error| format!("invalid URL {source}: {error}"))
 }
 
 /// Sets the times of all files below a path, so that they do not depend on when they were
 /// downloaded.
-fn date(path: &Path, seconds: i64) -> std::io::Result<()> {
+fn set_times_recursively(path: &Path, seconds: i64) -> std::io::Result<()> {
     use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
     if path.symlink_metadata()?.is_dir() {
         for entry in std::fs::read_dir(path)? {
-            date(&entry?.path(), seconds)?;
+            set_times_recursively(&entry?.path(), seconds)?;
         }
     }
     let time = Timespec { tv_sec: seconds, tv_nsec: 0 };

@@ -7,20 +7,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use cluster_runtime::overlay;
 use tempfile::TempDir;
 
-use crate::place::Place;
+use crate::rooted_dir::RootedDir;
 
 /// Makes directory names unique within the process.
-static NUMBERS: AtomicUsize = AtomicUsize::new(0);
+static NEXT_DIR_NUMBER: AtomicUsize = AtomicUsize::new(0);
 
 /// The layer stack of a stage. Clones evolve independently.
 #[derive(Clone)]
-pub(crate) struct Files {
+pub(crate) struct StageLayers {
     workshop: Arc<TempDir>,
     /// The layer directories, lowest first.
     layers: Vec<PathBuf>,
 }
 
-impl Files {
+impl StageLayers {
     pub(crate) fn new(workshop: &Arc<TempDir>, layers: Vec<PathBuf>) -> Self {
         Self { workshop: Arc::clone(workshop), layers }
     }
@@ -42,15 +42,15 @@ impl Files {
     }
 
     /// Creates an empty directory in the build's working directory.
-    pub(crate) fn fresh(&self, what: &str) -> std::io::Result<PathBuf> {
-        let folder = self.workshop.path().join(format!("{what}-{}", NUMBERS.fetch_add(1, Ordering::Relaxed)));
+    pub(crate) fn create_dir(&self, what: &str) -> std::io::Result<PathBuf> {
+        let folder = self.workshop.path().join(format!("{what}-{}", NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed)));
         std::fs::create_dir(&folder)?;
         Ok(folder)
     }
 
     /// Adds the directory that a step wrote as the next layer.
     pub(crate) fn add(&mut self, written: &Path) -> std::io::Result<()> {
-        let place = self.fresh("layer")?;
+        let place = self.create_dir("layer")?;
         std::fs::rename(written, &place)?;
         self.layers.push(place);
         Ok(())
@@ -58,22 +58,22 @@ impl Files {
 
     /// Runs `step` on a writable view and adds its changes as the next layer. With `is_alone`, the
     /// lower layers are not visible.
-    pub(crate) fn change(&mut self, is_alone: bool, step: impl FnOnce(&Place) -> Result<(), String>) -> Result<(), String> {
-        let (upper, work) = (self.folder("upper")?, self.folder("work")?);
+    pub(crate) fn change(&mut self, is_alone: bool, step: impl FnOnce(&RootedDir) -> Result<(), String>) -> Result<(), String> {
+        let (upper, work) = (self.scratch_dir("upper")?, self.scratch_dir("work")?);
         let failed = |error: std::io::Error| format!("cannot mount the stage's layers: {error}");
         let below = if is_alone { &[] } else { self.layers.as_slice() };
-        let place = Place::new(overlay::writable(below, &upper, &work).map_err(failed)?);
+        let place = RootedDir::new(overlay::writable(below, &upper, &work).map_err(failed)?);
         step(&place)?;
         drop(place);
         self.add(&upper).map_err(|error| error.to_string())
     }
 
     /// Opens a read-only view of the current files.
-    pub(crate) fn look(&self) -> Result<Place, String> {
-        overlay::readable(&self.layers).map(Place::new).map_err(|error| error.to_string())
+    pub(crate) fn open_read_only(&self) -> Result<RootedDir, String> {
+        overlay::readable(&self.layers).map(RootedDir::new).map_err(|error| error.to_string())
     }
 
-    fn folder(&self, what: &str) -> Result<PathBuf, String> {
-        self.fresh(what).map_err(|error| error.to_string())
+    fn scratch_dir(&self, what: &str) -> Result<PathBuf, String> {
+        self.create_dir(what).map_err(|error| error.to_string())
     }
 }

@@ -9,37 +9,37 @@
 mod build;
 mod caches;
 mod commit;
+mod concurrency;
 mod context;
 mod copy;
 mod digests;
 mod error;
 mod fetch;
 mod files;
-mod lend;
-mod place;
 mod progress;
-mod room;
+mod quota;
+mod remote_context;
+mod rooted_dir;
 mod run;
-mod sent;
+mod run_mounts;
 mod stage;
 mod stubs;
-mod turns;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use cluster_dockerfile::Options;
 use cluster_image::{Image, ImageStore};
-use cluster_runtime::{RuntimeError, ShimCommand, end_left};
+use cluster_runtime::{RuntimeError, ShimCommand, kill_orphans};
 use cluster_types::{Limits, Payload};
 use tokio::sync::mpsc;
 
-pub use commit::Commit;
+pub use commit::CommitRequest;
+pub use concurrency::BuildConcurrency;
 pub use context::view;
-pub use error::{BuildError, Failed};
-pub use progress::{Event, What};
-pub use sent::Sent;
-pub use turns::Turns;
+pub use error::{BuildError, StepFailure};
+pub use progress::{ProgressEvent, ProgressKind};
+pub use remote_context::RemoteContext;
 
 /// Builds images into one image store.
 #[derive(Clone)]
@@ -51,12 +51,12 @@ pub struct Builder {
     /// A short tag in the names of host-wide resources.
     pub tag: String,
     /// The concurrency limits and digest cache that all builds share.
-    pub turns: Turns,
+    pub turns: BuildConcurrency,
 }
 
 /// A request to build an image.
 #[derive(Debug, Clone, Default)]
-pub struct Order {
+pub struct BuildRequest {
     /// The text of the Dockerfile.
     pub recipe: String,
     /// The directories that make up the build context, lowest first. See [`view`].
@@ -83,8 +83,8 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if cgroups are unavailable.
-    pub async fn clear(&self) -> Result<(), RuntimeError> {
-        end_left(&run::tag(&self.tag)).await
+    pub async fn kill_orphaned_builds(&self) -> Result<(), RuntimeError> {
+        kill_orphans(&run::tag(&self.tag)).await
     }
 
     /// Builds an image and sends progress events to `say`. The build is canceled if the receiver is
@@ -92,10 +92,10 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if the Dockerfile is invalid, a step fails, or an operation on the host fails.
-    pub async fn build(&self, order: &Order, say: mpsc::Sender<Event>) -> Result<Image, BuildError> {
+    pub async fn build(&self, order: &BuildRequest, say: mpsc::Sender<ProgressEvent>) -> Result<Image, BuildError> {
         let built = build::build(self, order, say).await;
         // Persist the cache even if the build failed, so that completed steps are not repeated.
-        if let Err(error) = self.images.settle().await {
+        if let Err(error) = self.images.flush_build_cache().await {
             tracing::warn!(%error, "failed to persist the build cache");
         }
         built

@@ -8,24 +8,24 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// The number of a step's last output lines that are included in its error.
-const LAST: usize = 10;
+const ERROR_OUTPUT_LINES: usize = 10;
 /// The number of output lines that can be queued.
-const WAITING: usize = 64;
+const OUTPUT_CHANNEL_CAPACITY: usize = 64;
 
 /// A progress event of one step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Event {
+pub struct ProgressEvent {
     /// The step's number. Steps of different stages run concurrently.
     pub step: usize,
     /// The kind of event.
-    pub what: What,
+    pub what: ProgressKind,
 }
 
 /// The kind of a [`ProgressEvent`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum What {
+pub enum ProgressKind {
     /// The step started. This holds its title, such as `[build 2/5] RUN make`.
-    Began(String),
+    Started(String),
     /// The step wrote a line of output.
     Line(String),
     /// The step's result was found in the cache.
@@ -37,56 +37,56 @@ pub enum What {
 }
 
 /// Sends progress events to the client.
-pub(crate) struct Teller {
-    to: mpsc::Sender<Event>,
+pub(crate) struct ProgressSender {
+    to: mpsc::Sender<ProgressEvent>,
     steps: AtomicUsize,
 }
 
 /// Reports the progress of one step.
-pub(crate) struct Told<'a> {
-    teller: &'a Teller,
+pub(crate) struct StepProgress<'a> {
+    teller: &'a ProgressSender,
     step: usize,
     since: Instant,
 }
 
-impl Teller {
-    pub(crate) fn new(to: mpsc::Sender<Event>) -> Self {
+impl ProgressSender {
+    pub(crate) fn new(to: mpsc::Sender<ProgressEvent>) -> Self {
         Self { to, steps: AtomicUsize::new(0) }
     }
 
     /// Completes when the client has dropped the receiver.
-    pub(crate) async fn gone(&self) {
+    pub(crate) async fn closed(&self) {
         self.to.closed().await;
     }
 
-    pub(crate) async fn begin(&self, title: String) -> Told<'_> {
-        let told = Told { teller: self, step: self.steps.fetch_add(1, Ordering::Relaxed) + 1, since: Instant::now() };
-        told.say(What::Began(title)).await;
+    pub(crate) async fn begin(&self, title: String) -> StepProgress<'_> {
+        let told = StepProgress { teller: self, step: self.steps.fetch_add(1, Ordering::Relaxed) + 1, since: Instant::now() };
+        told.emit(ProgressKind::Started(title)).await;
         told
     }
 }
 
-impl Told<'_> {
+impl StepProgress<'_> {
     pub(crate) fn step(&self) -> usize {
         self.step
     }
 
-    async fn say(&self, what: What) {
+    async fn emit(&self, what: ProgressKind) {
         // A closed channel is detected by `ProgressSender::closed`.
-        let _ = self.teller.to.send(Event { step: self.step, what }).await;
+        let _ = self.teller.to.send(ProgressEvent { step: self.step, what }).await;
     }
 
     /// Runs `work` and forwards its output. Returns its result and its last lines.
-    pub(crate) async fn listen<T, F: Future<Output = T>>(&self, work: impl FnOnce(mpsc::Sender<String>) -> F) -> (T, Vec<String>) {
-        let (say, mut said) = mpsc::channel::<String>(WAITING);
+    pub(crate) async fn forward_output<T, F: Future<Output = T>>(&self, work: impl FnOnce(mpsc::Sender<String>) -> F) -> (T, Vec<String>) {
+        let (say, mut said) = mpsc::channel::<String>(OUTPUT_CHANNEL_CAPACITY);
         let passing = async {
-            let mut last = VecDeque::with_capacity(LAST);
+            let mut last = VecDeque::with_capacity(ERROR_OUTPUT_LINES);
             while let Some(line) = said.recv().await {
-                if last.len() == LAST {
+                if last.len() == ERROR_OUTPUT_LINES {
                     last.pop_front();
                 }
                 last.push_back(line.clone());
-                self.say(What::Line(line)).await;
+                self.emit(ProgressKind::Line(line)).await;
             }
             last.into()
         };
@@ -94,10 +94,10 @@ impl Told<'_> {
     }
 
     pub(crate) async fn end(self, is_cached: bool, is_good: bool) {
-        self.say(match (is_good, is_cached) {
-            (false, _) => What::Failed,
-            (true, true) => What::Cached,
-            (true, false) => What::Done(self.since.elapsed()),
+        self.emit(match (is_good, is_cached) {
+            (false, _) => ProgressKind::Failed,
+            (true, true) => ProgressKind::Cached,
+            (true, false) => ProgressKind::Done(self.since.elapsed()),
         })
         .await;
     }

@@ -8,29 +8,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_dockerfile::{Network, Run, Settings};
+use cluster_dockerfile::{ImageConfig, Network, Run};
 use cluster_runtime::{
-    ContainerConfig, EmbeddedConfig, EmbeddedRuntime, ImageHold, ImageSource, LocalImage, LogLimits, LogOptions, Runtime as _,
-    RuntimeError, Tree,
+    ContainerConfig, EmbeddedConfig, EmbeddedRuntime, ImageLease, ImageSource, LayerSubtree, LocalImage, LogLimits, LogOptions,
+    Runtime as _, RuntimeError,
 };
-use cluster_types::{ContainerPhase, ContainerSpec, Limits, NetworkMode, Payload, ServiceId, TaskId, TaskSpec, ValueKind, ValueMount};
+use cluster_types::{ContainerPhase, ContainerSpec, FileKind, FileMount, Limits, NetworkMode, Payload, ServiceId, TaskId, TaskSpec};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use crate::Builder;
-use crate::files::Files;
-use crate::lend::Lent;
-use crate::stubs::Stubs;
+use crate::files::StageLayers;
+use crate::run_mounts::RunMounts;
+use crate::stubs::MountStubs;
 
 /// Gives each build a unique runtime tag.
-static BUILDS: AtomicUsize = AtomicUsize::new(0);
+static NEXT_BUILD_NUMBER: AtomicUsize = AtomicUsize::new(0);
 
 /// Runs the commands of one build.
 pub(crate) struct Runner {
     runtime: EmbeddedRuntime,
-    stacks: Arc<Stacks>,
+    stacks: Arc<StepImages>,
     /// The resource limits of each command.
     limits: Limits,
 }
@@ -38,35 +38,35 @@ pub(crate) struct Runner {
 /// An image source that provides each command's layers and mounted trees, by the image name in its
 /// spec.
 #[derive(Default)]
-struct Stacks(Mutex<BTreeMap<String, Stack>>);
+struct StepImages(Mutex<BTreeMap<String, StepImage>>);
 
-type Stack = (Vec<PathBuf>, BTreeMap<String, Tree>);
+type StepImage = (Vec<PathBuf>, BTreeMap<String, LayerSubtree>);
 
-impl Stacks {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Stack>> {
+impl StepImages {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, StepImage>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[async_trait]
-impl ImageSource for Stacks {
-    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageHold), RuntimeError> {
+impl ImageSource for StepImages {
+    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageLease), RuntimeError> {
         let (layers, trees) = self.lock().remove(reference).unwrap_or_default();
         Ok((LocalImage { id: reference.to_owned(), settings: Default::default(), layers, trees }, Box::new(())))
     }
 
-    fn hold(&self, _: &str) -> Option<ImageHold> {
+    fn hold(&self, _: &str) -> Option<ImageLease> {
         Some(Box::new(()))
     }
 }
 
 impl Runner {
     pub(crate) async fn open(builder: &Builder, workshop: &TempDir, limits: Limits) -> Result<Self, RuntimeError> {
-        let stacks = Arc::new(Stacks::default());
+        let stacks = Arc::new(StepImages::default());
         let config = EmbeddedConfig {
             data_dir: workshop.path().join("run"),
             volumes_dir: workshop.path().join("volumes"),
-            tag: format!("{}{}", tag(&builder.tag), BUILDS.fetch_add(1, Ordering::Relaxed)),
+            tag: format!("{}{}", tag(&builder.tag), NEXT_BUILD_NUMBER.fetch_add(1, Ordering::Relaxed)),
             images: Arc::clone(&stacks) as Arc<dyn ImageSource>,
             network: None,
             shim: builder.shim.clone(),
@@ -79,22 +79,27 @@ impl Runner {
     /// Runs a command to completion and adds its changes as the next layer.
     pub(crate) async fn run(
         &self,
-        files: &mut Files,
-        settings: &Settings,
-        (run, lent): (&Run, &Lent),
+        files: &mut StageLayers,
+        settings: &ImageConfig,
+        (run, lent): (&Run, &RunMounts),
         (step, say): (usize, &mpsc::Sender<String>),
     ) -> Result<(), String> {
         let config = config(step, settings, (run, lent), self.limits);
-        let stubs = Stubs::of(files.layers(), lent.targets())?;
+        let stubs = MountStubs::of(files.layers(), lent.targets())?;
         self.stacks.lock().insert(config.spec.container.image.clone(), (files.layers().to_vec(), lent.trees.clone()));
-        let ended = self.carry_out(&config, (run, lent), say).await;
-        let written = self.runtime.written(config.task);
+        let ended = self.run_container(&config, (run, lent), say).await;
+        let written = self.runtime.upper_dir(config.task);
         let kept = ended.and_then(|()| stubs.clear(&written).and_then(|()| files.add(&written)).map_err(|error| error.to_string()));
         let removed = self.runtime.remove(config.task).await.map_err(|error| error.to_string());
         kept.and(removed)
     }
 
-    async fn carry_out(&self, config: &ContainerConfig, (run, lent): (&Run, &Lent), say: &mpsc::Sender<String>) -> Result<(), String> {
+    async fn run_container(
+        &self,
+        config: &ContainerConfig,
+        (run, lent): (&Run, &RunMounts),
+        say: &mpsc::Sender<String>,
+    ) -> Result<(), String> {
         let script = run.script.iter().map(|(_, script)| Payload::from(script.clone().into_bytes()));
         let secrets = lent.files.iter().map(|(_, content)| content).chain(&lent.variables).cloned();
         let values: Vec<Payload> = script.chain(secrets).collect();
@@ -105,7 +110,7 @@ impl Runner {
         let mut lines = self.runtime.logs(config.task, follow).await.map_err(|error| error.to_string())?;
         while let Some(line) = lines.next().await {
             let line = line.map_err(|error| error.to_string())?;
-            let _ = say.send(lent.censored(shown(&String::from_utf8_lossy(&line.text)).to_owned())).await;
+            let _ = say.send(lent.redact(visible_text(&String::from_utf8_lossy(&line.text)).to_owned())).await;
         }
         // The log can end before the exit is reported.
         let ended = loop {
@@ -136,13 +141,13 @@ pub(crate) fn tag(daemon: &str) -> String {
 
 /// Returns the part of a line that a terminal would finally show. apt ends lines with a carriage
 /// return, and other tools use one to redraw progress bars.
-fn shown(line: &str) -> &str {
+fn visible_text(line: &str) -> &str {
     line.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default()
 }
 
-fn config(step: usize, settings: &Settings, (run, lent): (&Run, &Lent), limits: Limits) -> ContainerConfig {
+fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), limits: Limits) -> ContainerConfig {
     let task = TaskId::from_bits(rand::random());
-    let script = |(path, _): &(String, String)| ValueMount { mode: 0o755, ..ValueMount::newest(ValueKind::Config, "script", path) };
+    let script = |(path, _): &(String, String)| FileMount { mode: 0o755, ..FileMount::newest(FileKind::Config, "script", path) };
     let container = ContainerSpec {
         image: task.to_string(),
         command: Some(run.command.clone()),
@@ -180,6 +185,6 @@ mod tests {
     #[test]
     fn a_line_is_shown_as_it_ends() {
         let lines = ["Setting up curl\r", "10 %\r50 %\r100 %", "plain", "\r", ""];
-        assert_eq!(lines.map(shown), ["Setting up curl", "100 %", "plain", "", ""]);
+        assert_eq!(lines.map(visible_text), ["Setting up curl", "100 %", "plain", "", ""]);
     }
 }

@@ -3,54 +3,54 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cluster_dockerfile::{Base, Done, Instruction, Key, Loan, Run, Scene, Step};
-use cluster_image::{HistoryEntry, Hold, ImageError, Layer};
+use cluster_dockerfile::{Base, CacheKey, EvaluatedInstruction, Instruction, Run, RunMount, StageState, Step};
+use cluster_image::{HistoryEntry, ImageError, Layer, Lease};
 use tokio::sync::mpsc;
 
 use crate::BuildError;
 use crate::build::Build;
-use crate::caches::Caches;
-use crate::copy::{self, From};
-use crate::error::Failed;
-use crate::fetch::Remotes;
-use crate::files::Files;
-use crate::lend::Lent;
-use crate::place::Place;
+use crate::caches::CacheMounts;
+use crate::copy::{self, SourceTree};
+use crate::error::StepFailure;
+use crate::fetch::RemoteSources;
+use crate::files::StageLayers;
+use crate::rooted_dir::RootedDir;
+use crate::run_mounts::RunMounts;
 
 /// Receives a command's output, line by line.
-type Lines = mpsc::Sender<String>;
+type OutputSender = mpsc::Sender<String>;
 
 /// The state of a stage after the steps executed so far.
 #[derive(Clone)]
 pub(crate) struct Stage {
-    pub(crate) scene: Scene,
+    pub(crate) scene: StageState,
     pub(crate) history: Vec<HistoryEntry>,
     /// All layers, lowest first, including those of the base image.
     pub(crate) layers: Vec<Layer>,
-    pub(crate) base: Option<Below>,
+    pub(crate) base: Option<StageBase>,
     /// The creation time of the last layer.
     pub(crate) created: Option<String>,
-    files: Files,
-    key: Key,
+    files: StageLayers,
+    key: CacheKey,
 }
 
 /// The base image of a stage.
 #[derive(Clone)]
-pub(crate) struct Below {
+pub(crate) struct StageBase {
     pub(crate) digest: String,
     pub(crate) layers: usize,
     /// Protects the image from removal during the build.
-    _hold: Arc<Hold>,
+    _hold: Arc<Lease>,
 }
 
 /// A stage's index, name and number of steps, for progress titles.
-struct Stand {
+struct StagePosition {
     place: usize,
     name: String,
     steps: usize,
 }
 
-impl Stand {
+impl StagePosition {
     fn title(&self, number: usize, text: &str) -> String {
         format!("[{}{number}/{}] {}", self.name, self.steps, text.lines().next().unwrap_or_default())
     }
@@ -59,7 +59,7 @@ impl Stand {
 impl Stage {
     /// Builds a stage by running the base image's ONBUILD triggers and then the stage's own
     /// instructions.
-    pub(crate) async fn make(build: &Build<'_>, place: usize, base: &Base) -> Result<Self, BuildError> {
+    pub(crate) async fn build(build: &Build<'_>, place: usize, base: &Base) -> Result<Self, BuildError> {
         let recipe = &build.recipe.stages[place];
         let steps = 1 + recipe.instructions.iter().filter(|instruction| instruction.is_step()).count();
         let name = match &recipe.name {
@@ -67,25 +67,25 @@ impl Stage {
             None if build.recipe.stages.len() > 1 => format!("stage-{place} "),
             None => String::new(),
         };
-        let stand = Stand { place, name, steps };
+        let stand = StagePosition { place, name, steps };
         let mut stage = Self::begin(build, &stand, base).await?;
         let triggers = stage.scene.triggers()?;
         let mut number = 1;
         for instruction in triggers.iter().chain(&recipe.instructions) {
             number += usize::from(instruction.is_step());
-            stage.take(build, instruction, (&stand, number)).await?;
+            stage.apply_instruction(build, instruction, (&stand, number)).await?;
         }
         Ok(stage)
     }
 
-    async fn begin(build: &Build<'_>, stand: &Stand, base: &Base) -> Result<Self, BuildError> {
+    async fn begin(build: &Build<'_>, stand: &StagePosition, base: &Base) -> Result<Self, BuildError> {
         let platform = format!("linux/{}", build.order.options.architecture);
-        let scene = |settings| Scene::new(&build.recipe, &build.order.options, settings);
+        let scene = |settings| StageState::new(&build.recipe, &build.order.options, settings);
         build.recipe.check_platform(stand.place, &build.order.options)?;
         let (scene, layers, base, created) = match base {
             Base::Scratch => (scene(None)?, Vec::new(), None, None),
             Base::Stage(other) => {
-                let other = build.stage(*other).await.ok_or(BuildError::Nothing)?;
+                let other = build.wait_for_stage(*other).await.ok_or(BuildError::NoImage)?;
                 return Ok(Self { scene: other.scene.next_stage(), ..other });
             }
             Base::Image(name) => {
@@ -93,75 +93,80 @@ impl Stage {
                 let found = build.image(name).await;
                 told.end(false, found.is_ok()).await;
                 let (digest, hold) = found.map_err(|error| BuildError::Fetch(name.clone(), error))?;
-                let image = build.builder.images.foundation(&digest)?;
+                let image = build.builder.images.base_image(&digest)?;
                 let settings =
                     serde_json::from_value(image.settings).map_err(|error| BuildError::Image(name.clone(), error.to_string()))?;
-                let below = Below { digest, layers: image.layers.len(), _hold: Arc::new(hold) };
+                let below = StageBase { digest, layers: image.layers.len(), _hold: Arc::new(hold) };
                 (scene(Some(settings))?, image.layers, Some(below), image.created)
             }
         };
-        let mut files = Files::new(&build.workshop, Vec::new());
+        let mut files = StageLayers::new(&build.workshop, Vec::new());
         layers.iter().for_each(|layer| files.put(layer.path()));
-        let key = Key::begin(&platform, build.latest, layers.iter().map(Layer::digest));
+        let key = CacheKey::for_stage(&platform, build.latest, layers.iter().map(Layer::digest));
         Ok(Self { scene, history: Vec::new(), layers, base, created, files, key })
     }
 
-    async fn take(&mut self, build: &Build<'_>, instruction: &Instruction, (stand, number): (&Stand, usize)) -> Result<(), BuildError> {
-        let Done { step, history } = self.scene.take(instruction)?;
-        if step != Step::Settings {
+    async fn apply_instruction(
+        &mut self,
+        build: &Build<'_>,
+        instruction: &Instruction,
+        (stand, number): (&StagePosition, usize),
+    ) -> Result<(), BuildError> {
+        let EvaluatedInstruction { step, history } = self.scene.evaluate(instruction)?;
+        if step != Step::ConfigOnly {
             let told = build.teller.begin(stand.title(number, &instruction.text)).await;
             let at = told.step();
-            let (done, last) = told.listen(|say| self.step(build, &step, stand.place, (at, say))).await;
+            let (done, last) = told.forward_output(|say| self.step(build, &step, stand.place, (at, say))).await;
             told.end(done == Ok(true), done.is_ok()).await;
-            done.map_err(|reason| Failed::new(instruction, reason, last, &build.order.recipe))?;
+            done.map_err(|reason| StepFailure::new(instruction, reason, last, &build.order.recipe))?;
         }
         let created = self.created.clone().unwrap_or_else(|| build.now());
-        let entry = |what| HistoryEntry { what, is_layer: step != Step::Settings, created, comment: None };
+        let entry = |what| HistoryEntry { what, is_layer: step != Step::ConfigOnly, created, comment: None };
         self.history.extend(history.map(entry));
         Ok(())
     }
 
     /// Executes a step or takes its layer from the cache. Returns true on a cache hit.
-    async fn step(&mut self, build: &Build<'_>, step: &Step, place: usize, say: (usize, Lines)) -> Result<bool, String> {
+    async fn step(&mut self, build: &Build<'_>, step: &Step, place: usize, say: (usize, OutputSender)) -> Result<bool, String> {
         let (images, turns) = (&build.builder.images, &build.builder.turns);
-        let mut remotes = Remotes::of(step)?;
-        let version = if build.order.no_cache { None } else { self.version(step, remotes.as_mut()).await? };
-        if let Some((version, layer)) = version.as_ref().and_then(|version| Some((version, images.recall(version.as_str())?))) {
-            self.lay(version, layer);
+        let mut remotes = RemoteSources::of(step)?;
+        let version = if build.order.no_cache { None } else { self.remote_cache_key(step, remotes.as_mut()).await? };
+        if let Some((version, layer)) = version.as_ref().and_then(|version| Some((version, images.cached_step(version.as_str())?))) {
+            self.push_layer(version, layer);
             return Ok(true);
         }
-        let fetched = self.fetched(remotes).await?;
+        let fetched = self.download_sources(remotes).await?;
         let (step, folder) = fetched.as_ref().map_or((step, None), |(step, folder)| (step, Some(folder.as_path())));
-        let (key, from) = self.key_of(build, step, (place, folder)).await?;
-        let _equal = if build.order.no_cache { None } else { Some(turns.equal(&key).await) };
-        let known = if build.order.no_cache { None } else { images.recall(key.as_str()) };
+        let (key, from) = self.cache_key(build, step, (place, folder)).await?;
+        let _equal = if build.order.no_cache { None } else { Some(turns.lock_key(&key).await) };
+        let known = if build.order.no_cache { None } else { images.cached_step(key.as_str()) };
         let is_known = known.is_some();
         let layer = match known {
             Some(layer) => layer,
             None => {
-                let _place = turns.place().await;
-                self.carry_out(build, (step, place), from, say).await?;
+                let _place = turns.acquire_slot().await;
+                self.execute(build, (step, place), from, say).await?;
                 let written = self.files.take_last().ok_or("the step produced no layer")?;
                 let layer =
-                    images.take_layer(written, self.layers.clone(), build.latest, build.now()).await.map_err(|error| error.to_string())?;
+                    images.add_layer(written, self.layers.clone(), build.latest, build.now()).await.map_err(|error| error.to_string())?;
                 // Do not cache the layer if the context changed during the step, because it would
                 // not match its key.
-                if !reads_context(step) || self.key_of(build, step, (place, folder)).await?.0 == key {
-                    images.remember(key.as_str(), &layer);
+                if !reads_context(step) || self.cache_key(build, step, (place, folder)).await?.0 == key {
+                    images.cache_step(key.as_str(), &layer);
                 }
                 layer
             }
         };
         if let Some(version) = &version {
-            images.remember(version.as_str(), &layer);
+            images.cache_step(version.as_str(), &layer);
         }
-        self.lay(version.as_ref().unwrap_or(&key), layer);
+        self.push_layer(version.as_ref().unwrap_or(&key), layer);
         Ok(is_known)
     }
 
     /// Adds a step's layer. Later cache keys depend on both the step and the layer's digest.
-    fn lay(&mut self, step: &Key, layer: Layer) {
-        self.key = self.key.made(step.as_str()).made(layer.digest());
+    fn push_layer(&mut self, step: &CacheKey, layer: Layer) {
+        self.key = self.key.with_layer(step.as_str()).with_layer(layer.digest());
         self.created = Some(layer.created().to_owned());
         self.files.put(layer.path());
         self.layers.push(layer);
@@ -169,71 +174,71 @@ impl Stage {
 
     /// Returns the cache key of a step that downloads a file, if it can be computed without the
     /// download.
-    async fn version(&self, step: &Step, remotes: Option<&mut Remotes>) -> Result<Option<Key>, String> {
+    async fn remote_cache_key(&self, step: &Step, remotes: Option<&mut RemoteSources>) -> Result<Option<CacheKey>, String> {
         let (Step::Copy(copy), Some(remotes)) = (step, remotes) else { return Ok(None) };
         Ok(remotes.version().await?.map(|version| self.key.copy(copy, &version)))
     }
 
     /// Downloads a step's remote sources. Returns the rewritten step and the download directory.
-    async fn fetched(&self, remotes: Option<Remotes>) -> Result<Option<(Step, PathBuf)>, String> {
+    async fn download_sources(&self, remotes: Option<RemoteSources>) -> Result<Option<(Step, PathBuf)>, String> {
         let Some(remotes) = remotes else { return Ok(None) };
-        let folder = self.files.fresh("fetched").map_err(|error| error.to_string())?;
-        Ok(Some((Step::Copy(remotes.bring(&folder).await?), folder)))
+        let folder = self.files.create_dir("fetched").map_err(|error| error.to_string())?;
+        Ok(Some((Step::Copy(remotes.download(&folder).await?), folder)))
     }
 
     /// Returns a step's cache key and, for a copy, its source tree.
-    async fn key_of(
+    async fn cache_key(
         &self,
         build: &Build<'_>,
         step: &Step,
         (place, fetched): (usize, Option<&Path>),
-    ) -> Result<(Key, Option<From>), String> {
+    ) -> Result<(CacheKey, Option<SourceTree>), String> {
         let settings = &self.scene.settings;
         match step {
-            Step::Settings => Ok((self.key.clone(), None)),
+            Step::ConfigOnly => Ok((self.key.clone(), None)),
             Step::Workdir(path) => Ok((self.key.workdir(path, &settings.user), None)),
-            Step::Run(run) => Ok((self.key.run(run, settings, &build.seen(run, place).await?), None)),
+            Step::Run(run) => Ok((self.key.run(run, settings, &build.mount_digests(run, place).await?), None)),
             Step::Copy(copy) => {
                 let name = copy.transfer.flags.iter().find(|(flag, _)| flag == "from").map(|(_, name)| name.as_str());
                 let from = build.source(name, place).await?;
-                let from = if let Some(folder) = fetched { from.with(folder.to_owned())? } else { from };
+                let from = if let Some(folder) = fetched { from.with_downloads(folder.to_owned())? } else { from };
                 let (what, recipe, known) = (copy.clone(), build.order.recipe.clone(), build.builder.turns.digests.clone());
-                let (digest, from) = aside(move || (from.digest(&what, &recipe, &known), from)).await?;
+                let (digest, from) = run_blocking(move || (from.digest(&what, &recipe, &known), from)).await?;
                 Ok((self.key.copy(copy, &digest?), Some(from)))
             }
         }
     }
 
-    async fn carry_out(
+    async fn execute(
         &mut self,
         build: &Build<'_>,
         (step, place): (&Step, usize),
-        from: Option<From>,
-        (at, say): (usize, Lines),
+        from: Option<SourceTree>,
+        (at, say): (usize, OutputSender),
     ) -> Result<(), String> {
         let settings = &self.scene.settings;
         match step {
             Step::Run(run) => {
-                let lent = build.lend(run, place).await?;
-                let _turn = build.turn().await;
+                let lent = build.resolve_mounts(run, place).await?;
+                let _turn = build.lock_limits().await;
                 build.runner().await?.run(&mut self.files, settings, (run, &lent), (at, &say)).await
             }
             Step::Workdir(path) => {
                 let (path, user) = (path.clone(), settings.user.clone());
-                self.change(false, move |place| place.folder(&path, &place.owner(&user)?).map(drop)).await
+                self.change(false, move |place| place.ensure_dir(&path, &place.owner(&user)?).map(drop)).await
             }
             Step::Copy(copy) => {
                 let (copy, from) = (copy.clone(), from.ok_or("the copy has no source")?);
-                self.change(copy.is_alone(), move |place| copy::copy(&copy, &from, place)).await
+                self.change(copy.is_link(), move |place| copy::copy(&copy, &from, place)).await
             }
-            Step::Settings => Ok(()),
+            Step::ConfigOnly => Ok(()),
         }
     }
 
     /// Runs `step` on the stage's files, on a blocking thread.
-    async fn change(&mut self, is_alone: bool, step: impl FnOnce(&Place) -> Result<(), String> + Send + 'static) -> Result<(), String> {
+    async fn change(&mut self, is_alone: bool, step: impl FnOnce(&RootedDir) -> Result<(), String> + Send + 'static) -> Result<(), String> {
         let mut files = self.files.clone();
-        self.files = aside(move || files.change(is_alone, step).map(|()| files)).await??;
+        self.files = run_blocking(move || files.change(is_alone, step).map(|()| files)).await??;
         Ok(())
     }
 }
@@ -242,14 +247,14 @@ impl Stage {
 fn reads_context(step: &Step) -> bool {
     match step {
         Step::Copy(copy) => !copy.sources.is_empty() && copy.transfer.flags.iter().all(|(flag, _)| flag != "from"),
-        Step::Run(run) => run.loans.iter().filter_map(Loan::files).any(|files| files.from.is_none()),
-        Step::Workdir(_) | Step::Settings => false,
+        Step::Run(run) => run.loans.iter().filter_map(RunMount::files).any(|files| files.from.is_none()),
+        Step::Workdir(_) | Step::ConfigOnly => false,
     }
 }
 
 impl Build<'_> {
     /// Finds or pulls an image. Returns its digest and a lease that protects it from removal.
-    async fn image(&self, name: &str) -> Result<(String, Hold), ImageError> {
+    async fn image(&self, name: &str) -> Result<(String, Lease), ImageError> {
         if self.order.pull {
             self.builder.images.pull(&name.parse()?, None, |_| {}).await?;
         }
@@ -258,32 +263,32 @@ impl Build<'_> {
     }
 
     /// Opens the source of a copy or mount: the context, an earlier stage or an image.
-    async fn source(&self, name: Option<&str>, place: usize) -> Result<From, String> {
-        let Some(name) = name else { return From::context(&self.order.context) };
-        if let Some(earlier) = self.recipe.source(name, place) {
-            let stage = self.stage(earlier).await.ok_or_else(|| format!("stage {name} was not built"))?;
-            return From::files(&stage.files);
+    async fn source(&self, name: Option<&str>, place: usize) -> Result<SourceTree, String> {
+        let Some(name) = name else { return SourceTree::context(&self.order.context) };
+        if let Some(earlier) = self.recipe.source_stage(name, place) {
+            let stage = self.wait_for_stage(earlier).await.ok_or_else(|| format!("stage {name} was not built"))?;
+            return SourceTree::files(&stage.files);
         }
         let (digest, hold) = self.image(name).await.map_err(|error| format!("image {name}: {error}"))?;
-        let image = self.builder.images.foundation(&digest).map_err(|error| error.to_string())?;
-        let mut files = Files::new(&self.workshop, Vec::new());
+        let image = self.builder.images.base_image(&digest).map_err(|error| error.to_string())?;
+        let mut files = StageLayers::new(&self.workshop, Vec::new());
         image.layers.iter().for_each(|layer| files.put(layer.path()));
-        From::files(&files).map(|from| from.holding(hold))
+        SourceTree::files(&files).map(|from| from.with_lease(hold))
     }
 
     /// Returns the digests of the files that a command mounts.
-    async fn seen(&self, run: &Run, place: usize) -> Result<Vec<String>, String> {
+    async fn mount_digests(&self, run: &Run, place: usize) -> Result<Vec<String>, String> {
         let mut seen = Vec::new();
-        for files in run.loans.iter().filter_map(Loan::files) {
+        for files in run.loans.iter().filter_map(RunMount::files) {
             let (from, source) = (self.source(files.from.as_deref(), place).await?, files.source.clone());
             let known = self.builder.turns.digests.clone();
-            seen.push(aside(move || from.digest_at(&source, &known)).await??);
+            seen.push(run_blocking(move || from.digest_at(&source, &known)).await??);
         }
         Ok(seen)
     }
 
     /// Resolves a command's `--mount` options.
-    async fn lend(&self, run: &Run, place: usize) -> Result<Lent, String> {
+    async fn resolve_mounts(&self, run: &Run, place: usize) -> Result<RunMounts, String> {
         let mut loans = Vec::new();
         for loan in &run.loans {
             let source = match loan.files() {
@@ -292,11 +297,11 @@ impl Build<'_> {
             };
             loans.push((loan, source));
         }
-        Lent::new(loans, &Caches(self.builder.images.cache_mounts()), &self.order.secrets).await
+        RunMounts::new(loans, &CacheMounts(self.builder.images.cache_mounts()), &self.order.secrets).await
     }
 }
 
 /// Runs `work` on a blocking thread.
-async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     tokio::task::spawn_blocking(work).await.map_err(|error| format!("the step was aborted: {error}"))
 }

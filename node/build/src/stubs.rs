@@ -11,26 +11,26 @@ use cluster_runtime::{overlay, shim};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat, unlinkat};
 use rustix::io::Errno;
 
-use crate::place::hides;
+use crate::rooted_dir::is_opaque;
 
 /// The files mounted in every container. Like Docker, this leaves `/dev`, `/proc` and `/sys` in the
 /// layer if they had to be created.
-const MOUNTED: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+const DEFAULT_MOUNT_POINTS: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// The paths that mounting will create, relative to the root.
-pub(crate) struct Stubs {
+pub(crate) struct MountStubs {
     missing: BTreeSet<PathBuf>,
     /// The mode and owner of the existing parents of missing paths.
     above: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 
-impl Stubs {
+impl MountStubs {
     /// Records which mount points do not exist yet.
     pub(crate) fn of<'a>(layers: &[PathBuf], targets: impl Iterator<Item = &'a str>) -> Result<Self, String> {
         let root = overlay::readable(layers).map_err(|error| error.to_string())?;
         let mut stubs = Self { missing: BTreeSet::new(), above: BTreeMap::new() };
-        for target in MOUNTED.into_iter().chain(targets) {
-            let mut path = shim::place(root.as_fd(), Path::new(target)).map_err(|error| format!("{target}: {error}"))?;
+        for target in DEFAULT_MOUNT_POINTS.into_iter().chain(targets) {
+            let mut path = shim::resolve_in_root(root.as_fd(), Path::new(target)).map_err(|error| format!("{target}: {error}"))?;
             let mut is_missing = false;
             while !path.as_os_str().is_empty() {
                 match statat(&root, &path, AtFlags::SYMLINK_NOFOLLOW) {
@@ -38,7 +38,7 @@ impl Stubs {
                         stubs.missing.insert(path.clone());
                         is_missing = true;
                     }
-                    Ok(what) if is_missing => drop(stubs.above.insert(path.clone(), looks(&what))),
+                    Ok(what) if is_missing => drop(stubs.above.insert(path.clone(), mode_and_owner(&what))),
                     Ok(_) => break,
                 }
                 path.pop();
@@ -55,13 +55,13 @@ impl Stubs {
             remove(&root, path, |what| FileType::from_raw_mode(what.st_mode) == FileType::Directory || what.st_size == 0)?;
         }
         for (path, known) in self.above.iter().rev() {
-            remove(&root, path, |what| looks(what) == *known && !open(&root, path).is_ok_and(hides))?;
+            remove(&root, path, |what| mode_and_owner(what) == *known && !open(&root, path).is_ok_and(is_opaque))?;
         }
         Ok(())
     }
 }
 
-fn looks(what: &Stat) -> (u32, u32, u32) {
+fn mode_and_owner(what: &Stat) -> (u32, u32, u32) {
     (what.st_mode, what.st_uid, what.st_gid)
 }
 

@@ -10,8 +10,8 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _,
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use cluster_build::{Builder, Order, Turns};
-use cluster_dockerfile::{Ignored, Options};
+use cluster_build::{BuildConcurrency, BuildRequest, Builder};
+use cluster_dockerfile::{IgnorePatterns, Options};
 use cluster_image::{Image, ImageStore};
 use cluster_runtime::ShimCommand;
 use serde_json::{Value, json};
@@ -128,14 +128,14 @@ fn context(case: &Value) -> TempDir {
             let tar = archive(what["tar"].as_object().unwrap());
             fs::write(&path, if what["gz"] == json!(true) { gzip(&tar) } else { tar }).unwrap();
         }
-        dress(&path, what);
+        apply_metadata(&path, what);
     }
     links.into_iter().for_each(|(first, path)| fs::hard_link(first, path).unwrap());
-    folders.into_iter().for_each(|(path, what)| dress(&path, what));
-    let ignored = Ignored::read(&fs::read_to_string(folder.path().join(".dockerignore")).unwrap_or_default());
+    folders.into_iter().for_each(|(path, what)| apply_metadata(&path, what));
+    let ignored = IgnorePatterns::parse(&fs::read_to_string(folder.path().join(".dockerignore")).unwrap_or_default());
     for path in below(folder.path(), "") {
         let whole = folder.path().join(&path);
-        if ignored.has(&path) && !(whole.is_dir() && ignored.may_hold(&path)) && whole.symlink_metadata().is_ok() {
+        if ignored.is_ignored(&path) && !(whole.is_dir() && ignored.may_include_below(&path)) && whole.symlink_metadata().is_ok() {
             let _ = if whole.is_dir() { fs::remove_dir_all(whole) } else { fs::remove_file(whole) };
         }
     }
@@ -170,7 +170,7 @@ fn archive(members: &serde_json::Map<String, Value>) -> Vec<u8> {
     tar.into_inner().unwrap()
 }
 
-fn dress(path: &Path, what: &Value) {
+fn apply_metadata(path: &Path, what: &Value) {
     fs::File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(TIME)).unwrap();
     let id = |key: &str| Some(u32::try_from(what[key].as_u64().unwrap_or(0)).unwrap());
     chown(path, id("uid"), id("gid")).unwrap();
@@ -254,7 +254,7 @@ fn expected(layer: &Value) -> Vec<String> {
 }
 
 /// Returns an image's configuration and history.
-fn words(config: &Value) -> (Value, Vec<String>) {
+fn config_and_history(config: &Value) -> (Value, Vec<String>) {
     let mut settings = config["config"].clone();
     settings.as_object_mut().unwrap().retain(|_, value| *value != json!([]));
     let entry = |entry: &Value| {
@@ -263,9 +263,9 @@ fn words(config: &Value) -> (Value, Vec<String>) {
     (settings, config["history"].as_array().into_iter().flatten().map(entry).collect())
 }
 
-fn compare_words(case: &Value, image: &Image, store: &Path) -> Vec<String> {
+fn compare_config(case: &Value, image: &Image, store: &Path) -> Vec<String> {
     let config = fs::read(store.join("blobs/sha256").join(image.id.trim_start_matches("sha256:"))).unwrap();
-    let (settings, history) = words(&serde_json::from_slice(&config).unwrap());
+    let (settings, history) = config_and_history(&serde_json::from_slice(&config).unwrap());
     let mut wanted = case["config"].clone();
     // This field only matters on Windows.
     wanted.as_object_mut().unwrap().remove("ArgsEscaped");
@@ -318,7 +318,7 @@ async fn layers_have_the_files_that_those_of_docker_have() {
         program: std::env::var_os("CLUSTER_BIN").map_or_else(|| PathBuf::from("/proc/self/exe"), PathBuf::from),
         args: vec!["shim".into()],
     };
-    let builder = Builder { images, shim, tag: format!("g{}", std::process::id()), turns: Turns::default() };
+    let builder = Builder { images, shim, tag: format!("g{}", std::process::id()), turns: BuildConcurrency::default() };
     let cases: Vec<Value> =
         include_str!("../../../proto/dockerfile/tests/golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let (mut wrong, mut same) = (Vec::new(), 0);
@@ -332,7 +332,7 @@ async fn layers_have_the_files_that_those_of_docker_have() {
             ..Options::default()
         };
         let context = context(case);
-        let order = Order {
+        let order = BuildRequest {
             recipe: case["dockerfile"].as_str().unwrap().to_owned(),
             context: vec![context.path().to_owned()],
             options,
@@ -342,12 +342,12 @@ async fn layers_have_the_files_that_those_of_docker_have() {
                 .flatten()
                 .map(|(id, text)| (id.clone(), text.as_str().unwrap().as_bytes().to_vec().into()))
                 .collect(),
-            ..Order::default()
+            ..BuildRequest::default()
         };
         let (say, mut said) = mpsc::channel(16);
         let listen = tokio::spawn(async move { while said.recv().await.is_some() {} });
         match (builder.build(&order, say).await, &case["error"]) {
-            (Ok(image), Value::Null) => match [compare_words(case, &image, &store), compare(case, &image)].concat() {
+            (Ok(image), Value::Null) => match [compare_config(case, &image, &store), compare(case, &image)].concat() {
                 found if found.is_empty() => same += 1,
                 found => wrong.push(format!("{name}:\n{}", found.join("\n"))),
             },

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cluster_build::{BuildError, Builder, Event, Order, Turns, What};
+use cluster_build::{BuildConcurrency, BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind};
 use cluster_dockerfile::{Network, Options};
 use cluster_image::{Image, ImageStore};
 use cluster_runtime::ShimCommand;
@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 /// The start of every Dockerfile, which installs busybox and its applets.
-const BEGIN: &str = "FROM scratch AS base\nCOPY busybox /bin/busybox\nRUN [\"/bin/busybox\", \"--install\", \"-s\", \"/bin\"]\n";
+const BASE_STAGE: &str = "FROM scratch AS base\nCOPY busybox /bin/busybox\nRUN [\"/bin/busybox\", \"--install\", \"-s\", \"/bin\"]\n";
 
 /// A builder with one context directory.
 struct Host {
@@ -41,32 +41,32 @@ impl Host {
         Self {
             context,
             _store: store,
-            builder: Builder { images, shim, tag: format!("{name}{}", std::process::id()), turns: Turns::default() },
+            builder: Builder { images, shim, tag: format!("{name}{}", std::process::id()), turns: BuildConcurrency::default() },
         }
     }
 
     /// Returns a request that runs `steps` after [`BASE_STAGE`].
-    fn order(&self, steps: &str) -> Order {
-        Order {
-            recipe: format!("{BEGIN}{steps}"),
+    fn order(&self, steps: &str) -> BuildRequest {
+        BuildRequest {
+            recipe: format!("{BASE_STAGE}{steps}"),
             context: vec![self.context.path().to_owned()],
             options: Options { architecture: "amd64".to_owned(), ..Options::default() },
-            ..Order::default()
+            ..BuildRequest::default()
         }
     }
 
     async fn build(&self, steps: &str, secrets: &[(&str, &str)]) -> (Result<Image, BuildError>, String) {
         let secrets = secrets.iter().map(|(name, text)| ((*name).to_owned(), text.as_bytes().to_vec().into()));
-        self.carry_out(Order { secrets: secrets.collect(), ..self.order(steps) }).await
+        self.run_build(BuildRequest { secrets: secrets.collect(), ..self.order(steps) }).await
     }
 
     /// Runs a build and returns its result and output.
-    async fn carry_out(&self, order: Order) -> (Result<Image, BuildError>, String) {
-        let (say, mut said) = mpsc::channel::<Event>(16);
+    async fn run_build(&self, order: BuildRequest) -> (Result<Image, BuildError>, String) {
+        let (say, mut said) = mpsc::channel::<ProgressEvent>(16);
         let listen = async {
             let mut all = String::new();
             while let Some(event) = said.recv().await {
-                if let What::Line(line) = event.what {
+                if let ProgressKind::Line(line) = event.what {
                     all += &(line + "\n");
                 }
             }
@@ -76,7 +76,7 @@ impl Host {
     }
 
     /// Builds `steps` and returns the files that they created, with their contents.
-    async fn made(&self, steps: &str, secrets: &[(&str, &str)]) -> BTreeMap<String, String> {
+    async fn built_files(&self, steps: &str, secrets: &[(&str, &str)]) -> BTreeMap<String, String> {
         let (built, said) = self.build(steps, secrets).await;
         let image = built.unwrap_or_else(|error| panic!("{error}\n{said}"));
         // Skip the two layers of the base stage.
@@ -107,13 +107,13 @@ fn files<const N: usize>(files: [(&str, &str); N]) -> BTreeMap<String, String> {
 async fn a_cache_outlives_the_build_and_is_in_no_layer() {
     let host = Host::new("sa");
     let count = "RUN --mount=type=cache,target=/srv/.cache/count,id=c,sharing=locked echo 1 >> /srv/.cache/count/n && cat /srv/.cache/count/n > /n\n";
-    assert_eq!(host.made(count, &[]).await, files([("n", "1\n")]));
-    assert_eq!(host.made(&format!("ENV A=1\n{count}"), &[]).await, files([("n", "1\n1\n")]));
+    assert_eq!(host.built_files(count, &[]).await, files([("n", "1\n")]));
+    assert_eq!(host.built_files(&format!("ENV A=1\n{count}"), &[]).await, files([("n", "1\n1\n")]));
     let private = "RUN --mount=type=cache,target=/c,id=c,sharing=private ls /c > /n\n";
-    assert_eq!(host.made(private, &[]).await, files([("n", "")]));
+    assert_eq!(host.built_files(private, &[]).await, files([("n", "")]));
     let filled =
         "FROM base AS a\nRUN mkdir /a && echo 5 > /a/b\nFROM base\nRUN --mount=type=cache,target=/c,from=a,source=/a cat /c/b > /n\n";
-    assert_eq!(host.made(filled, &[]).await, files([("n", "5\n")]));
+    assert_eq!(host.built_files(filled, &[]).await, files([("n", "5\n")]));
 }
 
 /// The commands would deadlock if they locked their caches in the order written.
@@ -148,12 +148,12 @@ async fn a_secret_is_where_it_was_asked_for_and_nowhere_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_written_to_lent_files_is_lost() {
+async fn writes_to_bind_mounts_are_discarded() {
     let host = Host::new("sd");
     fs::write(host.context.path().join("f"), "f\n").unwrap();
     let steps = "RUN --mount=source=f,target=/etc/x/f,rw --mount=target=/w,rw --mount=type=tmpfs,target=/w/t,size=64k \
                  cat /etc/x/f > /n && echo 2 > /w/f && cp /bin/busybox /w/t || cat /w/f >> /n\n";
-    assert_eq!(host.made(steps, &[]).await, files([("n", "f\n2\n")]));
+    assert_eq!(host.built_files(steps, &[]).await, files([("n", "f\n2\n")]));
     assert_eq!(fs::read_to_string(host.context.path().join("f")).unwrap(), "f\n");
     // A symlink in the context cannot escape it.
     std::os::unix::fs::symlink("/etc/passwd", host.context.path().join("l")).unwrap();
@@ -177,7 +177,7 @@ async fn archives_are_unpacked_whatever_packs_them() {
         run("sh", &["-c", &format!("{program} -c a > {name}")], context);
     }
     let steps = "ADD a /a\nADD gz /gz\nADD bz /bz\nADD x /x\nADD zst /zst\nADD --unpack=false --chmod=600 d/f gz /plain/\nRUN head -c 2 /plain/gz | od -An -tx1 > /magic\n";
-    let mut made = host.made(steps, &[]).await;
+    let mut made = host.built_files(steps, &[]).await;
     made.retain(|path, text| text != "folder" && path != "plain/gz");
     let f = |path| (path, "f\n");
     assert_eq!(made, files([f("a/f"), f("gz/f"), f("bz/f"), f("x/f"), f("zst/f"), f("plain/f"), ("magic", " 1f 8b\n")]));
@@ -230,7 +230,7 @@ async fn files_can_be_left_out_and_keep_their_folders() {
         fs::write(path, text).unwrap();
     }
     let steps = "COPY --exclude=**/*.log --exclude=!b/keep.log p /x/\nCOPY --parents p/./*/*.txt /y/\n";
-    let mut made = host.made(steps, &[]).await;
+    let mut made = host.built_files(steps, &[]).await;
     made.retain(|_, text| text != "folder");
     assert_eq!(made, files([("x/a/one.txt", "2"), ("x/b/c/two.txt", "3"), ("x/b/keep.log", "4"), ("y/a/one.txt", "2")]));
     for (step, why) in [
@@ -264,17 +264,17 @@ async fn an_image_without_layers_has_commands_too() {
 async fn commands_reach_and_use_what_they_may() {
     let host = Host::new("si");
     let links = "grep -c : /proc/net/dev > /n";
-    assert_eq!(host.made(&format!("RUN --network=none {links}\n"), &[]).await, files([("n", "1\n")]));
+    assert_eq!(host.built_files(&format!("RUN --network=none {links}\n"), &[]).await, files([("n", "1\n")]));
     let mut order = host.order(&format!("RUN {links}\nRUN --network=host {links}\n"));
     order.options.network = Network::None;
-    let image = host.carry_out(order).await.0.unwrap();
+    let image = host.run_build(order).await.0.unwrap();
     let links: Vec<String> = image.layers[2..].iter().flat_map(|layer| below(layer, "")).map(|(_, text)| text).collect();
     let here = fs::read_to_string("/proc/net/dev").unwrap().lines().filter(|line| line.contains(':')).count();
     assert_eq!(links, ["1\n".to_owned(), format!("{here}\n")]);
     let hungry = "RUN head -c 200000000 /dev/zero | tail -n 1 | wc -c\n";
     let limits = Limits { memory: 64 << 20, ..Limits::default() };
     assert!(
-        host.carry_out(Order { limits, ..host.order(&format!("SHELL [\"/bin/sh\", \"-o\", \"pipefail\", \"-c\"]\n{hungry}")) })
+        host.run_build(BuildRequest { limits, ..host.order(&format!("SHELL [\"/bin/sh\", \"-o\", \"pipefail\", \"-c\"]\n{hungry}")) })
             .await
             .0
             .is_err()
@@ -363,7 +363,7 @@ async fn files_and_repositories_are_fetched() {
 /// A file is not downloaded again if its checksum or ETag is unchanged, and the following steps
 /// stay cached.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_the_same_elsewhere_does_not_come_again() {
+async fn an_unchanged_remote_file_is_not_downloaded_again() {
     let host = Host::new("sv");
     let (asked, sent) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let server = TcpListener::bind("127.0.0.1:0").unwrap();

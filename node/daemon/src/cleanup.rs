@@ -15,7 +15,7 @@ pub async fn clear(config: &DaemonConfig) -> Result<(), DaemonError> {
     let _lock = files::lock(config)?;
     let containers = containers::open(config).await?;
     if let Some(plain) = &containers.plain {
-        plain.clear().await;
+        plain.remove_all().await;
     }
     leave::remove_containers(containers.runtime.as_ref()).await;
     leave::close_ways(containers.data_path.as_ref()).await;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_agent::{DataPath, NoDataPath, NoStore, Store};
-use cluster_build::{Builder, Turns};
+use cluster_agent::{DataPath, HostStore, NoDataPath, NoHostStore};
+use cluster_build::{BuildConcurrency, Builder};
 use cluster_fake_runtime::FakeRuntime;
 use cluster_image::{ImageStore, StoreConfig};
 use cluster_network::{HostNetwork, NetworkConfig};
 use cluster_router::Routers;
 use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, LogLimits, Runtime, ShimCommand};
-use cluster_standalone::{Plain, PlainConfig};
+use cluster_standalone::{StandaloneConfig, StandaloneEngine};
 
 use crate::data_path::HostDataPath;
 use crate::successor::Successor;
@@ -31,9 +31,9 @@ pub(crate) struct Containers {
     /// The image store, the builder and the registry. The fake runtime has none.
     pub(crate) images: Option<ImageService>,
     /// The standalone containers. The fake runtime has none.
-    pub(crate) plain: Option<Arc<Plain>>,
+    pub(crate) plain: Option<Arc<StandaloneEngine>>,
     /// Handles remote requests for images and disk usage.
-    pub(crate) store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn HostStore>,
     /// The container network. The fake runtime has none.
     pub(crate) network: Option<HostNetwork>,
     /// Applies network views.
@@ -63,7 +63,7 @@ pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonErro
     match config.runtime {
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::default());
-            let (store, data_path) = (Arc::new(NoStore), Arc::new(NoDataPath));
+            let (store, data_path) = (Arc::new(NoHostStore), Arc::new(NoDataPath));
             Ok(Containers { runtime, images: None, plain: None, store, network: None, data_path })
         }
         RuntimeKind::Embedded => embedded(config).await,
@@ -96,13 +96,13 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
-    let plain = PlainConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
-    let plain = Some(Plain::open(plain).await.map_err(DaemonError::host("finding the plain containers"))?);
+    let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
+    let plain = Some(StandaloneEngine::open(plain).await.map_err(DaemonError::host("finding the plain containers"))?);
     // Not before all containers are found: their images are in use.
     tokio::spawn(keep_room(images.clone()));
-    let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::find(config.socket.with_extension("routers")).await));
-    let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: Turns::default() };
-    builder.clear().await.map_err(DaemonError::host("ending what builds have left"))?;
+    let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
+    let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: BuildConcurrency::default() };
+    builder.kill_orphaned_builds().await.map_err(DaemonError::host("ending what builds have left"))?;
     let store = Arc::new(cluster_distribution::Store {
         builder: builder.clone(),
         runtime: runtime.clone(),
@@ -116,7 +116,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
 /// Removes unused images while the disk is nearly full, whatever filled it. Gives back the memory that builds and pushes have freed.
 async fn keep_room(images: ImageStore) {
     loop {
-        if let Err(error) = images.make_room().await {
+        if let Err(error) = images.free_space().await {
             tracing::warn!(%error, "unused images could not be removed");
         }
         tokio::time::sleep(LOOK_AGAIN).await;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_api::Identity;
-use cluster_api::guard::{GuardLayer, Standing};
+use cluster_api::authz::{AuthzLayer, CallerStatus};
 use cluster_distribution::{OwnRegistry, Place};
 use cluster_host::config::LogFormat;
 use cluster_host::{DaemonConfig, DaemonError, files, machine, socket};
@@ -111,7 +111,7 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     let follower = tokio::spawn(readdress::follow(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
     // Nobody comes over the socket with a certificate, so there is nobody to turn away.
-    let server = Server::builder().layer(GuardLayer::new(Arc::new(|_, _: Option<&Identity>| Standing::Removed))).add_routes(routes);
+    let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     ready();
     let stop = CancellationToken::new();
     let served = server.serve_with_incoming_shutdown(socket::connections(listener), stop.cancelled());

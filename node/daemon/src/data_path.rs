@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use cluster_agent::DataPath;
 use cluster_network::HostNetwork;
-use cluster_router::{Routers, Wanted};
+use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
-use cluster_types::{Delivery, NodeNetwork, NodeValue, Version, ViewItems};
+use cluster_types::{FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
 use futures::StreamExt as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -36,7 +36,7 @@ impl HostDataPath {
         let (found, failures) = watch::channel(None);
         let checking = AbortOnDropHandle::new(tokio::spawn(network.clone().watch_health(found)));
         // The router comes last: see `Node::network_fault`.
-        let others = [names.trouble(), failures, routers.trouble()];
+        let others = [names.trouble(), failures, routers.last_error()];
         let reporting = AbortOnDropHandle::new(tokio::spawn(merge(network.report(), others, told)));
         let following = AbortOnDropHandle::new(tokio::spawn(follow(network.clone(), Arc::clone(&routers))));
         Self { network, report, routers, _following: following, _checking: checking, _names: names, _reporting: reporting }
@@ -62,20 +62,20 @@ impl DataPath for HostDataPath {
         self.report.clone()
     }
 
-    fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
-        self.routers.answering()
+    fn draining(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+        self.routers.draining()
     }
 
-    fn certify(&self, certificates: &Delivery<NodeValue>) {
-        self.routers.certify(certificates);
+    fn update_certificates(&self, certificates: &SyncUpdate<FileContent>) {
+        self.routers.update_certificates(certificates);
     }
 
     async fn traffic(&self, services: Vec<String>) -> Vec<RouteTraffic> {
         self.routers.traffic(services).await
     }
 
-    fn requests(&self, service: String, LogOptions { follow, tail, since_ns }: LogOptions) -> LogStream {
-        let lines = Arc::clone(&self.routers).requests(Wanted { service, tail, since_ns }, follow);
+    fn access_log(&self, service: String, LogOptions { follow, tail, since_ns }: LogOptions) -> LogStream {
+        let lines = Arc::clone(&self.routers).access_log(AccessLogQuery { service, tail, since_ns }, follow);
         lines.map(|line| Ok(LogLine { at_ns: line.at_ns, stderr: false, text: line.text.into(), partial: false })).boxed()
     }
 }
@@ -86,10 +86,10 @@ async fn follow(network: HostNetwork, routers: Arc<Routers>) {
     views.mark_changed();
     let following = async {
         while views.changed().await.is_ok() {
-            routers.suggest(|| network.view()).await;
+            routers.apply_cached(|| network.view()).await;
         }
     };
-    tokio::join!(following, routers.keep());
+    tokio::join!(following, routers.supervise());
 }
 
 /// Tells how the network is, with the problems of the name service, the checks and the router.

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use cluster_network::HostNetwork;
-use cluster_network::names::{Client, NameServer, PORT, RESOLVER};
+use cluster_network::dns::{ClientInfo, DnsServer, PORT, RESOLVER};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -37,7 +37,7 @@ async fn keep(network: HostNetwork, said: watch::Sender<Option<String>>) {
     let upstreams = network.upstreams();
     let lookup = move |asker| who(&network, asker);
     let _server = loop {
-        match NameServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
+        match DnsServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
             Ok(server) => break server,
             Err(error) => {
                 let text = format!("{UNAVAILABLE}: {error}");
@@ -54,11 +54,11 @@ async fn keep(network: HostNetwork, said: watch::Sender<Option<String>>) {
 }
 
 /// What is known of the container with an address.
-fn who(network: &HostNetwork, address: Ipv4Addr) -> Option<Client> {
-    let asker = network.asker(address)?;
+fn who(network: &HostNetwork, address: Ipv4Addr) -> Option<ClientInfo> {
+    let asker = network.dns_client(address)?;
     // The name service itself would ask itself for ever.
     let servers = asker.name_servers.into_iter().filter(|server| *server != RESOLVER).map(|server| SocketAddr::new(server, PORT));
-    Some(Client { networks: asker.networks, view: network.view(), servers: servers.collect() })
+    Some(ClientInfo { networks: asker.networks, view: network.view(), servers: servers.collect() })
 }
 
 #[cfg(test)]

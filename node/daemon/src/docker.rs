@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_api::docker_socket;
 use cluster_client::{Client, Target};
-use cluster_docker_api::{Commit, Engine, listeners};
+use cluster_docker_api::{CommitFn, Engine, listeners};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::containers::Containers;
@@ -19,7 +19,7 @@ pub(crate) async fn open(config: &DaemonConfig, containers: &Containers) -> Resu
     let target = Target { host: cluster_client::Host::Socket(config.socket.clone()), proof: None, name: None };
     let client = Client::open(&target, |_| {}).await.map_err(|failure| DaemonError::Host { step, reason: failure.what })?;
     let store = Arc::clone(&containers.store);
-    let commit: Commit = Box::new(move |task, wanted| {
+    let commit: CommitFn = Box::new(move |task, wanted| {
         let store = Arc::clone(&store);
         Box::pin(async move { store.commit(task, wanted).await })
     });

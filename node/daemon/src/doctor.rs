@@ -50,9 +50,10 @@ fn session(status: &pb::StatusResponse) -> Check {
 /// The ports that other programs of the host occupy.
 fn taken_ports(report: &NodeNetwork) -> Vec<Check> {
     let published =
-        report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.word()));
+        report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.as_str()));
     let problems = || report.trouble.iter().flat_map(|trouble| trouble.split("; ")).map(ToOwned::to_owned);
-    let warnings = published.chain(problems().filter(|problem| NodeNetwork::is_of_router(problem))).map(|text| (Outcome::Warning, text));
+    let warnings =
+        published.chain(problems().filter(|problem| NodeNetwork::is_router_problem(problem))).map(|text| (Outcome::Warning, text));
     let failures = problems().filter(|problem| problem.starts_with(dns::UNAVAILABLE)).map(|text| (Outcome::Failed, text));
     let check = |(outcome, detail)| Check::new("ports", outcome, detail).fix("find the program that uses the port: ss -lntup");
     failures.chain(warnings).map(check).collect()

@@ -28,7 +28,7 @@ impl Local {
     /// Returns the services that the socket always offers.
     pub(crate) fn routes(membership: Arc<Membership>, containers: Containers) -> Routes {
         let keyring = membership.host.keyring.clone();
-        let local = LocalServer::new(Self { membership, containers }).max_decoding_message_size(cluster_types::limits::MESSAGE_BYTES);
+        let local = LocalServer::new(Self { membership, containers }).max_decoding_message_size(cluster_types::limits::MAX_MESSAGE_BYTES);
         autolock::routes(keyring, Routes::new(local))
     }
 

@@ -27,8 +27,8 @@ impl Successor {
 }
 
 #[async_trait]
-impl cluster_agent::Successor for Successor {
-    async fn take(&self, digest: Option<&str>) -> Result<Execution, RuntimeError> {
+impl cluster_agent::Upgrader for Successor {
+    async fn start_upgrade(&self, digest: Option<&str>) -> Result<Execution, RuntimeError> {
         let broken = |error: io::Error| RuntimeError::Failed(format!("the next build cannot be taken: {error}"));
         let mut command = Command::new("/proc/self/exe");
         command.args(&self.words).args(digest.map(|digest| format!("--take={digest}")));

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::{ApiError, FieldError, Kind, pb, status::code};
+use cluster_api::{ApiError, ApiErrorKind, FieldError, pb, status::code};
 use cluster_archive as archive;
-use cluster_build::{BuildError, Builder, Event, Order, Sent, What};
+use cluster_build::{BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind, RemoteContext};
 use cluster_dockerfile::{Network, Options};
 use cluster_image::Image;
 use cluster_types::{ImageRef, Limits};
@@ -59,8 +59,17 @@ pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut inco
     let (no_cache, pull) = (asked.no_cache, asked.pull);
     let place = Place { folder: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
     let labels = asked.labels.into_iter().collect();
-    let order =
-        Order { recipe: asked.dockerfile, options, names: names.clone(), secrets, no_cache, pull, limits, labels, ..Order::default() };
+    let order = BuildRequest {
+        recipe: asked.dockerfile,
+        options,
+        names: names.clone(),
+        secrets,
+        no_cache,
+        pull,
+        limits,
+        labels,
+        ..BuildRequest::default()
+    };
     let (tell, told) = mpsc::channel(WAITING);
     tokio::spawn(async move {
         let image = match carry_out(&builder, order, (place, incoming), &tell).await {
@@ -79,21 +88,21 @@ fn named(names: &[String]) -> Result<Vec<ImageRef>, Status> {
     names.map_err(|error| ApiError::invalid(vec![FieldError::new("tag", error.to_string())]).into())
 }
 
-async fn carry_out(builder: &Builder, order: Order, (place, incoming): (Place, Incoming), tell: &Tell) -> Result<Image, Status> {
-    let workshop = builder.images.workshop().map_err(|error| Status::from(images::refusal(&error)))?;
+async fn carry_out(builder: &Builder, order: BuildRequest, (place, incoming): (Place, Incoming), tell: &Tell) -> Result<Image, Status> {
+    let workshop = builder.images.build_dir().map_err(|error| Status::from(images::refusal(&error)))?;
     let whence = place.whence();
     let (context, _sent) = match place.view(workshop.path().join("hidden")).await {
         Some(context) => (context, None),
         None => {
             let sent = match whence {
-                Some(whence) => Some(Arc::new(builder.sent(&whence).await.map_err(refusal)?)),
+                Some(whence) => Some(Arc::new(builder.remote_context(&whence).await.map_err(refusal)?)),
                 None => None,
             };
             ask(sent.as_deref(), tell).await;
             (vec![receive(incoming, workshop.path().join("files"), sent.clone()).await?], sent)
         }
     };
-    let order = Order { context, ..order };
+    let order = BuildRequest { context, ..order };
     let (say, mut said) = mpsc::channel(WAITING);
     let passing = async {
         let all = async {
@@ -121,7 +130,7 @@ impl Place {
     async fn view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
         let Self { folder, mark, ignored, .. } = self;
         let look = move || {
-            let is_it = !mark.is_empty() && archive::mark(&folder).is_ok_and(|here| here == mark);
+            let is_it = !mark.is_empty() && archive::directory_fingerprint(&folder).is_ok_and(|here| here == mark);
             is_it.then(|| std::fs::create_dir(&into).and_then(|()| cluster_build::view(&folder, &ignored, &into)).ok())?
         };
         tokio::task::spawn_blocking(look).await.ok()?
@@ -129,8 +138,8 @@ impl Place {
 }
 
 /// Asks for the files, and tells which of them are here.
-async fn ask(sent: Option<&Sent>, tell: &Tell) {
-    let listing = sent.map(Sent::listing);
+async fn ask(sent: Option<&RemoteContext>, tell: &Tell) {
+    let listing = sent.map(RemoteContext::listing);
     // The first part also says that a list is wanted, when it is empty.
     let first = listing.iter().filter(|listing| listing.is_empty()).map(|_| Vec::new());
     let parts = first.chain(listing.iter().flat_map(|listing| listing.chunks(PIECE)).map(<[u8]>::to_vec));
@@ -142,8 +151,9 @@ async fn ask(sent: Option<&Sent>, tell: &Tell) {
 }
 
 /// Unpacks the files that are sent, or those that are others than before.
-async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<Sent>>) -> Result<PathBuf, Status> {
-    let refuse = |error: String| Status::from(ApiError::new(Kind::Invalid, code::IMAGE, format!("the files to build from: {error}")));
+async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<RemoteContext>>) -> Result<PathBuf, Status> {
+    let refuse =
+        |error: String| Status::from(ApiError::new(ApiErrorKind::Invalid, code::IMAGE, format!("the files to build from: {error}")));
     let (mut listing, mut first) = (Vec::new(), Vec::new());
     while sent.is_some() && first.is_empty() {
         let Some(message) = incoming.message().await? else { break };
@@ -155,20 +165,20 @@ async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<Sent>>)
     }
     let (pieces, feeding) = images::receive(first, incoming, |message: pb::BuildImageRequest| message.piece);
     let unpack = move || match sent {
-        Some(sent) => sent.renew(&listing, pieces),
+        Some(sent) => sent.update(&listing, pieces),
         None => std::fs::create_dir(&into).and_then(|()| archive::unpack_volume(pieces, &into)).map(|()| into),
     };
     let (unpacked, ()) = tokio::join!(tokio::task::spawn_blocking(unpack), feeding);
     unpacked.map_err(|error| refuse(error.to_string()))?.map_err(|error| refuse(error.to_string()))
 }
 
-fn response(Event { step, what }: Event) -> pb::BuildImageResponse {
+fn response(ProgressEvent { step, what }: ProgressEvent) -> pb::BuildImageResponse {
     let (event, line, took) = match what {
-        What::Began(title) => (pb::BuildEvent::Began, title, Duration::ZERO),
-        What::Line(line) => (pb::BuildEvent::Line, line, Duration::ZERO),
-        What::Cached => (pb::BuildEvent::Cached, String::new(), Duration::ZERO),
-        What::Done(took) => (pb::BuildEvent::Done, String::new(), took),
-        What::Failed => (pb::BuildEvent::Failed, String::new(), Duration::ZERO),
+        ProgressKind::Started(title) => (pb::BuildEvent::Began, title, Duration::ZERO),
+        ProgressKind::Line(line) => (pb::BuildEvent::Line, line, Duration::ZERO),
+        ProgressKind::Cached => (pb::BuildEvent::Cached, String::new(), Duration::ZERO),
+        ProgressKind::Done(took) => (pb::BuildEvent::Done, String::new(), took),
+        ProgressKind::Failed => (pb::BuildEvent::Failed, String::new(), Duration::ZERO),
     };
     let milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     let step = u32::try_from(step).unwrap_or(u32::MAX);
@@ -179,13 +189,13 @@ pub(crate) fn refusal(error: BuildError) -> Status {
     match &error {
         BuildError::Store(error) => images::refusal(error).into(),
         BuildError::Fetch(_, cause) => ApiError { message: error.to_string(), ..images::refusal(cause) }.into(),
-        BuildError::Recipe(_)
+        BuildError::Dockerfile(_)
         | BuildError::Change(_)
         | BuildError::Step(_)
-        | BuildError::Epoch(_)
+        | BuildError::InvalidEpoch(_)
         | BuildError::Image(..)
-        | BuildError::Nothing => ApiError::new(Kind::Invalid, code::IMAGE, error.to_string()).into(),
-        BuildError::Gone => Status::cancelled(error.to_string()),
-        BuildError::Host(_) => ApiError::new(Kind::Internal, code::IMAGE, error.to_string()).into(),
+        | BuildError::NoImage => ApiError::new(ApiErrorKind::Invalid, code::IMAGE, error.to_string()).into(),
+        BuildError::Canceled => Status::cancelled(error.to_string()),
+        BuildError::Host(_) => ApiError::new(ApiErrorKind::Internal, code::IMAGE, error.to_string()).into(),
     }
 }

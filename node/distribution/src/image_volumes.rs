@@ -42,7 +42,7 @@ impl ImageVolumes {
 
 async fn fetch(store: &ImageStore, mut image: ImageRef) -> Result<Vec<String>, ImageError> {
     for _ in 0..DEPTH {
-        let survey = store.survey(&image, None).await?;
+        let survey = store.resolve_remote(&image, None).await?;
         if let Some(config) = survey.config {
             return Ok(declared(&config));
         }

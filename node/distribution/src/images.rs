@@ -6,8 +6,8 @@ use std::io::{self, Read};
 use bytes::{Buf as _, Bytes};
 use cluster_api::pb::push_image_progress::Stage;
 use cluster_api::status::code;
-use cluster_api::{ApiError, Kind, pb};
-use cluster_image::{Image, ImageError, PullProgress, PushProgress, PushStage, Pushed};
+use cluster_api::{ApiError, ApiErrorKind, pb};
+use cluster_image::{Image, ImageError, PullProgress, PushProgress, PushStage, PushedContent};
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
@@ -114,24 +114,26 @@ pub(crate) fn push_progress(step: PushProgress) -> pb::PushImageProgress {
 }
 
 /// The last message of a push.
-pub(crate) fn push_result(pushed: Pushed) -> pb::PushImageProgress {
+pub(crate) fn push_result(pushed: PushedContent) -> pb::PushImageProgress {
     pb::PushImageProgress { stage: Stage::Done.into(), digest: pushed.digest, done: pushed.size, total: pushed.size }
 }
 
 /// A refusal of the store, with its kind: what the user did wrong is told apart from what the registry or the disk did.
 pub(crate) fn refusal(error: &ImageError) -> ApiError {
     let kind = match error {
-        ImageError::Io { .. } => Kind::Internal,
-        ImageError::Missing(_) | ImageError::NotFound { .. } => Kind::NotFound,
-        ImageError::NotAuthorised { .. } => Kind::Denied,
-        ImageError::Unreachable { .. } => Kind::Unavailable,
-        ImageError::Locked(_) | ImageError::InUse { .. } | ImageError::Platform { .. } | ImageError::Registry { .. } => Kind::Precondition,
+        ImageError::Io { .. } => ApiErrorKind::Internal,
+        ImageError::Missing(_) | ImageError::NotFound { .. } => ApiErrorKind::NotFound,
+        ImageError::NotAuthorized { .. } => ApiErrorKind::Denied,
+        ImageError::Unreachable { .. } => ApiErrorKind::Unavailable,
+        ImageError::Locked(_) | ImageError::InUse { .. } | ImageError::Platform { .. } | ImageError::Registry { .. } => {
+            ApiErrorKind::Precondition
+        }
         ImageError::Archive(_)
         | ImageError::Manifest { .. }
         | ImageError::Layer { .. }
         | ImageError::Digest { .. }
         | ImageError::Reference(_)
-        | ImageError::Ambiguous(_) => Kind::Invalid,
+        | ImageError::Ambiguous(_) => ApiErrorKind::Invalid,
     };
     ApiError::new(kind, code::IMAGE, error.to_string())
 }

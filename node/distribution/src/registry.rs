@@ -16,8 +16,8 @@ mod replication;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use cluster_image::{Heir, Holding, Holdings, ImageStore};
-use cluster_registry::{Clock, Depot, Digest};
+use cluster_image::{DiskUsage, DiskUsageItem, ImageStore, LayerSink};
+use cluster_registry::{BlobStore, Clock, Digest};
 use cluster_types::Timestamp;
 
 use cluster_host::error::DaemonError;
@@ -38,8 +38,8 @@ impl OwnRegistry {
     /// # Errors
     /// When the disk fails.
     pub fn open(folder: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
-        let depot = Arc::new(Depot::open(folder).map_err(DaemonError::host("opening the registry"))?);
-        images.set_heir(heir(Arc::clone(&depot)));
+        let depot = Arc::new(BlobStore::open(folder).map_err(DaemonError::host("opening the registry"))?);
+        images.set_layer_sink(heir(Arc::clone(&depot)));
         let link = Arc::new(Link::default());
         images.set_logins(pull_through::logins(Arc::clone(&link)));
         let copies = Arc::new(Copies::new(depot, Arc::clone(&link), images.clone()));
@@ -50,11 +50,12 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// When the disk fails.
-    pub(crate) async fn holdings(&self) -> Result<Holdings, String> {
-        let content = self.copies.depot.content().await.map_err(|error| error.to_string())?;
+    pub(crate) async fn holdings(&self) -> Result<DiskUsage, String> {
+        let content = self.copies.depot.list_blobs().await.map_err(|error| error.to_string())?;
         // What nobody needs goes by itself.
-        let thing = |(digest, size): (Digest, u64)| Holding { id: digest.to_string(), size, is_used: true, ..Holding::default() };
-        Ok(Holdings::of(content.into_iter().map(thing).collect()))
+        let thing =
+            |(digest, size): (Digest, u64)| DiskUsageItem { id: digest.to_string(), size, is_used: true, ..DiskUsageItem::default() };
+        Ok(DiskUsage::from_items(content.into_iter().map(thing).collect()))
     }
 
     /// Sets the node that this host is, or `None` if the host is not in a cluster.
@@ -71,7 +72,7 @@ impl OwnRegistry {
 }
 
 /// Keeps packed layers for a while that the image store has unpacked: somebody may build on them, or want them on another node.
-fn heir(depot: Arc<Depot>) -> Heir {
+fn heir(depot: Arc<BlobStore>) -> LayerSink {
     Box::new(move |digest, file| {
         let kept = digest
             .parse()
@@ -87,5 +88,5 @@ fn clock() -> Clock {
 }
 
 fn now() -> Timestamp {
-    Timestamp::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    Timestamp::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cluster_api::{ApiError, FieldError, Kind, pb};
+use cluster_api::{ApiError, ApiErrorKind, FieldError, pb};
 use cluster_build::Builder;
 use cluster_image::{Image, ImageError};
 use cluster_types::ImageRef;
@@ -171,7 +171,7 @@ impl ImageService {
             Ok(removed) => {
                 match self.registry.withdraw(reference).await {
                     // The name is a user's, and this host no manager: only its own copy goes.
-                    Err(error) if error.kind != Kind::Denied => return Err(error.into()),
+                    Err(error) if error.kind != ApiErrorKind::Denied => return Err(error.into()),
                     _ => {}
                 }
                 removed.names.into_iter().chain(removed.digests).collect()

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
-use cluster_build::{Builder, Commit};
-use cluster_image::{Holding, Holdings};
+use cluster_build::{Builder, CommitRequest};
+use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_runtime::EmbeddedRuntime;
 use cluster_types::{ImageRef, TaskId};
 use tokio::net::UnixStream;
@@ -27,11 +27,11 @@ pub struct Store {
 }
 
 #[async_trait]
-impl cluster_agent::Store for Store {
+impl cluster_agent::HostStore for Store {
     async fn commit(&self, task: TaskId, wanted: pb::Commit) -> Result<pb::Committed, String> {
         let given = |text: String| Some(text).filter(|text| !text.is_empty());
         let name = given(wanted.name).map(|name| name.parse::<ImageRef>()).transpose().map_err(|error| error.to_string())?;
-        let order = Commit {
+        let order = CommitRequest {
             names: name.iter().map(ToString::to_string).collect(),
             author: given(wanted.author),
             message: given(wanted.message),
@@ -46,20 +46,20 @@ impl cluster_agent::Store for Store {
         Ok(pb::Committed { id: image.id, digest: image.digest })
     }
 
-    async fn daemon(&self) -> Result<UnixStream, String> {
+    async fn connect_daemon(&self) -> Result<UnixStream, String> {
         UnixStream::connect(&self.socket).await.map_err(|error| format!("{}: {error}", self.socket.display()))
     }
 
     async fn usage(&self) -> Result<pb::DiskUsage, String> {
         let failed = |error: &dyn std::fmt::Display| error.to_string();
         let images = &self.builder.images;
-        let (containers, volumes) = self.runtime.holdings().await.map_err(|error| failed(&error))?;
+        let (containers, volumes) = self.runtime.disk_usage().await.map_err(|error| failed(&error))?;
         let mounts = self.builder.cache_mounts().await.map_err(|error| failed(&error))?;
-        let steps = images.cached();
+        let steps = images.build_cache_usage();
         let (size, unused) = (steps.size + mounts.size, steps.unused + mounts.unused);
-        let builds = Holdings { size, unused, things: [steps.things, mounts.things].concat() };
+        let builds = DiskUsage { size, unused, things: [steps.things, mounts.things].concat() };
         let parts = [
-            ("Images", images.holdings()),
+            ("Images", images.image_usage()),
             ("Containers", containers),
             ("Local Volumes", volumes),
             ("Build Cache", builds),
@@ -69,7 +69,7 @@ impl cluster_agent::Store for Store {
     }
 }
 
-fn part(name: &str, Holdings { size, unused, things }: Holdings) -> pb::DiskPart {
-    let thing = |Holding { id, name, size, is_used }| pb::DiskThing { id, name, size, active: is_used };
+fn part(name: &str, DiskUsage { size, unused, things }: DiskUsage) -> pb::DiskPart {
+    let thing = |DiskUsageItem { id, name, size, is_used }| pb::DiskThing { id, name, size, active: is_used };
     pb::DiskPart { name: name.to_owned(), size, reclaimable: unused, things: things.into_iter().map(thing).collect() }
 }

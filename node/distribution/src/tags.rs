@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_image::{ImageError, ImageStore, helper_credentials};
-use cluster_manager::{LookupFailure, Meaning, Tags};
-use cluster_types::{ImageRef, Login, Manifest, Platform};
+use cluster_manager::{LookupFailure, TagResolution, TagResolver};
+use cluster_types::{ImageRef, Manifest, Platform, RegistryCredentials};
 
 use crate::image_volumes::ImageVolumes;
 use crate::registry::OwnRegistry;
@@ -22,15 +22,15 @@ struct HostTags {
 }
 
 /// Returns the resolver of image tags for this host's manager.
-pub fn resolver(images: ImageStore, registry: Arc<OwnRegistry>) -> Arc<dyn Tags> {
+pub fn resolver(images: ImageStore, registry: Arc<OwnRegistry>) -> Arc<dyn TagResolver> {
     Arc::new(HostTags { images, registry, volumes: ImageVolumes::default() })
 }
 
 #[tonic::async_trait]
-impl Tags for HostTags {
-    async fn look_up(&self, image: &ImageRef) -> Meaning {
-        let error = match within(TIMEOUT, &image.registry, self.images.look_up(image)).await {
-            Ok(digest) => return Meaning::Content(digest),
+impl TagResolver for HostTags {
+    async fn resolve(&self, image: &ImageRef) -> TagResolution {
+        let error = match within(TIMEOUT, &image.registry, self.images.resolve_tag(image)).await {
+            Ok(digest) => return TagResolution::Digest(digest),
             Err(error) => error,
         };
         let failure = match error {
@@ -39,11 +39,11 @@ impl Tags for HostTags {
             _ => LookupFailure::Refused,
         };
         let here = self.images.resolve(&image.to_string()).map(|found| found.index.unwrap_or(found.digest));
-        Meaning::Unknown { failure, reason: error.to_string(), here }
+        TagResolution::Unresolved { failure, reason: error.to_string(), here }
     }
 
-    async fn describe(&self, image: &ImageRef) -> Result<Manifest, String> {
-        let bytes = within(TIMEOUT, &image.registry, self.images.describe(image)).await.map_err(|error| error.to_string())?;
+    async fn fetch_manifest(&self, image: &ImageRef) -> Result<Manifest, String> {
+        let bytes = within(TIMEOUT, &image.registry, self.images.fetch_manifest(image)).await.map_err(|error| error.to_string())?;
         Ok(self.registry.keep_manifest(bytes).await?.into())
     }
 
@@ -56,7 +56,7 @@ impl Tags for HostTags {
         platforms.inspect_err(|error| tracing::info!(%image, %error, "the image's platforms are not known")).unwrap_or_default()
     }
 
-    async fn enter(&self, registry: &str, login: &Login) -> Result<Option<String>, String> {
+    async fn verify_login(&self, registry: &str, login: &RegistryCredentials) -> Result<Option<String>, String> {
         let credentials = match &login.helper {
             Some(helper) => helper_credentials(helper, registry).await?,
             None => (login.user.clone(), String::from_utf8_lossy(login.password.bytes()).into_owned()),

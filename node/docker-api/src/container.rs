@@ -6,37 +6,37 @@ mod archive;
 mod attach;
 mod commit;
 mod create;
+pub(crate) mod create_request;
 mod inspect;
+mod lifecycle;
 pub(crate) mod list;
 mod logs;
 mod stats;
 mod top;
-mod verbs;
-pub(crate) mod wish;
 
 use std::sync::Arc;
 
-use cluster_standalone::{Container, Plain};
+use cluster_standalone::{Container, StandaloneEngine};
 
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::{Call, Fault};
+use crate::wire::{ApiError, Call};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/containers/json" Read => list::list,
     POST "/containers/create" Full => create::create,
     POST "/containers/prune" Full => list::prune,
     GET "/containers/{id}/json" Read => inspect::inspect,
-    POST "/containers/{id}/start" Full => verbs::start,
-    POST "/containers/{id}/stop" Full => verbs::stop,
-    POST "/containers/{id}/restart" Full => verbs::restart,
-    POST "/containers/{id}/kill" Full => verbs::kill,
-    POST "/containers/{id}/pause" Full => verbs::pause,
-    POST "/containers/{id}/unpause" Full => verbs::unpause,
-    POST "/containers/{id}/rename" Full => verbs::rename,
+    POST "/containers/{id}/start" Full => lifecycle::start,
+    POST "/containers/{id}/stop" Full => lifecycle::stop,
+    POST "/containers/{id}/restart" Full => lifecycle::restart,
+    POST "/containers/{id}/kill" Full => lifecycle::kill,
+    POST "/containers/{id}/pause" Full => lifecycle::pause,
+    POST "/containers/{id}/unpause" Full => lifecycle::unpause,
+    POST "/containers/{id}/rename" Full => lifecycle::rename,
     POST "/containers/{id}/update" Full => create::update,
-    POST "/containers/{id}/wait" Read => verbs::wait,
-    DELETE "/containers/{id}" Full => verbs::remove,
+    POST "/containers/{id}/wait" Read => lifecycle::wait,
+    DELETE "/containers/{id}" Full => lifecycle::remove,
     POST "/containers/{id}/attach" Full => attach::attach,
     GET "/containers/{id}/attach/ws" Full => attach::websocket,
     POST "/containers/{id}/resize" Full => attach::resize,
@@ -52,7 +52,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 };
 
 /// Returns the container that the request path refers to.
-pub(crate) async fn named<'a>(engine: &'a Engine, call: &Call) -> Result<(&'a Arc<Plain>, Arc<Container>), Fault> {
-    let plain = engine.plain()?;
+pub(crate) async fn find_container<'a>(engine: &'a Engine, call: &Call) -> Result<(&'a Arc<StandaloneEngine>, Arc<Container>), ApiError> {
+    let plain = engine.standalone()?;
     Ok((plain, plain.find(&call.object).await?))
 }

@@ -4,19 +4,19 @@
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_client::answer;
+use cluster_client::call_with_timeout;
 use serde_json::{Value, json};
 
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Version, go, reply};
+use crate::wire::{ApiResult, Call, Version, go, reply};
 use crate::{container, image, volume};
 
 /// The version that introduced a summary for each kind of object.
-const SUMMARIES: Version = Version(52);
+const SUMMARIES_VERSION: Version = Version(52);
 
-pub(crate) async fn disk_usage(engine: &Arc<Engine>, call: Call) -> Answer {
-    let plain = engine.plain()?;
-    let parts = answer(engine.local()?.get_disk_usage(pb::GetDiskUsageRequest {})).await?.usage.unwrap_or_default().parts;
+pub(crate) async fn disk_usage(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let plain = engine.standalone()?;
+    let parts = call_with_timeout(engine.local()?.get_disk_usage(pb::GetDiskUsageRequest {})).await?.usage.unwrap_or_default().parts;
     let part = |name: &str| parts.iter().find(|part| part.name == name).cloned().unwrap_or_default();
     let mut images = image::list(engine).await?;
     image::count_containers(engine, &mut images).await;
@@ -28,7 +28,7 @@ pub(crate) async fn disk_usage(engine: &Arc<Engine>, call: Call) -> Answer {
         "BuildCache": part("Build Cache").things.iter().map(cache_record).collect::<Value>(),
     });
     // Docker also keeps the lists in newer versions, for clients that send no version.
-    let summaries = if call.version < SUMMARIES { json!({}) } else { summaries(&lists, call.flag("verbose")) };
+    let summaries = if call.version < SUMMARIES_VERSION { json!({}) } else { summaries(&lists, call.flag("verbose")) };
     reply::json(&go::overlaid(lists, &summaries))
 }
 

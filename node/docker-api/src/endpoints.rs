@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 
 use crate::engine::Engine;
-use crate::wire::{Answer, Call};
+use crate::wire::{ApiResult, Call};
 use crate::{container, exec, image, network, swarm, system, volume};
 
 /// A caller's access level.
@@ -25,7 +25,7 @@ pub(crate) struct Endpoint {
     /// contain slashes.
     pub(crate) path: &'static str,
     pub(crate) needs: Access,
-    pub(crate) answer: fn(Arc<Engine>, Call) -> BoxFuture<'static, Answer>,
+    pub(crate) answer: fn(Arc<Engine>, Call) -> BoxFuture<'static, ApiResult>,
 }
 
 /// Defines a table of endpoints: `GET "/containers/{id}/json" Read => inspect,` with
@@ -51,10 +51,10 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
 
 /// Returns the first matching endpoint and the value of its path parameter.
 pub(crate) fn find<'a>(method: &str, path: &'a str) -> Option<(&'static Endpoint, &'a str)> {
-    all().filter(|endpoint| endpoint.method == method).find_map(|endpoint| Some((endpoint, object(endpoint.path, path)?)))
+    all().filter(|endpoint| endpoint.method == method).find_map(|endpoint| Some((endpoint, match_path(endpoint.path, path)?)))
 }
 
-fn object<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
+fn match_path<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     let Some((front, rest)) = pattern.split_once('{') else { return (pattern == path).then_some("") };
     let (kind, back) = rest.split_once('}')?;
     let object = path.strip_prefix(front)?.strip_suffix(back)?;
@@ -76,10 +76,10 @@ mod tests {
 
     #[test]
     fn only_the_name_of_an_image_has_slashes() {
-        assert_eq!(object("/images/{name}/json", "/images/a.example/b/c:1/json"), Some("a.example/b/c:1"));
-        assert_eq!(object("/images/{name}/json", "/images/json"), None);
-        assert_eq!(object("/services/{id}", "/services/web/logs"), None);
-        assert_eq!(object("/containers/{id}/json", "/containers//web/json"), Some("web"));
-        assert_eq!((object("/info", "/info"), object("/info", "/info/")), (Some(""), None));
+        assert_eq!(match_path("/images/{name}/json", "/images/a.example/b/c:1/json"), Some("a.example/b/c:1"));
+        assert_eq!(match_path("/images/{name}/json", "/images/json"), None);
+        assert_eq!(match_path("/services/{id}", "/services/web/logs"), None);
+        assert_eq!(match_path("/containers/{id}/json", "/containers//web/json"), Some("web"));
+        assert_eq!((match_path("/info", "/info"), match_path("/info", "/info/")), (Some(""), None));
     }
 }

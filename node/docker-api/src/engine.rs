@@ -7,34 +7,34 @@ use std::sync::Arc;
 use cluster_api::pb;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_client::{Client, Connection};
-use cluster_standalone::{Journal, Plain};
+use cluster_standalone::{EventLog, StandaloneEngine};
 use cluster_types::TaskId;
 use futures::future::BoxFuture;
 
 use crate::exec::Execs;
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// A callback that creates an image from a container.
-pub type Commit = Box<dyn Fn(TaskId, pb::Commit) -> BoxFuture<'static, Result<pb::Committed, String>> + Send + Sync>;
+pub type CommitFn = Box<dyn Fn(TaskId, pb::Commit) -> BoxFuture<'static, Result<pb::Committed, String>> + Send + Sync>;
 
 /// The shared state of the Docker API server.
 pub struct Engine {
     /// The client for this host's daemon, which forwards requests to the managers.
     pub(crate) client: Client,
-    pub(crate) swarm: crate::swarm::Shared,
+    pub(crate) swarm: crate::swarm::SwarmState,
     pub(crate) images: crate::image::Images,
-    pub(crate) journal: Journal,
+    pub(crate) journal: EventLog,
     pub(crate) execs: Execs,
     /// `None` with the fake runtime.
-    plain: Option<Arc<Plain>>,
-    commit: Commit,
+    plain: Option<Arc<StandaloneEngine>>,
+    commit: CommitFn,
 }
 
 impl Engine {
     /// Creates an engine that sends its requests to a daemon through `client`.
     #[must_use]
-    pub fn new(client: Client, plain: Option<Arc<Plain>>, commit: Commit) -> Self {
-        let journal = plain.as_ref().map(|plain| plain.journal().clone()).unwrap_or_default();
+    pub fn new(client: Client, plain: Option<Arc<StandaloneEngine>>, commit: CommitFn) -> Self {
+        let journal = plain.as_ref().map(|plain| plain.event_log().clone()).unwrap_or_default();
         Self { client, swarm: Default::default(), images: Default::default(), journal, execs: Execs::default(), plain, commit }
     }
 
@@ -46,20 +46,22 @@ impl Engine {
     }
 
     /// Returns a client for this host's daemon.
-    pub(crate) fn local(&self) -> Result<LocalClient<Connection>, Fault> {
+    pub(crate) fn local(&self) -> Result<LocalClient<Connection>, ApiError> {
         Ok(self.client.local()?)
     }
 
-    pub(crate) fn plain(&self) -> Result<&Arc<Plain>, Fault> {
-        self.plain.as_ref().ok_or_else(|| Fault::refused("this daemon uses the fake runtime, which cannot run standalone containers"))
+    pub(crate) fn standalone(&self) -> Result<&Arc<StandaloneEngine>, ApiError> {
+        self.plain
+            .as_ref()
+            .ok_or_else(|| ApiError::not_implemented("this daemon uses the fake runtime, which cannot run standalone containers"))
     }
 
-    pub(crate) async fn commit(&self, container: TaskId, wanted: pb::Commit) -> Result<pb::Committed, Fault> {
-        (self.commit)(container, wanted).await.map_err(Fault::failed)
+    pub(crate) async fn commit(&self, container: TaskId, wanted: pb::Commit) -> Result<pb::Committed, ApiError> {
+        (self.commit)(container, wanted).await.map_err(ApiError::internal)
     }
 
     /// Publishes an event to this host's event subscribers.
-    pub(crate) fn tell(&self, kind: &'static str, action: &str, id: &str, attributes: BTreeMap<String, String>) {
-        self.journal.tell(kind, action, id, attributes);
+    pub(crate) fn emit_event(&self, kind: &'static str, action: &str, id: &str, attributes: BTreeMap<String, String>) {
+        self.journal.emit(kind, action, id, attributes);
     }
 }

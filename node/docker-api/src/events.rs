@@ -11,36 +11,36 @@ use serde_json::{Value, json};
 
 use crate::engine::Engine;
 use crate::swarm;
-use crate::wire::{Answer, Call, Filters, go, reply};
+use crate::wire::{ApiResult, Call, Filters, go, reply};
 
 /// The filters that select one object of a given type.
-const KINDS: [&str; 10] = ["container", "image", "network", "volume", "service", "node", "secret", "config", "daemon", "plugin"];
+const OBJECT_FILTERS: [&str; 10] = ["container", "image", "network", "volume", "service", "node", "secret", "config", "daemon", "plugin"];
 
-pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
-    let filters = call.filters(&[KINDS.as_slice(), &["type", "event", "label", "scope"]].concat())?;
-    let (since, until) = (call.moment("since")?, call.moment("until")?);
+pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let filters = call.filters(&[OBJECT_FILTERS.as_slice(), &["type", "event", "label", "scope"]].concat())?;
+    let (since, until) = (call.timestamp("since")?, call.timestamp("until")?);
     // `since=0` requests all retained events.
-    let since = since.or((!call.text("since").is_empty() || until.is_some()).then_some(1));
+    let since = since.or((!call.param("since").is_empty() || until.is_some()).then_some(1));
     let own = engine
         .journal
         .follow(since)
         .take_while(move |event| std::future::ready(event.as_ref().is_none_or(|event| until.is_none_or(|until| event.at_ns <= until))));
-    let own = own.map(|event| event.map(|event| Arc::new(shown(&event)))).boxed();
+    let own = own.map(|event| event.map(|event| Arc::new(to_json(&event)))).boxed();
     let own = match until {
         // Send buffered events before ending the stream, even if `until` is in the past.
-        Some(until) => {
-            stream::select_with_strategy(own.map(Some), end(until).into_stream().map(|()| None), |(): &mut ()| stream::PollNext::Left)
-                .take_while(|event| std::future::ready(event.is_some()))
-                .map(Option::flatten)
-                .boxed()
-        }
+        Some(until) => stream::select_with_strategy(own.map(Some), sleep_until(until).into_stream().map(|()| None), |(): &mut ()| {
+            stream::PollNext::Left
+        })
+        .take_while(|event| std::future::ready(event.is_some()))
+        .map(Option::flatten)
+        .boxed(),
         None => own,
     };
     let is_wanted = filters.allows("scope", |scope| scope == "swarm")
         && filters.allows("type", |kind| !["container", "image", "volume"].contains(&kind));
     let clusters = if is_wanted { swarm::events::follow(engine, since, until).await } else { stream::empty().boxed() };
     let chosen = stream::select(own, clusters.map(Some))
-        .filter(move |event| std::future::ready(event.as_ref().is_none_or(|event| is_chosen(&filters, event))));
+        .filter(move |event| std::future::ready(event.as_ref().is_none_or(|event| matches_filters(&filters, event))));
     // If events were dropped, abort the connection so that the client does not assume it has seen
     // them all.
     reply::stream(
@@ -50,11 +50,11 @@ pub(crate) async fn events(engine: &Arc<Engine>, call: Call) -> Answer {
     )
 }
 
-async fn end(until_ns: u64) {
+async fn sleep_until(until_ns: u64) {
     tokio::time::sleep(Duration::from_nanos(until_ns.saturating_sub(now_ns()))).await;
 }
 
-fn shown(event: &Event) -> Value {
+fn to_json(event: &Event) -> Value {
     let shown = json!({
         "Type": event.kind, "Action": event.action, "Actor": { "ID": event.id, "Attributes": event.attributes }, "scope": "local",
         "time": event.at_ns / 1_000_000_000, "timeNano": event.at_ns,
@@ -63,7 +63,7 @@ fn shown(event: &Event) -> Value {
     if ["container", "image"].contains(&event.kind) { go::overlaid(shown, &old) } else { shown }
 }
 
-fn is_chosen(filters: &Filters, event: &Value) -> bool {
+fn matches_filters(filters: &Filters, event: &Value) -> bool {
     let (actor, action) = (&event["Actor"], event["Action"].as_str().unwrap_or_default());
     let begins = |value: &Value, front: &str| value.as_str().is_some_and(|text| text.starts_with(front));
     let is_it = |wanted: &str| begins(&actor["ID"], wanted) || actor["Attributes"]["name"] == wanted;
@@ -76,7 +76,7 @@ fn is_chosen(filters: &Filters, event: &Value) -> bool {
     filters.allows("type", |kind| event["Type"] == kind)
         && filters.allows("scope", |scope| event["scope"] == scope)
         && filters.allows("event", |wanted| action == wanted || action.split(':').next() == Some(wanted))
-        && KINDS
+        && OBJECT_FILTERS
             .iter()
             .all(|kind| filters.allows(kind, |wanted| event["Type"] == *kind && is_it(wanted) || *kind == "image" && is_image(wanted)))
         && (filters.values("label").is_empty() || has_labels())
@@ -87,11 +87,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_filter_finds_an_event_by_what_people_call_it() {
+    fn filters_match_names_and_id_prefixes() {
         let attributes = [("name", "web"), ("image", "nginx:1"), ("a", "b")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let event =
-            shown(&Event { at_ns: 1, kind: "container", action: "health_status: healthy".to_owned(), id: "abc".to_owned(), attributes });
-        let takes = |key: &str, value: &str| is_chosen(&Filters::read(&json!({ key: [value] }).to_string(), &[key]).unwrap(), &event);
+            to_json(&Event { at_ns: 1, kind: "container", action: "health_status: healthy".to_owned(), id: "abc".to_owned(), attributes });
+        let takes =
+            |key: &str, value: &str| matches_filters(&Filters::parse(&json!({ key: [value] }).to_string(), &[key]).unwrap(), &event);
         for (key, value) in [("event", "health_status"), ("container", "ab"), ("container", "web"), ("image", "nginx"), ("label", "a=b")] {
             assert!(takes(key, value), "{key}={value}");
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cluster_runtime::{Control, Exec, Runtime as _, TerminalSize};
-use cluster_standalone::{Container, Plain, container_id, start_code};
+use cluster_standalone::{Container, StandaloneEngine, container_id, start_failure_exit_code};
 use cluster_types::TaskId;
 use http::StatusCode;
 use serde::Deserialize;
@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::container::{named, wish::Words};
+use crate::container::{create_request::CommandLine, find_container};
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::hijack::{self, Line, Wanted};
-use crate::wire::{Answer, Call, DetachKeys, Fault, go, reply};
+use crate::wire::hijack::{self, AttachOptions, HijackedConnection};
+use crate::wire::{ApiError, ApiResult, Call, DetachKeys, go, reply};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     POST "/containers/{id}/exec" Full => create,
@@ -28,37 +28,37 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 };
 
 /// How long an exec instance that is not running is retained.
-const KEPT: Duration = Duration::from_secs(300);
+const EXEC_RETENTION: Duration = Duration::from_secs(300);
 /// The exit code that is reported when the client disconnects.
-const KILLED: i32 = 137;
+const KILLED_EXIT_CODE: i32 = 137;
 
 /// The exec instances, by ID.
 #[derive(Default)]
-pub(crate) struct Execs(Mutex<BTreeMap<String, Arc<Known>>>);
+pub(crate) struct Execs(Mutex<BTreeMap<String, Arc<ExecInstance>>>);
 
-struct Known {
+struct ExecInstance {
     id: String,
     container: Arc<Container>,
-    asked: Asked,
+    asked: ExecConfig,
     keys: DetachKeys,
     /// The terminal size, which may be set before the process starts.
     size: watch::Sender<TerminalSize>,
     /// The current state and the time when it was entered.
-    stage: Mutex<(Stage, Instant)>,
+    stage: Mutex<(ExecState, Instant)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Made,
+enum ExecState {
+    Created,
     Running,
     /// The exit code is unknown for a detached process.
-    Ended(Option<i32>),
+    Exited(Option<i32>),
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Asked {
-    cmd: Words,
+struct ExecConfig {
+    cmd: CommandLine,
     env: Vec<String>,
     user: String,
     working_dir: String,
@@ -77,36 +77,36 @@ impl Execs {
     pub(crate) fn running_in(&self, container: &str) -> Value {
         let ids: Vec<String> = lock(&self.0)
             .values()
-            .filter(|known| known.container.id == container && known.stage() == Stage::Running)
+            .filter(|known| known.container.id == container && known.stage() == ExecState::Running)
             .map(|known| known.id.clone())
             .collect();
         if ids.is_empty() { Value::Null } else { json!(ids) }
     }
 
-    fn find(&self, id: &str) -> Result<Arc<Known>, Fault> {
-        lock(&self.0).get(id).cloned().ok_or_else(|| Fault::missing(format!("No such exec instance: {id}")))
+    fn find(&self, id: &str) -> Result<Arc<ExecInstance>, ApiError> {
+        lock(&self.0).get(id).cloned().ok_or_else(|| ApiError::not_found(format!("No such exec instance: {id}")))
     }
 
-    fn add(&self, known: Known) {
+    fn add(&self, known: ExecInstance) {
         let mut all = lock(&self.0);
-        all.retain(|_, known| known.stage() == Stage::Running || lock(&known.stage).1.elapsed() < KEPT);
+        all.retain(|_, known| known.stage() == ExecState::Running || lock(&known.stage).1.elapsed() < EXEC_RETENTION);
         all.insert(known.id.clone(), Arc::new(known));
     }
 }
 
-impl Known {
-    fn stage(&self) -> Stage {
+impl ExecInstance {
+    fn stage(&self) -> ExecState {
         lock(&self.stage).0
     }
 
     /// Changes the state from `from` to `to`. Returns false if the current state is not `from`.
-    fn advance(&self, from: Stage, to: Stage) -> bool {
+    fn advance(&self, from: ExecState, to: ExecState) -> bool {
         let mut stage = lock(&self.stage);
         (stage.0 == from).then(|| *stage = (to, Instant::now())).is_some()
     }
 
-    fn tell(&self, plain: &Plain, action: &str) {
-        plain.tell(&self.container, &format!("{action}: {}", self.asked.cmd.0.join(" ")), &[("execID", self.id.clone())]);
+    fn emit_event(&self, plain: &StandaloneEngine, action: &str) {
+        plain.emit(&self.container, &format!("{action}: {}", self.asked.cmd.0.join(" ")), &[("execID", self.id.clone())]);
     }
 
     fn exec(&self, detached: bool) -> Exec {
@@ -125,65 +125,72 @@ impl Known {
 }
 
 /// Marks an exec instance as exited when dropped. The process is killed if its client disconnects.
-struct Running(Arc<Plain>, Arc<Known>, Option<i32>);
+struct RunningGuard(Arc<StandaloneEngine>, Arc<ExecInstance>, Option<i32>);
 
-impl Drop for Running {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         let Self(plain, known, code) = self;
-        known.advance(Stage::Running, Stage::Ended(*code));
-        code.inspect(|code| plain.tell(&known.container, "exec_die", &[("execID", known.id.clone()), ("exitCode", code.to_string())]));
+        known.advance(ExecState::Running, ExecState::Exited(*code));
+        code.inspect(|code| plain.emit(&known.container, "exec_die", &[("execID", known.id.clone()), ("exitCode", code.to_string())]));
     }
 }
 
-async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let ((plain, container), asked) = (named(engine, &call).await?, go::read::<Asked>(&call.json().await?)?);
-    container.must_run()?;
+async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let ((plain, container), asked) = (find_container(engine, &call).await?, go::read::<ExecConfig>(&call.json().await?)?);
+    container.ensure_running()?;
     if asked.cmd.0.is_empty() {
-        return Err(Fault::bad("No exec command specified"));
+        return Err(ApiError::bad_request("No exec command specified"));
     }
     if asked.privileged && !container.wish.spec.container.isolation.privileged {
-        return Err(Fault::refused("a privileged exec requires a privileged container; run the container with --privileged"));
+        return Err(ApiError::not_implemented("a privileged exec requires a privileged container; run the container with --privileged"));
     }
     let [rows, columns] = asked.console_size.unwrap_or_default();
     let (id, size) = (container_id(TaskId::from_bits(rand::random())), watch::Sender::new(TerminalSize { rows, columns }));
-    let known = Known {
+    let known = ExecInstance {
         id: id.clone(),
         container,
-        keys: DetachKeys::read(&asked.detach_keys)?,
+        keys: DetachKeys::parse(&asked.detach_keys)?,
         asked,
         size,
-        stage: Mutex::new((Stage::Made, Instant::now())),
+        stage: Mutex::new((ExecState::Created, Instant::now())),
     };
-    known.tell(plain, "exec_create");
+    known.emit_event(plain, "exec_create");
     engine.execs.add(known);
     reply::created(&json!({ "Id": id }))
 }
 
-async fn start(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, known, how) = (engine.plain()?, engine.execs.find(&call.object)?, go::read::<Asked>(&call.json().await?)?);
-    plain.find(&known.container.id).await?.must_run()?;
-    if !known.advance(Stage::Made, Stage::Running) {
-        return Err(Fault::conflict(format!("exec command {} has already run", known.id)));
+async fn start(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, known, how) = (engine.standalone()?, engine.execs.find(&call.object)?, go::read::<ExecConfig>(&call.json().await?)?);
+    plain.find(&known.container.id).await?.ensure_running()?;
+    if !known.advance(ExecState::Created, ExecState::Running) {
+        return Err(ApiError::conflict(format!("exec command {} has already run", known.id)));
     }
     how.console_size.inspect(|[rows, columns]| _ = known.size.send_replace(TerminalSize { rows: *rows, columns: *columns }));
-    known.tell(plain, "exec_start");
-    let mut running = Running(Arc::clone(plain), Arc::clone(&known), Some(KILLED));
+    known.emit_event(plain, "exec_start");
+    let mut running = RunningGuard(Arc::clone(plain), Arc::clone(&known), Some(KILLED_EXIT_CODE));
     if how.detach {
         running.2 = None;
-        plain.runtime().exec(known.container.task, known.exec(true)).await.map_err(Fault::failed)?.ended.await.map_err(Fault::bad)?;
+        plain
+            .runtime()
+            .exec(known.container.task, known.exec(true))
+            .await
+            .map_err(ApiError::internal)?
+            .ended
+            .await
+            .map_err(ApiError::bad_request)?;
         return reply::empty(StatusCode::OK);
     }
-    let Asked { attach_stdin, attach_stdout, attach_stderr, .. } = known.asked;
+    let ExecConfig { attach_stdin, attach_stdout, attach_stderr, .. } = known.asked;
     // The `Tty` field of the start request determines whether the output is multiplexed.
-    hijack::take(
+    hijack::start(
         &mut call,
-        Wanted { has_terminal: how.tty, input: attach_stdin, output: attach_stdout, errors: attach_stderr },
+        AttachOptions { has_terminal: how.tty, input: attach_stdin, output: attach_stdout, errors: attach_stderr },
         async move |mut line| {
             match run(&running.0, &known, &mut line).await {
                 Some(Ok(code)) => running.2 = Some(code),
                 Some(Err(reason)) => {
-                    running.2 = Some(start_code(&reason).min(127));
-                    line.say(false, format!("exec failed: unable to start container process: {reason}\r\n").as_bytes()).await;
+                    running.2 = Some(start_failure_exit_code(&reason).min(127));
+                    line.send(false, format!("exec failed: unable to start container process: {reason}\r\n").as_bytes()).await;
                 }
                 None => {}
             }
@@ -195,7 +202,7 @@ async fn start(engine: &Arc<Engine>, mut call: Call) -> Answer {
     )
 }
 
-async fn run(plain: &Plain, known: &Known, line: &mut Line) -> Option<Result<i32, String>> {
+async fn run(plain: &StandaloneEngine, known: &ExecInstance, line: &mut HijackedConnection) -> Option<Result<i32, String>> {
     let mut sizes = known.size.subscribe();
     let mut execution = match plain.runtime().exec(known.container.task, known.exec(false)).await {
         Ok(execution) => execution,
@@ -208,26 +215,26 @@ async fn run(plain: &Plain, known: &Known, line: &mut Line) -> Option<Result<i32
         }
     };
     tokio::select! {
-        end = line.join(execution, known.keys.clone(), false) => end,
+        end = line.attach(execution, known.keys.clone(), false) => end,
         () = resize => None,
     }
 }
 
-async fn resize(engine: &Arc<Engine>, call: Call) -> Answer {
+async fn resize(engine: &Arc<Engine>, call: Call) -> ApiResult {
     engine.execs.find(&call.object)?.size.send_replace(size(&call)?);
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) fn size(call: &Call) -> Result<TerminalSize, Fault> {
+pub(crate) fn size(call: &Call) -> Result<TerminalSize, ApiError> {
     Ok(TerminalSize { rows: call.number("h")?.unwrap_or_default(), columns: call.number("w")?.unwrap_or_default() })
 }
 
-async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let known = engine.execs.find(&call.object)?;
     let (asked, stage) = (&known.asked, known.stage());
     let process = json!({ "tty": asked.tty, "entrypoint": asked.cmd.0.first(), "arguments": asked.cmd.0.get(1..), "privileged": asked.privileged, "user": asked.user });
     reply::json(&json!({
-        "ID": known.id, "ContainerID": known.container.id, "Running": stage == Stage::Running, "ExitCode": if let Stage::Ended(code) = stage { code } else { None },
+        "ID": known.id, "ContainerID": known.container.id, "Running": stage == ExecState::Running, "ExitCode": if let ExecState::Exited(code) = stage { code } else { None },
         "ProcessConfig": process, "OpenStdin": asked.attach_stdin, "OpenStdout": asked.attach_stdout, "OpenStderr": asked.attach_stderr,
         "CanRemove": false, "DetachKeys": asked.detach_keys, "Pid": 0,
     }))

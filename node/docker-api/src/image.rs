@@ -28,7 +28,7 @@ use serde_json::{Value, json};
 
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 use catalog::Catalog;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
@@ -47,7 +47,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/distribution/{name}/json" Full => pull::distribution,
     POST "/auth" Full => login::check,
     POST "/build" Full => build::classic,
-    POST "/build/prune" Full => prune::builds,
+    POST "/build/prune" Full => prune::build_cache,
     POST "/grpc" Full => buildkit::grpc,
     POST "/session" Full => buildkit::session,
 };
@@ -57,88 +57,88 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 pub(crate) struct Images {
     /// `None` with the fake runtime.
     pub(crate) builder: Option<Builder>,
-    configurations: catalog::Configurations,
+    configurations: catalog::ConfigCache,
     sessions: buildkit::Sessions,
 }
 
 impl Images {
-    fn builder(&self) -> Result<&Builder, Fault> {
-        self.builder.as_ref().ok_or_else(|| Fault::refused("this daemon has no image store; start it without `--runtime fake`"))
+    fn builder(&self) -> Result<&Builder, ApiError> {
+        self.builder.as_ref().ok_or_else(|| ApiError::not_implemented("this daemon has no image store; start it without `--runtime fake`"))
     }
 
-    fn store(&self) -> Result<&ImageStore, Fault> {
+    fn store(&self) -> Result<&ImageStore, ApiError> {
         Ok(&self.builder()?.images)
     }
 }
 
 /// Returns all items of the image list.
-pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, Fault> {
+pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, ApiError> {
     if engine.images.builder.is_none() {
         return Ok(Vec::new());
     }
-    Ok(Catalog::described(engine).await?.entries.iter().map(show::item).collect())
+    Ok(Catalog::read_with_details(engine).await?.entries.iter().map(show::item).collect())
 }
 
 /// Sets `Containers` in items of the image list to the number of this host's containers that use
 /// the image.
 pub(crate) async fn count_containers(engine: &Engine, images: &mut [Value]) {
-    let Ok(plain) = engine.plain() else { return };
+    let Ok(plain) = engine.standalone() else { return };
     let containers = plain.list().await;
     for image in images {
         image["Containers"] = json!(containers.iter().filter(|container| image["Id"] == container.wish.image_id).count());
     }
 }
 
-async fn create(engine: &Arc<Engine>, call: Call) -> Answer {
-    check_platform(call.text("platform"))?;
-    if call.text("fromImage").is_empty() { import::import(engine, call).await } else { pull::pull(engine, call).await }
+async fn create(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    check_platform(call.param("platform"))?;
+    if call.param("fromImage").is_empty() { import::import(engine, call).await } else { pull::pull(engine, call).await }
 }
 
-async fn tag(engine: &Arc<Engine>, call: Call) -> Answer {
-    let name = named(call.text("repo"), call.text("tag"))?;
+async fn tag(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let name = parse_repo_and_tag(call.param("repo"), call.param("tag"))?;
     if name.digest.is_some() {
-        return Err(Fault::bad("refusing to create a tag with a digest reference"));
+        return Err(ApiError::bad_request("refusing to create a tag with a digest reference"));
     }
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
-    give_name(engine, entry.reference(), &entry.id, &name).await?;
+    add_tag(engine, entry.reference(), &entry.id, &name).await?;
     reply::empty(StatusCode::CREATED)
 }
 
-async fn give_name(engine: &Engine, reference: String, id: &str, name: &ImageRef) -> Result<(), Fault> {
+async fn add_tag(engine: &Engine, reference: String, id: &str, name: &ImageRef) -> Result<(), ApiError> {
     engine.local()?.tag_image(pb::TagImageRequest { reference, name: name.to_string() }).await?;
-    tell(engine, "tag", id, &name.familiar());
+    emit_event(engine, "tag", id, &name.familiar());
     Ok(())
 }
 
-async fn search(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused(
+async fn search(_: &Arc<Engine>, _: Call) -> ApiResult {
+    Err(ApiError::not_implemented(
         "searching registries is not supported; use the registry's website, or list the cluster's images with `docker images`",
     ))
 }
 
 /// Publishes an image event.
-fn tell(engine: &Engine, action: &str, id: &str, name: &str) {
-    engine.tell("image", action, id, [("name".to_owned(), name.to_owned())].into());
+fn emit_event(engine: &Engine, action: &str, id: &str, name: &str) {
+    engine.emit_event("image", action, id, [("name".to_owned(), name.to_owned())].into());
 }
 
-fn parsed(text: &str) -> Result<ImageRef, Fault> {
-    text.parse().map_err(|error| Fault::bad(format!("invalid reference format: {error}")))
+fn parse_reference(text: &str) -> Result<ImageRef, ApiError> {
+    text.parse().map_err(|error| ApiError::bad_request(format!("invalid reference format: {error}")))
 }
 
 /// Parses a reference from separate repository and tag parameters. The tag may be a digest or
 /// empty.
-fn named(repository: &str, tag: &str) -> Result<ImageRef, Fault> {
-    let name = parsed(repository)?;
+fn parse_repo_and_tag(repository: &str, tag: &str) -> Result<ImageRef, ApiError> {
+    let name = parse_reference(repository)?;
     match tag {
         "" => Ok(name),
-        _ => parsed(&format!("{}/{}{}{tag}", name.registry, name.repository, if tag.contains(':') { '@' } else { ':' })),
+        _ => parse_reference(&format!("{}/{}{}{tag}", name.registry, name.repository, if tag.contains(':') { '@' } else { ':' })),
     }
 }
 
 /// Returns whether a reference has neither a tag nor a digest, which some endpoints interpret as
 /// all tags.
-fn is_bare(name: &str) -> bool {
+fn is_repository_only(name: &str) -> bool {
     !name.rsplit('/').next().unwrap_or_default().contains(':')
 }
 
@@ -148,35 +148,37 @@ fn repository(name: &ImageRef) -> String {
 }
 
 /// Returns the first 12 digits of an ID.
-fn short(id: &str) -> String {
+fn short_id(id: &str) -> String {
     id.trim_start_matches("sha256:").chars().take(12).collect()
 }
 
 /// The OCI name of this host's CPU architecture.
 const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
-fn check_platform(platform: &str) -> Result<(), Fault> {
+fn check_platform(platform: &str) -> Result<(), ApiError> {
     if ["", "linux"].contains(&platform) || cluster_dockerfile::is_platform(platform, ARCHITECTURE) {
         return Ok(());
     }
-    Err(Fault::bad(format!("invalid platform {platform}: this host is linux/{ARCHITECTURE}; use a host with the requested platform")))
+    Err(ApiError::bad_request(format!(
+        "invalid platform {platform}: this host is linux/{ARCHITECTURE}; use a host with the requested platform"
+    )))
 }
 
 /// Returns the JSON message that ends a failed progress stream.
-fn failure(fault: &Fault) -> Value {
+fn error_line(fault: &ApiError) -> Value {
     json!({ "errorDetail": { "message": fault.message }, "error": fault.message })
 }
 
 /// Converts an image store error to an API error.
-fn refusal(error: ImageError) -> Fault {
+fn image_error(error: ImageError) -> ApiError {
     let status = match error {
         ImageError::Missing(_) | ImageError::NotFound { .. } | ImageError::Platform { .. } => StatusCode::NOT_FOUND,
         ImageError::InUse { .. } => StatusCode::CONFLICT,
-        ImageError::NotAuthorised { .. } => StatusCode::UNAUTHORIZED,
+        ImageError::NotAuthorized { .. } => StatusCode::UNAUTHORIZED,
         ImageError::Reference(_) | ImageError::Ambiguous(_) | ImageError::Archive(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };
-    Fault::new(status, error)
+    ApiError::new(status, error)
 }
 
 #[cfg(test)]
@@ -186,11 +188,11 @@ mod tests {
     #[test]
     fn a_name_comes_in_one_parameter_or_two() {
         let digest = format!("sha256:{}", "0".repeat(64));
-        let name = |repository, tag| named(repository, tag).map(|name| name.familiar());
+        let name = |repository, tag| parse_repo_and_tag(repository, tag).map(|name| name.familiar());
         assert_eq!(name("web", "").unwrap(), "web:latest");
         assert_eq!(name("a.example:5000/web:1", "2").unwrap(), "a.example:5000/web:2");
         assert_eq!(name("web", &digest).unwrap(), format!("web@{digest}"));
         assert!(name("Web", "").unwrap_err().message.starts_with("invalid reference format"));
-        assert!(is_bare("a.example:5000/web") && !is_bare("web:1") && !is_bare(&format!("web@{digest}")));
+        assert!(is_repository_only("a.example:5000/web") && !is_repository_only("web:1") && !is_repository_only(&format!("web@{digest}")));
     }
 }

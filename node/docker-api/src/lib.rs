@@ -20,4 +20,4 @@ mod volume;
 mod wire;
 
 pub use endpoints::Access;
-pub use engine::{Commit, Engine};
+pub use engine::{CommitFn, Engine};

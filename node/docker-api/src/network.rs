@@ -2,7 +2,7 @@
 //! networks together. A worker only lists the cluster networks that its containers use.
 
 pub(crate) mod endpoint;
-mod own;
+mod local;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
 use crate::swarm;
-use crate::wire::{Answer, Call, Fault, Filters, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, go, reply};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/networks" Read => list,
@@ -29,10 +29,10 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 
 const BUILT_IN: [&str; 3] = [BRIDGE, "host", "none"];
 
-async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let filters = call.filters(&["dangling", "driver", "id", "label", "name", "scope", "type"])?;
     let dangling = filters.flag("dangling")?;
-    let mut all = own::all(engine);
+    let mut all = local::all(engine);
     match overlays(engine).await {
         Ok(overlays) => all.extend(overlays),
         // Local networks can be listed without a manager. But a request for cluster networks only
@@ -42,15 +42,15 @@ async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
         }
         Err(_) => {}
     }
-    all.retain(|network| is_chosen(&filters, network) && dangling.is_none_or(|dangling| dangling == is_unused(network)));
+    all.retain(|network| matches_filters(&filters, network) && dangling.is_none_or(|dangling| dangling == is_unused(network)));
     all.iter_mut().for_each(|network| network["Containers"] = json!({}));
     reply::json(&Value::Array(all))
 }
 
 /// Returns the cluster's networks, each with its containers on this host.
-async fn overlays(engine: &Engine) -> Result<Vec<Value>, Fault> {
+async fn overlays(engine: &Engine) -> Result<Vec<Value>, ApiError> {
     let mut all = swarm::networks::list(engine).await?;
-    for here in own::of_cluster(engine).await {
+    for here in local::cluster_networks(engine).await {
         match all.iter_mut().find(|network| network["Id"] == here["Id"]) {
             Some(network) => network["Containers"] = here["Containers"].clone(),
             None => all.push(here),
@@ -59,7 +59,7 @@ async fn overlays(engine: &Engine) -> Result<Vec<Value>, Fault> {
     Ok(all)
 }
 
-fn is_chosen(filters: &Filters, network: &Value) -> bool {
+fn matches_filters(filters: &Filters, network: &Value) -> bool {
     let text = |key: &str| network[key].as_str().unwrap_or_default();
     let labels: BTreeMap<String, String> = go::read(&network["Labels"]).unwrap_or_default();
     filters.allows_labels(&labels)
@@ -78,44 +78,44 @@ fn is_unused(network: &Value) -> bool {
 
 /// Finds a network by name, ID or ID prefix. The managers are only queried if no local network
 /// matches.
-async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Fault> {
+async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, ApiError> {
     let among = |all: Vec<Value>| {
         let begun =
             all.iter().filter(|network| !reference.is_empty() && network["Id"].as_str().is_some_and(|id| id.starts_with(reference)));
         let only = Some(begun.collect::<Vec<_>>()).filter(|begun| begun.len() == 1).map(|begun| begun[0]);
         all.iter().find(|network| network["Name"] == reference).or(only).cloned()
     };
-    let found = match among(own::all(engine)).filter(|own| ["", "local"].contains(&scope) || own["Id"].as_str().and_then(mode_of).is_some())
-    {
-        None if scope != "local" => {
-            among(overlays(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
-        }
-        found => found,
-    };
-    found.ok_or_else(|| Fault::missing(format!("network {reference} not found")))
+    let found =
+        match among(local::all(engine)).filter(|own| ["", "local"].contains(&scope) || own["Id"].as_str().and_then(mode_of).is_some()) {
+            None if scope != "local" => {
+                among(overlays(engine).await.or_else(|fault| if scope.is_empty() { Ok(Vec::new()) } else { Err(fault) })?)
+            }
+            found => found,
+        };
+    found.ok_or_else(|| ApiError::not_found(format!("network {reference} not found")))
 }
 
 /// Returns `host` or `none` if `id` is the ID of that built-in network. Services accept these IDs
 /// too.
 pub(crate) fn mode_of(id: &str) -> Option<&'static str> {
-    ["host", "none"].into_iter().find(|name| own::built_in(name).id() == id)
+    ["host", "none"].into_iter().find(|name| local::built_in(name).id() == id)
 }
 
-async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
-    reply::json(&find(engine, &call.object, call.text("scope")).await?)
+async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    reply::json(&find(engine, &call.object, call.param("scope")).await?)
 }
 
-async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
+async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let body = Value::Object(call.json().await?);
     let name = body["Name"].as_str().unwrap_or_default();
     if BUILT_IN.contains(&name) {
-        return Err(Fault::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be created")));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be created")));
     }
     let (id, warning) = match body["Driver"].as_str().unwrap_or_default() {
         "overlay" => (swarm::networks::create(engine, &body).await?, String::new()),
-        "" | BRIDGE => own::create(engine.plain()?, &body).await?,
+        "" | BRIDGE => local::create(engine.standalone()?, &body).await?,
         other => {
-            return Err(Fault::missing(format!(
+            return Err(ApiError::not_found(format!(
                 "plugin {other:?} not found: use the `bridge` driver for this host, or `overlay` for the cluster"
             )));
         }
@@ -123,21 +123,21 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
     reply::created(&json!({ "Id": id, "Warning": warning }))
 }
 
-async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
+async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let network = find(engine, &call.object, "").await?;
     let (id, name) = (network["Id"].as_str().unwrap_or_default(), network["Name"].as_str().unwrap_or_default());
     if network["Scope"] != "local" {
         swarm::networks::remove(engine, id).await?;
     } else if BUILT_IN.contains(&name) {
-        return Err(Fault::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be removed")));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be removed")));
     } else {
-        engine.plain()?.remove_network(&engine.plain()?.network(id)?).await?;
+        engine.standalone()?.remove_network(&engine.standalone()?.network(id)?).await?;
     }
-    reply::done()
+    reply::no_content()
 }
 
-async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, filters) = (engine.plain()?, call.filters(&["label", "label!", "until"])?);
+async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, filters) = (engine.standalone()?, call.filters(&["label", "label!", "until"])?);
     let (until, mut deleted) = (filters.until(now_ns())?, Vec::new());
     for network in plain.networks().into_iter().filter(|network| network.created_ns < until && filters.allows_labels(&network.labels)) {
         // Removal fails for a network that is in use, which is then skipped.
@@ -146,19 +146,19 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&json!({ "NetworksDeleted": deleted }))
 }
 
-async fn connect(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
+async fn connect(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
     // Reject ignored options, because the response has no field for warnings.
-    if let Some(key) = endpoint::unheeded(&body["EndpointConfig"]).next() {
-        return Err(Fault::refused(format!("{key} is not supported; omit it")));
+    if let Some(key) = endpoint::ignored_options(&body["EndpointConfig"]).next() {
+        return Err(ApiError::not_implemented(format!("{key} is not supported; omit it")));
     }
     plain.connect(&container, endpoint::read(engine, &call.object, &body["EndpointConfig"]).await?).await?;
     reply::empty(StatusCode::OK)
 }
 
-async fn disconnect(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
+async fn disconnect(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
     let by_id = container.wish.endpoints.iter().find(|endpoint| endpoint.network.to_string() == call.object).map(|its| its.name.clone());
     let name = if let Some(name) = by_id { name } else { endpoint::read(engine, &call.object, &Value::Null).await?.name };

@@ -4,25 +4,25 @@
 //! Reads are served through `cache`, and changes are sent to the managers. This module has no state
 //! that the managers do not have.
 
+mod cache;
 mod cluster;
 pub(crate) mod events;
 mod fields;
+mod info;
 mod logs;
 mod membership;
-mod memory;
 pub(crate) mod networks;
 mod nodes;
 mod removal;
+mod secrets;
 mod services;
 mod spec;
-mod standing;
 mod tasks;
-mod values;
 
 use cluster_client::{Config, Secret};
 
 use crate::endpoints::{Endpoint, endpoints};
-pub(crate) use standing::{info, state};
+pub(crate) use info::{info, state};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/swarm" Read => cluster::inspect,
@@ -40,31 +40,31 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 
     GET "/services" Read => services::list,
     GET "/services/{id}" Read => services::inspect,
-    GET "/services/{id}/logs" Read => logs::of_service,
+    GET "/services/{id}/logs" Read => logs::service_logs,
     POST "/services/create" Full => services::change::create,
     POST "/services/{id}/update" Full => services::change::update,
     DELETE "/services/{id}" Full => services::change::remove,
 
     GET "/tasks" Read => tasks::list,
     GET "/tasks/{id}" Read => tasks::inspect,
-    GET "/tasks/{id}/logs" Read => logs::of_task,
+    GET "/tasks/{id}/logs" Read => logs::task_logs,
 
-    GET "/secrets" Read => values::list::<Secret>,
-    GET "/secrets/{id}" Read => values::inspect::<Secret>,
-    POST "/secrets/create" Full => values::create::<Secret>,
-    POST "/secrets/{id}/update" Full => values::update::<Secret>,
-    DELETE "/secrets/{id}" Full => values::remove::<Secret>,
+    GET "/secrets" Read => secrets::list::<Secret>,
+    GET "/secrets/{id}" Read => secrets::inspect::<Secret>,
+    POST "/secrets/create" Full => secrets::create::<Secret>,
+    POST "/secrets/{id}/update" Full => secrets::update::<Secret>,
+    DELETE "/secrets/{id}" Full => secrets::remove::<Secret>,
 
-    GET "/configs" Read => values::list::<Config>,
-    GET "/configs/{id}" Read => values::inspect::<Config>,
-    POST "/configs/create" Full => values::create::<Config>,
-    POST "/configs/{id}/update" Full => values::update::<Config>,
-    DELETE "/configs/{id}" Full => values::remove::<Config>,
+    GET "/configs" Read => secrets::list::<Config>,
+    GET "/configs/{id}" Read => secrets::inspect::<Config>,
+    POST "/configs/create" Full => secrets::create::<Config>,
+    POST "/configs/{id}/update" Full => secrets::update::<Config>,
+    DELETE "/configs/{id}" Full => secrets::remove::<Config>,
 };
 
 /// The state that the swarm endpoints share.
 #[derive(Default)]
-pub(crate) struct Shared {
-    memory: memory::Memory,
-    events: events::Hub,
+pub(crate) struct SwarmState {
+    memory: cache::ResponseCache,
+    events: events::EventHub,
 }

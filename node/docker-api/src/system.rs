@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Version, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, Version, go, reply};
 use crate::{disk_usage, events, swarm};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
@@ -28,35 +28,35 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 /// The Go name of this host's CPU architecture.
 pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 /// The Docker Engine version to report. Some clients check it instead of the API version.
-const ENGINE: &str = "28.2.2";
+const ENGINE_VERSION: &str = "28.2.2";
 
 /// This host's CPU count and memory.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Machine {
+pub(crate) struct HostResources {
     pub(crate) cpus: u64,
     /// The total memory in bytes.
     pub(crate) memory: u64,
 }
 
-impl Machine {
+impl HostResources {
     pub(crate) fn read() -> Self {
-        let kilobytes = setting("/proc/meminfo", "MemTotal:").split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
+        let kilobytes = read_value("/proc/meminfo", "MemTotal:").split_whitespace().next().and_then(|number| number.parse::<u64>().ok());
         Self { cpus: std::thread::available_parallelism().map_or(1, |cpus| cpus.get() as u64), memory: kilobytes.unwrap_or_default() << 10 }
     }
 }
 
 /// Returns the rest of the first line in `file` that starts with `key`.
-fn setting(file: &str, key: &str) -> String {
+fn read_value(file: &str, key: &str) -> String {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     text.lines().find_map(|line| line.strip_prefix(key)).unwrap_or_default().trim_matches('"').to_owned()
 }
 
 fn kernel() -> String {
-    setting("/proc/sys/kernel/osrelease", "")
+    read_value("/proc/sys/kernel/osrelease", "")
 }
 
-async fn ping(engine: &Arc<Engine>, _: Call) -> Answer {
-    let mut reply = reply::whole("text/plain; charset=utf-8", "OK".into());
+async fn ping(engine: &Arc<Engine>, _: Call) -> ApiResult {
+    let mut reply = reply::full_body("text/plain; charset=utf-8", "OK".into());
     for (name, value) in
         [("swarm", swarm::state(engine).await), ("builder-version", "1"), ("cache-control", "no-cache, no-store, must-revalidate")]
     {
@@ -65,19 +65,18 @@ async fn ping(engine: &Arc<Engine>, _: Call) -> Answer {
     Ok(reply)
 }
 
-async fn version(_: &Arc<Engine>, _: Call) -> Answer {
+async fn version(_: &Arc<Engine>, _: Call) -> ApiResult {
     let details = json!({
-        "ApiVersion": Version::OWN.to_string(), "MinAPIVersion": Version::OLDEST.to_string(), "Os": "linux", "Arch": ARCHITECTURE,
+        "ApiVersion": Version::CURRENT.to_string(), "MinAPIVersion": Version::OLDEST.to_string(), "Os": "linux", "Arch": ARCHITECTURE,
         "KernelVersion": kernel(), "GitCommit": "", "GoVersion": "", "BuildTime": "",
     });
     let ours = concat!("cluster ", env!("CARGO_PKG_VERSION"));
-    let parts =
-        json!([{ "Name": "Engine", "Version": ENGINE, "Details": go::overlaid(details.clone(), &json!({ "Experimental": "false" })) }]);
-    reply::json(&go::overlaid(details, &json!({ "Version": ENGINE, "Platform": { "Name": ours }, "Components": parts })))
+    let parts = json!([{ "Name": "Engine", "Version": ENGINE_VERSION, "Details": go::overlaid(details.clone(), &json!({ "Experimental": "false" })) }]);
+    reply::json(&go::overlaid(details, &json!({ "Version": ENGINE_VERSION, "Platform": { "Name": ours }, "Components": parts })))
 }
 
-async fn info(engine: &Arc<Engine>, _: Call) -> Answer {
-    let plain = engine.plain().ok();
+async fn info(engine: &Arc<Engine>, _: Call) -> ApiResult {
+    let plain = engine.standalone().ok();
     let containers = futures::future::OptionFuture::from(plain.map(|plain| plain.list())).await.unwrap_or_default();
     let count = |is_so: fn(Phase) -> bool| containers.iter().filter(|container| is_so(container.state.phase)).count();
     let now = json!({
@@ -86,23 +85,23 @@ async fn info(engine: &Arc<Engine>, _: Call) -> Answer {
         "Images": plain.map_or(0, |plain| plain.image_count()), "Swarm": swarm::info(engine).await, "SystemTime": go::time(now_ns()),
         "DockerRootDir": plain.and_then(|plain| plain.runtime().volumes_dir().parent()?.to_str()).unwrap_or_default(),
     });
-    reply::json(&go::overlaid(go::overlaid(now, &host()), &abilities()))
+    reply::json(&go::overlaid(go::overlaid(now, &host()), &capabilities()))
 }
 
 fn host() -> Value {
-    let (machine, is_unified) = (Machine::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
+    let (machine, is_unified) = (HostResources::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
     json!({
-        "ID": setting("/etc/machine-id", ""), "Name": setting("/proc/sys/kernel/hostname", ""), "KernelVersion": kernel(), "OSType": "linux",
-        "OperatingSystem": setting("/etc/os-release", "PRETTY_NAME="), "Architecture": std::env::consts::ARCH, "NCPU": machine.cpus,
+        "ID": read_value("/etc/machine-id", ""), "Name": read_value("/proc/sys/kernel/hostname", ""), "KernelVersion": kernel(), "OSType": "linux",
+        "OperatingSystem": read_value("/etc/os-release", "PRETTY_NAME="), "Architecture": std::env::consts::ARCH, "NCPU": machine.cpus,
         "MemTotal": machine.memory, "CgroupVersion": if is_unified { "2" } else { "1" },
     })
 }
 
-fn abilities() -> Value {
+fn capabilities() -> Value {
     let plugins =
-        json!({ "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": LogDriver::ALL.map(LogDriver::word) });
+        json!({ "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": LogDriver::ALL.map(LogDriver::as_str) });
     json!({
-        "ServerVersion": ENGINE, "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file", "Plugins": plugins, "CgroupDriver": "cgroupfs",
+        "ServerVersion": ENGINE_VERSION, "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file", "Plugins": plugins, "CgroupDriver": "cgroupfs",
         "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true,
         "IPv4Forwarding": true, "OomKillDisable": false, "Debug": false, "Labels": [], "ExperimentalBuild": false, "Runtimes": { "runc": {} },
         "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
@@ -111,16 +110,16 @@ fn abilities() -> Value {
     })
 }
 
-async fn plugins(_: &Arc<Engine>, _: Call) -> Answer {
+async fn plugins(_: &Arc<Engine>, _: Call) -> ApiResult {
     reply::json(&json!([]))
 }
 
-async fn plugin(_: &Arc<Engine>, call: Call) -> Answer {
-    Err(Fault::missing(format!("plugin {:?} not found", call.object)))
+async fn plugin(_: &Arc<Engine>, call: Call) -> ApiResult {
+    Err(ApiError::not_found(format!("plugin {:?} not found", call.object)))
 }
 
-async fn refuse_plugin(_: &Arc<Engine>, _: Call) -> Answer {
-    Err(Fault::refused(
+async fn refuse_plugin(_: &Arc<Engine>, _: Call) -> ApiResult {
+    Err(ApiError::not_implemented(
         "plugins are not supported: NFS and CIFS volumes and the syslog, journald, gelf and fluentd log drivers are built in",
     ))
 }

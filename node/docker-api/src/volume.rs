@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_runtime::Runtime as _;
-use cluster_standalone::{ANONYMOUS, Container, Plain, PlainError, Volume};
+use cluster_standalone::{ANONYMOUS_VOLUME_LABEL, Container, StandaloneEngine, StandaloneError, Volume};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Version, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, Version, go, reply};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/volumes" Read => list,
@@ -23,56 +23,56 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Asked {
+struct CreateVolumeRequest {
     name: String,
     driver: String,
     driver_opts: BTreeMap<String, String>,
     labels: BTreeMap<String, String>,
 }
 
-async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, filters) = (engine.plain()?, call.filters(&["dangling", "driver", "label", "name"])?);
+async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, filters) = (engine.standalone()?, call.filters(&["dangling", "driver", "label", "name"])?);
     let (dangling, containers) = (filters.flag("dangling")?, plain.list().await);
     let is_chosen = |volume: &&Volume| {
         filters.allows_labels(&volume.labels)
             && filters.allows("name", |part| volume.name.contains(part))
             && filters.allows("driver", |driver| driver == "local")
-            && dangling.is_none_or(|dangling| dangling == (users(&containers, volume) == 0 && !volume.is_clusters))
+            && dangling.is_none_or(|dangling| dangling == (ref_count(&containers, volume) == 0 && !volume.is_clusters))
     };
-    let volumes: Vec<Value> = plain.volumes().iter().filter(is_chosen).map(|volume| shown(plain, volume, &call)).collect();
+    let volumes: Vec<Value> = plain.volumes().iter().filter(is_chosen).map(|volume| to_json(plain, volume, &call)).collect();
     reply::json(&json!({ "Volumes": volumes, "Warnings": null }))
 }
 
-async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
-    let plain = engine.plain()?;
-    reply::json(&shown(plain, &plain.volume(&call.object)?, &call))
+async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let plain = engine.standalone()?;
+    reply::json(&to_json(plain, &plain.volume(&call.object)?, &call))
 }
 
-async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, Asked { name, driver, driver_opts, labels }) = (engine.plain()?, go::read(&call.json().await?)?);
+async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, CreateVolumeRequest { name, driver, driver_opts, labels }) = (engine.standalone()?, go::read(&call.json().await?)?);
     if !["", "local"].contains(&driver.as_str()) {
-        return Err(Fault::missing(format!(
+        return Err(ApiError::not_found(format!(
             "plugin {driver:?} not found: only the `local` driver is supported, which can mount NFS and CIFS with `--opt`"
         )));
     }
     let volume = Volume { name, labels, options: driver_opts, ..Volume::default() };
     let volume = plain.create_volume(if volume.name.is_empty() { volume.anonymous() } else { volume }).await?;
-    reply::created(&shown(plain, &volume, &call))
+    reply::created(&to_json(plain, &volume, &call))
 }
 
-async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
-    match engine.plain()?.remove_volume(&call.object).await {
-        Err(PlainError::Missing(_)) if call.flag("force") => reply::done(),
-        outcome => outcome.map_err(Fault::from).and_then(|()| reply::done()),
+async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    match engine.standalone()?.remove_volume(&call.object).await {
+        Err(StandaloneError::Missing(_)) if call.flag("force") => reply::no_content(),
+        outcome => outcome.map_err(ApiError::from).and_then(|()| reply::no_content()),
     }
 }
 
-async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, filters) = (engine.plain()?, call.filters(&["all", "label", "label!"])?);
+async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, filters) = (engine.standalone()?, call.filters(&["all", "label", "label!"])?);
     let (is_all, containers) = (filters.flag("all")?.unwrap_or(call.version < Version(42)), plain.list().await);
     let (mut deleted, mut bytes) = (Vec::new(), 0);
-    for volume in plain.volumes().into_iter().filter(|volume| !volume.is_clusters && users(&containers, volume) == 0) {
-        if (is_all || volume.labels.contains_key(ANONYMOUS)) && filters.allows_labels(&volume.labels) {
+    for volume in plain.volumes().into_iter().filter(|volume| !volume.is_clusters && ref_count(&containers, volume) == 0) {
+        if (is_all || volume.labels.contains_key(ANONYMOUS_VOLUME_LABEL)) && filters.allows_labels(&volume.labels) {
             let size = size(plain, &volume).await;
             // Removal fails if a container started using the volume in the meantime.
             if plain.remove_volume(&volume.name).await.is_ok() {
@@ -85,26 +85,26 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 /// Returns all volumes with their disk usage.
-pub(crate) async fn with_sizes(plain: &Plain, call: &Call) -> Vec<Value> {
+pub(crate) async fn with_sizes(plain: &StandaloneEngine, call: &Call) -> Vec<Value> {
     let (containers, mut all) = (plain.list().await, Vec::new());
     for volume in plain.volumes() {
-        let usage = json!({ "UsageData": { "Size": size(plain, &volume).await, "RefCount": users(&containers, &volume) } });
-        all.push(go::overlaid(shown(plain, &volume, call), &usage));
+        let usage = json!({ "UsageData": { "Size": size(plain, &volume).await, "RefCount": ref_count(&containers, &volume) } });
+        all.push(go::overlaid(to_json(plain, &volume, call), &usage));
     }
     all
 }
 
-fn users(containers: &[Arc<Container>], volume: &Volume) -> usize {
+fn ref_count(containers: &[Arc<Container>], volume: &Volume) -> usize {
     containers.iter().filter(|container| container.uses(&volume.name)).count()
 }
 
-async fn size(plain: &Plain, volume: &Volume) -> u64 {
+async fn size(plain: &StandaloneEngine, volume: &Volume) -> u64 {
     plain.runtime().volume_sizes(std::slice::from_ref(&volume.name)).await.values().map(|size| size.bytes).sum()
 }
 
 /// Formats a volume. Its options require full access, because they may contain the password of a
 /// network share.
-fn shown(plain: &Plain, volume: &Volume, call: &Call) -> Value {
+fn to_json(plain: &StandaloneEngine, volume: &Volume, call: &Call) -> Value {
     let given = |map: &BTreeMap<String, String>| if map.is_empty() { Value::Null } else { json!(map) };
     let options = if call.access == crate::Access::Full { given(&volume.options) } else { Value::Null };
     json!({

@@ -6,24 +6,24 @@
 
 mod call;
 mod detach;
-mod fault;
+mod drain_body;
+mod error;
 mod filters;
 pub(crate) mod frame;
 pub(crate) mod go;
 mod hangups;
-mod head;
+mod header_limits;
 pub(crate) mod hijack;
+mod limits;
 pub(crate) mod reply;
-mod room;
 mod server;
-mod unread;
 mod version;
 
 pub(crate) use call::{Call, nanoseconds};
 pub(crate) use detach::DetachKeys;
-pub(crate) use fault::Fault;
+pub(crate) use error::ApiError;
 pub(crate) use filters::Filters;
-pub(crate) use reply::Answer;
-pub(crate) use room::{Room, Seat};
-pub(crate) use server::{refusal, serve, serve_connection};
+pub(crate) use limits::{ClientLimits, ConnectionPermit};
+pub(crate) use reply::ApiResult;
+pub(crate) use server::{raw_error_response, serve, serve_connection};
 pub(crate) use version::Version;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Check, ContainerPhase, ContainerSpec, Observed, ServiceId, TaskId, TaskSpec};
+use cluster_types::{CheckKind, ContainerPhase, ContainerSpec, ObservedContainer, ServiceId, TaskId, TaskSpec};
 use futures::StreamExt as _;
 use tokio::sync::broadcast;
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use cluster_runtime::{ContainerConfig, ContainerEvent, LogLine, LogOptions, Prob
 
 /// The timeout for anything that is expected to happen. It is generous because the host may be
 /// busy.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The containers that the suite uses. The runtime must be able to prepare all except `missing`
 /// without network access.
@@ -45,7 +45,7 @@ pub async fn conformance(runtime: &Arc<dyn Runtime>, images: &SuiteImages) -> Re
     let suite = Suite { runtime: runtime.as_ref(), images };
     named("an unknown container is absent", suite.unknown_is_absent()).await?;
     named("a container starts, stops and is removed", suite.lifecycle()).await?;
-    named("every operation is idempotent", suite.verbs_are_idempotent()).await?;
+    named("every operation is idempotent", suite.operations_are_idempotent()).await?;
     named("an exit is reported with its code", suite.exit_code()).await?;
     named("an exited container does not restart", suite.no_second_start()).await?;
     named("a container that ignores its stop signal is killed", suite.grace()).await?;
@@ -92,7 +92,7 @@ impl Suite<'_> {
         self.remove(task).await
     }
 
-    async fn verbs_are_idempotent(&self) -> Result<(), String> {
+    async fn operations_are_idempotent(&self) -> Result<(), String> {
         let mut events = self.runtime.events();
         let task = self.prepared(2, &self.images.sleeper).await?;
         self.prepared(2, &self.images.sleeper).await?;
@@ -115,7 +115,7 @@ impl Suite<'_> {
         let task = self.prepared(3, &self.images.exits).await?;
         self.start(task).await?;
         let told = async { while !matches!(events.recv().await, Ok(event) if event.task == task) {} };
-        timeout(PATIENCE, told).await.map_err(|_| "no event was received for the container".to_owned())?;
+        timeout(WAIT_TIMEOUT, told).await.map_err(|_| "no event was received for the container".to_owned())?;
         let ended = self.await_phase(&mut events, task, ContainerPhase::Exited).await?;
         self.check(&format!("code 7, not {:?}", ended.container.exit_code), ended.container.exit_code == Some(7))?;
         self.remove(task).await
@@ -158,7 +158,7 @@ impl Suite<'_> {
         let mut follow = self.open_logs(task, LogOptions { follow: true, ..LogOptions::default() }).await?;
         let mut lines = Vec::new();
         while lines.len() < 3 {
-            let next = timeout(PATIENCE, follow.next()).await.map_err(|_| format!("timed out after receiving {lines:?}"))?;
+            let next = timeout(WAIT_TIMEOUT, follow.next()).await.map_err(|_| format!("timed out after receiving {lines:?}"))?;
             lines.push(next.ok_or_else(|| format!("the log ended after {lines:?}"))?.map_err(|error| error.to_string())?);
         }
         let texts = |stderr| -> Vec<&[u8]> {
@@ -167,7 +167,7 @@ impl Suite<'_> {
         self.check("stdout has two lines in order", texts(false) == [b"one".as_slice(), b"two"])?;
         self.check("stderr has one line", texts(true) == [b"three".as_slice()])?;
         let tail = self.open_logs(task, LogOptions { tail: Some(2), ..LogOptions::default() }).await?;
-        let tail = timeout(PATIENCE, tail.count()).await.map_err(|_| "a log that is not followed must end".to_owned())?;
+        let tail = timeout(WAIT_TIMEOUT, tail.count()).await.map_err(|_| "a log that is not followed must end".to_owned())?;
         self.check(&format!("2 lines for a tail of 2, not {tail}"), tail == 2)?;
         self.remove(task).await
     }
@@ -175,23 +175,23 @@ impl Suite<'_> {
     async fn probe(&self) -> Result<(), String> {
         let mut events = self.runtime.events();
         let task = self.prepared(10, &self.images.unhealthy).await?;
-        let early = self.probe_of(task, Check::Health).await?;
+        let early = self.probe_of(task, CheckKind::Health).await?;
         self.check(&format!("no probe before the start, not {early:?}"), matches!(early, ProbeOutcome::NotRun(_)))?;
         self.start(task).await?;
         self.check("the health check is reported", self.observe(task).await?.checks.health.is_some())?;
         for _ in 0..2 {
-            let outcome = self.probe_of(task, Check::Health).await?;
+            let outcome = self.probe_of(task, CheckKind::Health).await?;
             let told = matches!(&outcome, ProbeOutcome::Exited { code: 1, output } if !output.trim().is_empty());
             self.check(&format!("code 1 with output, not {outcome:?}"), told)?;
         }
-        self.check("probing an undefined check fails", self.runtime.probe(task, Check::Readiness).await.is_err())?;
+        self.check("probing an undefined check fails", self.runtime.probe(task, CheckKind::Readiness).await.is_err())?;
         self.check("a failed probe leaves the container running", self.observe(task).await?.phase == ContainerPhase::Running)?;
         self.stop(task).await?;
         self.await_phase(&mut events, task, ContainerPhase::Exited).await?;
-        let late = self.probe_of(task, Check::Health).await?;
+        let late = self.probe_of(task, CheckKind::Health).await?;
         self.check(&format!("no probe after the exit, not {late:?}"), matches!(late, ProbeOutcome::NotRun(_)))?;
         self.remove(task).await?;
-        let missing = self.runtime.probe(task, Check::Health).await;
+        let missing = self.runtime.probe(task, CheckKind::Health).await;
         self.check(&format!("an error for a removed container, not {missing:?}"), matches!(missing, Err(RuntimeError::Missing(_))))
     }
 
@@ -200,10 +200,11 @@ impl Suite<'_> {
         self.start(task).await?;
         let pid = self.observe(task).await?.container.pid;
         for _ in 0..2 {
-            let hung =
-                timeout(PATIENCE, self.probe_of(task, Check::Readiness)).await.map_err(|_| "the probe never returned".to_owned())??;
+            let hung = timeout(WAIT_TIMEOUT, self.probe_of(task, CheckKind::Readiness))
+                .await
+                .map_err(|_| "the probe never returned".to_owned())??;
             self.check(&format!("a timeout, not {hung:?}"), matches!(hung, ProbeOutcome::TimedOut { .. }))?;
-            let passed = self.probe_of(task, Check::Health).await?;
+            let passed = self.probe_of(task, CheckKind::Health).await?;
             self.check(&format!("a pass, not {passed:?}"), matches!(passed, ProbeOutcome::Exited { code: 0, .. }))?;
         }
         let after = self.observe(task).await?;
@@ -211,7 +212,7 @@ impl Suite<'_> {
         self.remove(task).await
     }
 
-    async fn probe_of(&self, task: TaskId, check: Check) -> Result<ProbeOutcome, String> {
+    async fn probe_of(&self, task: TaskId, check: CheckKind) -> Result<ProbeOutcome, String> {
         self.runtime.probe(task, check).await.map_err(|error| format!("probe: {error}"))
     }
 
@@ -252,7 +253,7 @@ impl Suite<'_> {
         self.check("not listed once removed", !self.tasks().await?.contains(&task))
     }
 
-    async fn observe(&self, task: TaskId) -> Result<Observed, String> {
+    async fn observe(&self, task: TaskId) -> Result<ObservedContainer, String> {
         self.runtime.observe(task).await.map_err(|error| format!("observe: {error}"))
     }
 
@@ -270,7 +271,7 @@ impl Suite<'_> {
         events: &mut broadcast::Receiver<ContainerEvent>,
         task: TaskId,
         phase: ContainerPhase,
-    ) -> Result<Observed, String> {
+    ) -> Result<ObservedContainer, String> {
         let reached = async {
             loop {
                 let observed = self.observe(task).await?;
@@ -283,7 +284,7 @@ impl Suite<'_> {
                 }
             }
         };
-        timeout(PATIENCE, reached).await.map_err(|_| format!("timed out waiting for an event for phase {phase:?}"))?
+        timeout(WAIT_TIMEOUT, reached).await.map_err(|_| format!("timed out waiting for an event for phase {phase:?}"))?
     }
 }
 

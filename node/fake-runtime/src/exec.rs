@@ -7,11 +7,11 @@ use tokio::io::{AsyncWriteExt as _, duplex, empty, sink};
 use cluster_runtime::{Exec, Execution, RuntimeError};
 
 /// The capacity of each stream.
-const BUFFER: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 pub(crate) fn execute(exec: &Exec) -> Execution {
     let words: Vec<&str> = exec.command.iter().map(String::as_str).collect();
-    let (mut stdout, output) = duplex(BUFFER);
+    let (mut stdout, output) = duplex(BUFFER_BYTES);
     let mut execution = Execution {
         input: Box::new(sink()),
         output: Box::new(output),
@@ -21,7 +21,7 @@ pub(crate) fn execute(exec: &Exec) -> Execution {
     };
     match words.as_slice() {
         ["cat"] => {
-            let (input, mut stdin) = duplex(BUFFER);
+            let (input, mut stdin) = duplex(BUFFER_BYTES);
             execution.input = Box::new(input);
             execution.ended = async move {
                 let copied = tokio::io::copy(&mut stdin, &mut stdout).await;
@@ -31,7 +31,7 @@ pub(crate) fn execute(exec: &Exec) -> Execution {
         }
         ["exit", code] => execution.ended = std::future::ready(Ok(code.parse().unwrap_or(2))).boxed(),
         ["sleep", ..] => {
-            let (input, stdin) = duplex(BUFFER);
+            let (input, stdin) = duplex(BUFFER_BYTES);
             execution.input = Box::new(input);
             execution.ended = async move {
                 // Keep the streams open without reading.

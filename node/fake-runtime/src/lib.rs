@@ -23,19 +23,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use async_trait::async_trait;
-use cluster_types::{Check, Checks, ContainerPhase, ContainerSpec, ContainerStatus, Observed, Payload, TaskId, Timestamp};
+use cluster_types::{CheckKind, Checks, ContainerPhase, ContainerSpec, ContainerStatus, ObservedContainer, Payload, TaskId, Timestamp};
 use futures::stream::{self, StreamExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::broadcast;
 
-use cluster_archive::Copy;
+use cluster_archive::CopyOperation;
 use cluster_runtime::{
-    ContainerConfig, ContainerEvent, Exec, Execution, ImageHold, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, Usage,
+    ContainerConfig, ContainerEvent, Exec, Execution, ImageLease, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError,
+    Usage,
 };
 
 /// The number of events that a subscriber can fall behind before it gets a lag error. It is small
 /// because simulations create thousands of runtimes.
-const EVENTS: usize = 16;
+const EVENT_CHANNEL_CAPACITY: usize = 16;
 
 /// A [`Runtime`] whose containers exist only in memory.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ pub enum FakeProbe {
 /// The probe scripts and counters of one container.
 #[derive(Debug, Default)]
 struct Probes {
-    how: BTreeMap<Check, FakeProbe>,
+    how: BTreeMap<CheckKind, FakeProbe>,
     count: u32,
     under_way: u32,
     most: u32,
@@ -71,15 +72,15 @@ struct Probes {
 
 #[derive(Debug)]
 struct FakeContainer {
-    behaviour: Behaviour,
-    observed: Observed,
+    behaviour: Behavior,
+    observed: ObservedContainer,
     lines: Vec<LogLine>,
     /// Sends new log lines to followers. `None` after the container has exited.
     grown: Option<broadcast::Sender<LogLine>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Behaviour {
+enum Behavior {
     Runs,
     Exits(i32),
     Unstartable,
@@ -89,7 +90,7 @@ enum Behaviour {
 
 impl Default for FakeRuntime {
     fn default() -> Self {
-        let events = broadcast::channel(EVENTS).0;
+        let events = broadcast::channel(EVENT_CHANNEL_CAPACITY).0;
         Self { containers: Mutex::default(), starts: Mutex::default(), probes: Mutex::default(), ahead: Mutex::default(), events }
     }
 }
@@ -106,13 +107,13 @@ impl FakeRuntime {
         if let Some(container) = self.lock().get_mut(&task) {
             container.exit(code);
         }
-        self.tell(task);
+        self.notify(task);
     }
 
     /// Removes a container as if its files had been deleted externally.
     pub fn lose(&self, task: TaskId) {
         self.lose_silently(task);
-        self.tell(task);
+        self.notify(task);
     }
 
     /// Like `lose`, but without sending an event.
@@ -128,20 +129,20 @@ impl FakeRuntime {
     }
 
     /// Sets the result of a task's future probes. The container does not have to exist yet.
-    pub fn set_probe(&self, task: TaskId, check: Check, how: FakeProbe) {
+    pub fn set_probe(&self, task: TaskId, check: CheckKind, how: FakeProbe) {
         self.probes().entry(task).or_default().how.insert(check, how);
     }
 
     /// Returns the number of probes started for a task, and the highest number that ran
     /// concurrently.
     #[must_use]
-    pub fn probed(&self, task: TaskId) -> (u32, u32) {
+    pub fn probe_counts(&self, task: TaskId) -> (u32, u32) {
         self.probes().get(&task).map(|probes| (probes.count, probes.most)).unwrap_or_default()
     }
 
     /// Returns the prefetched images whose leases are still held.
     #[must_use]
-    pub fn ahead(&self) -> Vec<String> {
+    pub fn prefetched_images(&self) -> Vec<String> {
         let ahead = self.ahead.lock().unwrap_or_else(PoisonError::into_inner);
         ahead.iter().filter(|(_, hold)| hold.strong_count() > 0).map(|(image, _)| image.clone()).collect()
     }
@@ -168,7 +169,7 @@ impl FakeRuntime {
         self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn tell(&self, task: TaskId) {
+    fn notify(&self, task: TaskId) {
         // Sending fails only if there are no subscribers.
         let _ = self.events.send(ContainerEvent { task });
     }
@@ -184,15 +185,15 @@ impl FakeContainer {
         if self.observed.phase != ContainerPhase::Prepared {
             return Ok(false);
         }
-        if self.behaviour == Behaviour::Unstartable {
+        if self.behaviour == Behavior::Unstartable {
             return Err(RuntimeError::Failed("the fake container cannot be started".to_owned()));
         }
         self.observed.phase = ContainerPhase::Running;
         self.observed.container = ContainerStatus { pid: Some(1), ..ContainerStatus::default() };
         match self.behaviour.clone() {
-            Behaviour::Exits(code) => self.exit(code),
-            Behaviour::Talks(lines) => lines.into_iter().for_each(|line| self.write(&line)),
-            Behaviour::Runs | Behaviour::Unstartable | Behaviour::Stubborn => {}
+            Behavior::Exits(code) => self.exit(code),
+            Behavior::Talks(lines) => lines.into_iter().for_each(|line| self.write(&line)),
+            Behavior::Runs | Behavior::Unstartable | Behavior::Stubborn => {}
         }
         Ok(true)
     }
@@ -216,19 +217,19 @@ impl FakeContainer {
 }
 
 /// Returns the behavior that the image name selects.
-fn behaviour(spec: &ContainerSpec) -> Result<Behaviour, RuntimeError> {
+fn scripted_behavior(spec: &ContainerSpec) -> Result<Behavior, RuntimeError> {
     let name = spec.image.split([':', '@']).next().unwrap_or_default();
     let scripted = name.strip_prefix("fake/").unwrap_or_default();
     if let Some(code) = scripted.strip_prefix("exit-").and_then(|code| code.parse().ok()) {
-        return Ok(Behaviour::Exits(code));
+        return Ok(Behavior::Exits(code));
     }
     match scripted {
         "missing" => Err(RuntimeError::Image { image: spec.image.clone(), reason: "no such image".to_owned() }),
         "rejected" => Err(RuntimeError::Rejected("the fake host cannot run it".to_owned())),
-        "unstartable" => Ok(Behaviour::Unstartable),
-        "stubborn" => Ok(Behaviour::Stubborn),
-        "talk" => Ok(Behaviour::Talks(spec.args.clone())),
-        _ => Ok(Behaviour::Runs),
+        "unstartable" => Ok(Behavior::Unstartable),
+        "stubborn" => Ok(Behavior::Stubborn),
+        "talk" => Ok(Behavior::Talks(spec.args.clone())),
+        _ => Ok(Behavior::Runs),
     }
 }
 
@@ -240,14 +241,14 @@ fn checks(spec: &ContainerSpec) -> Arc<Checks> {
 
 #[async_trait]
 impl Runtime for FakeRuntime {
-    async fn fetch(&self, config: &ContainerConfig) -> Result<ImageHold, RuntimeError> {
+    async fn fetch(&self, config: &ContainerConfig) -> Result<ImageLease, RuntimeError> {
         if config.spec.container.image == "fake/slow" {
             std::future::pending::<()>().await;
         }
         Ok(Box::new(()))
     }
 
-    async fn fetch_ahead(&self, image: &str) -> Result<ImageHold, RuntimeError> {
+    async fn prefetch(&self, image: &str) -> Result<ImageLease, RuntimeError> {
         if image == "fake/missing" {
             return Err(RuntimeError::Image { image: image.to_owned(), reason: "no such image".to_owned() });
         }
@@ -257,22 +258,24 @@ impl Runtime for FakeRuntime {
     }
 
     async fn prepare(&self, config: &ContainerConfig) -> Result<(), RuntimeError> {
-        let behaviour = behaviour(&config.spec.container)?;
+        let behaviour = scripted_behavior(&config.spec.container)?;
         match config.spec.container.image.as_str() {
-            "fake/unhealthy" => self.set_probe(config.task, Check::Health, FakeProbe::Fails("the fake container is unhealthy".to_owned())),
-            "fake/hanging" => self.set_probe(config.task, Check::Readiness, FakeProbe::Hangs),
+            "fake/unhealthy" => {
+                self.set_probe(config.task, CheckKind::Health, FakeProbe::Fails("the fake container is unhealthy".to_owned()))
+            }
+            "fake/hanging" => self.set_probe(config.task, CheckKind::Readiness, FakeProbe::Hangs),
             _ => {}
         }
         self.lock().entry(config.task).or_insert_with(|| FakeContainer {
             behaviour,
-            observed: Observed {
+            observed: ObservedContainer {
                 phase: ContainerPhase::Prepared,
                 at: Timestamp(1),
                 checks: checks(&config.spec.container),
-                ..Observed::default()
+                ..ObservedContainer::default()
             },
             lines: Vec::new(),
-            grown: Some(broadcast::channel(EVENTS).0),
+            grown: Some(broadcast::channel(EVENT_CHANNEL_CAPACITY).0),
         });
         Ok(())
     }
@@ -280,27 +283,27 @@ impl Runtime for FakeRuntime {
     async fn start(&self, task: TaskId, _: &[Payload]) -> Result<(), RuntimeError> {
         if self.with(task, FakeContainer::start)?? {
             *self.starts.lock().unwrap_or_else(PoisonError::into_inner).entry(task).or_default() += 1;
-            self.tell(task);
+            self.notify(task);
         }
         Ok(())
     }
 
     async fn stop(&self, task: TaskId) -> Result<(), RuntimeError> {
-        self.with(task, |container| container.exit(if container.behaviour == Behaviour::Stubborn { 137 } else { 143 }))?;
-        self.tell(task);
+        self.with(task, |container| container.exit(if container.behaviour == Behavior::Stubborn { 137 } else { 143 }))?;
+        self.notify(task);
         Ok(())
     }
 
     async fn remove(&self, task: TaskId) -> Result<(), RuntimeError> {
         if self.lock().remove(&task).is_some() {
-            self.tell(task);
+            self.notify(task);
         }
         Ok(())
     }
 
-    async fn probe(&self, task: TaskId, check: Check) -> Result<ProbeOutcome, RuntimeError> {
+    async fn probe(&self, task: TaskId, check: CheckKind) -> Result<ProbeOutcome, RuntimeError> {
         let observed = self.with(task, |container| container.observed.clone())?;
-        let Some(how) = observed.checks.of(check) else {
+        let Some(how) = observed.checks.get(check) else {
             return Err(RuntimeError::Rejected("the fake container has no such check".to_owned()));
         };
         if observed.phase != ContainerPhase::Running {
@@ -336,7 +339,7 @@ impl Runtime for FakeRuntime {
         self.exec(task, Exec { command: vec!["cat".to_owned()], ..Exec::default() }).await
     }
 
-    async fn copy(&self, _: TaskId, _: Copy) -> Result<Execution, RuntimeError> {
+    async fn copy(&self, _: TaskId, _: CopyOperation) -> Result<Execution, RuntimeError> {
         Err(RuntimeError::Rejected("fake containers have no files".to_owned()))
     }
 
@@ -346,7 +349,7 @@ impl Runtime for FakeRuntime {
         TcpStream::connect((std::net::Ipv4Addr::LOCALHOST, port)).await.map_err(|error| RuntimeError::Failed(error.to_string()))
     }
 
-    async fn observe(&self, task: TaskId) -> Result<Observed, RuntimeError> {
+    async fn observe(&self, task: TaskId) -> Result<ObservedContainer, RuntimeError> {
         Ok(self.lock().get(&task).map(|container| container.observed.clone()).unwrap_or_default())
     }
 

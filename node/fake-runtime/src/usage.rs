@@ -6,9 +6,9 @@ use cluster_types::TaskId;
 use cluster_runtime::usage::{Counters, Usage, now_ns};
 
 /// The memory usage of each container.
-const MEMORY: u64 = 16 << 20;
+const CONTAINER_MEMORY_BYTES: u64 = 16 << 20;
 /// The size of the host's disk.
-const DISK: u64 = 100 << 30;
+const DISK_BYTES: u64 = 100 << 30;
 
 /// Returns a usage sample for these containers on an otherwise idle host.
 pub(crate) fn of(tasks: &[TaskId]) -> Usage {
@@ -20,7 +20,7 @@ pub(crate) fn of(tasks: &[TaskId]) -> Usage {
         host.memory += counters.memory;
         host.processes += counters.processes;
     }
-    Usage { host, disk: (host.memory, DISK), containers }
+    Usage { host, disk: (host.memory, DISK_BYTES), containers }
 }
 
 /// Returns the counters of a container, which uses up to a tenth of a CPU.
@@ -28,5 +28,5 @@ fn counters(task: TaskId, at_ns: u64) -> Counters {
     let thousandths = u64::try_from(task.bits() % 100).unwrap_or_default();
     let moved = at_ns / 1_000_000_000;
     let cpu_ns = at_ns / 1_000 * thousandths;
-    Counters { at_ns, cpu_ns, memory: MEMORY, processes: 1, received: moved, sent: moved, read: 0, written: moved }
+    Counters { at_ns, cpu_ns, memory: CONTAINER_MEMORY_BYTES, processes: 1, received: moved, sent: moved, read: 0, written: moved }
 }

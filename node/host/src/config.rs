@@ -177,7 +177,7 @@ impl Settings {
         /// Shorter ones would be renewed all the time.
         const SHORTEST_CERTIFICATE: u64 = 10;
         const NINETY_DAYS: u64 = 90 * 24 * 3600;
-        let longest = limits::CERTIFICATE_MAX.as_secs();
+        let longest = limits::MAX_CERTIFICATE_LIFETIME.as_secs();
         let seconds = self.certificate_seconds.unwrap_or(NINETY_DAYS);
         if seconds > longest {
             // Removed nodes are remembered for as long.

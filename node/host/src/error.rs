@@ -1,7 +1,7 @@
 //! Why a daemon could not do what it was asked, in words for the user; each becomes a status with a code and a hint.
 
 use cluster_api::status::code;
-use cluster_api::{ApiError, Kind};
+use cluster_api::{ApiError, ApiErrorKind};
 use tonic::Status;
 
 /// Why a step of a node's life did not work.
@@ -52,7 +52,7 @@ impl From<DaemonError> for ApiError {
             DaemonError::NoMember => code::NO_CLUSTER,
             DaemonError::NoImages | DaemonError::Lacks { .. } | DaemonError::Host { .. } => code::PRECONDITION,
         };
-        Self::new(Kind::Precondition, code, error.to_string())
+        Self::new(ApiErrorKind::Precondition, code, error.to_string())
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
-use cluster_types::{Format, GenericPools, NodeDescription, Platform, Reservation};
+use cluster_types::{FormatVersion, GenericPools, NodeDescription, Platform, Reservation};
 use tokio::process::Command;
 
 /// How long systemd may take to say how the machine is.
@@ -24,7 +24,7 @@ pub fn describe(data_address: Option<Ipv4Addr>) -> NodeDescription {
         data_address,
         generic: GenericPools::new(),
         registry: None,
-        format: Format::NEWEST,
+        format: FormatVersion::NEWEST,
     }
 }
 

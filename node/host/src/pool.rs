@@ -102,7 +102,7 @@ pub fn taken(advertise: SocketAddr) -> Vec<Taken> {
         IpAddr::V4(address) => Some((address, "the address that other nodes reach it at".to_owned())),
         IpAddr::V6(_) => None,
     };
-    let single = |(address, by)| Some(Taken { subnet: Subnet::around(address, 32)?, by });
+    let single = |(address, by)| Some(Taken { subnet: Subnet::containing(address, 32)?, by });
     let mut taken = routes(&std::fs::read_to_string("/proc/net/route").unwrap_or_default());
     taken.extend(addresses.chain(known).filter_map(single));
     taken
@@ -131,7 +131,7 @@ fn route(line: &str) -> Option<Taken> {
     // In the order of the wire, printed as the machine reads it.
     let address = |text: &str| Some(Ipv4Addr::from(number(text)?.to_ne_bytes()));
     let prefix = u8::try_from(u32::from(address(mask)?).leading_ones()).ok()?;
-    Some(Taken { subnet: Subnet::around(address(destination)?, prefix)?, by: format!("a route over {link}") })
+    Some(Taken { subnet: Subnet::containing(address(destination)?, prefix)?, by: format!("a route over {link}") })
 }
 
 #[cfg(test)]

@@ -21,15 +21,15 @@ use members::Members;
 /// Imports every image in the archive. The content of a rejected archive is deleted immediately,
 /// because an import, unlike a pull, cannot be resumed.
 pub(crate) fn import(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Result<Vec<Image>, ImageError> {
-    let imported = take(inner, reader, name);
+    let imported = import_archive(inner, reader, name);
     if imported.is_err() {
         inner.sweep().unwrap_or_else(|error| tracing::warn!(%error, "failed to clean up after a rejected image archive"));
     }
     imported
 }
 
-fn take(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Result<Vec<Image>, ImageError> {
-    inner.make_room(0)?;
+fn import_archive(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Result<Vec<Image>, ImageError> {
+    inner.free_space(0)?;
     let members = Members::read(reader, &inner.disk)?;
     let mut pins = inner.pins();
     let mut found = candidates(inner, &members, &mut pins)?;
@@ -40,12 +40,12 @@ fn take(inner: &Arc<Inner>, reader: impl Read, name: Option<&ImageRef>) -> Resul
     // An image that was already in the store may have other names. Return only those from the
     // archive.
     let admit = |candidate: &Candidate| {
-        let mut image = inner.admit(candidate)?;
+        let mut image = inner.ingest(candidate)?;
         image.names.retain(|name| candidate.names.contains(name));
         Ok(image)
     };
     let admitted = found.iter().map(admit).collect::<Result<_, ImageError>>()?;
-    pins.settle();
+    pins.finish();
     Ok(admitted)
 }
 

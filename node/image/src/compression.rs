@@ -11,9 +11,9 @@ use liblzma::bufread::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
 
 /// The number of leading bytes needed to detect the format.
-const MAGIC: u64 = 5;
+const MAGIC_BYTES: u64 = 5;
 /// The memory limit of the xz decoder, in bytes. The strongest xz preset needs 65 MiB.
-const MEMORY: u64 = 256 << 20;
+const MAX_DECODER_MEMORY: u64 = 256 << 20;
 
 /// Returns a reader that decompresses a gzip (including multi-member), bzip2, xz or zstd stream.
 /// Other input is passed through.
@@ -24,12 +24,14 @@ pub fn open<'a>(source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut source = BufReader::with_capacity(128 << 10, source);
     // A pipe may return one byte at a time.
     let mut start = Vec::new();
-    source.by_ref().take(MAGIC).read_to_end(&mut start)?;
+    source.by_ref().take(MAGIC_BYTES).read_to_end(&mut start)?;
     let source = Cursor::new(start.clone()).chain(source);
     Ok(match start.as_slice() {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(source)),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => Box::new(zstd::Decoder::with_buffer(source)?),
-        [0xfd, b'7', b'z', b'X', b'Z', ..] => Box::new(XzDecoder::new_stream(source, Stream::new_stream_decoder(MEMORY, CONCATENATED)?)),
+        [0xfd, b'7', b'z', b'X', b'Z', ..] => {
+            Box::new(XzDecoder::new_stream(source, Stream::new_stream_decoder(MAX_DECODER_MEMORY, CONCATENATED)?))
+        }
         [b'B', b'Z', b'h', ..] => Box::new(MultiBzDecoder::new(source)),
         _ => Box::new(source),
     })
@@ -37,9 +39,9 @@ pub fn open<'a>(source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
 
 /// Returns the OCI media type suffix for the file's compression: `+gzip`, `+zstd` or an empty
 /// string.
-pub(crate) fn suffix(path: &Path) -> io::Result<&'static str> {
+pub(crate) fn media_type_suffix(path: &Path) -> io::Result<&'static str> {
     let mut start = Vec::new();
-    File::open(path)?.take(MAGIC).read_to_end(&mut start)?;
+    File::open(path)?.take(MAGIC_BYTES).read_to_end(&mut start)?;
     Ok(match start.as_slice() {
         [0x1f, 0x8b, ..] => "+gzip",
         [0x28, 0xb5, 0x2f, 0xfd, ..] => "+zstd",

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::ImageConfig;
-use crate::limits::{CONFIG_BYTES, LAYERS};
+use crate::limits::{MAX_CONFIG_BYTES, MAX_LAYERS};
 use crate::platform;
 
 /// The parts of a configuration file that the store uses.
@@ -20,13 +20,13 @@ pub(crate) struct ParsedConfig {
 }
 
 #[derive(Deserialize)]
-struct File {
+struct ConfigFile {
     #[serde(default)]
     architecture: String,
     #[serde(default)]
     os: String,
     created: Option<String>,
-    config: Option<Section>,
+    config: Option<ConfigSection>,
     rootfs: RootFs,
 }
 
@@ -38,7 +38,7 @@ struct RootFs {
 /// The `config` section. Docker writes `null` for unset fields.
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "PascalCase", default)]
-struct Section {
+struct ConfigSection {
     user: Option<String>,
     env: Option<Vec<String>>,
     entrypoint: Option<Vec<String>>,
@@ -54,30 +54,30 @@ struct Section {
 /// Parses a configuration, and rejects it if it is for another platform.
 pub(crate) fn parse(bytes: &[u8]) -> Result<ParsedConfig, ImageError> {
     let refuse = |reason: String| ImageError::Manifest { what: "configuration", reason };
-    if bytes.len() as u64 > CONFIG_BYTES {
-        return Err(refuse(format!("it is larger than {CONFIG_BYTES} bytes")));
+    if bytes.len() as u64 > MAX_CONFIG_BYTES {
+        return Err(refuse(format!("it is larger than {MAX_CONFIG_BYTES} bytes")));
     }
-    let file: File = serde_json::from_slice(bytes).map_err(|error| refuse(error.to_string()))?;
-    if !platform::runs_here(&file.os, &file.architecture) {
-        return Err(platform::refusal(format!("{}/{}", file.os, file.architecture)));
+    let file: ConfigFile = serde_json::from_slice(bytes).map_err(|error| refuse(error.to_string()))?;
+    if !platform::matches_host(&file.os, &file.architecture) {
+        return Err(platform::mismatch_error(format!("{}/{}", file.os, file.architecture)));
     }
     if file.rootfs.diff_ids.is_empty() {
         return Err(refuse("it has no layers, so there is nothing to run".to_owned()));
     }
-    if file.rootfs.diff_ids.len() > LAYERS {
-        return Err(refuse(format!("it has more than {LAYERS} layers")));
+    if file.rootfs.diff_ids.len() > MAX_LAYERS {
+        return Err(refuse(format!("it has more than {MAX_LAYERS} layers")));
     }
     let config = file.config.unwrap_or_default().into();
     Ok(ParsedConfig { created: file.created, config, diff_ids: file.rootfs.diff_ids })
 }
 
 /// Parses the section that describes how to run the image. An invalid section yields the defaults.
-pub(crate) fn section(settings: &serde_json::Value) -> ImageConfig {
-    Section::deserialize(settings).unwrap_or_default().into()
+pub(crate) fn parse_section(settings: &serde_json::Value) -> ImageConfig {
+    ConfigSection::deserialize(settings).unwrap_or_default().into()
 }
 
-impl From<Section> for ImageConfig {
-    fn from(section: Section) -> Self {
+impl From<ConfigSection> for ImageConfig {
+    fn from(section: ConfigSection) -> Self {
         let keys = |map: Option<BTreeMap<String, serde_json::Value>>| map.unwrap_or_default().into_keys().collect();
         Self {
             entrypoint: section.entrypoint.unwrap_or_default(),
@@ -119,7 +119,7 @@ mod tests {
     fn other_platforms_and_empty_images_are_refused() {
         assert!(matches!(parse(&text("windows", &[Digest::of(b"")])), Err(ImageError::Platform { .. })));
         assert!(matches!(parse(&text("linux", &[])), Err(ImageError::Manifest { .. })));
-        let many: Vec<_> = (0..=LAYERS).map(|n| Digest::of(&n.to_le_bytes())).collect();
+        let many: Vec<_> = (0..=MAX_LAYERS).map(|n| Digest::of(&n.to_le_bytes())).collect();
         assert!(matches!(parse(&text("linux", &many)), Err(ImageError::Manifest { .. })));
     }
 

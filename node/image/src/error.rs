@@ -82,7 +82,7 @@ pub enum ImageError {
     },
     /// The registry denied access.
     #[error("not authorized to {action} {reference}: {reason}")]
-    NotAuthorised {
+    NotAuthorized {
         /// `pull` or `push`.
         action: &'static str,
         /// The full image reference.
@@ -120,7 +120,7 @@ impl ImageError {
     }
 
     /// Returns whether the store's disk is full.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(crate) fn is_disk_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
     }
 }

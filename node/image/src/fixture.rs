@@ -36,7 +36,7 @@ impl Tar {
         self.raw(&header(name.as_bytes(), b'0', b"", content.len() as u64), content)
     }
 
-    pub(crate) fn folder(self, name: &str) -> Self {
+    pub(crate) fn directory(self, name: &str) -> Self {
         self.raw(&header(name.as_bytes(), b'5', b"", 0), b"")
     }
 
@@ -69,7 +69,7 @@ impl Tar {
         self
     }
 
-    pub(crate) fn done(mut self) -> Vec<u8> {
+    pub(crate) fn finish(mut self) -> Vec<u8> {
         self.0.extend([0; 1024]);
         self.0
     }
@@ -102,53 +102,53 @@ pub(crate) fn docker_archive(tag: &str, layers: &[Vec<u8>]) -> Vec<u8> {
         tar = tar.file(&name, layer);
         names.push(name);
     }
-    tar.file("manifest.json", json!([{"Config": config_name, "RepoTags": [tag], "Layers": names}]).to_string()).done()
+    tar.file("manifest.json", json!([{"Config": config_name, "RepoTags": [tag], "Layers": names}]).to_string()).finish()
 }
 
 /// An image's manifest and blobs, with compressed layers, as a registry or an OCI layout stores
 /// them.
-pub(crate) struct Pieces {
+pub(crate) struct ImageBlobs {
     pub(crate) manifest: Vec<u8>,
     /// The configuration and the layers.
     pub(crate) blobs: Vec<Vec<u8>>,
 }
 
-pub(crate) fn pointer(media_type: &str, bytes: &[u8]) -> Value {
+pub(crate) fn descriptor(media_type: &str, bytes: &[u8]) -> Value {
     json!({"mediaType": media_type, "digest": Digest::of(bytes), "size": bytes.len()})
 }
 
-pub(crate) fn pieces(layers: &[Vec<u8>]) -> Pieces {
+pub(crate) fn image_blobs(layers: &[Vec<u8>]) -> ImageBlobs {
     let config = config(layers).to_string().into_bytes();
     let packed: Vec<_> = layers.iter().map(|layer| gzip(layer)).collect();
-    let listed: Vec<_> = packed.iter().map(|layer| pointer("application/vnd.oci.image.layer.v1.tar+gzip", layer)).collect();
+    let listed: Vec<_> = packed.iter().map(|layer| descriptor("application/vnd.oci.image.layer.v1.tar+gzip", layer)).collect();
     let manifest = json!({
         "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": pointer("application/vnd.oci.image.config.v1+json", &config), "layers": listed,
+        "config": descriptor("application/vnd.oci.image.config.v1+json", &config), "layers": listed,
     });
-    Pieces { manifest: manifest.to_string().into(), blobs: [vec![config], packed].concat() }
+    ImageBlobs { manifest: manifest.to_string().into(), blobs: [vec![config], packed].concat() }
 }
 
 /// Creates an OCI layout of one image. `annotations` are set on its index entry.
-pub(crate) fn oci_archive(annotations: &Value, pieces: &Pieces) -> Vec<u8> {
-    let mut entry = pointer("application/vnd.oci.image.manifest.v1+json", &pieces.manifest);
+pub(crate) fn oci_archive(annotations: &Value, pieces: &ImageBlobs) -> Vec<u8> {
+    let mut entry = descriptor("application/vnd.oci.image.manifest.v1+json", &pieces.manifest);
     entry["annotations"] = annotations.clone();
     let index = json!({"schemaVersion": 2, "manifests": [entry]}).to_string();
     let mut tar = Tar::new().file("oci-layout", r#"{"imageLayoutVersion":"1.0.0"}"#).file("index.json", index);
     for blob in pieces.blobs.iter().chain([&pieces.manifest]) {
         tar = tar.file(&format!("blobs/sha256/{}", Digest::of(blob).hex()), blob);
     }
-    tar.done()
+    tar.finish()
 }
 
 /// Creates a small, valid layer.
 pub(crate) fn layer(text: &str) -> Vec<u8> {
-    Tar::new().folder("etc/").file("etc/motd", text).done()
+    Tar::new().directory("etc/").file("etc/motd", text).finish()
 }
 
 /// A file system of a few megabytes that is unmounted when dropped.
-pub(crate) struct Small(tempfile::TempDir);
+pub(crate) struct SmallDisk(tempfile::TempDir);
 
-impl Small {
+impl SmallDisk {
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         rustix::mount::mount("tmpfs", dir.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=4m").unwrap();
@@ -160,7 +160,7 @@ impl Small {
     }
 }
 
-impl Drop for Small {
+impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = rustix::mount::unmount(self.0.path(), rustix::mount::UnmountFlags::DETACH);
     }

@@ -10,7 +10,7 @@ use serde_json::Value;
 /// Docker omits unset fields or writes 0.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Section {
+struct HealthcheckSection {
     #[serde(default)]
     test: Option<Vec<String>>,
     /// In nanoseconds, like the other durations.
@@ -28,11 +28,11 @@ struct Section {
 
 /// Parses the health check. Returns `None` if it is invalid, because a mistake there should not
 /// prevent the image from running.
-pub(crate) fn read(section: &Value) -> Option<HealthSpec> {
-    let section = Section::deserialize(section).ok()?;
+pub(crate) fn parse(section: &Value) -> Option<HealthSpec> {
+    let section = HealthcheckSection::deserialize(section).ok()?;
     let time = |nanos: i64| u64::try_from(nanos).ok().filter(|nanos| *nanos > 0).map(Duration::from_nanos);
     Some(HealthSpec {
-        test: test(section.test.unwrap_or_default())?,
+        test: parse_test(section.test.unwrap_or_default())?,
         interval: time(section.interval),
         timeout: time(section.timeout),
         retries: u32::try_from(section.retries).ok().filter(|retries| *retries > 0),
@@ -41,7 +41,7 @@ pub(crate) fn read(section: &Value) -> Option<HealthSpec> {
     })
 }
 
-fn test(words: Vec<String>) -> Option<HealthTest> {
+fn parse_test(words: Vec<String>) -> Option<HealthTest> {
     let mut words = words.into_iter();
     let Some(kind) = words.next() else { return Some(HealthTest::Inherit) };
     match (kind.as_str(), words.collect::<Vec<_>>()) {
@@ -62,11 +62,11 @@ mod tests {
     fn dockers_forms_are_read() {
         let full = json!({"Test": ["CMD", "/probe", "-q"], "Interval": 2_000_000_000_i64, "Timeout": 500_000_000, "Retries": 4,
                           "StartPeriod": 1_000_000_000, "StartInterval": 0});
-        let read_full = read(&full).unwrap();
+        let read_full = parse(&full).unwrap();
         assert_eq!(read_full.test, HealthTest::Cmd(vec!["/probe".to_owned(), "-q".to_owned()]));
         assert_eq!((read_full.interval, read_full.timeout), (Some(Duration::from_secs(2)), Some(Duration::from_millis(500))));
         assert_eq!((read_full.retries, read_full.start_period, read_full.start_interval), (Some(4), Some(Duration::from_secs(1)), None));
-        let test = |value| read(&json!({ "Test": value })).map(|spec| spec.test);
+        let test = |value| parse(&json!({ "Test": value })).map(|spec| spec.test);
         assert_eq!(
             test(json!(["CMD-SHELL", "curl -f localhost || exit 1"])),
             Some(HealthTest::CmdShell("curl -f localhost || exit 1".into()))
@@ -82,15 +82,15 @@ mod tests {
         for section in
             [json!("x"), json!({"Test": ["CMD"]}), json!({"Test": ["WHAT", "x"]}), json!({"Test": "x"}), json!({"Interval": "5s"})]
         {
-            assert_eq!(read(&section), None, "{section}");
+            assert_eq!(parse(&section), None, "{section}");
         }
-        assert_eq!(read(&json!({"Interval": -1, "Retries": -3})), Some(HealthSpec::default()));
+        assert_eq!(parse(&json!({"Interval": -1, "Retries": -3})), Some(HealthSpec::default()));
     }
 
     proptest! {
         #[test]
         fn reading_never_panics(words: Vec<String>, nanos: i64, retries: i64) {
-            let _ = read(&json!({"Test": words, "Interval": nanos, "Timeout": nanos, "Retries": retries, "StartPeriod": nanos}));
+            let _ = parse(&json!({"Test": words, "Interval": nanos, "Timeout": nanos, "Retries": retries, "StartPeriod": nanos}));
         }
     }
 }

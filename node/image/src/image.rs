@@ -61,6 +61,6 @@ impl ImageConfig {
     /// Returns the image's health check, or `None` if it is missing or invalid.
     #[must_use]
     pub fn health(&self) -> Option<HealthSpec> {
-        crate::healthcheck::read(self.healthcheck.as_ref()?)
+        crate::healthcheck::parse(self.healthcheck.as_ref()?)
     }
 }

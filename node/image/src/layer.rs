@@ -18,16 +18,16 @@ use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
 
 use crate::digest::Digest;
-use crate::limits::LAYER_BYTES;
+use crate::limits::MAX_LAYER_BYTES;
 
 /// The name of the file capabilities attribute, on disk and in a tar.
-const RIGHTS: &str = "security.capability";
-const RIGHTS_IN_TAR: &str = "SCHILY.xattr.security.capability";
+const CAPABILITY_XATTR: &str = "security.capability";
+const CAPABILITY_PAX_KEY: &str = "SCHILY.xattr.security.capability";
 /// The file name prefix that marks a deleted file.
-const GONE: &str = ".wh.";
+const WHITEOUT_PREFIX: &str = ".wh.";
 
 /// The digest and sizes of a layer.
-pub(crate) struct Measure {
+pub(crate) struct LayerInfo {
     pub(crate) digest: Digest,
     /// The size of the tar in bytes.
     pub(crate) packed: u64,
@@ -39,20 +39,20 @@ pub(crate) struct Measure {
 
 /// Computes the digest and sizes of a layer on top of `below` (lowest first). Timestamps after
 /// `latest` are clamped to `latest`.
-pub(crate) fn measure(folder: &Path, below: &[PathBuf], latest: Option<i64>) -> io::Result<Measure> {
+pub(crate) fn measure(folder: &Path, below: &[PathBuf], latest: Option<i64>) -> io::Result<LayerInfo> {
     let (hasher, size, uses_lower) = walk(folder, below, latest, Hasher { hash: Sha256::new(), length: 0 })?;
-    Ok(Measure { digest: Digest::from_hash(hasher.hash), packed: hasher.length, size, uses_lower })
+    Ok(LayerInfo { digest: Digest::from_hash(hasher.hash), packed: hasher.length, size, uses_lower })
 }
 
 /// Writes the tar of a layer that has already been passed to [`measure`].
-pub(crate) fn pack(folder: &Path, below: &[PathBuf], into: impl Write) -> io::Result<()> {
+pub(crate) fn write_tar(folder: &Path, below: &[PathBuf], into: impl Write) -> io::Result<()> {
     walk(folder, below, None, into).map(drop)
 }
 
 fn walk<W: Write>(folder: &Path, below: &[PathBuf], latest: Option<i64>, into: W) -> io::Result<(W, u64, bool)> {
     let (tar, latest) = (Builder::new(into), latest.unwrap_or(i64::MAX));
-    let mut packer = Packer { folder, below, latest, tar, names: HashMap::new(), size: 0, uses_lower: false };
-    packer.folder(Path::new(""))?;
+    let mut packer = TarWriter { folder, below, latest, tar, names: HashMap::new(), size: 0, uses_lower: false };
+    packer.add_directory(Path::new(""))?;
     let (size, uses_lower) = (packer.size, packer.uses_lower);
     Ok((packer.tar.into_inner()?, size, uses_lower))
 }
@@ -74,7 +74,7 @@ impl Write for Hasher {
     }
 }
 
-struct Packer<'a, W: Write> {
+struct TarWriter<'a, W: Write> {
     folder: &'a Path,
     below: &'a [PathBuf],
     latest: i64,
@@ -85,15 +85,15 @@ struct Packer<'a, W: Write> {
     uses_lower: bool,
 }
 
-impl<W: Write> Packer<'_, W> {
-    fn folder(&mut self, path: &Path) -> io::Result<()> {
+impl<W: Write> TarWriter<'_, W> {
+    fn add_directory(&mut self, path: &Path) -> io::Result<()> {
         let whole = self.folder.join(path);
         let mut names = fs::read_dir(&whole)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<BTreeSet<OsString>>>()?;
         if is_opaque(&whole) {
             self.uses_lower = true;
-            let gone = below(self.below, path)?;
+            let gone = lower_names(self.below, path)?;
             for name in gone.difference(&names.clone()) {
-                names.insert([GONE.as_ref(), name.as_os_str()].concat_os());
+                names.insert([WHITEOUT_PREFIX.as_ref(), name.as_os_str()].concat_os());
             }
         }
         for name in names {
@@ -107,18 +107,18 @@ impl<W: Write> Packer<'_, W> {
         let what = match fs::symlink_metadata(&whole) {
             // This is a whiteout name that was generated for an opaque directory and does not exist
             // on disk.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.gone(path.to_owned()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.add_whiteout(path.to_owned()),
             what => what?,
         };
         let kind = what.file_type();
         if kind.is_char_device() && what.rdev() == 0 {
-            let name = [GONE.as_ref(), path.file_name().unwrap_or_default()].concat_os();
-            return self.gone(path.with_file_name(name));
+            let name = [WHITEOUT_PREFIX.as_ref(), path.file_name().unwrap_or_default()].concat_os();
+            return self.add_whiteout(path.with_file_name(name));
         }
         if kind.is_socket() {
             return Ok(());
         }
-        if what.nlink() > 1 && kind.is_file() && self.is_below(path, &what)? {
+        if what.nlink() > 1 && kind.is_file() && self.exists_in_lower(path, &what)? {
             // The file was only copied up to create a hard link, so remove it and keep the new
             // link. Its directory is already in the tar, so restore that directory's modification
             // time.
@@ -142,7 +142,7 @@ impl<W: Write> Packer<'_, W> {
         }
         if kind.is_dir() {
             self.put(header, &path.join(""), None, io::empty())?;
-            return self.folder(path);
+            return self.add_directory(path);
         }
         if kind.is_symlink() {
             return self.put(header, path, Some(&fs::read_link(&whole)?), io::empty());
@@ -151,15 +151,15 @@ impl<W: Write> Packer<'_, W> {
             return self.put(header, path, None, io::empty());
         }
         self.size += what.len();
-        if self.size > LAYER_BYTES {
-            return Err(io::Error::other(format!("its files exceed the layer size limit of {} GiB", LAYER_BYTES >> 30)));
+        if self.size > MAX_LAYER_BYTES {
+            return Err(io::Error::other(format!("its files exceed the layer size limit of {} GiB", MAX_LAYER_BYTES >> 30)));
         }
         header.set_size(what.len());
         self.put(header, path, None, File::open(&whole)?)
     }
 
     /// Returns whether the lower layers have an identical file at the same path.
-    fn is_below(&self, path: &Path, what: &Metadata) -> io::Result<bool> {
+    fn exists_in_lower(&self, path: &Path, what: &Metadata) -> io::Result<bool> {
         let Some(other) = self.below.iter().rev().map(|layer| layer.join(path)).find(|path| path.symlink_metadata().is_ok()) else {
             return Ok(false);
         };
@@ -168,7 +168,7 @@ impl<W: Write> Packer<'_, W> {
             && Digest::of(&fs::read(other)?) == Digest::of(&fs::read(self.folder.join(path))?))
     }
 
-    fn gone(&mut self, path: PathBuf) -> io::Result<()> {
+    fn add_whiteout(&mut self, path: PathBuf) -> io::Result<()> {
         let mut header = Header::new_ustar();
         header.set_entry_type(EntryType::Regular);
         header.set_mode(0);
@@ -183,10 +183,12 @@ impl<W: Write> Packer<'_, W> {
     fn put(&mut self, mut header: Header, path: &Path, link: Option<&Path>, content: impl io::Read) -> io::Result<()> {
         // Preserve file capabilities, which programs such as `ping` need.
         let (whole, mut rights) = (self.folder.join(path), [0_u8; 64]);
-        let rights =
-            lgetxattr(&whole, RIGHTS, &mut rights[..]).ok().filter(|_| header.entry_type().is_file()).map(|length| &rights[..length]);
+        let rights = lgetxattr(&whole, CAPABILITY_XATTR, &mut rights[..])
+            .ok()
+            .filter(|_| header.entry_type().is_file())
+            .map(|length| &rights[..length]);
         let mut more = Vec::new();
-        more.extend(rights.map(|rights| (RIGHTS_IN_TAR, rights)));
+        more.extend(rights.map(|rights| (CAPABILITY_PAX_KEY, rights)));
         if header.set_path(path).is_err() {
             more.push(("path", path.as_os_str().as_bytes()));
         }
@@ -237,7 +239,7 @@ fn is_opaque(folder: &Path) -> bool {
 }
 
 /// Returns the names that are visible in a directory when `layers` are stacked.
-fn below(layers: &[PathBuf], path: &Path) -> io::Result<BTreeSet<OsString>> {
+fn lower_names(layers: &[PathBuf], path: &Path) -> io::Result<BTreeSet<OsString>> {
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
     for layer in layers.iter().rev() {
         let folder = layer.join(path);

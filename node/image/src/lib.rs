@@ -10,27 +10,27 @@ mod archive;
 mod compression;
 mod config;
 mod digest;
+mod disk_usage;
 mod error;
 #[cfg(test)]
 mod fixture;
 mod healthcheck;
-mod holding;
 mod image;
 mod layer;
+mod limited_reader;
 mod limits;
 mod manifest;
 mod platform;
 mod pull;
 mod store;
-mod tape;
 mod unpack;
 
 pub use compression::open as uncompressed;
+pub use disk_usage::{DiskUsage, DiskUsageItem};
 pub use error::ImageError;
-pub use holding::{Holding, Holdings};
 pub use image::{Image, ImageConfig};
 pub use pull::{
-    BlobStream, Credentials, IDENTITY_TOKEN, Logins, Mirror, Outgoing, PullProgress, PushProgress, PushStage, Pushed, StoredLogin, Survey,
-    helper_credentials,
+    BlobStream, Credentials, IDENTITY_TOKEN, LoginProvider, Mirror, PullProgress, PushProgress, PushSource, PushStage, PushedContent,
+    ResolvedImage, StoredLogin, helper_credentials,
 };
-pub use store::{Built, Foundation, Heir, HistoryEntry, Hold, ImageStore, Layer, Part, Removed, StoreConfig};
+pub use store::{BaseImage, BuiltImage, HistoryEntry, ImageStore, Layer, LayerSink, Lease, LocalBlob, Removed, StoreConfig};

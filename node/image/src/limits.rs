@@ -1,36 +1,36 @@
 //! Resource limits for images. They are generous for real images but stop decompression bombs.
 
 /// The maximum size of a manifest or index. Registries have the same 4 MiB limit.
-pub(crate) const MANIFEST_BYTES: u64 = 4 << 20;
+pub(crate) const MAX_MANIFEST_BYTES: u64 = 4 << 20;
 /// The maximum size of an image configuration.
-pub(crate) const CONFIG_BYTES: u64 = 8 << 20;
+pub(crate) const MAX_CONFIG_BYTES: u64 = 8 << 20;
 /// The maximum number of layers in an image. overlayfs supports more, but Docker stops at 127.
-pub(crate) const LAYERS: usize = 127;
+pub(crate) const MAX_LAYERS: usize = 127;
 /// The maximum number of entries in a manifest list or index.
-pub(crate) const INDEX_ENTRIES: usize = 512;
+pub(crate) const MAX_INDEX_ENTRIES: usize = 512;
 /// The maximum number of indexes, including nested ones, that are read to find one image.
-pub(crate) const INDEXES: usize = 8;
+pub(crate) const MAX_INDEXES: usize = 8;
 /// The maximum number of platforms that are recorded for scheduling an image.
-pub(crate) const PLATFORMS: usize = 32;
+pub(crate) const MAX_PLATFORMS: usize = 32;
 /// The maximum number of files and links in an image archive.
-pub(crate) const ARCHIVE_ENTRIES: u64 = 8192;
+pub(crate) const MAX_ARCHIVE_ENTRIES: u64 = 8192;
 /// The maximum uncompressed size of an image archive.
-pub(crate) const ARCHIVE_BYTES: u64 = 64 << 30;
+pub(crate) const MAX_ARCHIVE_BYTES: u64 = 64 << 30;
 /// The maximum number of files, directories and links in a layer.
-pub(crate) const LAYER_ENTRIES: u64 = 2_000_000;
+pub(crate) const MAX_LAYER_ENTRIES: u64 = 2_000_000;
 /// The maximum uncompressed size of a layer.
-pub(crate) const LAYER_BYTES: u64 = 32 << 30;
+pub(crate) const MAX_LAYER_BYTES: u64 = 32 << 30;
 /// The number of bytes that a layer may always write per compressed byte. Beyond that, it may use
 /// up to half of the free disk space.
-pub(crate) const RATIO: u64 = 300;
+pub(crate) const MAX_COMPRESSION_RATIO: u64 = 300;
 /// The uncompressed size below which any compression ratio is accepted.
-pub(crate) const RATIO_FROM: u64 = 128 << 20;
+pub(crate) const RATIO_EXEMPT_BYTES: u64 = 128 << 20;
 /// The maximum size of the headers of one tar entry, including long names and extended attributes.
-pub(crate) const ENTRY_HEADERS: u64 = 1 << 20;
+pub(crate) const MAX_ENTRY_HEADER_BYTES: u64 = 1 << 20;
 /// The maximum length of a path in a layer. The kernel allows 4096 bytes including the terminating
 /// NUL.
-pub(crate) const PATH_BYTES: usize = 4000;
+pub(crate) const MAX_PATH_BYTES: usize = 4000;
 /// The maximum length of a path component, as on Linux file systems.
-pub(crate) const NAME_BYTES: usize = 255;
+pub(crate) const MAX_NAME_BYTES: usize = 255;
 /// The maximum number of links that are followed between members of an image archive.
-pub(crate) const ARCHIVE_LINKS: usize = 8;
+pub(crate) const MAX_ARCHIVE_LINKS: usize = 8;

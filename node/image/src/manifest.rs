@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::limits::{INDEX_ENTRIES, INDEXES, LAYERS, MANIFEST_BYTES, PLATFORMS};
+use crate::limits::{MAX_INDEX_ENTRIES, MAX_INDEXES, MAX_LAYERS, MAX_MANIFEST_BYTES, MAX_PLATFORMS};
 use crate::platform;
 
 /// The media types of an image manifest.
@@ -60,7 +60,7 @@ pub(crate) struct Platform {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Raw {
+struct RawDocument {
     schema_version: u32,
     media_type: Option<String>,
     config: Option<Descriptor>,
@@ -71,12 +71,12 @@ struct Raw {
 
 /// Parses a manifest or an index.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
-    if bytes.len() as u64 > MANIFEST_BYTES {
-        return Err(refuse(format!("it is larger than {MANIFEST_BYTES} bytes")));
+    if bytes.len() as u64 > MAX_MANIFEST_BYTES {
+        return Err(invalid_manifest(format!("it is larger than {MAX_MANIFEST_BYTES} bytes")));
     }
-    let raw: Raw = serde_json::from_slice(bytes).map_err(|error| refuse(error.to_string()))?;
+    let raw: RawDocument = serde_json::from_slice(bytes).map_err(|error| invalid_manifest(error.to_string()))?;
     if raw.schema_version != 2 || raw.fs_layers.is_some() {
-        return Err(refuse("only schema version 2 is supported; push the image again with a current tool"));
+        return Err(invalid_manifest("only schema version 2 is supported; push the image again with a current tool"));
     }
     let media_type = raw.media_type.unwrap_or_default();
     match (raw.config, raw.layers, raw.manifests) {
@@ -86,14 +86,14 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
         }
         (None, None, Some(manifests)) => {
             check_type(&media_type, &INDEX_TYPES)?;
-            if manifests.len() > INDEX_ENTRIES {
-                return Err(refuse(format!("it lists more than {INDEX_ENTRIES} images")));
+            if manifests.len() > MAX_INDEX_ENTRIES {
+                return Err(invalid_manifest(format!("it lists more than {MAX_INDEX_ENTRIES} images")));
             }
             Ok(Document::Index(manifests))
         }
-        (None, None, None) => Err(refuse("it has neither `layers` nor `manifests`")),
-        (_, _, Some(_)) => Err(refuse("it is ambiguous: it has `manifests` and also `config` or `layers`")),
-        (_, _, None) => Err(refuse("it needs both `config` and `layers`")),
+        (None, None, None) => Err(invalid_manifest("it has neither `layers` nor `manifests`")),
+        (_, _, Some(_)) => Err(invalid_manifest("it is ambiguous: it has `manifests` and also `config` or `layers`")),
+        (_, _, None) => Err(invalid_manifest("it needs both `config` and `layers`")),
     }
 }
 
@@ -101,25 +101,28 @@ fn check_type(found: &str, fitting: &[&str]) -> Result<(), ImageError> {
     if found.is_empty() || fitting.contains(&found) {
         return Ok(());
     }
-    Err(refuse(format!("its media type `{}` does not match its content", shown(found))))
+    Err(invalid_manifest(format!("its media type `{}` does not match its content", sanitize(found))))
 }
 
 fn manifest(config: Descriptor, layers: Vec<Descriptor>) -> Result<Manifest, ImageError> {
     if !config.media_type.is_empty() && !CONFIG_TYPES.contains(&config.media_type.as_str()) {
-        return Err(refuse(format!("it describes an artifact of type `{}`, not a container image", shown(&config.media_type))));
+        return Err(invalid_manifest(format!(
+            "it describes an artifact of type `{}`, not a container image",
+            sanitize(&config.media_type)
+        )));
     }
-    if layers.is_empty() || layers.len() > LAYERS {
-        return Err(refuse(format!("it has {} layers; it must have between 1 and {LAYERS}", layers.len())));
+    if layers.is_empty() || layers.len() > MAX_LAYERS {
+        return Err(invalid_manifest(format!("it has {} layers; it must have between 1 and {MAX_LAYERS}", layers.len())));
     }
     let foreign = |layer: &&Descriptor| !layer.urls.is_empty() || layer.media_type.contains("foreign");
     if let Some(layer) = layers.iter().find(foreign) {
-        return Err(refuse(format!("layer {} is a foreign layer stored on another host, which is not supported", layer.digest)));
+        return Err(invalid_manifest(format!("layer {} is a foreign layer stored on another host, which is not supported", layer.digest)));
     }
     Ok(Manifest { config, layers })
 }
 
 /// Returns the first index entry that matches this host's platform.
-pub(crate) fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError> {
+pub(crate) fn select_for_host(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError> {
     let fits = |entry: &&Descriptor| entry.platform.as_ref().is_some_and(|p| p.os == "linux" && p.architecture == platform::architecture());
     if let Some(found) = manifests.iter().find(fits) {
         return Ok(found);
@@ -130,32 +133,36 @@ pub(crate) fn choose(manifests: &[Descriptor]) -> Result<&Descriptor, ImageError
         return Ok(only);
     }
     let offered = manifests.iter().filter_map(|entry| entry.platform.as_ref());
-    let offered: Vec<_> = offered.take(16).map(|p| format!("{}/{}", shown(&p.os), shown(&p.architecture))).collect();
-    Err(platform::refusal(if offered.is_empty() { "an unspecified platform".to_owned() } else { offered.join(", ") }))
+    let offered: Vec<_> = offered.take(16).map(|p| format!("{}/{}", sanitize(&p.os), sanitize(&p.architecture))).collect();
+    Err(platform::mismatch_error(if offered.is_empty() { "an unspecified platform".to_owned() } else { offered.join(", ") }))
 }
 
 /// A search through an index and its nested indexes for the manifest that matches this host's
 /// platform.
 #[derive(Default)]
-pub(crate) struct Search {
+pub(crate) struct IndexSearch {
     /// A stack of nested indexes without a platform that have not been read yet.
     pending: Vec<Descriptor>,
     read: usize,
 }
 
-impl Search {
+impl IndexSearch {
     /// Takes the entries of the index that was just read and returns the descriptor to read next.
     pub(crate) fn next(&mut self, listed: &[Descriptor]) -> Result<Descriptor, ImageError> {
         self.read += 1;
-        if self.read > INDEXES {
-            return Err(ImageError::Manifest { what: "index", reason: format!("it nests more than {INDEXES} indexes") });
+        if self.read > MAX_INDEXES {
+            return Err(ImageError::Manifest { what: "index", reason: format!("it nests more than {MAX_INDEXES} indexes") });
         }
-        let next = choose(listed).cloned().or_else(|refusal| {
+        let next = select_for_host(listed).cloned().or_else(|refusal| {
             let nested = listed.iter().filter(|entry| entry.platform.is_none() && INDEX_TYPES.contains(&entry.media_type.as_str()));
             self.pending.extend(nested.rev().cloned());
             self.pending.pop().ok_or(refusal)
         })?;
-        if next.size > MANIFEST_BYTES { Err(refuse(format!("it is larger than {MANIFEST_BYTES} bytes"))) } else { Ok(next) }
+        if next.size > MAX_MANIFEST_BYTES {
+            Err(invalid_manifest(format!("it is larger than {MAX_MANIFEST_BYTES} bytes")))
+        } else {
+            Ok(next)
+        }
     }
 }
 
@@ -171,22 +178,26 @@ pub(crate) fn platforms(named: impl IntoIterator<Item = Option<Platform>>) -> Ve
             _ => return Vec::new(),
         }
     }
-    if found.len() > PLATFORMS { Vec::new() } else { found.into_iter().map(|(os, arch)| cluster_types::Platform { os, arch }).collect() }
+    if found.len() > MAX_PLATFORMS {
+        Vec::new()
+    } else {
+        found.into_iter().map(|(os, arch)| cluster_types::Platform { os, arch }).collect()
+    }
 }
 
 impl Platform {
     /// Returns whether images for this platform run on this host.
-    pub(crate) fn runs_here(&self) -> bool {
-        platform::runs_here(&self.os, &self.architecture)
+    pub(crate) fn matches_host(&self) -> bool {
+        platform::matches_host(&self.os, &self.architecture)
     }
 }
 
-fn refuse(reason: impl Into<String>) -> ImageError {
+fn invalid_manifest(reason: impl Into<String>) -> ImageError {
     ImageError::Manifest { what: "manifest", reason: reason.into() }
 }
 
 /// Truncates untrusted text and escapes its control characters.
-fn shown(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     text.chars().take(100).collect::<String>().escape_debug().to_string()
 }
 

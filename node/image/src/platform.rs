@@ -16,11 +16,11 @@ pub(crate) fn architecture() -> &'static str {
 
 /// Returns whether an image for this OS and architecture runs on this host. An empty string matches
 /// anything, because old images omit these fields.
-pub(crate) fn runs_here(os: &str, arch: &str) -> bool {
+pub(crate) fn matches_host(os: &str, arch: &str) -> bool {
     (os.is_empty() || os == "linux") && (arch.is_empty() || arch == architecture())
 }
 
 /// Returns the error for an image that only supports the platforms in `found`.
-pub(crate) fn refusal(found: impl Into<String>) -> ImageError {
+pub(crate) fn mismatch_error(found: impl Into<String>) -> ImageError {
     ImageError::Platform { found: found.into(), host: format!("linux/{}", architecture()) }
 }

@@ -4,17 +4,17 @@
 //! temporary directory, synced and renamed, and the index is written last. Anything that the index
 //! does not reference is deleted when the store is opened.
 
-mod admit;
+mod blobs;
 mod built;
 mod cache;
 mod disk;
-mod fresh;
-mod holdings;
+mod disk_usage;
+mod gc;
 mod index;
-mod outside;
-mod parts;
+mod ingest;
 mod reclaim;
-mod room;
+mod remote;
+mod unsynced;
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -28,17 +28,17 @@ use crate::archive;
 use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
-use crate::pull::{self, Clients, CompressedLayers, Logins, ManifestCache, Mirror, PullProgress, Pulls};
+use crate::pull::{self, Clients, CompressedLayers, LoginProvider, ManifestCache, Mirror, PullProgress, Pulls};
 
-pub(crate) use admit::Candidate;
-pub use built::{Built, Foundation, HistoryEntry};
-use cache::Cache;
+pub use blobs::{LayerSink, LocalBlob};
+pub use built::{BaseImage, BuiltImage, HistoryEntry};
+use cache::BuildCache;
 pub use cache::Layer;
 pub(crate) use disk::Disk;
-use fresh::Fresh;
 use index::Index;
-pub use parts::{Heir, Part};
+pub(crate) use ingest::Candidate;
 pub use reclaim::Removed;
+use unsynced::UnsyncedPaths;
 
 /// The configuration of an image store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,8 +90,8 @@ pub(crate) struct Inner {
     pub(crate) manifests: ManifestCache,
     pub(crate) compressed: CompressedLayers,
     pub(crate) pulls: Pulls,
-    heir: OnceLock<Heir>,
-    pub(crate) logins: OnceLock<Logins>,
+    heir: OnceLock<LayerSink>,
+    pub(crate) logins: OnceLock<LoginProvider>,
     /// The address of the cluster registry on this host.
     pub(crate) own_registry: OnceLock<String>,
     /// Held while layers are unpacked or deleted, so that these operations never see each other's
@@ -100,14 +100,14 @@ pub(crate) struct Inner {
     /// Held while the build cache file is written.
     saving: Mutex<()>,
     /// The paths that may not have been synced to disk yet.
-    fresh: Fresh,
+    fresh: UnsyncedPaths,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     index: Index,
-    cache: Cache,
+    cache: BuildCache,
     /// Reference counts of blobs that belong to a running import or pull and are not in the index
     /// yet.
     pins: BTreeMap<Digest, usize>,
@@ -117,7 +117,7 @@ struct State {
 
 /// A guard that marks an image as in use. The image cannot be removed until the lease is dropped.
 #[derive(Debug)]
-pub struct Hold {
+pub struct Lease {
     store: ImageStore,
     digest: Digest,
 }
@@ -141,7 +141,7 @@ impl ImageStore {
         let disk = Disk::open(dir)?;
         let index = index::load(&disk)?;
         let state = Mutex::new(State { index, ..State::default() });
-        let (building, saving, fresh) = (Mutex::new(()), Mutex::new(()), Fresh::default());
+        let (building, saving, fresh) = (Mutex::new(()), Mutex::new(()), UnsyncedPaths::default());
         let inner = Inner {
             disk,
             config,
@@ -196,16 +196,16 @@ impl ImageStore {
     ///
     /// # Errors
     /// See [`ImageStore::pull`].
-    pub async fn ensure(&self, reference: &str) -> Result<(Image, Hold), ImageError> {
-        if let Ok(found) = self.take(reference) {
+    pub async fn ensure(&self, reference: &str) -> Result<(Image, Lease), ImageError> {
+        if let Ok(found) = self.lease_image(reference) {
             return Ok(found);
         }
         let pulled = self.pull(&reference.parse()?, None, |_| {}).await?;
-        self.take(&pulled.digest)
+        self.lease_image(&pulled.digest)
     }
 
-    fn take(&self, reference: &str) -> Result<(Image, Hold), ImageError> {
-        let hold = self.hold(reference)?;
+    fn lease_image(&self, reference: &str) -> Result<(Image, Lease), ImageError> {
+        let hold = self.lease(reference)?;
         let state = self.inner.state();
         let image = state.index.image(state.index.find(hold.digest.as_str())?, &self.inner.disk);
         drop(state);
@@ -217,12 +217,12 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry lookup fails.
-    pub async fn look_up(&self, image: &ImageRef) -> Result<String, ImageError> {
+    pub async fn resolve_tag(&self, image: &ImageRef) -> Result<String, ImageError> {
         let imported =
             self.inner.state().index.find(&image.to_string()).ok().filter(|found| !found.fetched).map(|found| found.id.to_string());
         match imported {
             Some(id) => Ok(id),
-            None => pull::look_up(&self.inner, image).await,
+            None => pull::resolve_tag(&self.inner, image).await,
         }
     }
 
@@ -257,10 +257,10 @@ impl ImageStore {
     ///
     /// # Errors
     /// Returns [`ImageError::Missing`] or [`ImageError::Ambiguous`].
-    pub fn hold(&self, reference: &str) -> Result<Hold, ImageError> {
+    pub fn lease(&self, reference: &str) -> Result<Lease, ImageError> {
         let mut state = self.inner.state();
         let digest = state.index.find(reference)?.digest.clone();
-        Ok(self.inner.hold(&mut state, digest))
+        Ok(self.inner.lease(&mut state, digest))
     }
 
     /// Removes a name, and the image too if that was its last name. Given an ID or digest, removes
@@ -289,9 +289,9 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub async fn forget_steps(&self, stays: impl Fn(&str) -> bool + Send + 'static) -> Result<Removed, ImageError> {
+    pub async fn prune_build_cache(&self, stays: impl Fn(&str) -> bool + Send + 'static) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
-        blocking(move || reclaim::forget_steps(&inner, stays)).await
+        blocking(move || reclaim::prune_build_cache(&inner, stays)).await
     }
 
     /// Removes unused, untagged images and the build cache entries whose layers belong to no image.
@@ -309,9 +309,9 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub async fn make_room(&self) -> Result<Removed, ImageError> {
+    pub async fn free_space(&self) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
-        blocking(move || inner.make_room(0)).await
+        blocking(move || inner.free_space(0)).await
     }
 }
 
@@ -321,7 +321,7 @@ impl std::fmt::Debug for ImageStore {
     }
 }
 
-impl Drop for Hold {
+impl Drop for Lease {
     fn drop(&mut self) {
         self.store.inner.disk.touch(&self.digest);
         release(&mut self.store.inner.state().holds, &self.digest);
@@ -338,9 +338,9 @@ impl Inner {
     }
 
     /// Acquires a lease on an image that is in the index.
-    fn hold(self: &Arc<Self>, state: &mut State, digest: Digest) -> Hold {
+    fn lease(self: &Arc<Self>, state: &mut State, digest: Digest) -> Lease {
         *state.holds.entry(digest.clone()).or_default() += 1;
-        Hold { store: ImageStore { inner: Arc::clone(self) }, digest }
+        Lease { store: ImageStore { inner: Arc::clone(self) }, digest }
     }
 
     /// Creates an empty set of pins for blobs that are not part of an image yet.
@@ -365,14 +365,14 @@ impl Pins {
     /// Releases the pins after the images have been added. Blobs that are no longer needed (the
     /// compressed layers) are passed to the [`LayerSink`] and removed, unless another pull has
     /// pinned them.
-    pub(crate) fn settle(mut self) {
+    pub(crate) fn finish(mut self) {
         let mut state = self.inner.state();
         let needed = state.index.blobs();
         let mut left = Vec::new();
         for digest in std::mem::take(&mut self.digests) {
             release(&mut state.pins, &digest);
             if !needed.contains(&digest) && !state.pins.contains_key(&digest) {
-                left.extend(self.inner.disk.take_out(&digest).map(|file| (digest, file)));
+                left.extend(self.inner.disk.detach_blob(&digest).map(|file| (digest, file)));
             }
         }
         drop(state);

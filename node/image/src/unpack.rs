@@ -5,8 +5,8 @@
 //! only gets the devices in its own `/dev`. The store unpacks into a temporary directory, which
 //! only becomes visible once the layer is complete and its digest is verified.
 
+mod directories;
 mod entry;
-mod folders;
 mod header;
 mod jail;
 mod lower;
@@ -20,16 +20,16 @@ use std::path::{Path, PathBuf};
 
 use crate::compression;
 use crate::digest::Digest;
-use crate::limits::{LAYER_BYTES, LAYER_ENTRIES, RATIO, RATIO_FROM};
-use crate::tape::Tape;
-use entry::{Room, Unpacker};
+use crate::limited_reader::LimitedReader;
+use crate::limits::{MAX_COMPRESSION_RATIO, MAX_LAYER_BYTES, MAX_LAYER_ENTRIES, RATIO_EXEMPT_BYTES};
+use entry::{UnpackBudget, Unpacker};
 use pax::Extensions;
 
 /// An error from unpacking a layer.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum UnpackError {
     /// The layer is corrupt or malicious.
-    Hostile(String),
+    Invalid(String),
     /// A disk operation failed.
     Disk(String, io::Error),
 }
@@ -52,41 +52,41 @@ pub(crate) struct Unpacked {
 /// Unpacks the layer in `blob` into the empty directory `into`, on top of `lowers` (lowest first).
 /// The layer may copy up to `copies` bytes from `lowers`. `free` is the free disk space; a layer
 /// with a suspicious compression ratio may use half of it.
-pub(crate) fn unpack(blob: &Path, into: &Path, lowers: &[PathBuf], copies: u64, free: u64) -> Result<Unpacked, Refusal> {
-    let disk = |error| Refusal::Disk(format!("failed to open {}", blob.display()), error);
+pub(crate) fn unpack(blob: &Path, into: &Path, lowers: &[PathBuf], copies: u64, free: u64) -> Result<Unpacked, UnpackError> {
+    let disk = |error| UnpackError::Disk(format!("failed to open {}", blob.display()), error);
     let file = File::open(blob).map_err(disk)?;
     let packed = file.metadata().map_err(disk)?.len();
-    let stream = compression::open(file).map_err(broken)?;
-    let written = packed.saturating_mul(RATIO).max(RATIO_FROM).max(free / 2);
-    unpack_stream(Tape::new(stream, LAYER_BYTES), into, lowers, Room { apparent: LAYER_BYTES, written, copies })
+    let stream = compression::open(file).map_err(read_error)?;
+    let written = packed.saturating_mul(MAX_COMPRESSION_RATIO).max(RATIO_EXEMPT_BYTES).max(free / 2);
+    unpack_stream(LimitedReader::new(stream, MAX_LAYER_BYTES), into, lowers, UnpackBudget { apparent: MAX_LAYER_BYTES, written, copies })
 }
 
-fn unpack_stream<R: Read>(tape: Tape<R>, into: &Path, lowers: &[PathBuf], room: Room) -> Result<Unpacked, Refusal> {
+fn unpack_stream<R: Read>(tape: LimitedReader<R>, into: &Path, lowers: &[PathBuf], room: UnpackBudget) -> Result<Unpacked, UnpackError> {
     let mut unpacker = Unpacker::new(into, lowers, room)?;
-    let allowance = tape.allowance();
+    let allowance = tape.header_limit();
     let mut archive = tar::Archive::new(tape);
-    let mut entries = archive.entries().map_err(broken)?;
+    let mut entries = archive.entries().map_err(read_error)?;
     let mut count = 0;
     loop {
-        allowance.headers();
+        allowance.begin_headers();
         let Some(entry) = entries.next() else { break };
-        let headers = allowance.content();
+        let headers = allowance.begin_content();
         count += 1;
-        if count > LAYER_ENTRIES {
-            return Err(Refusal::Hostile(format!("it has more than {LAYER_ENTRIES} entries")));
+        if count > MAX_LAYER_ENTRIES {
+            return Err(UnpackError::Invalid(format!("it has more than {MAX_LAYER_ENTRIES} entries")));
         }
-        let mut entry = entry.map_err(broken)?;
+        let mut entry = entry.map_err(read_error)?;
         unpacker.add(&mut entry, &Extensions::parse(&headers)?)?;
-        io::copy(&mut entry, &mut io::sink()).map_err(broken)?;
+        io::copy(&mut entry, &mut io::sink()).map_err(read_error)?;
     }
     let done = unpacker.finish()?;
-    let diff_id = archive.into_inner().finish().map_err(broken)?;
+    let diff_id = archive.into_inner().finish().map_err(read_error)?;
     Ok(Unpacked { diff_id, size: done.size, copied: done.copied, uses_lower: done.uses_lower, skipped: done.skipped })
 }
 
 /// Returns the error for a stream that is truncated, corrupt or exceeds a limit.
-fn broken(error: io::Error) -> Refusal {
-    Refusal::Hostile(format!("it cannot be read: {error}"))
+fn read_error(error: io::Error) -> UnpackError {
+    UnpackError::Invalid(format!("it cannot be read: {error}"))
 }
 
 #[cfg(test)]

@@ -5,59 +5,59 @@ use std::path::Path;
 use std::process::Stdio;
 
 use cluster_api::{ApiError, Credentials, pb};
-use cluster_client::{Failure, answer};
+use cluster_client::{Failure, call_with_timeout};
 use cluster_host::config::DaemonConfig;
 use cluster_host::{DaemonError, machine};
 use cluster_membership::{IdentityStore, Keyring, preflight};
 use cluster_types::{NetworkPool, Protocol, REGISTRY_PORT, Scheme};
 use nix::sys::statvfs::statvfs;
 
-use crate::{Tell, service};
-use cluster_client::setup::{First, Line, PROGRAM, Part, Standing, Word};
+use crate::{Reporter, service};
+use cluster_client::setup::{BINARY_PATH, HostState, NewCluster, ReportLine, SetupRole, StepStatus};
 
 /// The minimum free space for images and logs.
-const FREE_DISK: u64 = 1 << 30;
+const MIN_FREE_DISK_BYTES: u64 = 1 << 30;
 /// The path whose file system is checked for free space.
-const DISK: &str = "/var/lib";
+const DISK_CHECK_PATH: &str = "/var/lib";
 
 /// Runs all checks.
-pub(crate) async fn check(part: &Part, tell: Tell<'_>) -> Result<Standing, Failure> {
-    let standing = standing(part).await?;
+pub(crate) async fn check(part: &SetupRole, tell: Reporter<'_>) -> Result<HostState, Failure> {
+    let standing = host_state(part).await?;
     if !standing.node.is_empty() {
-        tell(Line::new(Word::Ok, "cluster", "this host is already a member"));
+        tell(ReportLine::new(StepStatus::Ok, "cluster", "this host is already a member"));
         return Ok(standing);
     }
     let config = service::config()?;
     let mut found = Findings { tell, failures: Vec::new() };
-    found.note("program", own_program().await);
-    found.note("kernel", kernel().await);
-    found.note("disk", disk());
-    found.note("manager port", preflight::port(&config).await.map_err(refusal));
+    found.record("program", check_binary().await);
+    found.record("kernel", kernel().await);
+    found.record("disk", disk());
+    found.record("manager port", preflight::port(&config).await.map_err(to_failure));
     let commands = firewall(&config, part, tell).await;
     let network = network(&config, part, tell).await.map_err(|failure| commands.into_iter().fold(failure, Failure::fix));
-    found.failures.extend(network.err().inspect(|failure| tell(Line::new(Word::Fail, "network", failure.what.clone()))));
-    found.end().map(|()| standing)
+    found.failures.extend(network.err().inspect(|failure| tell(ReportLine::new(StepStatus::Fail, "network", failure.what.clone()))));
+    found.finish().map(|()| standing)
 }
 
 /// Reports check results and collects the failures.
 struct Findings<'a> {
-    tell: Tell<'a>,
+    tell: Reporter<'a>,
     failures: Vec<Failure>,
 }
 
 impl Findings<'_> {
-    fn note(&mut self, check: &str, result: Result<String, Failure>) {
+    fn record(&mut self, check: &str, result: Result<String, Failure>) {
         match result {
-            Ok(result) => (self.tell)(Line::new(Word::Ok, check, result)),
+            Ok(result) => (self.tell)(ReportLine::new(StepStatus::Ok, check, result)),
             Err(failure) => {
-                (self.tell)(Line::new(Word::Fail, check, failure.what.clone()));
+                (self.tell)(ReportLine::new(StepStatus::Fail, check, failure.what.clone()));
                 self.failures.push(failure);
             }
         }
     }
 
     /// Returns a single failure unchanged, or combines several into one with all their fixes.
-    fn end(mut self) -> Result<(), Failure> {
+    fn finish(mut self) -> Result<(), Failure> {
         let Some(first) = self.failures.pop() else { return Ok(()) };
         if self.failures.is_empty() {
             return Err(first);
@@ -74,15 +74,16 @@ impl Findings<'_> {
 /// Returns this host's membership in the requested cluster.
 ///
 /// Fails if the host belongs to another cluster.
-pub(crate) async fn standing(part: &Part) -> Result<Standing, Failure> {
+pub(crate) async fn host_state(part: &SetupRole) -> Result<HostState, Failure> {
     let hostname = machine::hostname();
-    let Some((cluster, node)) = membership().await? else { return Ok(Standing { hostname, ..Standing::default() }) };
-    let member = Standing { hostname, node, was_member: true, ..Standing::default() };
+    let Some((cluster, node)) = membership().await? else { return Ok(HostState { hostname, ..HostState::default() }) };
+    let member = HostState { hostname, node, was_member: true, ..HostState::default() };
     let found = match part {
-        Part::Further { cluster: wanted, .. } => (*wanted == cluster).then_some(member),
-        Part::First(wanted) => {
-            own_cluster().await.filter(|name| wanted.name.is_empty() || wanted.name == *name).map(|cluster| Standing { cluster, ..member })
-        }
+        SetupRole::Further { cluster: wanted, .. } => (*wanted == cluster).then_some(member),
+        SetupRole::First(wanted) => local_cluster_name()
+            .await
+            .filter(|name| wanted.name.is_empty() || wanted.name == *name)
+            .map(|cluster| HostState { cluster, ..member }),
     };
     found.ok_or_else(|| {
         let failure = Failure::new("E0103", "this host already belongs to another cluster");
@@ -91,17 +92,17 @@ pub(crate) async fn standing(part: &Part) -> Result<Standing, Failure> {
 }
 
 /// Returns the name of the cluster, if this host is one of its managers.
-async fn own_cluster() -> Option<String> {
+async fn local_cluster_name() -> Option<String> {
     let client = service::client().await.ok()?;
-    Some(answer(client.control().get_cluster(pb::GetClusterRequest {})).await.ok()?.name)
+    Some(call_with_timeout(client.control().get_cluster(pb::GetClusterRequest {})).await.ok()?.name)
 }
 
 /// Returns the cluster and node IDs, from the daemon or, if it is not running, from its data
 /// directory.
 async fn membership() -> Result<Option<(String, String)>, Failure> {
-    if service::process().await.is_some() {
+    if service::daemon_pid().await.is_some() {
         let client = service::client().await?;
-        let status = answer(client.local()?.status(pb::StatusRequest {})).await?;
+        let status = call_with_timeout(client.local()?.status(pb::StatusRequest {})).await?;
         return Ok(Some((status.cluster_id, status.node_id)).filter(|(_, node)| !node.is_empty()));
     }
     let directory = service::config()?.data_dir;
@@ -113,18 +114,18 @@ async fn membership() -> Result<Option<(String, String)>, Failure> {
 
 /// Checks that no daemon is running from another path, because setup does not replace such an
 /// installation.
-async fn own_program() -> Result<String, Failure> {
-    let Some(pid) = service::process().await else { return Ok(format!("will be installed as {PROGRAM}")) };
+async fn check_binary() -> Result<String, Failure> {
+    let Some(pid) = service::daemon_pid().await else { return Ok(format!("will be installed as {BINARY_PATH}")) };
     let runs = std::fs::read_link(format!("/proc/{pid}/exe"))?.display().to_string();
-    if runs.trim_end_matches(" (deleted)") == PROGRAM {
-        return Ok(format!("{PROGRAM} is already running and is not in a cluster"));
+    if runs.trim_end_matches(" (deleted)") == BINARY_PATH {
+        return Ok(format!("{BINARY_PATH} is already running and is not in a cluster"));
     }
     Err(Failure::new("E0208", format!("another daemon is already running, from {runs}")).fix(format!("stop it first: kill {pid}")))
 }
 
 async fn kernel() -> Result<String, Failure> {
     if lacks_nft() {
-        preflight::runtime().map_err(refusal)?;
+        preflight::runtime().map_err(to_failure)?;
         let missing = Failure::new("E0205", "`nft` is not installed, and apt-get is not available to install it");
         return if Path::new("/usr/bin/apt-get").exists() {
             Ok("nftables is missing: apt-get will install it".to_owned())
@@ -132,7 +133,7 @@ async fn kernel() -> Result<String, Failure> {
             Err(missing.fix("install the nftables package on the host"))
         };
     }
-    preflight::host().await.map_err(refusal)?;
+    preflight::host().await.map_err(to_failure)?;
     Ok("overlay, veth, vxlan and nftables".to_owned())
 }
 
@@ -149,16 +150,20 @@ pub(crate) fn lacks_nft() -> bool {
 }
 
 fn disk() -> Result<String, Failure> {
-    let disk = statvfs(DISK).map_err(|error| Failure::new("E0206", format!("{DISK}: {error}")))?;
+    let disk = statvfs(DISK_CHECK_PATH).map_err(|error| Failure::new("E0206", format!("{DISK_CHECK_PATH}: {error}")))?;
     let free = disk.blocks_available() * disk.fragment_size();
-    let words = format!("{:.1} GiB free in {DISK}", free as f64 / f64::from(1 << 30));
-    if free >= FREE_DISK { Ok(words) } else { Err(Failure::new("E0209", format!("only {words}")).fix("make at least 1 GiB available")) }
+    let words = format!("{:.1} GiB free in {DISK_CHECK_PATH}", free as f64 / f64::from(1 << 30));
+    if free >= MIN_FREE_DISK_BYTES {
+        Ok(words)
+    } else {
+        Err(Failure::new("E0209", format!("only {words}")).fix("make at least 1 GiB available"))
+    }
 }
 
 /// Reports the commands that open the cluster's ports, for each firewall that blocks ports by
 /// default. Returns them as fixes.
-async fn firewall(config: &DaemonConfig, part: &Part, tell: Tell<'_>) -> Vec<String> {
-    let (Part::First(First { data_port, .. }) | Part::Further { data_port, .. }) = part;
+async fn firewall(config: &DaemonConfig, part: &SetupRole, tell: Reporter<'_>) -> Vec<String> {
+    let (SetupRole::First(NewCluster { data_port, .. }) | SetupRole::Further { data_port, .. }) = part;
     let data_port = u16::try_from(*data_port).ok().filter(|port| *port != 0).unwrap_or(NetworkPool::for_new_cluster().data_port);
     let tcp = [config.listen.port(), REGISTRY_PORT, Scheme::Http.port(), Scheme::Https.port()].map(|port| (port, Protocol::Tcp));
     // The rules cannot be listed before nftables is installed. The daemon's own checks find a
@@ -168,24 +173,24 @@ async fn firewall(config: &DaemonConfig, part: &Part, tell: Tell<'_>) -> Vec<Str
         let save = if found.persistent { "" } else { ", then save the rules" };
         let fix =
             format!("{} is active; unless you have opened the cluster's ports, run: {}{save}", found.firewall, found.commands.join(" && "));
-        tell(Line::new(Word::Warn, "firewall", &fix));
+        tell(ReportLine::new(StepStatus::Warn, "firewall", &fix));
         fix
     };
     firewalls.into_iter().map(fix).collect()
 }
 
-async fn network(config: &DaemonConfig, part: &Part, tell: Tell<'_>) -> Result<(), Failure> {
+async fn network(config: &DaemonConfig, part: &SetupRole, tell: Reporter<'_>) -> Result<(), Failure> {
     let told = |told: pb::JoinResponse| tell(told.into());
     let checked = match part.clone() {
-        Part::First(first) => preflight::init(config, &first.into(), &told).await,
-        Part::Further { token, address, advertise, .. } => {
+        SetupRole::First(first) => preflight::init(config, &first.into(), &told).await,
+        SetupRole::Further { token, address, advertise, .. } => {
             preflight::join(config, &pb::JoinRequest { token, address, advertise_address: advertise }, &told).await
         }
     };
-    checked.map_err(refusal)
+    checked.map_err(to_failure)
 }
 
-fn refusal(error: DaemonError) -> Failure {
+fn to_failure(error: DaemonError) -> Failure {
     match error {
         DaemonError::Lacks { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix),
         error => ApiError::from(error).into(),

@@ -6,20 +6,20 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use cluster_api::pb;
-use cluster_client::{Failure, outcome};
+use cluster_client::{Failure, call_without_timeout};
 use cluster_host::socket::GROUP;
 use futures::StreamExt as _;
 use nix::unistd::Group;
 
-use crate::undo_log::{Begun, Change};
-use crate::{Tell, check, service};
-use cluster_client::setup::hex;
-use cluster_client::setup::{FRESH, Line, PROGRAM, Part, Standing, Word};
+use crate::undo_log::{Change, UndoLog};
+use crate::{Reporter, check, service};
+use cluster_client::setup::sha256_hex;
+use cluster_client::setup::{BINARY_PATH, HostState, ReportLine, STAGED_BINARY_PATH, SetupRole, StepStatus};
 
 /// The paths that the daemon creates.
-const MADE: [&str; 3] = ["/var/lib/cluster", "/run/cluster", service::LOG];
+const DAEMON_PATHS: [&str; 3] = ["/var/lib/cluster", "/run/cluster", service::LOG_PATH];
 /// The path at which the Debian package installs the unit.
-const PACKAGED: &str = "/lib/systemd/system/cluster.service";
+const PACKAGED_UNIT_PATH: &str = "/lib/systemd/system/cluster.service";
 
 /// The SHA-256 of the units that earlier releases wrote. `deploy/debian/postinst` has the same
 /// list.
@@ -29,29 +29,29 @@ const RELEASED_UNITS: [&str; 2] = [
 ];
 
 /// Installs the daemon and makes this host a node.
-pub(crate) async fn enter(part: Part, begun: &mut Begun, tell: Tell<'_>) -> Result<Standing, Failure> {
+pub(crate) async fn install_and_join(part: SetupRole, begun: &mut UndoLog, tell: Reporter<'_>) -> Result<HostState, Failure> {
     install_packages(begun, tell).await?;
     create_group(begun, tell).await;
     start(begun, tell).await?;
-    let standing = check::standing(&part).await?;
+    let standing = check::host_state(&part).await?;
     if !standing.node.is_empty() {
         return Ok(standing);
     }
-    begun.note(Change::Entered);
+    begun.record(Change::Joined);
     let client = service::client().await?;
     match part {
-        Part::First(first) => {
-            let made = outcome(client.local()?.init(pb::InitRequest::from(first))).await?;
+        SetupRole::First(first) => {
+            let made = call_without_timeout(client.local()?.init(pb::InitRequest::from(first))).await?;
             let pb::InitResponse { cluster_name: cluster, node_id: node, advertise_address: address, advertise_reason: reason, .. } = made;
-            Ok(Standing { node, cluster, address, reason, unlock_key: made.unlock_key, ..standing })
+            Ok(HostState { node, cluster, address, reason, unlock_key: made.unlock_key, ..standing })
         }
-        Part::Further { token, address, advertise, .. } => {
+        SetupRole::Further { token, address, advertise, .. } => {
             let request = pb::JoinRequest { token, address, advertise_address: advertise };
             let mut checks = client.local()?.join(request).await?.into_inner();
             while let Some(told) = checks.next().await {
                 let told = told?;
                 if !told.node_id.is_empty() {
-                    return Ok(Standing { node: told.node_id, ..standing });
+                    return Ok(HostState { node: told.node_id, ..standing });
                 }
             }
             Err(Failure::new("E0503", "the daemon closed the join request without a result"))
@@ -60,53 +60,55 @@ pub(crate) async fn enter(part: Part, begun: &mut Begun, tell: Tell<'_>) -> Resu
 }
 
 /// Installs the packages that `check` found missing.
-async fn install_packages(begun: &mut Begun, tell: Tell<'_>) -> Result<(), Failure> {
+async fn install_packages(begun: &mut UndoLog, tell: Reporter<'_>) -> Result<(), Failure> {
     let missing = check::missing_packages();
     if missing.is_empty() {
         return Ok(());
     }
     let fix = format!("install the packages on the host, then run the command again: apt-get install {}", missing.join(" "));
-    match install(&missing, begun).await {
-        Ok(new) => tell(Line::new(Word::Ok, "packages", format!("installed: {}", new.join(" ")))),
+    match apt_install(&missing, begun).await {
+        Ok(new) => tell(ReportLine::new(StepStatus::Ok, "packages", format!("installed: {}", new.join(" ")))),
         Err(failure) if check::lacks_nft() => return Err(failure.fix(fix)),
         // This is only a warning, because a host without internet access does not need public CA
         // certificates.
-        Err(failure) => tell(Line::new(Word::Warn, "packages", format!("{}: public registries need {}", failure.what, missing.join(" ")))),
+        Err(failure) => {
+            tell(ReportLine::new(StepStatus::Warn, "packages", format!("{}: public registries need {}", failure.what, missing.join(" "))))
+        }
     }
     Ok(())
 }
 
 /// Installs `packages` and returns those that are new, including dependencies.
-async fn install(packages: &[&str], begun: &mut Begun) -> Result<Vec<String>, Failure> {
+async fn apt_install(packages: &[&str], begun: &mut UndoLog) -> Result<Vec<String>, Failure> {
     let install =
         |flags: &[&'static str]| [&["install", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=300"], flags, packages].concat();
     service::run("apt-get", &["update", "--quiet"]).await?;
     let plan = service::run("apt-get", &install(&["--simulate"])).await?;
     let new = new_packages(&String::from_utf8_lossy(&plan.stdout));
-    begun.note(Change::Packages(new.clone()));
+    begun.record(Change::Packages(new.clone()));
     service::run("apt-get", &install(&["--yes", "--quiet"])).await.map(|_| new)
 }
 
 /// Creates the group whose members may use the daemon's socket, as the package does.
-async fn create_group(begun: &mut Begun, tell: Tell<'_>) {
+async fn create_group(begun: &mut UndoLog, tell: Reporter<'_>) {
     if Group::from_name(GROUP).is_ok_and(|group| group.is_some()) {
         return;
     }
     match service::run("groupadd", &["--system", GROUP]).await {
         Ok(_) => {
-            begun.note(Change::Group);
-            tell(Line::new(Word::Ok, "group", format!("{GROUP}: members of this group can use the daemon")));
+            begun.record(Change::Group);
+            tell(ReportLine::new(StepStatus::Ok, "group", format!("{GROUP}: members of this group can use the daemon")));
         }
-        Err(failure) => tell(Line::new(Word::Warn, "group", format!("{}: only root can use the daemon", failure.what))),
+        Err(failure) => tell(ReportLine::new(StepStatus::Warn, "group", format!("{}: only root can use the daemon", failure.what))),
     }
 }
 
 /// Returns whether the unit must be written: the host has none, or has an unmodified one from an
 /// earlier release.
 fn needs_unit() -> bool {
-    match fs::read(service::UNIT) {
-        Ok(unit) => RELEASED_UNITS.contains(&hex(&unit).as_str()),
-        Err(_) => !Path::new(PACKAGED).exists(),
+    match fs::read(service::UNIT_PATH) {
+        Ok(unit) => RELEASED_UNITS.contains(&sha256_hex(&unit).as_str()),
+        Err(_) => !Path::new(PACKAGED_UNIT_PATH).exists(),
     }
 }
 
@@ -118,37 +120,37 @@ fn new_packages(plan: &str) -> Vec<String> {
 }
 
 /// Installs the binary and the unit, then starts or restarts the daemon.
-async fn start(begun: &mut Begun, tell: Tell<'_>) -> Result<(), Failure> {
-    let runs = service::process().await;
-    let is_new = Path::new(FRESH).exists();
+async fn start(begun: &mut UndoLog, tell: Reporter<'_>) -> Result<(), Failure> {
+    let runs = service::daemon_pid().await;
+    let is_new = Path::new(STAGED_BINARY_PATH).exists();
     if runs.is_some() && is_new {
-        begun.note(Change::Restarted);
+        begun.record(Change::Restarted);
     }
     if runs.is_none() {
         let is_empty = |path: &PathBuf| fs::read_dir(path).map_or(!path.exists(), |mut inside| inside.next().is_none());
-        MADE.into_iter().map(PathBuf::from).filter(is_empty).for_each(|path| begun.note(Change::Made(path)));
+        DAEMON_PATHS.into_iter().map(PathBuf::from).filter(is_empty).for_each(|path| begun.record(Change::Created(path)));
     }
     if is_new {
-        begun.place(Path::new(FRESH), Path::new(PROGRAM))?;
-        tell(Line::new(Word::Ok, "program", PROGRAM));
+        begun.install_file(Path::new(STAGED_BINARY_PATH), Path::new(BINARY_PATH))?;
+        tell(ReportLine::new(StepStatus::Ok, "program", BINARY_PATH));
     }
-    let units = Path::new(service::UNIT);
+    let units = Path::new(service::UNIT_PATH);
     if service::has_systemd() && needs_unit() {
         let fresh = units.with_extension("new");
         fs::write(&fresh, service::UNIT_TEXT)?;
         fs::set_permissions(&fresh, Permissions::from_mode(0o644))?;
-        begun.place(&fresh, units)?;
-        tell(Line::new(Word::Ok, "unit", service::UNIT));
+        begun.install_file(&fresh, units)?;
+        tell(ReportLine::new(StepStatus::Ok, "unit", service::UNIT_PATH));
     }
     let how = match (runs, is_new) {
         (Some(_), false) => return Ok(()),
         (Some(_), true) => service::restart().await?,
         (None, _) => {
-            begun.note(Change::Started);
+            begun.record(Change::Started);
             service::start().await?
         }
     };
-    tell(Line::new(Word::Ok, "daemon", how));
+    tell(ReportLine::new(StepStatus::Ok, "daemon", how));
     Ok(())
 }
 

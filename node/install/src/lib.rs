@@ -6,18 +6,18 @@
 mod check;
 mod install;
 mod remote;
-mod removal;
 mod service;
 mod startup;
-mod supervisor;
 mod undo_log;
+mod uninstall;
+mod upgrade_supervisor;
 
-use cluster_client::setup::Line;
+use cluster_client::setup::ReportLine;
 
 pub use remote::serve;
-pub use removal::{halt, remove as uninstall};
 pub use service::stop_containers;
-pub use supervisor::Successor;
+pub use uninstall::{halt, remove as uninstall};
+pub use upgrade_supervisor::UpgradeSupervisor;
 
 /// Receives the result of each check and step.
-pub type Tell<'a> = &'a (dyn Fn(Line) + Send + Sync);
+pub type Reporter<'a> = &'a (dyn Fn(ReportLine) + Send + Sync);

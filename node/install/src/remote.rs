@@ -7,9 +7,9 @@ use cluster_client::Failure;
 use cluster_host::address;
 use tokio::io::{AsyncBufReadExt as _, BufReader, stdin};
 
-use crate::undo_log::Begun;
-use crate::{Tell, check, install, removal, service};
-use cluster_client::setup::{Ask, Part, Refusal, Standing, Told, Via};
+use crate::undo_log::UndoLog;
+use crate::{Reporter, check, install, service, uninstall};
+use cluster_client::setup::{HostState, RemoteFailure, SetupRequest, SetupResponse, SetupRole, SshOrigin};
 
 /// Until the caller is gone.
 ///
@@ -19,45 +19,45 @@ use cluster_client::setup::{Ask, Part, Refusal, Standing, Told, Via};
 /// A change could not be rolled back.
 pub async fn serve(describe: fn(&Failure) -> (String, Vec<String>)) -> Result<(), Failure> {
     let mut asks = BufReader::new(stdin()).lines();
-    let mut begun = Begun::default();
-    let line = |line| say(&Told::Line(line));
+    let mut begun = UndoLog::default();
+    let line = |line| send(&SetupResponse::Line(line));
     while let Ok(Some(ask)) = asks.next_line().await {
         let answer = match serde_json::from_str(&ask) {
-            Ok(ask) => answer(ask, &mut begun, &line).await,
+            Ok(ask) => handle_request(ask, &mut begun, &line).await,
             Err(error) => Err(Failure::usage(format!("invalid request: {error}"))),
         };
-        say(&answer.map_or_else(|failure| Told::Failed(refusal(describe(&failure), failure)), Told::Done));
+        send(&answer.map_or_else(|failure| SetupResponse::Failed(refusal(describe(&failure), failure)), SetupResponse::Done));
     }
     begun.undo().await
 }
 
-fn refusal((what, causes): (String, Vec<String>), failure: Failure) -> Refusal {
-    Refusal { code: failure.code.unwrap_or_default().into(), what, causes, fixes: failure.fixes, note: failure.note }
+fn refusal((what, causes): (String, Vec<String>), failure: Failure) -> RemoteFailure {
+    RemoteFailure { code: failure.code.unwrap_or_default().into(), what, causes, fixes: failure.fixes, note: failure.note }
 }
 
-async fn answer(ask: Ask, begun: &mut Begun, tell: Tell<'_>) -> Result<Standing, Failure> {
+async fn handle_request(ask: SetupRequest, begun: &mut UndoLog, tell: Reporter<'_>) -> Result<HostState, Failure> {
     match ask {
-        Ask::Check(part, via) => check::check(&addressed(part, &via)?.0, tell).await,
-        Ask::Enter(part, via) => {
-            let (part, is_from_ssh) = addressed(part, &via)?;
-            let standing = install::enter(part, begun, tell).await?;
-            Ok(if is_from_ssh { Standing { reason: "the address that ssh connected to".to_owned(), ..standing } } else { standing })
+        SetupRequest::Check(part, via) => check::check(&apply_ssh_address(part, &via)?.0, tell).await,
+        SetupRequest::Enter(part, via) => {
+            let (part, is_from_ssh) = apply_ssh_address(part, &via)?;
+            let standing = install::install_and_join(part, begun, tell).await?;
+            Ok(if is_from_ssh { HostState { reason: "the address that ssh connected to".to_owned(), ..standing } } else { standing })
         }
-        Ask::Undo => begun.undo().await.map(|()| Standing::default()),
-        Ask::Keep => {
-            begun.keep();
-            Ok(Standing::default())
+        SetupRequest::Undo => begun.undo().await.map(|()| HostState::default()),
+        SetupRequest::Keep => {
+            begun.commit();
+            Ok(HostState::default())
         }
-        Ask::Remove { force } => removal::remove(force, tell).await.map(|()| Standing::default()),
+        SetupRequest::Remove { force } => uninstall::remove(force, tell).await.map(|()| HostState::default()),
     }
 }
 
 /// Advertises the address that ssh connected to, unless the user or the host's configuration sets
 /// another. Also returns whether that address was used.
-fn addressed(mut part: Part, via: &Via) -> Result<(Part, bool), Failure> {
+fn apply_ssh_address(mut part: SetupRole, via: &SshOrigin) -> Result<(SetupRole, bool), Failure> {
     let (advertise, manager) = match &mut part {
-        Part::First(first) => (&mut first.advertise, None),
-        Part::Further { advertise, address, .. } => (advertise, Some(address.as_str())),
+        SetupRole::First(first) => (&mut first.advertise, None),
+        SetupRole::Further { advertise, address, .. } => (advertise, Some(address.as_str())),
     };
     let is_open = advertise.is_empty() && service::config()?.advertise.is_none();
     let default = is_open.then(|| address::from_ssh(&via.host, via.is_default_port, manager)).flatten();
@@ -67,7 +67,7 @@ fn addressed(mut part: Part, via: &Via) -> Result<(Part, bool), Failure> {
     Ok((part, default.is_some()))
 }
 
-fn say(told: &Told) {
+fn send(told: &SetupResponse) {
     if let Ok(line) = serde_json::to_string(told) {
         // A disconnected client is detected when stdin closes.
         let _ = writeln!(std::io::stdout(), "{line}");

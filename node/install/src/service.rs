@@ -13,18 +13,18 @@ use tokio::net::UnixStream;
 use tokio::process::Command;
 use tokio::time::sleep;
 
-use cluster_client::setup::PROGRAM;
+use cluster_client::setup::BINARY_PATH;
 
 /// The path of the unit, in systemd's directory for locally installed units.
-pub(crate) const UNIT: &str = "/etc/systemd/system/cluster.service";
+pub(crate) const UNIT_PATH: &str = "/etc/systemd/system/cluster.service";
 /// The content of the unit.
 pub(crate) const UNIT_TEXT: &str = include_str!("../../../deploy/cluster.service");
 /// The daemon's log file on hosts without systemd.
-pub(crate) const LOG: &str = "/var/log/cluster.log";
+pub(crate) const LOG_PATH: &str = "/var/log/cluster.log";
 /// How long the daemon may take to start or stop.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const START_STOP_TIMEOUT: Duration = Duration::from_secs(300);
 /// The interval between checks while waiting for the daemon.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Loads the local daemon's configuration.
 pub(crate) fn config() -> Result<DaemonConfig, Failure> {
@@ -48,7 +48,7 @@ pub(crate) fn has_systemd() -> bool {
 }
 
 /// Returns the PID of the process that listens on the daemon's socket.
-pub(crate) async fn process() -> Option<i32> {
+pub(crate) async fn daemon_pid() -> Option<i32> {
     let socket = config().ok()?.socket;
     UnixStream::connect(socket).await.ok()?.peer_cred().ok()?.pid()
 }
@@ -65,13 +65,13 @@ pub(crate) async fn restart() -> Result<String, Failure> {
         run("systemctl", &["restart", "cluster"]).await?;
         return Ok("restarted; containers were not affected".to_owned());
     }
-    let words = process().await.map(words_of).filter(|words| !words.is_empty()).unwrap_or_else(|| vec!["daemon".to_owned()]);
+    let words = daemon_pid().await.map(process_args).filter(|words| !words.is_empty()).unwrap_or_else(|| vec!["daemon".to_owned()]);
     stop().await?;
     start_with(&words).await
 }
 
 /// Returns a process's arguments, without the program name.
-pub(crate) fn words_of(pid: i32) -> Vec<String> {
+pub(crate) fn process_args(pid: i32) -> Vec<String> {
     let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     line.split_terminator('\0').skip(1).map(ToOwned::to_owned).collect()
 }
@@ -81,20 +81,24 @@ async fn start_with(words: &[String]) -> Result<String, Failure> {
         run("systemctl", &["daemon-reload"]).await?;
         return match run("systemctl", &["enable", "--now", "--quiet", "cluster"]).await {
             Ok(_) => Ok("running; systemd starts it at boot".to_owned()),
-            Err(failure) => Err(explained(failure).await),
+            Err(failure) => Err(with_journal(failure).await),
         };
     }
-    let log = std::fs::OpenOptions::new().create(true).append(true).open(LOG)?;
+    let log = std::fs::OpenOptions::new().create(true).append(true).open(LOG_PATH)?;
     // Start the daemon in its own session, so that it outlives this process.
-    let mut daemon = Command::new("setsid").arg(PROGRAM).args(words).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+    let mut daemon =
+        Command::new("setsid").arg(BINARY_PATH).args(words).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
     let begun = Instant::now();
-    while process().await.is_none() {
-        if daemon.try_wait()?.is_some() || begun.elapsed() > TIMEOUT {
-            return Err(last_words(Failure::new("E0204", "the daemon failed to start"), &std::fs::read_to_string(LOG).unwrap_or_default()));
+    while daemon_pid().await.is_none() {
+        if daemon.try_wait()?.is_some() || begun.elapsed() > START_STOP_TIMEOUT {
+            return Err(with_log_tail(
+                Failure::new("E0204", "the daemon failed to start"),
+                &std::fs::read_to_string(LOG_PATH).unwrap_or_default(),
+            ));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
-    Ok(format!("running, and logging to {LOG}. It will not start at boot, because this host has no systemd"))
+    Ok(format!("running, and logging to {LOG_PATH}. It will not start at boot, because this host has no systemd"))
 }
 
 /// Stops the daemon. Its containers keep running.
@@ -102,16 +106,16 @@ pub(crate) async fn stop() -> Result<(), Failure> {
     if has_systemd() && run("systemctl", &["cat", "cluster"]).await.is_ok() {
         run("systemctl", &["stop", "cluster"]).await?;
     }
-    let Some(pid) = process().await else { return Ok(()) };
+    let Some(pid) = daemon_pid().await else { return Ok(()) };
     // It is not an error if the process has already exited.
     let _ = kill(Pid::from_raw(pid), Signal::SIGTERM);
     let begun = Instant::now();
     while is_alive(pid) {
-        if begun.elapsed() > TIMEOUT {
+        if begun.elapsed() > START_STOP_TIMEOUT {
             return Err(Failure::new("E0204", format!("timed out waiting for the daemon (PID {pid}) to stop"))
                 .fix(format!("kill it: kill -9 {pid}")));
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -146,18 +150,18 @@ pub(crate) async fn run(program: &str, words: &[&str]) -> Result<Output, Failure
     if output.status.success() {
         return Ok(output);
     }
-    Err(last_words(Failure::new("E0206", format!("`{line}` failed")), &String::from_utf8_lossy(&output.stderr)))
+    Err(with_log_tail(Failure::new("E0206", format!("`{line}` failed")), &String::from_utf8_lossy(&output.stderr)))
 }
 
 /// Replaces `failure` with one that quotes the daemon's last journal entries, if they are
 /// available.
-async fn explained(failure: Failure) -> Failure {
+async fn with_journal(failure: Failure) -> Failure {
     let Ok(said) = run("journalctl", &["--unit", "cluster", "--lines", "8", "--output", "cat", "--no-pager"]).await else { return failure };
-    last_words(Failure::new("E0204", "the daemon failed to start"), &String::from_utf8_lossy(&said.stdout))
+    with_log_tail(Failure::new("E0204", "the daemon failed to start"), &String::from_utf8_lossy(&said.stdout))
 }
 
 /// Adds the last lines of a log as causes.
-fn last_words(failure: Failure, log: &str) -> Failure {
+fn with_log_tail(failure: Failure, log: &str) -> Failure {
     let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
     lines[lines.len().saturating_sub(5)..].iter().fold(failure, |failure, line| failure.cause(line.trim()))
 }

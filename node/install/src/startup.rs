@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use cluster_client::setup::SLOW_START;
+use cluster_client::setup::MAX_STARTUP_TIME;
 
 /// How long a daemon may go without progress.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// The CPU time that counts as progress, in clock ticks of 10 ms. A daemon that hangs still uses a
 /// little for its timers.
 const PROGRESS_TICKS: u64 = 200;
@@ -31,7 +31,7 @@ impl Startup {
     }
 
     pub(crate) fn has_timed_out(&self, now: Duration) -> bool {
-        now >= SLOW_START.min(self.progressed + TIMEOUT)
+        now >= MAX_STARTUP_TIME.min(self.progressed + PROGRESS_TIMEOUT)
     }
 }
 
@@ -51,8 +51,8 @@ mod tests {
 
     #[test]
     fn only_real_work_extends_the_wait() {
-        assert_eq!(timeout(|second| 5_000 + second), Some(TIMEOUT));
-        assert_eq!(timeout(|second| second.min(100) * 10), Some(Duration::from_secs(100) + TIMEOUT));
-        assert_eq!(timeout(|second| second * 10), Some(SLOW_START));
+        assert_eq!(timeout(|second| 5_000 + second), Some(PROGRESS_TIMEOUT));
+        assert_eq!(timeout(|second| second.min(100) * 10), Some(Duration::from_secs(100) + PROGRESS_TIMEOUT));
+        assert_eq!(timeout(|second| second * 10), Some(MAX_STARTUP_TIME));
     }
 }

@@ -5,15 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use cluster_api::pb;
-use cluster_client::{Failure, answer};
+use cluster_client::{Failure, call_with_timeout};
 use cluster_host::socket::GROUP;
 
-use crate::{removal, service};
-use cluster_client::setup::FRESH;
+use crate::{service, uninstall};
+use cluster_client::setup::STAGED_BINARY_PATH;
 
 /// The changes made so far, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Begun(Vec<Change>);
+pub(crate) struct UndoLog(Vec<Change>);
 
 /// One change.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(crate) enum Change {
     /// A file was created, or replaced one that is kept as a backup next to it.
     File(PathBuf),
     /// A directory or file that the daemon creates did not exist before, or was empty.
-    Made(PathBuf),
+    Created(PathBuf),
     /// Debian packages were installed.
     Packages(Vec<String>),
     /// The socket's group was created.
@@ -32,32 +32,32 @@ pub(crate) enum Change {
     /// that a rollback restores the files first and then restarts.
     Restarted,
     /// The host created or joined a cluster.
-    Entered,
+    Joined,
 }
 
-impl Begun {
+impl UndoLog {
     /// Records a change that is about to be made.
-    pub(crate) fn note(&mut self, change: Change) {
+    pub(crate) fn record(&mut self, change: Change) {
         self.0.push(change);
     }
 
     /// Moves a file into place, keeping a backup of the previous one until [`UndoLog::commit`].
-    pub(crate) fn place(&mut self, from: &Path, to: &Path) -> std::io::Result<()> {
+    pub(crate) fn install_file(&mut self, from: &Path, to: &Path) -> std::io::Result<()> {
         if to.exists() {
             // A killed setup may have left a backup behind.
-            let _ = fs::remove_file(old(to));
-            fs::hard_link(to, old(to))?;
+            let _ = fs::remove_file(backup_path(to));
+            fs::hard_link(to, backup_path(to))?;
         }
-        self.note(Change::File(to.to_owned()));
+        self.record(Change::File(to.to_owned()));
         fs::rename(from, to)
     }
 
     /// Makes the changes permanent and deletes the backups.
-    pub(crate) fn keep(&mut self) {
+    pub(crate) fn commit(&mut self) {
         for change in self.0.drain(..) {
             if let Change::File(path) = change {
                 // A newly created file has no backup.
-                let _ = fs::remove_file(old(&path));
+                let _ = fs::remove_file(backup_path(&path));
             }
         }
     }
@@ -66,7 +66,7 @@ impl Begun {
     /// could not be reverted.
     pub(crate) async fn undo(&mut self) -> Result<(), Failure> {
         // The staged binary no longer exists if it was installed.
-        let _ = fs::remove_file(FRESH);
+        let _ = fs::remove_file(STAGED_BINARY_PATH);
         let mut left = Vec::new();
         while let Some(change) = self.0.pop() {
             if let Err(failure) = change.undo().await {
@@ -80,31 +80,31 @@ impl Begun {
 impl Change {
     async fn undo(&self) -> Result<(), Failure> {
         match self {
-            Self::File(path) if old(path).exists() => Ok(fs::rename(old(path), path)?),
+            Self::File(path) if backup_path(path).exists() => Ok(fs::rename(backup_path(path), path)?),
             Self::File(path) => Ok(fs::remove_file(path)?),
-            Self::Made(path) if path.is_dir() => removal::clear_folder(path, "").map(drop),
-            Self::Made(path) => removal::remove_path(path),
+            Self::Created(path) if path.is_dir() => uninstall::clear_dir_except(path, "").map(drop),
+            Self::Created(path) => uninstall::remove_path(path),
             Self::Packages(names) => {
                 let words: Vec<&str> = ["purge", "--yes", "--quiet"].into_iter().chain(names.iter().map(String::as_str)).collect();
                 service::run("apt-get", &words).await.map(drop)
             }
             Self::Group => service::run("groupdel", &[GROUP]).await.map(drop),
-            Self::Started => removal::halt().await,
+            Self::Started => uninstall::halt().await,
             Self::Restarted => service::restart().await.map(drop),
-            Self::Entered => {
+            Self::Joined => {
                 let client = service::client().await?;
                 // The change is recorded before the join, which may have failed.
-                if answer(client.local()?.status(pb::StatusRequest {})).await?.node_id.is_empty() {
+                if call_with_timeout(client.local()?.status(pb::StatusRequest {})).await?.node_id.is_empty() {
                     return Ok(());
                 }
-                answer(client.local()?.leave(pb::LeaveRequest { force: true })).await.map(drop)
+                call_with_timeout(client.local()?.leave(pb::LeaveRequest { force: true })).await.map(drop)
             }
         }
     }
 }
 
 /// Returns the path at which a replaced file is kept.
-fn old(path: &Path) -> PathBuf {
+fn backup_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".old");
     name.into()

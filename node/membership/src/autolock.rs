@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use cluster_api::guard::{GuardLayer, Standing};
+use cluster_api::authz::{AuthzLayer, CallerStatus};
 use cluster_api::pb::lock_server::{Lock, LockServer};
 use cluster_api::status::code;
-use cluster_api::{ApiError, Identity, Kind, pb};
+use cluster_api::{ApiError, ApiErrorKind, Identity, pb};
 use cluster_types::UnlockKey;
 use cluster_types::token::InvalidToken;
 use tokio::net::UnixListener;
@@ -29,7 +29,7 @@ use cluster_host::socket;
 /// What every other call is told.
 fn locked() -> Status {
     let what = "this manager is locked: since its daemon was started, nobody has given it the cluster's unlock key (autolock)";
-    let error = ApiError::new(Kind::Precondition, code::LOCKED, what);
+    let error = ApiError::new(ApiErrorKind::Precondition, code::LOCKED, what);
     error.hint("cluster unlock     (another manager shows the key: cluster unlock-key). Containers run on").into()
 }
 
@@ -64,7 +64,7 @@ impl Door {
 impl Lock for Door {
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
         self.is_locked()?;
-        let wrong = |text: String| ApiError::new(Kind::Denied, code::LOCKED, text);
+        let wrong = |text: String| ApiError::new(ApiErrorKind::Denied, code::LOCKED, text);
         let key: UnlockKey = request.get_ref().key.parse().map_err(|error: InvalidToken| wrong(error.to_string()))?;
         self.keyring.unlock(key).map_err(|error| {
             wrong(error.to_string())
@@ -130,7 +130,7 @@ async fn wait(keyring: &Keyring, listener: UnixListener) -> Result<Freed, Daemon
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("locked: cluster unlock")]);
     let (door, mut heard) = Door::new(keyring.clone());
     let routes = Gate::closed(locked).routes(Routes::new(door));
-    let server = Server::builder().layer(GuardLayer::new(Arc::new(|_, _: Option<&Identity>| Standing::Removed))).add_routes(routes);
+    let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     let stop = CancellationToken::new();
     let serving = server.serve_with_incoming_shutdown(socket::connections(listener), stop.clone().cancelled_owned());
     let serving = AbortOnDropHandle::new(tokio::spawn(serving));

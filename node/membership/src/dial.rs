@@ -13,7 +13,7 @@ impl cluster_raft::Dial for ManagerDial {
         cluster_api::tls::connect(&address.to_string(), &self.0).unwrap_or_else(|error| {
             // Credentials that were accepted once can always be used; if not, nobody is reached, and the log says why.
             tracing::error!(%error, "this node's credentials cannot be used");
-            cluster_raft::PlainDial.dial(SocketAddr::from(([127, 0, 0, 1], 9)))
+            cluster_raft::PlaintextDial.dial(SocketAddr::from(([127, 0, 0, 1], 9)))
         })
     }
 }

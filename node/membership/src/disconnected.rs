@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_agent::{AgentStatus, Presence};
+use cluster_agent::{AgentStatus, SessionState};
 use cluster_network::HostNetwork;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -12,17 +12,17 @@ const GRACE: Duration = Duration::from_secs(3);
 
 /// Follows the agent until it ends.
 pub(crate) async fn follow(mut status: watch::Receiver<AgentStatus>, network: HostNetwork) {
-    let is_open = |status: &AgentStatus| matches!(status.presence, Presence::Open { .. });
+    let is_open = |status: &AgentStatus| matches!(status.presence, SessionState::Open { .. });
     loop {
         if status.wait_for(|status| !is_open(status)).await.is_err() {
             return;
         }
         if !matches!(timeout(GRACE, status.wait_for(is_open)).await, Ok(Ok(_))) {
-            network.set_alone(true);
+            network.set_disconnected(true);
             if status.wait_for(is_open).await.is_err() {
                 return;
             }
-            network.set_alone(false);
+            network.set_disconnected(false);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use cluster_raft::{Feed, Raft, Subscription};
+use cluster_raft::{Raft, StateUpdate, Subscription};
 use cluster_types::{Object, UnlockKey};
 
 use crate::identity_store::IdentityStore;
@@ -32,7 +32,7 @@ impl Sealed {
         let (_, mut changes) = raft.subscribe();
         loop {
             let turned = match wanted(&raft) {
-                Some(lock) => self.turn(lock, raft.renew_seals()).await,
+                Some(lock) => self.turn(lock, raft.reencrypt()).await,
                 None => Ok(()),
             };
             let again = async {
@@ -76,7 +76,7 @@ fn wanted(raft: &Raft) -> Option<Option<UnlockKey>> {
 
 /// Waits until the cluster itself has changed.
 async fn changed(changes: &mut Subscription) {
-    while let Some(Feed::Applied(applied)) = changes.next().await {
+    while let Some(StateUpdate::Applied(applied)) = changes.next().await {
         if applied.events.iter().any(|event| matches!(event.object, Object::Cluster(_))) {
             return;
         }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster_agent::{DataPath, Store, Successor};
+use cluster_agent::{DataPath, HostStore, Upgrader};
 use cluster_api::status::code;
-use cluster_api::{ApiError, Kind};
+use cluster_api::{ApiError, ApiErrorKind};
 use cluster_host::{DaemonConfig, DaemonError};
-use cluster_manager::Tags;
+use cluster_manager::TagResolver;
 use cluster_network::HostNetwork;
 use cluster_runtime::Runtime;
 use tonic::Status;
@@ -38,11 +38,11 @@ pub struct Engine {
     /// Applies network views.
     pub data_path: Arc<dyn DataPath>,
     /// Handles remote requests for images and disk usage.
-    pub store: Arc<dyn Store>,
+    pub store: Arc<dyn HostStore>,
     /// Installs the binary of an upgrade.
-    pub successor: Arc<dyn Successor>,
+    pub successor: Arc<dyn Upgrader>,
     /// Resolves image tags at external registries. The fake runtime has none.
-    pub tags: Option<Arc<dyn Tags>>,
+    pub tags: Option<Arc<dyn TagResolver>>,
     /// The port of this node's registry. The fake runtime has none.
     pub registry_port: Option<u16>,
 }
@@ -67,6 +67,6 @@ impl Host {
 
 /// What the socket answers for the managers' part while this node is none.
 fn no_manager() -> Status {
-    let error = ApiError::new(Kind::Precondition, code::NO_CLUSTER, "this node is not a manager");
+    let error = ApiError::new(ApiErrorKind::Precondition, code::NO_CLUSTER, "this node is not a manager");
     error.hint("ask a manager, with -H HOST:PORT or on its own host; `cluster init` makes a cluster, `cluster join` enters one").into()
 }

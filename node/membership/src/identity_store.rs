@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_host::files::replace;
-use cluster_raft::Seals;
-use cluster_raft::seal::SealError;
+use cluster_raft::KeySet;
+use cluster_raft::encryption::DecryptError;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ impl std::fmt::Debug for StoredIdentity {
 #[derive(Debug, Clone)]
 pub struct IdentityStore {
     path: PathBuf,
-    seals: Seals,
+    seals: KeySet,
     /// Held by who writes.
     writing: Arc<Mutex<()>>,
 }
@@ -75,13 +75,13 @@ impl IdentityStore {
         let Some(mut stored) = self.read()? else { return Ok(None) };
         if stored["key"].is_array() {
             let sealed: Vec<u8> = serde_json::from_value(stored["key"].take())?;
-            let opened = self.seals.open(PLACE, &sealed).map_err(|error| self.unreadable(error))?;
+            let opened = self.seals.decrypt(PLACE, &sealed).map_err(|error| self.unreadable(error))?;
             stored["key"] = String::from_utf8_lossy(&opened).into();
         }
         serde_json::from_value(stored).map(Some).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    fn unreadable(&self, error: SealError) -> io::Error {
+    fn unreadable(&self, error: DecryptError) -> io::Error {
         let why = if self.seals.newest().is_none() { "this manager is locked: cluster unlock".to_owned() } else { error.to_string() };
         io::Error::new(io::ErrorKind::PermissionDenied, format!("the node's key cannot be read: {why}"))
     }
@@ -129,7 +129,7 @@ impl IdentityStore {
     fn write(&self, identity: &StoredIdentity) -> io::Result<()> {
         let mut stored = serde_json::to_value(identity)?;
         if let Some(key) = self.seals.newest().filter(|_| identity.raft_id.is_some()) {
-            stored["key"] = json!(key.seal(PLACE, identity.key.as_bytes()));
+            stored["key"] = json!(key.encrypt(PLACE, identity.key.as_bytes()));
         }
         replace(&self.path, &serde_json::to_vec(&stored)?)
     }

@@ -1,9 +1,9 @@
 //! `cluster init`: this node becomes the first manager of a new cluster.
 
 use cluster_api::pb;
-use cluster_manager::{Birth, NewCluster, SystemClock, ca};
+use cluster_manager::{FirstNode, NewCluster, SystemClock, ca};
 use cluster_raft::Raft;
-use cluster_types::{NetworkPool, Role, Sealing, UnlockKey};
+use cluster_types::{EncryptionConfig, NetworkPool, Role, UnlockKey};
 
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
@@ -48,7 +48,7 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
     let port = Port::open(&host.config, &credentials).await?;
     let config = raft_config(host, &identity, &credentials, FIRST);
     let raft = Raft::bootstrap(config).await.map_err(DaemonError::host("starting Raft"))?;
-    new.found(&raft, &SystemClock::default()).await?;
+    new.initialize(&raft, &SystemClock::default()).await?;
     host.identities.save(&identity).map_err(DaemonError::host("keeping this node's identity"))?;
     let mut response = response(&raft, &advertise, &credentials.identity().node.to_string())?;
     response.unlock_key = unlock.map(|key| key.to_string()).unwrap_or_default();
@@ -62,15 +62,15 @@ fn make(
     (network, unlock): (NetworkPool, Option<UnlockKey>),
 ) -> Result<NewCluster, DaemonError> {
     let name = if name.is_empty() { generated_name() } else { name };
-    let birth = Birth {
+    let birth = FirstNode {
         name,
         description: machine::describe(address::underlay(advertise.address)),
         address: advertise.address,
         certificate_lifetime: host.config.certificate_life,
         network,
-        sealing: Some(Sealing { unlock }),
+        sealing: Some(EncryptionConfig { unlock }),
     };
-    NewCluster::make(birth, &SystemClock::default()).map_err(DaemonError::host("making the certificate authority"))
+    NewCluster::generate(birth, &SystemClock::default()).map_err(DaemonError::host("making the certificate authority"))
 }
 
 fn response(raft: &Raft, advertise: &Advertise, node: &str) -> Result<pb::InitResponse, DaemonError> {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::status::code;
-use cluster_api::{ApiError, Kind, identity, pb, tls};
+use cluster_api::{ApiError, ApiErrorKind, identity, pb, tls};
 use cluster_types::{JoinToken, Role};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -95,7 +95,7 @@ pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell
 
 fn token(request: &pb::JoinRequest) -> Result<JoinToken, DaemonError> {
     request.token.parse().map_err(|error: cluster_types::token::InvalidToken| {
-        DaemonError::Manager(ApiError::new(Kind::Invalid, code::TOKEN, error.to_string()))
+        DaemonError::Manager(ApiError::new(ApiErrorKind::Invalid, code::TOKEN, error.to_string()))
     })
 }
 
@@ -158,7 +158,7 @@ async fn root(channel: &Channel, address: &str) -> Result<pb::GetRootResponse, D
     for limit in RESPONSE_TIMEOUTS {
         reason = match tokio::time::timeout(limit, CaClient::new(channel.clone()).get_root(pb::GetRootRequest {})).await {
             Ok(Ok(root)) => return Ok(root.into_inner()),
-            Ok(Err(status)) => certificate_error(address, &status).map_or_else(|| Ok(cluster_api::status::cause(&status)), Err)?,
+            Ok(Err(status)) => certificate_error(address, &status).map_or_else(|| Ok(cluster_api::status::root_cause(&status)), Err)?,
             Err(_) => format!("no response within {} s", limit.as_secs()),
         };
     }
@@ -176,7 +176,7 @@ fn check_clock(manager_ms: u64, tell: Tell<'_>) -> Result<(), DaemonError> {
             here.as_secs(),
             manager_ms / 1000,
         );
-        return Err(DaemonError::Manager(ApiError::new(Kind::Precondition, code::CLOCK, reason)));
+        return Err(DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, reason)));
     }
     let warning = if apart > CLOCK_WARNING { "; certificates and logs will disagree, consider NTP" } else { "" };
     tell("clock", Checked::Passed(format!("{} ms apart{warning}", apart.as_millis())));
@@ -186,7 +186,7 @@ fn check_clock(manager_ms: u64, tell: Tell<'_>) -> Result<(), DaemonError> {
 /// Gets a certificate for a new key.
 async fn admit(entrance: Entrance, request: &pb::JoinRequest) -> Result<StoredIdentity, DaemonError> {
     let Entrance { channel, manager, advertise } = entrance;
-    let (key, csr_pem) = cluster_manager::ca::key_and_request().map_err(DaemonError::host("making this node's key"))?;
+    let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(DaemonError::host("making this node's key"))?;
     let issue = pb::IssueRequest {
         token: request.token.clone(),
         csr_pem,
@@ -219,30 +219,30 @@ fn role_word(role: Role) -> &'static str {
 
 fn unreachable(address: &str, reason: &str) -> DaemonError {
     let what = format!("the manager at {address} cannot be reached: {reason}");
-    let error = ApiError::new(Kind::Unavailable, code::MANAGER_UNREACHABLE, what);
+    let error = ApiError::new(ApiErrorKind::Unavailable, code::MANAGER_UNREACHABLE, what);
     DaemonError::Manager(error.hint("check the address and that its port is open from here; nothing was changed"))
 }
 
 fn unresponsive(address: &str, reason: &str) -> DaemonError {
     let what = format!("the port {address} is open, but no manager responds there: {reason}");
-    let error = ApiError::new(Kind::Unavailable, code::MANAGER_UNREACHABLE, what);
+    let error = ApiError::new(ApiErrorKind::Unavailable, code::MANAGER_UNREACHABLE, what);
     DaemonError::Manager(error.hint("check that it is a manager's port and that neither host is overloaded, then run the command again"))
 }
 
 fn foreign(address: &str) -> DaemonError {
     let what = format!("the manager at {address} belongs to another cluster than the token");
-    let error = ApiError::new(Kind::Denied, code::TOKEN, what);
+    let error = ApiError::new(ApiErrorKind::Denied, code::TOKEN, what);
     DaemonError::Manager(error.hint("`cluster join-token worker` on a manager of the cluster prints its token; nothing was changed"))
 }
 
 /// The error for a manager's certificate that is of another cluster or not valid at this host's time. TLS hides both below "transport error".
 fn certificate_error(address: &str, status: &Status) -> Option<DaemonError> {
-    let deepest = cluster_api::status::cause(status);
+    let deepest = cluster_api::status::root_cause(status);
     if deepest.contains("UnknownIssuer") {
         return Some(foreign(address));
     }
     ["NotValidYet", "Expired", "not valid yet", "expired"].iter().any(|word| deepest.contains(word)).then(|| {
         let what = format!("the certificate of {address} does not hold at this host's time: set the clocks, then join again ({deepest})");
-        DaemonError::Manager(ApiError::new(Kind::Precondition, code::CLOCK, what))
+        DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, what))
     })
 }

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use cluster_raft::{Key, Seals};
+use cluster_raft::{EncryptionKey, KeySet};
 use cluster_types::UnlockKey;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ const PLACE: &[u8] = b"keyring";
 #[derive(Clone)]
 pub struct Keyring {
     path: PathBuf,
-    seals: Seals,
+    seals: KeySet,
     state: Arc<Mutex<State>>,
 }
 
@@ -96,14 +96,14 @@ impl Keyring {
             Err(error) if error.kind() == io::ErrorKind::NotFound => State::Open(Ring::default()),
             Err(error) => return Err(error),
         };
-        let keyring = Self { path, seals: Seals::default(), state: Arc::new(Mutex::new(state)) };
+        let keyring = Self { path, seals: KeySet::default(), state: Arc::new(Mutex::new(state)) };
         keyring.show();
         Ok(keyring)
     }
 
     /// What seals and opens with its keys, as they are from now on.
     #[must_use]
-    pub fn seals(&self) -> &Seals {
+    pub fn seals(&self) -> &KeySet {
         &self.seals
     }
 
@@ -123,7 +123,7 @@ impl Keyring {
         if locked.locked_with != key.checksum() {
             return Err(WrongKey::Other { wanted: locked.locked_with.clone(), given: key.checksum() });
         }
-        let bytes = lock_of(key).open(PLACE, &locked.ring).ok_or(WrongKey::Damaged)?;
+        let bytes = lock_of(key).decrypt(PLACE, &locked.ring).ok_or(WrongKey::Damaged)?;
         let ring: Ring = serde_json::from_slice(&bytes).map_err(|_| WrongKey::Damaged)?;
         *state = State::Open(Ring { lock: Some(key), ..ring });
         drop(state);
@@ -191,7 +191,7 @@ impl Keyring {
     fn keep(&self, ring: Ring) -> io::Result<()> {
         let stored = match ring.lock {
             Some(key) => {
-                Stored::Locked(Locked { locked_with: key.checksum(), ring: lock_of(key).seal(PLACE, &serde_json::to_vec(&ring)?) })
+                Stored::Locked(Locked { locked_with: key.checksum(), ring: lock_of(key).encrypt(PLACE, &serde_json::to_vec(&ring)?) })
             }
             None => Stored::Open(ring.clone()),
         };
@@ -204,7 +204,7 @@ impl Keyring {
     /// Gives the keys to all who seal.
     fn show(&self) {
         let ring = self.ring().unwrap_or_default();
-        self.seals.replace(ring.keys.iter().map(|key| Key::new(key.number, &key.secret)), ring.settled);
+        self.seals.replace(ring.keys.iter().map(|key| EncryptionKey::new(key.number, &key.secret)), ring.settled);
     }
 }
 
@@ -214,8 +214,8 @@ impl DataKey {
     }
 }
 
-fn lock_of(key: UnlockKey) -> Key {
-    Key::new(0, &key.bits())
+fn lock_of(key: UnlockKey) -> EncryptionKey {
+    EncryptionKey::new(0, &key.bits())
 }
 
 #[cfg(test)]
@@ -234,7 +234,7 @@ mod tests {
         let keyring = Keyring::open(dir.path()).unwrap();
         assert!(keyring.seals().newest().is_none());
         keyring.begin(Some(key(1))).unwrap();
-        let sealed = keyring.seals().newest().unwrap().seal(b"", b"x");
+        let sealed = keyring.seals().newest().unwrap().encrypt(b"", b"x");
         assert_eq!(fs::metadata(&keyring.path).unwrap().permissions().mode() & 0o777, 0o600);
 
         let again = Keyring::open(dir.path()).unwrap();
@@ -242,7 +242,7 @@ mod tests {
         let wrong = again.unlock(key(2)).unwrap_err();
         assert_eq!(wrong, WrongKey::Other { wanted: key(1).checksum(), given: key(2).checksum() });
         again.unlock(key(1)).unwrap();
-        assert_eq!(again.seals().open(b"", &sealed), Ok(b"x".to_vec()));
+        assert_eq!(again.seals().decrypt(b"", &sealed), Ok(b"x".to_vec()));
         assert_eq!(again.unlock_key(), Some(key(1)));
     }
 

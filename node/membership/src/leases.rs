@@ -3,9 +3,9 @@
 use std::sync::{Arc, Weak};
 
 use cluster_api::pb::dispatcher_client::DispatcherClient;
-use cluster_api::{ApiError, Credentials, Kind, pb};
-use cluster_standalone::{Lender, Plain, PlainError};
-use cluster_types::{LentNames, NetworkId};
+use cluster_api::{ApiError, ApiErrorKind, Credentials, pb};
+use cluster_standalone::{BlockLeaseClient, StandaloneEngine, StandaloneError};
+use cluster_types::{LeasedNames, NetworkId};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
@@ -16,8 +16,8 @@ use crate::membership::Membership;
 struct Managers(Weak<Membership>);
 
 /// Serves the plain containers, if there can be any, until the result is dropped.
-pub fn start(membership: &Arc<Membership>, plain: Arc<Plain>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(plain.keep_loans(Arc::new(Managers(Arc::downgrade(membership))))))
+pub fn start(membership: &Arc<Membership>, plain: Arc<StandaloneEngine>) -> AbortOnDropHandle<()> {
+    AbortOnDropHandle::new(tokio::spawn(plain.maintain_leases(Arc::new(Managers(Arc::downgrade(membership))))))
 }
 
 impl Managers {
@@ -29,10 +29,11 @@ impl Managers {
     }
 }
 
-impl Lender for Managers {
-    fn borrow<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), PlainError>> {
+impl BlockLeaseClient for Managers {
+    fn acquire<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
-            let (managers, credentials) = self.now().await.ok_or_else(|| PlainError::Missing(format!("network {network} not found")))?;
+            let (managers, credentials) =
+                self.now().await.ok_or_else(|| StandaloneError::Missing(format!("network {network} not found")))?;
             let lent = managers::ask(&managers, &credentials, |channel| {
                 let request = pb::BorrowRequest { network: network.to_owned(), loan };
                 async move { DispatcherClient::new(channel).borrow(request).await }.boxed()
@@ -41,36 +42,36 @@ impl Lender for Managers {
         })
     }
 
-    fn give_back<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), PlainError>> {
+    fn release<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
             let Some((managers, credentials)) = self.now().await else { return Ok(()) };
             let taken = managers::ask(&managers, &credentials, |channel| {
                 let request = pb::GiveBackRequest { loans: loans.to_vec() };
                 async move { DispatcherClient::new(channel).give_back(request).await }.boxed()
             });
-            taken.await.map(drop).map_err(|error| PlainError::Failed(error.message))
+            taken.await.map(drop).map_err(|error| StandaloneError::Failed(error.message))
         })
     }
 
-    fn tell_names<'a>(&'a self, network: NetworkId, names: &'a LentNames) -> BoxFuture<'a, Result<(), PlainError>> {
+    fn publish_names<'a>(&'a self, network: NetworkId, names: &'a LeasedNames) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
             let Some((managers, credentials)) = self.now().await else { return Ok(()) };
             let told = managers::ask(&managers, &credentials, |channel| {
                 let request = pb::TellNamesRequest { network: network.to_string(), names: names.iter().map(Into::into).collect() };
                 async move { DispatcherClient::new(channel).tell_names(request).await }.boxed()
             });
-            told.await.map(drop).map_err(|error| PlainError::Failed(error.message))
+            told.await.map(drop).map_err(|error| StandaloneError::Failed(error.message))
         })
     }
 }
 
-fn refused(network: &str, error: ApiError) -> PlainError {
+fn refused(network: &str, error: ApiError) -> StandaloneError {
     let words = [error.message].into_iter().chain(error.hint).collect::<Vec<_>>().join(": ");
-    if error.kind == Kind::NotFound {
-        PlainError::Missing(words)
-    } else if error.kind == Kind::Precondition {
-        PlainError::Forbidden(words)
+    if error.kind == ApiErrorKind::NotFound {
+        StandaloneError::Missing(words)
+    } else if error.kind == ApiErrorKind::Precondition {
+        StandaloneError::Forbidden(words)
     } else {
-        PlainError::Failed(format!("Could not attach to network {network}, which is none of this host's own: {words}"))
+        StandaloneError::Failed(format!("Could not attach to network {network}, which is none of this host's own: {words}"))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Delivery, Version};
+use cluster_types::{SyncUpdate, Version};
 
 use crate::host::Host;
 use crate::managers;
@@ -49,7 +49,7 @@ pub async fn remove_containers(runtime: &dyn Runtime) {
 
 /// A node of no cluster has an empty view: no overlay, no published ports, no routes to other nodes, no router.
 pub async fn close_ways(data_path: &dyn DataPath) {
-    data_path.certify(&Delivery { full: true, ..Delivery::default() });
+    data_path.update_certificates(&SyncUpdate { full: true, ..SyncUpdate::default() });
     if let Err(error) = data_path.apply(&Arc::default(), Version::default()).await {
         tracing::warn!(%error, "not everything of the old cluster's network could be removed");
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_api::guard::GuardLayer;
+use cluster_api::authz::AuthzLayer;
 use cluster_api::{Credentials, incoming, tls};
 use cluster_manager::{Manager, ManagerConfig};
 use cluster_raft::{Raft, RaftConfig, Timing};
@@ -92,7 +92,7 @@ impl ManagerSide {
     pub(crate) fn start(host: &Host, raft: Raft, credentials: &Credentials, port: Port, advertise: SocketAddr) -> Self {
         let (certificate_lifetime, prober) = (host.config.certificate_life, prober::of(host, advertise));
         // Agents look for a manager that comes back; the first one of a new cluster is found by those that join.
-        let search = if raft.view().node_count() > 1 { cluster_manager::SEARCH } else { Duration::ZERO };
+        let search = if raft.view().node_count() > 1 { cluster_manager::MAX_LEADER_SEARCH_TIME } else { Duration::ZERO };
         let settings = ManagerConfig { certificate_lifetime, search, prober, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
         let sealing = tokio::spawn(host.sealed().follow(raft.clone()));
         let manager = Manager::start(settings, raft, credentials.clone());
@@ -115,7 +115,7 @@ impl ManagerSide {
 
 /// The guard is part of what is behind the door: it knows the nodes only when there is a manager.
 fn guarded(routes: Routes, manager: &Manager) -> Routes {
-    Routes::from(routes.into_axum_router().layer(GuardLayer::new(manager.admit())))
+    Routes::from(routes.into_axum_router().layer(AuthzLayer::new(manager.identity_lookup())))
 }
 
 /// How this node's Raft is started.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::pb::raft_client::RaftClient;
-use cluster_api::status::{self, Kind};
+use cluster_api::status::{self, ApiErrorKind};
 use cluster_api::{ApiError, Credentials, pb};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -41,7 +41,7 @@ pub(crate) async fn ask<T>(
                     left.push_front(leader.to_owned());
                 }
                 let error = ApiError::from(&status);
-                if !matches!(error.kind, Kind::Unavailable | Kind::Timeout) && !status::is_elsewhere(&status) {
+                if !matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) && !status::is_not_leader(&status) {
                     return Err(error);
                 }
                 silent.push(format!("{address}: {}", error.message));
@@ -59,7 +59,7 @@ pub(crate) type Issued = (pb::IssueResponse, String);
 /// # Errors
 /// As [`ask`].
 pub(crate) async fn renew(managers: &[String], credentials: &Credentials) -> Result<Issued, ApiError> {
-    let (key_pem, csr_pem) = cluster_manager::ca::key_and_request().map_err(|error| ApiError::internal(error.to_string()))?;
+    let (key_pem, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(|error| ApiError::internal(error.to_string()))?;
     let renewed = ask(managers, credentials, |channel| {
         let request = pb::RenewRequest { csr_pem: csr_pem.clone() };
         async move { CaClient::new(channel).renew(request).await }.boxed()

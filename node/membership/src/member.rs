@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use cluster_agent::{Agent, AgentConfig, Presence};
-use cluster_api::{Credentials, Kind, pb};
+use cluster_agent::{Agent, AgentConfig, SessionState};
+use cluster_api::{ApiErrorKind, Credentials, pb};
 use cluster_manager::{Clock as _, SystemClock, ca};
 use cluster_raft::Raft;
 use cluster_types::{NodeDescription, Role};
@@ -86,7 +86,7 @@ impl Member {
     /// Managers that may be asked: first the one that the agent obeys. A manager that is out after a recovery would else ask itself, and stay one.
     pub(crate) fn managers(&self) -> Vec<String> {
         let mut managers = self.known_managers();
-        if let Presence::Open { manager, .. } = self.agent.status().presence {
+        if let SessionState::Open { manager, .. } = self.agent.status().presence {
             managers.retain(|known| *known != manager);
             managers.insert(0, manager);
         }
@@ -113,7 +113,9 @@ impl Member {
         // Read first: a role that changes while this renewal runs asks for another one.
         let wanted = self.agent.status().renewals_wanted;
         let (issued, key) = match managers::renew(&self.managers(), &self.credentials).await {
-            Err(error) if matches!(error.kind, Kind::Unavailable | Kind::Timeout) => self.certify_own(host, self.raft())?.ok_or(error)?,
+            Err(error) if matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) => {
+                self.certify_own(host, self.raft())?.ok_or(error)?
+            }
             renewed => renewed?,
         };
         let seat = issued.seat.map(|seat| Some(seat.raft_id).filter(|raft_id| *raft_id != 0));
@@ -130,8 +132,8 @@ impl Member {
     /// A manager whose certificate has ended is reached by nobody: it signs another one itself, from the state that it has (failures C11).
     fn certify_own(&self, host: &Host, raft: Option<Raft>) -> Result<Option<managers::Issued>, DaemonError> {
         let own = self.credentials.identity();
-        let Some(raft) = raft.filter(|_| own.end() <= SystemClock::default().wall()) else { return Ok(None) };
-        let issued = ca::certify_own(&raft.view(), own.node, host.config.certificate_life)?;
+        let Some(raft) = raft.filter(|_| own.expires_at() <= SystemClock::default().wall()) else { return Ok(None) };
+        let issued = ca::issue_own_certificate(&raft.view(), own.node, host.config.certificate_life)?;
         if issued.is_some() {
             tracing::warn!("this manager's certificate had ended: it signs another one from its own state");
         }
@@ -216,7 +218,7 @@ impl Member {
     /// # Errors
     /// When the new agent cannot start. The daemon then ends, as it does whenever its agent has ended, and is restarted.
     pub(crate) async fn restart_agent(&mut self, host: &Host, identity: StoredIdentity) -> Result<(), DaemonError> {
-        self.agent.part().await;
+        self.agent.shutdown_for_restart().await;
         self.agent = start_agent(host, &identity, &self.credentials).await?;
         (self.identity, self.renewals_seen) = (identity, 0);
         Ok(())
@@ -232,7 +234,7 @@ impl Member {
 
     /// As [`Member::stop`], but the cluster is told that this node will be back soon.
     pub(crate) async fn part(self, host: &Host) {
-        self.agent.part().await;
+        self.agent.shutdown_for_restart().await;
         if let Some(side) = self.manager {
             side.stop(&host.control).await;
         }

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_manager::{Heard, Probe, Prober, Stand};
-use cluster_network::probe::{Exchange, Interface, Way, hold, overlay_interface};
+use cluster_manager::{Probe, ProbeResult, ProbeSource, Prober};
+use cluster_network::probe::{Interface, ProbeExchange, ProbePath, bind_port, overlay_interface};
 
 use crate::host::Host;
 use cluster_host::address;
@@ -38,7 +38,7 @@ pub(crate) async fn require_free_port(port: u16) -> Result<(), DaemonError> {
              cluster init --data-port PORT"
         ),
     };
-    hold(port).await.map(drop).map_err(taken)
+    bind_port(port).await.map(drop).map_err(taken)
 }
 
 impl HostProber {
@@ -50,14 +50,14 @@ impl HostProber {
 
 #[tonic::async_trait]
 impl Prober for HostProber {
-    async fn stand(&self) -> Result<Stand, String> {
-        Ok(Stand { address: self.own, mtu: self.interface(None).await?.mtu })
+    async fn source(&self) -> Result<ProbeSource, String> {
+        Ok(ProbeSource { address: self.own, mtu: self.interface(None).await?.mtu })
     }
 
-    async fn exchange(&self, Probe { peer, port, nonce, turn }: Probe) -> Result<Heard, String> {
+    async fn exchange(&self, Probe { peer, port, nonce, turn }: Probe) -> Result<ProbeResult, String> {
         let Interface { address: own, mtu, .. } = self.interface(Some(peer)).await?;
-        let exchange = Exchange::open(Way { own, peer, port, nonce }, mtu).await.map_err(|error| error.to_string())?;
+        let exchange = ProbeExchange::open(ProbePath { own, peer, port, nonce }, mtu).await.map_err(|error| error.to_string())?;
         let (arrived, trouble) = exchange.run(PATIENCE, turn).await;
-        Ok(Heard { small: arrived.small, full: arrived.full, trouble })
+        Ok(ProbeResult { small: arrived.small, full: arrived.full, trouble })
     }
 }

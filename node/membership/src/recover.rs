@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb::ca_client::CaClient;
-use cluster_api::{ApiError, Kind, pb, tls};
-use cluster_manager::recovery::{self, Heir, Recovered};
+use cluster_api::{ApiError, ApiErrorKind, pb, tls};
+use cluster_manager::recovery::{self, RecoveredCluster, Survivor};
 use cluster_manager::{Clock as _, SystemClock, ca};
-use cluster_raft::{PlainDial, RaftConfig, Remains, Timing, refound};
+use cluster_raft::{PlaintextDial, RaftConfig, RecoveredState, Timing, force_new_cluster};
 use cluster_types::NodeId;
 
 use crate::encryption::Sealed;
@@ -79,7 +79,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked
 }
 
 /// This node, or a new one when it is of no cluster.
-fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Heir, DaemonError> {
+fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, DaemonError> {
     let asked = Some(asked).filter(|asked| !asked.is_empty());
     let address = match (asked, member) {
         (None, Some(member)) => member.identity.advertise,
@@ -89,11 +89,11 @@ fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Heir, Daemo
         }
     };
     let node = member.map_or_else(|| NodeId::from_bits(rand::random()), |member| member.credentials.identity().node);
-    Ok(Heir { node, address, description: machine::describe(address::underlay(address)) })
+    Ok(Survivor { node, address, description: machine::describe(address::underlay(address)) })
 }
 
 /// What is kept, who is given up, and what speaks against it.
-async fn report(member: Option<&Member>, backup: Option<&Remains>, heir: &Heir) -> Result<pb::RecoverResponse, DaemonError> {
+async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: &Survivor) -> Result<pb::RecoverResponse, DaemonError> {
     let raft = member.and_then(Member::raft);
     let nothing = || {
         let error = ApiError::precondition("this host is no manager: it has no state of a cluster to go on from");
@@ -149,7 +149,7 @@ async fn incarnation(address: SocketAddr, digest: [u8; 32]) -> Option<u64> {
 }
 
 fn is_there(status: &tonic::Status) -> bool {
-    status.code() == tonic::Code::Unimplemented || matches!(ApiError::from(status).kind, Kind::Precondition)
+    status.code() == tonic::Code::Unimplemented || matches!(ApiError::from(status).kind, ApiErrorKind::Precondition)
 }
 
 /// All that the new log is made from.
@@ -157,8 +157,8 @@ struct Founding {
     data_dir: PathBuf,
     sealed: Sealed,
     life: Duration,
-    heir: Heir,
-    backup: Option<Remains>,
+    heir: Survivor,
+    backup: Option<RecoveredState>,
 }
 
 impl Founding {
@@ -167,13 +167,13 @@ impl Founding {
         let Self { data_dir, sealed, life, heir, backup } = self;
         let remains = match backup {
             Some(backup) => backup,
-            None => {
-                Remains::read(&data_dir.join("raft"), sealed.keyring.seals()).map_err(DaemonError::host("reading this manager's log"))?
-            }
+            None => RecoveredState::read(&data_dir.join("raft"), sealed.keyring.seals())
+                .map_err(DaemonError::host("reading this manager's log"))?,
         };
-        let Recovered { state, raft_id } = recovery::recover(remains.state, &heir, SystemClock::default().wall())?;
+        let RecoveredCluster { state, raft_id } = recovery::recover(remains.state, &heir, SystemClock::default().wall())?;
         let view = state.view();
-        let certified = ca::certify_own(&view, heir.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));
+        let certified =
+            ca::issue_own_certificate(&view, heir.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));
         let Some(((issued, key), (cluster_id, incarnation))) = certified else {
             return Err(ApiError::internal("the recovered state does not know this manager").into());
         };
@@ -186,11 +186,11 @@ impl Founding {
             raft_id,
             cluster_id,
             address: heir.address,
-            dial: Arc::new(PlainDial),
+            dial: Arc::new(PlaintextDial),
             timing: Timing::default(),
             seals: sealed.keyring.seals().clone(),
         };
-        refound(&config, &state, remains.term).map_err(DaemonError::host("writing the new log"))?;
+        force_new_cluster(&config, &state, remains.term).map_err(DaemonError::host("writing the new log"))?;
         let identity = StoredIdentity {
             preferred_address: None,
             certificate: issued.certificate_pem,

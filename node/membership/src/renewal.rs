@@ -73,7 +73,7 @@ async fn next_renewal(membership: &Membership) -> Option<(Duration, impl Future<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_types::{ClusterId, Edition, NodeId, Role};
+    use cluster_types::{ClusterId, NodeId, Role, StateVersion};
 
     #[test]
     fn renewal_falls_between_half_and_four_fifths_of_what_is_left() {
@@ -81,7 +81,7 @@ mod tests {
             node: NodeId::from_bits(1),
             cluster: ClusterId::from_bits(1),
             role: Role::Worker,
-            edition: Edition::default(),
+            edition: StateVersion::default(),
             not_before: 0,
             not_after: 1000,
             ended: false,

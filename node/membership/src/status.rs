@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use cluster_agent::{AgentStatus, Presence};
+use cluster_agent::{AgentStatus, SessionState};
 use cluster_api::{Credentials, pb};
 use cluster_raft::Raft;
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ impl NodeHandle {
             managers: member.managers(),
             agent: member.agent.watch(),
             raft: member.raft(),
-            started: member.agent.started(),
+            started: member.agent.running_committed_reader(),
         }
     }
 }
@@ -50,12 +50,12 @@ pub(crate) fn describe(member: &Member, status: &mut pb::StatusResponse) {
     status.certificate_expires_ms = u64::try_from(identity.not_after).unwrap_or_default().saturating_mul(1000);
     let agent = member.agent.status();
     match agent.presence {
-        Presence::Open { manager, .. } => {
+        SessionState::Open { manager, .. } => {
             status.session_open = true;
             status.leader_address = manager;
         }
-        Presence::Searching => status.trouble = agent.trouble.unwrap_or_default(),
-        Presence::Removed { reason } => status.trouble = reason,
+        SessionState::Connecting => status.trouble = agent.trouble.unwrap_or_default(),
+        SessionState::Removed { reason } => status.trouble = reason,
     }
     if let Some(raft) = member.raft() {
         let leadership = raft.leadership();

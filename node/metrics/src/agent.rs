@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_agent::Presence;
+use cluster_agent::SessionState;
 use cluster_image::ImageStore;
 use cluster_runtime::Runtime;
 use cluster_types::ContainerPhase;
@@ -38,7 +38,7 @@ pub(crate) async fn write(page: &mut Page, sources: &Sources, part: Option<&Node
 
 fn session(page: &mut Page, part: &NodeHandle) {
     let agent = part.agent.borrow().clone();
-    let is_open = matches!(agent.presence, Presence::Open { .. });
+    let is_open = matches!(agent.presence, SessionState::Open { .. });
     page.gauge("cluster_agent_session_open", "Whether this node has a session with the leader.").is(u8::from(is_open));
     page.counter("cluster_agent_sessions_total", "Sessions that were opened.").is(agent.sessions);
     page.counter("cluster_agent_tasks_started_total", "Tasks that came to run here: grows where containers end and are replaced.")

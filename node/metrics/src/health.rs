@@ -1,6 +1,6 @@
 //! Whether a daemon does what it is for: a manager knows a leader, an agent has a session. The reason names no host: anybody may read it.
 
-use cluster_agent::Presence;
+use cluster_agent::SessionState;
 
 use cluster_membership::NodeHandle;
 
@@ -11,8 +11,8 @@ pub(crate) fn judge(part: Option<&NodeHandle>) -> Result<(), &'static str> {
         return Err("the managers have no leader");
     }
     match part.agent.borrow().presence {
-        Presence::Open { .. } => Ok(()),
-        Presence::Searching => Err("this node has no session with a manager"),
-        Presence::Removed { .. } => Err("this node was removed from its cluster"),
+        SessionState::Open { .. } => Ok(()),
+        SessionState::Connecting => Err("this node has no session with a manager"),
+        SessionState::Removed { .. } => Err("this node was removed from its cluster"),
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_manager::{ServiceTally, Tally};
+use cluster_manager::{ClusterMetrics, ServiceMetrics};
 use cluster_raft::Raft;
 use cluster_types::{NodeState, TaskState};
 
@@ -22,17 +22,17 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
     page.gauge("cluster_manager", "Whether this node is a manager.").is(u8::from(raft.is_some()));
     let Some(raft) = raft else { return swarm::worker(page) };
     group(page, raft);
-    let tally = Tally::of(&raft.view());
+    let tally = ClusterMetrics::of(&raft.view());
     let mut nodes = page.gauge("cluster_manager_nodes", "Nodes of the cluster by their state.");
     for (state, word) in NODE_STATES {
         nodes.sample(&[("state", word)], tally.nodes.get(&state).copied().unwrap_or_default());
     }
     let mut tasks = page.gauge("cluster_manager_tasks", "Tasks by their state, those that ended and are remembered included.");
     for state in TaskState::ALL {
-        tasks.sample(&[("state", state.word())], tally.tasks.get(&state).copied().unwrap_or_default());
+        tasks.sample(&[("state", state.as_str())], tally.tasks.get(&state).copied().unwrap_or_default());
     }
     let mut services = page.gauge("cluster_manager_services", "Services by how they are.");
-    for state in Tally::SERVICE_STATES {
+    for state in ClusterMetrics::SERVICE_STATES {
         services.sample(&[("state", state)], tally.services.iter().filter(|service| service.state == state).count());
     }
     page.gauge("cluster_manager_networks", "Networks of the cluster.").is(tally.networks);
@@ -40,8 +40,8 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
     swarm::manager(page, &tally, raft.leadership().borrow().is_self_and_ready);
 }
 
-fn of_services(page: &mut Page, services: &[ServiceTally]) {
-    type Count = fn(&ServiceTally) -> u64;
+fn of_services(page: &mut Page, services: &[ServiceMetrics]) {
+    type Count = fn(&ServiceMetrics) -> u64;
     let families: [(&str, &str, Count); 3] = [
         ("cluster_service_wanted_tasks", "Tasks of a service that should run.", |service| service.wanted),
         ("cluster_service_running_tasks", "Those that run.", |service| service.running),

@@ -2,7 +2,7 @@
 
 use cluster_raft::Raft;
 use cluster_types::NamedKind;
-use cluster_types::route::{RouteTraffic, TIME_BOUNDS};
+use cluster_types::route::{LATENCY_BUCKETS, RouteTraffic};
 
 use crate::page::{Family, Page};
 
@@ -43,7 +43,7 @@ fn each(mut family: Family<'_>, all: &[RouteTraffic], write: impl Fn(&mut Family
 }
 
 fn times(family: &mut Family<'_>, labels: &[(&str, &str)], traffic: &RouteTraffic) {
-    let bounds = TIME_BOUNDS.iter().map(|bound| (*bound as f64 / 1e6).to_string()).chain(["+Inf".to_owned()]);
+    let bounds = LATENCY_BUCKETS.iter().map(|bound| (*bound as f64 / 1e6).to_string()).chain(["+Inf".to_owned()]);
     let mut within = 0_u64;
     for (bound, count) in bounds.zip(traffic.answers.times) {
         within = within.saturating_add(count);

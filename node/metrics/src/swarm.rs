@@ -1,7 +1,7 @@
 //! The names that docker and its swarm have for the same things, so that boards and collectors made for them go on. Their habits are kept:
 //! gauges that end with `_total`, and a worker that says 0.
 
-use cluster_manager::Tally;
+use cluster_manager::ClusterMetrics;
 use cluster_types::TaskState;
 
 use crate::manager::NODE_STATES;
@@ -26,16 +26,16 @@ pub(crate) fn engine(page: &mut Page, part: Option<&NodeHandle>, running: u64, s
 }
 
 /// What docker says of a swarm on a manager.
-pub(crate) fn manager(page: &mut Page, tally: &Tally, leads: bool) {
+pub(crate) fn manager(page: &mut Page, tally: &ClusterMetrics, leads: bool) {
     write(page, true, leads, tally);
 }
 
 /// The same on a node that is none.
 pub(crate) fn worker(page: &mut Page) {
-    write(page, false, false, &Tally::default());
+    write(page, false, false, &ClusterMetrics::default());
 }
 
-fn write(page: &mut Page, manages: bool, leads: bool, tally: &Tally) {
+fn write(page: &mut Page, manages: bool, leads: bool, tally: &ClusterMetrics) {
     page.gauge("swarm_node_manager", "As docker: whether this node is a manager.").is(u8::from(manages));
     page.gauge("swarm_manager_leader", "As docker: whether this manager leads.").is(u8::from(leads));
     let mut nodes = page.gauge("swarm_manager_nodes", "As docker: nodes by state.");
@@ -46,6 +46,6 @@ fn write(page: &mut Page, manages: bool, leads: bool, tally: &Tally) {
     page.gauge("swarm_manager_networks_total", "As docker: networks.").is(tally.networks);
     let mut tasks = page.gauge("swarm_manager_tasks_total", "As docker: tasks by state.");
     for state in TaskState::ALL {
-        tasks.sample(&[("state", state.word())], tally.tasks.get(&state).copied().unwrap_or_default());
+        tasks.sample(&[("state", state.as_str())], tally.tasks.get(&state).copied().unwrap_or_default());
     }
 }

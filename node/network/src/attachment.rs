@@ -29,18 +29,18 @@ pub struct Attachment {
 
 /// An attachment and the index from which the names of its interface and namespace are derived.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct AttachmentRecord {
     pub(crate) index: u32,
     pub(crate) attachment: Attachment,
 }
 
 /// The on-disk store of a host's attachments.
 #[derive(Debug)]
-pub(crate) struct Ledger {
+pub(crate) struct AttachmentStore {
     dir: PathBuf,
 }
 
-impl Ledger {
+impl AttachmentStore {
     pub(crate) fn open(dir: PathBuf) -> Result<Self, NetworkError> {
         fs::create_dir_all(&dir).map_err(NetworkError::file("creating the network attachments directory"))?;
         Ok(Self { dir })
@@ -48,12 +48,12 @@ impl Ledger {
 
     /// Loads all records. An unreadable record is skipped, so its namespace is later removed as an
     /// orphan.
-    pub(crate) fn load(&self) -> Result<BTreeMap<TaskId, Record>, NetworkError> {
+    pub(crate) fn load(&self) -> Result<BTreeMap<TaskId, AttachmentRecord>, NetworkError> {
         let entries = fs::read_dir(&self.dir).map_err(NetworkError::file("reading the network attachments"))?;
         Ok(entries.flatten().filter_map(|entry| load(&entry.path())).collect())
     }
 
-    pub(crate) fn save(&self, task: TaskId, record: &Record) -> Result<(), NetworkError> {
+    pub(crate) fn save(&self, task: TaskId, record: &AttachmentRecord) -> Result<(), NetworkError> {
         let step = "saving a network attachment";
         let text = serde_json::to_vec(record).map_err(NetworkError::kernel(step))?;
         let (path, fresh) = (self.path(task), self.dir.join(format!(".{task}")));
@@ -64,7 +64,7 @@ impl Ledger {
         write().map_err(NetworkError::file(step))
     }
 
-    pub(crate) fn forget(&self, task: TaskId) {
+    pub(crate) fn remove(&self, task: TaskId) {
         let _ = fs::remove_file(self.path(task));
     }
 
@@ -73,7 +73,7 @@ impl Ledger {
     }
 }
 
-fn load(path: &Path) -> Option<(TaskId, Record)> {
+fn load(path: &Path) -> Option<(TaskId, AttachmentRecord)> {
     let task = path.file_name()?.to_str()?.parse().ok()?;
     Some((task, serde_json::from_slice(&fs::read(path).ok()?).ok()?))
 }

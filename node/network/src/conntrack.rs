@@ -20,7 +20,7 @@ const PROTOCOL_INFO: u16 = 4;
 const TCP_INFO: u16 = 1;
 const TCP_STATE: u16 = 1;
 /// `TIME_WAIT` and `CLOSE`, the states of closed TCP connections.
-const ENDED: [u8; 2] = [7, 8];
+const CLOSED_TCP_STATES: [u8; 2] = [7, 8];
 const ID: u16 = 12;
 const ZONE: u16 = 18;
 const FILTER: u16 = 25;
@@ -33,32 +33,32 @@ const PROTO_NUM: u16 = 1;
 const FILTER_SOURCE: u32 = 1;
 const UDP: u8 = 17;
 /// Reading this many entries costs about as much as one scan of the whole table in the kernel.
-const ONE_LOOK: usize = 10_000;
+const ENTRIES_PER_TABLE_SCAN: usize = 10_000;
 /// The maximum number of entries that one call deletes. The rest expire on their own.
-const MOST: usize = 20_000;
+const MAX_DELETIONS: usize = 20_000;
 
 /// Selects which conntrack entries of an address are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Which {
+pub(crate) enum FlushScope {
     /// All connections from or to the address, except closed ones.
-    Ongoing,
+    Active,
     /// UDP flows that were translated to the address from a service VIP or a published port.
-    LedByUdp,
+    DnatUdp,
 }
 
 /// Deletes the conntrack entries of `addresses` and returns their number. Blocks while it reads the
 /// conntrack table.
-pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which: Which) -> Result<usize, NetworkError> {
+pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which: FlushScope) -> Result<usize, NetworkError> {
     let mut entries = Vec::new();
     let mut take = |body: &[u8]| {
-        if entries.len() < MOST {
-            entries.extend(Connection::read(body).filter(|found| found.is_meant(addresses, which)).map(|found| found.name));
+        if entries.len() < MAX_DELETIONS {
+            entries.extend(ConntrackEntry::read(body).filter(|found| found.matches(addresses, which)).map(|found| found.name));
         }
     };
     // The target of DNAT is the source of the reply tuple.
-    let sides: &[u16] = if which == Which::LedByUdp { &[TUPLE_REPLY] } else { &[TUPLE_ORIG, TUPLE_REPLY] };
+    let sides: &[u16] = if which == FlushScope::DnatUdp { &[TUPLE_REPLY] } else { &[TUPLE_ORIG, TUPLE_REPLY] };
     let looks: Vec<Vec<u8>> = addresses.iter().flat_map(|address| sides.iter().map(|side| filter(*address, *side))).collect();
-    let is_cheaper = read_cheaper(netfilter, looks.len())?;
+    let is_cheaper = is_full_dump_cheaper(netfilter, looks.len())?;
     let looked = !is_cheaper && looks.iter().try_for_each(|look| netfilter.exchange(GET, REQUEST | DUMP, look, &mut take)).is_ok();
     if !looked {
         netfilter.exchange(GET, REQUEST | DUMP, &[], &mut take)?;
@@ -69,14 +69,14 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
 
 /// Returns whether one full dump of the table is cheaper than `looks` filtered dumps. Each filtered
 /// dump also scans the whole table, which takes about 10 ms of CPU time for 262,144 empty buckets.
-fn read_cheaper(netfilter: &Netfilter, looks: usize) -> Result<bool, NetworkError> {
+fn is_full_dump_cheaper(netfilter: &Netfilter, looks: usize) -> Result<bool, NetworkError> {
     if looks < 2 {
         return Ok(false);
     }
     let mut entries = None;
     netfilter.exchange(GET_STATISTICS, REQUEST | ACK, &[], |body| entries = number(body, ENTRIES))?;
     let entries = entries.map_or(usize::MAX, |entries| usize::try_from(entries).unwrap_or(usize::MAX));
-    Ok(entries <= (looks - 1).saturating_mul(ONE_LOOK))
+    Ok(entries <= (looks - 1).saturating_mul(ENTRIES_PER_TABLE_SCAN))
 }
 
 /// Builds a dump filter for entries whose original or reply tuple, as selected by `side`, has this
@@ -89,7 +89,7 @@ fn filter(address: Ipv4Addr, side: u16) -> Vec<u8> {
 
 /// The parsed fields of a conntrack entry.
 #[derive(Debug, PartialEq, Eq)]
-struct Connection {
+struct ConntrackEntry {
     source: Ipv4Addr,
     destination: Ipv4Addr,
     /// The source address of the reply tuple.
@@ -104,24 +104,24 @@ struct Connection {
     name: Vec<u8>,
 }
 
-impl Connection {
+impl ConntrackEntry {
     fn read(body: &[u8]) -> Option<Self> {
         let (orig, reply) = (find(body, TUPLE_ORIG)?, find(body, TUPLE_REPLY)?);
         let address = |tuple, side| Some(Ipv4Addr::from(<[u8; 4]>::try_from(find(find(tuple, TUPLE_IP)?, side)?).ok()?));
         let protocol = *find(find(orig, TUPLE_PROTO)?, PROTO_NUM)?.first()?;
         let info = find(body, PROTOCOL_INFO).and_then(|info| find(find(info, TCP_INFO)?, TCP_STATE));
-        let has_ended = info.and_then(<[u8]>::first).is_some_and(|state| ENDED.contains(state));
+        let has_ended = info.and_then(<[u8]>::first).is_some_and(|state| CLOSED_TCP_STATES.contains(state));
         let mut name = attribute(TUPLE_ORIG | 0x8000, orig);
         name.extend([ID, ZONE].into_iter().filter_map(|kind| Some(attribute(kind, find(body, kind)?))).flatten());
         let (source, destination, answers) = (address(orig, IP_SRC)?, address(orig, IP_DST)?, address(reply, IP_SRC)?);
         Some(Self { source, destination, answers, protocol, has_ended, name })
     }
 
-    fn is_meant(&self, addresses: &BTreeSet<Ipv4Addr>, which: Which) -> bool {
+    fn matches(&self, addresses: &BTreeSet<Ipv4Addr>, which: FlushScope) -> bool {
         let answered = addresses.contains(&self.answers);
         match which {
-            Which::Ongoing => !self.has_ended && (answered || addresses.contains(&self.source)),
-            Which::LedByUdp => answered && self.protocol == UDP && self.destination != self.answers,
+            FlushScope::Active => !self.has_ended && (answered || addresses.contains(&self.source)),
+            FlushScope::DnatUdp => answered && self.protocol == UDP && self.destination != self.answers,
         }
     }
 }
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     /// Builds the kernel's message for a connection that was translated to a container.
-    fn told(state: Option<u8>) -> Vec<u8> {
+    fn entry_message(state: Option<u8>) -> Vec<u8> {
         let tuple = |kind, from: [u8; 4], to: [u8; 4], protocol| {
             let address = nested(TUPLE_IP, &[attribute(IP_SRC, &from), attribute(IP_DST, &to)]);
             nested(kind, &[address, nested(TUPLE_PROTO, &[attribute(PROTO_NUM, &[protocol])])])
@@ -143,20 +143,20 @@ mod tests {
         [tuples.concat(), state.unwrap_or_default(), attribute(ID, &[1, 2, 3, 4])].concat()
     }
 
-    fn is_meant(state: Option<u8>, which: Which) -> bool {
-        Connection::read(&told(state)).unwrap().is_meant(&BTreeSet::from([Ipv4Addr::new(10, 196, 1, 3)]), which)
+    fn is_meant(state: Option<u8>, which: FlushScope) -> bool {
+        ConntrackEntry::read(&entry_message(state)).unwrap().matches(&BTreeSet::from([Ipv4Addr::new(10, 196, 1, 3)]), which)
     }
 
     #[test]
-    fn connections_that_go_on_are_forgotten_and_those_that_have_ended_are_left() {
+    fn active_connections_are_deleted_and_closed_ones_are_kept() {
         // SYN_SENT to LAST_ACK, then TIME_WAIT and CLOSE.
-        assert!((1..=6).all(|state| is_meant(Some(state), Which::Ongoing)));
-        assert!((7..=8).all(|state| !is_meant(Some(state), Which::Ongoing)));
-        assert!(is_meant(None, Which::Ongoing));
+        assert!((1..=6).all(|state| is_meant(Some(state), FlushScope::Active)));
+        assert!((7..=8).all(|state| !is_meant(Some(state), FlushScope::Active)));
+        assert!(is_meant(None, FlushScope::Active));
     }
 
     #[test]
-    fn of_those_that_were_led_only_udp_is_forgotten() {
-        assert!(is_meant(None, Which::LedByUdp) && !is_meant(Some(3), Which::LedByUdp));
+    fn only_udp_flows_match_the_dnat_scope() {
+        assert!(is_meant(None, FlushScope::DnatUdp) && !is_meant(Some(3), FlushScope::DnatUdp));
     }
 }

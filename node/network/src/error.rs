@@ -10,7 +10,7 @@ pub enum NetworkError {
     /// The port is in use on this host.
     #[error(
         "host port {port}/{word} is in use by another program or container, or was in use within the last minute",
-        word = protocol.word()
+        word = protocol.as_str()
     )]
     PortTaken {
         /// The port number.

@@ -11,7 +11,7 @@ use std::net::Ipv4Addr;
 
 use cluster_types::Subnet;
 
-use crate::places::Mac;
+use crate::naming::Mac;
 
 pub use desired::{Underlay, desired};
 pub use difference::{Operation, difference};
@@ -20,14 +20,14 @@ pub use difference::{Operation, difference};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Fabric {
     /// The VXLAN device, or `None` if the node has no number or no underlay address.
-    pub device: Option<Device>,
+    pub device: Option<VxlanDevice>,
     /// The FDB entries, neighbors, routes and policy rules.
-    pub entries: BTreeSet<Entry>,
+    pub entries: BTreeSet<FabricEntry>,
 }
 
 /// The VXLAN device.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Device {
+pub struct VxlanDevice {
     /// The MAC address by which peers address the device.
     pub mac: Mac,
     /// The source address of encapsulated packets.
@@ -42,7 +42,7 @@ pub struct Device {
 
 /// An entry in one of the kernel's tables. The variants are in creation order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Entry {
+pub enum FabricEntry {
     /// An FDB entry that sends frames for a MAC address to a host.
     Tunnel {
         /// The MAC address of the peer's VXLAN device.
@@ -64,15 +64,15 @@ pub enum Entry {
         /// The destination prefix.
         destination: Subnet,
         /// The next hop.
-        target: Target,
+        target: RouteTarget,
     },
     /// A policy rule.
-    Policy(Policy),
+    Policy(PolicyRule),
 }
 
 /// The next hop of a route.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Target {
+pub enum RouteTarget {
     /// The VXLAN device, via the peer with this overlay address. `None` means that the destination
     /// is the peer itself.
     Overlay(Option<Ipv4Addr>),
@@ -87,7 +87,7 @@ pub enum Target {
 /// A routing policy rule. The variants are in creation order, because a goto rule needs its target
 /// to exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Policy {
+pub enum PolicyRule {
     /// A no-op rule that is the target of `Skip`.
     End,
     /// Packets without a node mark jump to `End`.

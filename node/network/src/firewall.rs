@@ -86,7 +86,7 @@ impl Snapshot {
 }
 
 fn ufw_commands(ports: &[(u16, Protocol)]) -> PortCommands {
-    let commands = ports.iter().map(|(port, protocol)| format!("ufw allow {port}/{}", protocol.word())).collect();
+    let commands = ports.iter().map(|(port, protocol)| format!("ufw allow {port}/{}", protocol.as_str())).collect();
     PortCommands { firewall: "ufw".to_owned(), commands, persistent: true }
 }
 
@@ -102,15 +102,15 @@ pub(crate) struct Firewalls {
 
 /// The result of a synchronization.
 #[derive(Debug, Default)]
-pub(crate) struct Synced {
+pub(crate) struct SyncResult {
     /// Whether any rule had to be changed.
     pub(crate) changed: bool,
     /// One message for each firewall that could not be read or changed.
     pub(crate) errors: Vec<String>,
 }
 
-impl Synced {
-    fn note(&mut self, result: Result<bool, NetworkError>) {
+impl SyncResult {
+    fn record(&mut self, result: Result<bool, NetworkError>) {
         match result {
             Ok(changed) => self.changed |= changed,
             Err(error) => self.errors.push(error.to_string()),
@@ -130,23 +130,23 @@ impl Firewalls {
 
     /// Adds the rules where they are needed, or removes them all. A failure in one firewall does
     /// not affect the others.
-    pub(crate) async fn sync(&mut self, is_wanted: bool) -> Synced {
+    pub(crate) async fn sync(&mut self, is_wanted: bool) -> SyncResult {
         let snapshot = match Snapshot::read().await {
             Ok(snapshot) => snapshot,
-            Err(error) => return Synced { changed: false, errors: vec![error.to_string()] },
+            Err(error) => return SyncResult { changed: false, errors: vec![error.to_string()] },
         };
         let interfaces = Interfaces::new(&self.tag, snapshot.docker_bridges());
-        let mut synced = Synced::default();
+        let mut synced = SyncResult::default();
         for (backend, table) in &snapshot.iptables {
             // Our policy in firewalld allows every destination, so Docker's containers must be
             // protected here.
             let guards_docker = snapshot.firewalld.is_some() && !table.docker_bridges.is_empty();
-            synced.note(backend.sync(table, &interfaces, is_wanted, guards_docker).await);
+            synced.record(backend.sync(table, &interfaces, is_wanted, guards_docker).await);
         }
         for table in &snapshot.nftables {
-            synced.note(table.sync(&interfaces, is_wanted).await);
+            synced.record(table.sync(&interfaces, is_wanted).await);
         }
-        synced.note(self.firewalld.sync(snapshot.firewalld.as_ref(), is_wanted).await);
+        synced.record(self.firewalld.sync(snapshot.firewalld.as_ref(), is_wanted).await);
         self.legacy = snapshot.iptables.into_iter().find_map(|(backend, table)| (backend == Backend::Legacy).then_some(table));
         synced
     }

@@ -32,23 +32,23 @@ impl Forwarding {
 
     /// Reads the forwarding setting. It must be called before the rules are generated and
     /// forwarding is enabled. Returns whether the result of `is_router` changed.
-    pub(crate) fn look(&mut self) -> Result<bool, NetworkError> {
-        let is_on = sysctl::forwards();
+    pub(crate) fn refresh(&mut self) -> Result<bool, NetworkError> {
+        let is_on = sysctl::is_forwarding();
         if !is_on {
-            if !self.is_noted() {
+            if !self.was_enabled_by_us() {
                 let before = if sysctl::accepts_redirects() { "1" } else { "0" };
                 fs::write(self.redirects_file(), before).map_err(NetworkError::file("saving the value of accept_redirects"))?;
             }
-            fs::write(&self.file, boot()).map_err(NetworkError::file("recording that IP forwarding was disabled"))?;
+            fs::write(&self.file, boot_id()).map_err(NetworkError::file("recording that IP forwarding was disabled"))?;
         }
-        let is_ours = !is_on || self.is_noted();
+        let is_ours = !is_on || self.was_enabled_by_us();
         Ok(std::mem::replace(&mut self.is_ours, is_ours) != is_ours)
     }
 
     /// Disables forwarding again after the host has left the cluster, unless Docker or another
     /// daemon on this host relies on it.
-    pub(crate) async fn give_back(&mut self) {
-        if self.is_noted() && !sysctl::has_overlay() {
+    pub(crate) async fn restore(&mut self) {
+        if self.was_enabled_by_us() && !sysctl::has_overlay() {
             if sysctl::has_docker() {
                 tracing::info!("leaving IP forwarding enabled because Docker was started after the cluster and relies on it");
                 if let Err(error) = firewall::hand_forwarding_to_docker().await {
@@ -65,8 +65,8 @@ impl Forwarding {
     }
 
     /// Returns whether this daemon has enabled forwarding since the host booted.
-    fn is_noted(&self) -> bool {
-        fs::read_to_string(&self.file).is_ok_and(|written| written == boot())
+    fn was_enabled_by_us(&self) -> bool {
+        fs::read_to_string(&self.file).is_ok_and(|written| written == boot_id())
     }
 
     fn redirects_file(&self) -> PathBuf {
@@ -75,6 +75,6 @@ impl Forwarding {
 }
 
 /// Returns the kernel's boot ID.
-fn boot() -> String {
+fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }

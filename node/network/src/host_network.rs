@@ -9,16 +9,16 @@
 //! and `drift_check` verifies every two seconds that it still does.
 
 mod attach;
-mod audit;
-mod audit_rules;
+mod disconnected;
+mod drift_check;
 mod firewall;
 mod health;
 mod local;
 mod open;
 mod pool;
 mod ports;
-mod settle;
-mod solitude;
+mod reconcile;
+mod rule_drift;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -30,25 +30,25 @@ use std::sync::{Arc, Mutex as StdMutex, PoisonError, RwLock};
 use cluster_types::{NetworkId, NodeNetwork, PublishedPort, TaskAddress, TaskId, Version, ViewItem, ViewItems};
 use tokio::sync::{Mutex, Notify, watch};
 
-use crate::attachment::{Attachment, Ledger, Record};
-use crate::conntrack::{self, Which};
+use crate::attachment::{Attachment, AttachmentRecord, AttachmentStore};
+use crate::conntrack::{self, FlushScope};
+use crate::dns::Upstreams;
 use crate::fabric::{Fabric, Underlay, kernel};
 use crate::forwarding::Forwarding;
 use crate::host_ports::HostPorts;
 use crate::ingress::{Ingress, PortKey};
-use crate::names::Upstreams;
+use crate::naming::{KernelNames, MAIN_TABLE, RESOLVER};
 use crate::netfilter::Netfilter;
-use crate::places::{MAIN_TABLE, Places, RESOLVER};
-use crate::port::HeldPort;
+use crate::port::ReservedPort;
 use crate::route_socket::RouteSocket;
-use crate::rules::{Draft, Ruleset};
+use crate::rules::{Ruleset, RulesetDraft};
 use crate::saved_view::SavedView;
-use crate::silence::Silence;
-use crate::{NetworkError, link, nft};
-use audit_rules::Guard;
+use crate::unreachable_peers::PeerReachability;
+use crate::{NetworkError, nft, veth};
 use firewall::FirewallState;
 use health::Checker;
-use pool::Prepared;
+use pool::PreparedNamespace;
+use rule_drift::TableFingerprint;
 
 /// The configuration of a host's network.
 #[derive(Debug, Clone)]
@@ -61,7 +61,7 @@ pub struct NetworkConfig {
 
 /// A container as a client of the cluster's DNS server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asker {
+pub struct DnsClient {
     /// The task.
     pub task: TaskId,
     /// The networks that the container is attached to.
@@ -73,13 +73,13 @@ pub struct Asker {
 /// The container network of one host. Clones share the same state.
 #[derive(Clone)]
 pub struct HostNetwork {
-    shared: Arc<Shared>,
+    shared: Arc<HostNetworkInner>,
 }
 
-struct Shared {
+struct HostNetworkInner {
     config: NetworkConfig,
-    places: Places,
-    ledger: Ledger,
+    places: KernelNames,
+    ledger: AttachmentStore,
     saved: SavedView,
     saved_local: SavedView,
     /// The host's own network namespace.
@@ -105,7 +105,7 @@ struct Shared {
     view: watch::Sender<Arc<ViewItems>>,
     /// Whether the node is disconnected from the managers, which normally report lost nodes.
     is_alone: AtomicBool,
-    askers: RwLock<BTreeMap<Ipv4Addr, Asker>>,
+    askers: RwLock<BTreeMap<Ipv4Addr, DnsClient>>,
     /// The addresses of detached tasks whose conntrack entries have not been deleted yet.
     leaving: StdMutex<BTreeMap<Ipv4Addr, TaskId>>,
     /// Held while those conntrack entries are being deleted.
@@ -120,7 +120,7 @@ struct Shared {
 
 /// The maximum number of items, and of endpoints, in a view that is saved on every change. Saving a
 /// larger view takes longer than applying a change, so the drift check saves it instead.
-const SMALL_VIEW: usize = 500;
+const MAX_EAGERLY_SAVED_ITEMS: usize = 500;
 
 /// The attachments, the prepared namespaces and the state last written to the kernel. The lock is
 /// held during kernel operations, because they are short and two containers must not get the same
@@ -133,10 +133,10 @@ struct State {
     local: ViewItems,
     /// The version of `told`, if it has not been saved yet.
     unsaved: Option<Version>,
-    silence: Silence,
-    attached: BTreeMap<TaskId, Record>,
-    held: BTreeMap<TaskId, Vec<HeldPort>>,
-    prepared: Vec<Prepared>,
+    silence: PeerReachability,
+    attached: BTreeMap<TaskId, AttachmentRecord>,
+    held: BTreeMap<TaskId, Vec<ReservedPort>>,
+    prepared: Vec<PreparedNamespace>,
     /// The number of requests to refill the namespace pool. Only the latest request is carried out.
     refills: u64,
     used: BTreeSet<u32>,
@@ -147,8 +147,8 @@ struct State {
     underlay: Option<Underlay>,
     /// Whether the advertised address was on an interface once and is on none now.
     is_address_lost: bool,
-    rules: Draft,
-    guard: Guard,
+    rules: RulesetDraft,
+    guard: TableFingerprint,
     fabric: Fabric,
     /// Whether `fabric` matches what was last written to the kernel.
     known: bool,
@@ -178,15 +178,17 @@ impl HostNetwork {
             state.told = Arc::clone(items);
             state.unsaved = Some(version);
             self.shared.view.send_replace(state.view());
-            if items.len() <= SMALL_VIEW && items.values().flat_map(|item| endpoints(item)).nth(SMALL_VIEW).is_none() {
+            if items.len() <= MAX_EAGERLY_SAVED_ITEMS
+                && items.values().flat_map(|item| endpoints(item)).nth(MAX_EAGERLY_SAVED_ITEMS).is_none()
+            {
                 self.shared.save(&mut state);
             }
         }
-        let result = self.settle(&mut state).await;
+        let result = self.reconcile(&mut state).await;
         drop(state);
         self.shared.moved.notify_waiters();
-        self.follow_membership(crate::rules::desired::own(&old).is_some()).await;
-        self.forget_connections(gone(&old, &self.view()), Which::LedByUdp).await;
+        self.follow_membership(crate::rules::desired::own_view(&old).is_some()).await;
+        self.flush_conntrack(removed_endpoints(&old, &self.view()), FlushScope::DnatUdp).await;
         result
     }
 
@@ -204,7 +206,7 @@ impl HostNetwork {
 
     /// Returns the task that has an address, with its networks and upstream DNS servers.
     #[must_use]
-    pub fn asker(&self, address: Ipv4Addr) -> Option<Asker> {
+    pub fn dns_client(&self, address: Ipv4Addr) -> Option<DnsClient> {
         self.shared.askers.read().unwrap_or_else(PoisonError::into_inner).get(&address).cloned()
     }
 
@@ -212,9 +214,9 @@ impl HostNetwork {
     #[must_use]
     pub fn host_address(&self) -> Option<Ipv4Addr> {
         let view = self.view();
-        let own = crate::rules::desired::own(&view)?;
+        let own = crate::rules::desired::own_view(&view)?;
         // Outside a cluster, the node address is not assigned to any interface.
-        if local::is_alone(&view) { Some(RESOLVER) } else { own.pool.node_address(own.number) }
+        if local::is_local_only(&view) { Some(RESOLVER) } else { own.pool.node_address(own.number) }
     }
 
     /// Returns the effective view, which excludes the endpoints of unreachable peers.
@@ -233,20 +235,20 @@ impl HostNetwork {
     pub async fn close(&self) {
         let mut state = self.shared.state.lock().await;
         state.closed = true;
-        let used: Vec<String> = state.used.iter().map(|index| self.link(*index)).collect();
+        let used: Vec<String> = state.used.iter().map(|index| self.veth_name(*index)).collect();
         for task in state.attached.keys().copied().collect::<Vec<_>>() {
-            self.take_back(&mut state, task).await;
+            self.remove_attachment(&mut state, task).await;
         }
         for prepared in std::mem::take(&mut state.prepared) {
             self.destroy(&mut state, prepared.index).await;
         }
         for link in used {
-            link::unplug(&self.shared.handle, &link).await;
+            veth::delete(&self.shared.handle, &link).await;
         }
         state.ingress.clear();
         state.unsaved = None;
-        self.shared.saved.forget();
-        self.shared.saved_local.forget();
+        self.shared.saved.remove();
+        self.shared.saved_local.remove();
         let empty = Ruleset { table: self.shared.places.table.clone(), ..Ruleset::default() };
         if let Err(error) = nft::apply(&empty.document()).await {
             tracing::warn!(%error, "failed to remove the nftables rules");
@@ -254,7 +256,7 @@ impl HostNetwork {
         if let Err(error) = self.tear_down().await {
             tracing::warn!(%error, "failed to remove the overlay network");
         }
-        state.forwarding.give_back().await;
+        state.forwarding.restore().await;
         drop(state);
         self.sync_firewalls().await;
         self.remove_sandboxes(&mut *self.shared.checker.lock().await).await;
@@ -263,10 +265,10 @@ impl HostNetwork {
     /// Removes the managed kernel state other than rules and containers.
     async fn tear_down(&self) -> Result<(), NetworkError> {
         let (handle, places) = (&self.shared.handle, &self.shared.places);
-        let seen = kernel::see(handle, places).await?;
+        let seen = kernel::read_state(handle, places).await?;
         let all = crate::fabric::difference(&seen.fabric.entries, &BTreeSet::new());
-        kernel::carry_out(handle, places, &all).await?;
-        kernel::settle_device(handle, places, &seen, None).await?;
+        kernel::apply_operations(handle, places, &all).await?;
+        kernel::reconcile_device(handle, places, &seen, None).await?;
         let loopback = kernel::link_index(handle, "lo").await?;
         kernel::remove_address(handle, loopback, RESOLVER).await;
         Ok(())
@@ -277,7 +279,7 @@ impl HostNetwork {
     }
 
     /// Deletes conntrack entries on a blocking thread. A failure is only logged.
-    async fn forget_connections(&self, addresses: BTreeSet<Ipv4Addr>, which: Which) {
+    async fn flush_conntrack(&self, addresses: BTreeSet<Ipv4Addr>, which: FlushScope) {
         if addresses.is_empty() {
             return;
         }
@@ -290,7 +292,7 @@ impl HostNetwork {
     }
 }
 
-impl Shared {
+impl HostNetworkInner {
     fn underlay(&self) -> Option<Ipv4Addr> {
         *self.underlay.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -305,7 +307,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for HostNetworkInner {
     /// Saves the view, so that a daemon that shuts down cleanly restarts with it.
     fn drop(&mut self) {
         let mut state = std::mem::take(self.state.get_mut());
@@ -314,7 +316,7 @@ impl Drop for Shared {
 }
 
 /// Returns the endpoint addresses that a service has in `old` but not in `new`.
-fn gone(old: &ViewItems, new: &ViewItems) -> BTreeSet<Ipv4Addr> {
+fn removed_endpoints(old: &ViewItems, new: &ViewItems) -> BTreeSet<Ipv4Addr> {
     let mut gone = BTreeSet::new();
     for (key, item) in old {
         let now = new.get(key);

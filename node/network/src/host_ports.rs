@@ -17,10 +17,10 @@ use tokio::time::Instant;
 
 use crate::NetworkError;
 use crate::ingress::PortKey;
-use crate::port::{HeldPort, answers_at};
+use crate::port::{ReservedPort, serves_published_ports};
 
 /// How long a port must be free before the cluster may take it.
-const REST: Duration = Duration::from_secs(60);
+const RELEASE_DELAY: Duration = Duration::from_secs(60);
 
 /// The ports of other programs on this host.
 #[derive(Debug, Default)]
@@ -37,15 +37,15 @@ impl HostPorts {
     pub(crate) fn in_dir(dir: &Path) -> Self {
         let file = dir.join("host-ports");
         let known: Vec<PortKey> = fs::read(&file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
-        Self { file, theirs: known.into_iter().map(|key| (key, None)).collect(), rest: REST }
+        Self { file, theirs: known.into_iter().map(|key| (key, None)).collect(), rest: RELEASE_DELAY }
     }
 
     /// Checks which of the ports are free. It must be called frequently.
-    pub(crate) fn look(&mut self) {
+    pub(crate) fn refresh(&mut self) {
         if self.theirs.is_empty() {
             return;
         }
-        let (used, now, count) = (used(), Instant::now(), self.theirs.len());
+        let (used, now, count) = (used_ports(), Instant::now(), self.theirs.len());
         for (key, free) in &mut self.theirs {
             *free = if used.contains(key) { None } else { free.or(Some(now)) };
         }
@@ -57,15 +57,15 @@ impl HostPorts {
 
     /// Reserves a port for a container or service, unless it belongs to another program. A port for
     /// which `is_ours` returns true is never recorded as another program's.
-    pub(crate) fn take(&mut self, port: PublishedPort, is_ours: impl Fn(PortKey) -> bool) -> Result<HeldPort, NetworkError> {
+    pub(crate) fn reserve(&mut self, port: PublishedPort, is_ours: impl Fn(PortKey) -> bool) -> Result<ReservedPort, NetworkError> {
         let key = (port.published, port.protocol);
         if self.theirs.contains_key(&key) {
             return Err(NetworkError::PortTaken { port: port.published, protocol: port.protocol });
         }
-        let taken = HeldPort::take(port);
+        let taken = ReservedPort::reserve(port);
         // An outgoing connection may also occupy the port, but it does not need the port again
         // afterwards.
-        if matches!(taken, Err(NetworkError::PortTaken { .. })) && !is_ours(key) && used().contains(&key) {
+        if matches!(taken, Err(NetworkError::PortTaken { .. })) && !is_ours(key) && used_ports().contains(&key) {
             self.theirs.insert(key, None);
             self.save();
         }
@@ -83,7 +83,7 @@ impl HostPorts {
 }
 
 /// Returns the ports that are bound on addresses where published ports are served.
-fn used() -> BTreeSet<PortKey> {
+fn used_ports() -> BTreeSet<PortKey> {
     let tables = [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)];
     tables.into_iter().flat_map(|(table, protocol)| ports(table).into_iter().map(move |port| (port, protocol))).collect()
 }
@@ -94,13 +94,13 @@ fn ports(table: &str) -> Vec<u16> {
     // A kernel without IPv6 has no IPv6 tables.
     let Ok(file) = File::open(format!("/proc/thread-self/net/{table}")) else { return Vec::new() };
     let lines = BufReader::new(file).lines().skip(1).map_while(Result::ok);
-    let sockets = lines.map_while(|line| read(&line)).take_while(|socket| socket.listens || table.starts_with("udp"));
+    let sockets = lines.map_while(|line| parse_line(&line)).take_while(|socket| socket.listens || table.starts_with("udp"));
     sockets.filter(|socket| socket.matters).map(|socket| socket.port).collect()
 }
 
 /// One parsed line of a socket table.
 #[derive(Debug, PartialEq, Eq)]
-struct Socket {
+struct ProcSocket {
     port: u16,
     listens: bool,
     /// Whether published ports are also served on the socket's address. A listener on `::` always
@@ -108,21 +108,25 @@ struct Socket {
     matters: bool,
 }
 
-fn read(line: &str) -> Option<Socket> {
+fn parse_line(line: &str) -> Option<ProcSocket> {
     let mut words = line.split_whitespace().skip(1);
     let (address, port) = words.next()?.split_once(':')?;
     let state = words.nth(1)?;
-    let bytes: Vec<u8> = address.as_bytes().chunks(8).map(word).collect::<Option<Vec<_>>>()?.concat();
+    let bytes: Vec<u8> = address.as_bytes().chunks(8).map(parse_hex_word).collect::<Option<Vec<_>>>()?.concat();
     let address = match <[u8; 16]>::try_from(bytes.as_slice()).map(Ipv6Addr::from) {
         Ok(Ipv6Addr::UNSPECIFIED) => Some(Ipv4Addr::UNSPECIFIED),
         Ok(address) => address.to_ipv4_mapped(),
         Err(_) => <[u8; 4]>::try_from(bytes.as_slice()).ok().map(Ipv4Addr::from),
     };
-    Some(Socket { port: u16::from_str_radix(port, 16).ok()?, listens: state == "0A", matters: address.is_some_and(answers_at) })
+    Some(ProcSocket {
+        port: u16::from_str_radix(port, 16).ok()?,
+        listens: state == "0A",
+        matters: address.is_some_and(serves_published_ports),
+    })
 }
 
 /// Parses four bytes of an address, which the kernel prints as a number in native byte order.
-fn word(digits: &[u8]) -> Option<[u8; 4]> {
+fn parse_hex_word(digits: &[u8]) -> Option<[u8; 4]> {
     u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok().map(u32::to_ne_bytes)
 }
 
@@ -134,7 +138,7 @@ mod tests {
     #[cfg(target_endian = "little")]
     fn a_socket_matters_where_published_ports_answer() {
         let told = |address: &str, state: &str| {
-            let socket = read(&format!("  12: {address}:0035 00000000:0000 {state} 00000000:00000000 00:00000000")).unwrap();
+            let socket = parse_line(&format!("  12: {address}:0035 00000000:0000 {state} 00000000:00000000 00:00000000")).unwrap();
             assert_eq!(socket.port, 53);
             (socket.matters, socket.listens)
         };
@@ -145,6 +149,6 @@ mod tests {
         assert_eq!(told("00000000000000000000000000000000", "0A"), (true, true), "::");
         assert_eq!(told("0000000000000000FFFF00000100007F", "0A"), (true, true), "::ffff:127.0.0.1");
         assert_eq!(told("00000000000000000000000001000000", "0A"), (false, true), "::1");
-        assert_eq!(read("garbage"), None);
+        assert_eq!(parse_line("garbage"), None);
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_types::{Protocol, PublishedPort, ViewItem, ViewItems};
 
 use crate::host_ports::HostPorts;
-use crate::port::HeldPort;
+use crate::port::ReservedPort;
 
 /// A host port number and its protocol.
 pub(crate) type PortKey = (u16, Protocol);
@@ -15,24 +15,24 @@ pub(crate) type PortKey = (u16, Protocol);
 /// The reserved ingress ports and those that could not be reserved.
 #[derive(Debug, Default)]
 pub(crate) struct Ingress {
-    held: BTreeMap<PortKey, HeldPort>,
+    held: BTreeMap<PortKey, ReservedPort>,
     closed: BTreeSet<PortKey>,
 }
 
 impl Ingress {
     /// Reserves the view's ports and releases all others. Returns whether anything changed.
     /// `is_ours` identifies the ports that containers hold.
-    pub(crate) fn settle(&mut self, view: &ViewItems, host: &mut HostPorts, is_ours: impl Fn(PortKey) -> bool) -> bool {
-        let wanted = wanted(view);
+    pub(crate) fn reconcile(&mut self, view: &ViewItems, host: &mut HostPorts, is_ours: impl Fn(PortKey) -> bool) -> bool {
+        let wanted = desired_ports(view);
         let (had, closed) = (self.held.len(), std::mem::take(&mut self.closed));
         self.held.retain(|key, _| wanted.contains_key(key));
         let mut changed = self.held.len() != had;
-        host.look();
+        host.refresh();
         for (key, port) in wanted {
             if self.held.contains_key(&key) {
                 continue;
             }
-            match host.take(port, &is_ours) {
+            match host.reserve(port, &is_ours) {
                 Ok(held) => {
                     self.held.insert(key, held);
                     changed = true;
@@ -64,7 +64,7 @@ impl Ingress {
     }
 }
 
-fn wanted(view: &ViewItems) -> BTreeMap<PortKey, PublishedPort> {
+fn desired_ports(view: &ViewItems) -> BTreeMap<PortKey, PublishedPort> {
     let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
     let ports = services.flat_map(|service| &service.ports).filter(|port| port.published != 0);
     ports.map(|port| ((port.published, port.protocol), *port)).collect()

@@ -13,7 +13,7 @@
 pub mod attachment;
 mod conntrack;
 mod distribution;
-mod echo;
+pub mod dns;
 pub mod error;
 pub mod fabric;
 pub mod firewall;
@@ -22,27 +22,27 @@ pub mod health;
 pub mod host_network;
 mod host_ports;
 mod ingress;
-mod link;
-pub mod names;
 pub mod namespace;
+pub mod naming;
 pub mod neighbor;
 mod netfilter;
-mod news;
+mod netlink_monitor;
 mod nft;
-pub mod places;
+mod ping;
 pub mod port;
 pub mod probe;
 pub mod requirements;
 mod route_socket;
 pub mod rules;
 mod saved_view;
-mod silence;
 mod sysctl;
+mod unreachable_peers;
+mod veth;
 
 pub use attachment::Attachment;
 pub use error::NetworkError;
-pub use host_network::{Asker, HostNetwork, NetworkConfig};
-pub use places::PROBE_MAGIC;
+pub use host_network::{DnsClient, HostNetwork, NetworkConfig};
+pub use naming::PROBE_MAGIC;
 
 #[cfg(test)]
 mod tests;

@@ -12,24 +12,24 @@ use nix::sched::{CloneFlags, setns, unshare};
 use crate::{NetworkError, sysctl};
 
 /// A closure that runs on a thread inside a namespace.
-pub trait Work<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
+pub trait NamespaceWork<T>: FnOnce() -> Result<T, NetworkError> + Send + 'static {}
 
-impl<T, F: FnOnce() -> Result<T, NetworkError> + Send + 'static> Work<T> for F {}
+impl<T, F: FnOnce() -> Result<T, NetworkError> + Send + 'static> NamespaceWork<T> for F {}
 
 /// Creates an empty namespace at `path` and runs `work` in it.
 ///
 /// # Errors
 /// Fails if a kernel operation or `work` fails. The namespace is then removed.
-pub(crate) async fn create<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
-    on_a_thread(move || make(&path).and_then(|()| work()).inspect_err(|_| remove(&path))).await
+pub(crate) async fn create<T: Send + 'static>(path: PathBuf, work: impl NamespaceWork<T>) -> Result<T, NetworkError> {
+    run_on_thread(move || create_and_bind(&path).and_then(|()| work()).inspect_err(|_| remove(&path))).await
 }
 
 /// Runs `work` in a new namespace that is not bound to a file.
 ///
 /// # Errors
 /// Fails if the namespace cannot be created or `work` fails.
-pub(crate) async fn nameless<T: Send + 'static>(work: impl Work<T>) -> Result<T, NetworkError> {
-    on_a_thread(|| unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("creating a network namespace")).and_then(|()| work()))
+pub(crate) async fn run_in_anonymous<T: Send + 'static>(work: impl NamespaceWork<T>) -> Result<T, NetworkError> {
+    run_on_thread(|| unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("creating a network namespace")).and_then(|()| work()))
         .await
 }
 
@@ -37,8 +37,8 @@ pub(crate) async fn nameless<T: Send + 'static>(work: impl Work<T>) -> Result<T,
 ///
 /// # Errors
 /// Fails if `path` is not a namespace, if it cannot be entered, or if `work` fails.
-pub async fn visit<T: Send + 'static>(path: PathBuf, work: impl Work<T>) -> Result<T, NetworkError> {
-    on_a_thread(move || {
+pub async fn run_in<T: Send + 'static>(path: PathBuf, work: impl NamespaceWork<T>) -> Result<T, NetworkError> {
+    run_on_thread(move || {
         enter(&File::open(&path).map_err(NetworkError::file("opening a network namespace"))?)?;
         work()
     })
@@ -52,17 +52,17 @@ pub fn enter(namespace: &File) -> Result<(), NetworkError> {
 }
 
 /// Runs `work` on a new thread, which starts in the caller's namespace.
-pub(crate) async fn on_a_thread<T: Send + 'static>(work: impl Work<T>) -> Result<T, NetworkError> {
+pub(crate) async fn run_on_thread<T: Send + 'static>(work: impl NamespaceWork<T>) -> Result<T, NetworkError> {
     let (done, result) = tokio::sync::oneshot::channel();
     let spawned = std::thread::Builder::new().name("netns".to_owned()).spawn(move || drop(done.send(work())));
     spawned.map_err(NetworkError::kernel("starting a thread for a network namespace"))?;
     result.await.map_err(NetworkError::kernel("creating a network namespace"))?
 }
 
-fn make(path: &Path) -> Result<(), NetworkError> {
+fn create_and_bind(path: &Path) -> Result<(), NetworkError> {
     File::create(path).map_err(NetworkError::file("creating the mount point of a network namespace"))?;
     unshare(CloneFlags::CLONE_NEWNET).map_err(NetworkError::kernel("creating a network namespace"))?;
-    sysctl::settle_inside();
+    sysctl::configure_container_namespace();
     let none: Option<&str> = None;
     mount(Some("/proc/thread-self/ns/net"), path, none, MsFlags::MS_BIND, none)
         .map_err(NetworkError::kernel("bind-mounting a network namespace"))

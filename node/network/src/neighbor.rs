@@ -9,7 +9,7 @@ use cluster_types::{DEFAULT_NETWORK, TaskAddress};
 use rtnetlink::LinkUnspec;
 
 use crate::fabric::kernel::link_index;
-use crate::{NetworkError, link, namespace};
+use crate::{NetworkError, namespace, veth};
 
 const INTERFACE: &str = "eth0";
 const MTU: u32 = 1500;
@@ -22,8 +22,8 @@ const MTU: u32 = 1500;
 pub async fn create(path: &Path, address: Ipv4Addr, router_address: Ipv4Addr) -> Result<(), NetworkError> {
     let step = "creating the namespace of an external client";
     let host = std::fs::File::open("/proc/thread-self/ns/net").map_err(NetworkError::file(step))?;
-    let inside = namespace::create(path.to_owned(), move || link::plug(INTERFACE, MTU, host.as_raw_fd())).await?;
-    link::give(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address }], &[])?;
+    let inside = namespace::create(path.to_owned(), move || veth::create_pair(INTERFACE, MTU, host.as_raw_fd())).await?;
+    veth::assign_addresses(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address }], &[])?;
     let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::file(step))?;
     tokio::spawn(connection);
     for name in ["lo", INTERFACE] {

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv, sockopt};
 
 use crate::NetworkError;
-use message::{ACK, Answer, NFTABLES, REQUEST, answers, request};
+use message::{ACK, NFTABLES, NetlinkResponse, REQUEST, parse_responses, request};
 
 /// `NFT_MSG_GETGEN`.
 const GET_GENERATION: u16 = (NFTABLES << 8) | 16;
@@ -54,7 +54,7 @@ impl Netfilter {
         // which case only a large batch fails, when it is sent.
         let _ = sockopt::set_socket_send_buffer_size_force(socket, batch.len());
         socket.send(batch, 0).map_err(NetworkError::file(step))?;
-        refusal(socket).map_or(Ok(()), |errno| Err(NetworkError::file(step)(errno.into())))
+        take_error(socket).map_or(Ok(()), |errno| Err(NetworkError::file(step)(errno.into())))
     }
 
     /// Sends a request and calls `each` with the body of every response message.
@@ -66,11 +66,11 @@ impl Netfilter {
         socket.send(&request(kind, flags, sequence, body), 0).map_err(NetworkError::file(step))?;
         loop {
             let (bytes, _) = socket.recv_from_full().map_err(NetworkError::file(step))?;
-            for answer in answers(&bytes, sequence) {
+            for answer in parse_responses(&bytes, sequence) {
                 match answer {
-                    Answer::Body(body) => each(body),
-                    Answer::End(0) => return Ok(()),
-                    Answer::End(code) => return Err(NetworkError::file(step)(std::io::Error::from_raw_os_error(code))),
+                    NetlinkResponse::Body(body) => each(body),
+                    NetlinkResponse::End(0) => return Ok(()),
+                    NetlinkResponse::End(code) => return Err(NetworkError::file(step)(std::io::Error::from_raw_os_error(code))),
                 }
             }
         }
@@ -80,22 +80,22 @@ impl Netfilter {
 /// Returns the kernel's first error for the messages sent with sequence number 0. The kernel has
 /// processed them when `send` returns, so this does not wait. All errors are drained so that the
 /// next caller does not read them.
-pub(crate) fn refusal(socket: &Socket) -> Option<Errno> {
+pub(crate) fn take_error(socket: &Socket) -> Option<Errno> {
     let (mut first, mut bytes) = (None, [0; 1024]);
     loop {
         match recv(socket, &mut bytes, RecvFlags::DONTWAIT) {
-            Ok((length, _)) => first = first.or_else(|| complaint(bytes.get(..length)?)),
+            Ok((length, _)) => first = first.or_else(|| parse_error(bytes.get(..length)?)),
             // The receive buffer overflowed. The errors that did fit are read next.
-            Err(Errno::NOBUFS) => return refusal(socket).or(Some(Errno::NOBUFS)),
+            Err(Errno::NOBUFS) => return take_error(socket).or(Some(Errno::NOBUFS)),
             Err(Errno::AGAIN) => return first,
             Err(errno) => return Some(errno),
         }
     }
 }
 
-fn complaint(bytes: &[u8]) -> Option<Errno> {
-    answers(bytes, 0).into_iter().find_map(|answer| match answer {
-        Answer::End(code @ 1..) => Some(Errno::from_raw_os_error(code)),
-        Answer::End(_) | Answer::Body(_) => None,
+fn parse_error(bytes: &[u8]) -> Option<Errno> {
+    parse_responses(bytes, 0).into_iter().find_map(|answer| match answer {
+        NetlinkResponse::End(code @ 1..) => Some(Errno::from_raw_os_error(code)),
+        NetlinkResponse::End(_) | NetlinkResponse::Body(_) => None,
     })
 }

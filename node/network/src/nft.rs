@@ -14,10 +14,10 @@ use crate::NetworkError;
 /// # Errors
 /// Fails if `nft` is missing or rejects the document.
 pub(crate) async fn apply(document: &str) -> Result<(), NetworkError> {
-    said(run(&["-f", "-"], document).await?)
+    check_status(run(&["-f", "-"], document).await?)
 }
 
-fn said(output: Output) -> Result<(), NetworkError> {
+fn check_status(output: Output) -> Result<(), NetworkError> {
     if output.status.success() { Ok(()) } else { Err(NetworkError::Rules(String::from_utf8_lossy(&output.stderr).trim().to_owned())) }
 }
 
@@ -26,7 +26,7 @@ fn said(output: Output) -> Result<(), NetworkError> {
 /// # Errors
 /// Fails if `nft` is missing or rejects the document.
 pub(crate) async fn check(document: &str) -> Result<(), NetworkError> {
-    said(run(&["-c", "-f", "-"], document).await?)
+    check_status(run(&["-c", "-f", "-"], document).await?)
 }
 
 /// Lists a table in a form that does not depend on creation order. Returns `None` if the table does
@@ -36,7 +36,7 @@ pub(crate) async fn check(document: &str) -> Result<(), NetworkError> {
 /// Fails if `nft` cannot be run.
 pub(crate) async fn list(table: &str) -> Result<Option<String>, NetworkError> {
     let output = run(&["list", "table", "ip", table], "").await?;
-    Ok(output.status.success().then(|| in_order(&String::from_utf8_lossy(&output.stdout))))
+    Ok(output.status.success().then(|| normalize_listing(&String::from_utf8_lossy(&output.stdout))))
 }
 
 async fn run(arguments: &[&str], input: &str) -> Result<Output, NetworkError> {
@@ -56,13 +56,13 @@ async fn run(arguments: &[&str], input: &str) -> Result<Output, NetworkError> {
 }
 
 /// Sorts the sets and chains of a listing, and the elements of each set.
-fn in_order(listing: &str) -> String {
-    let mut blocks: Vec<String> = listing.split("\n\t}\n").map(|block| elements_in_order(block.trim_start())).collect();
+fn normalize_listing(listing: &str) -> String {
+    let mut blocks: Vec<String> = listing.split("\n\t}\n").map(|block| sort_elements(block.trim_start())).collect();
     blocks.sort_unstable();
     blocks.join("\n\t}\n")
 }
 
-fn elements_in_order(block: &str) -> String {
+fn sort_elements(block: &str) -> String {
     const BEGIN: &str = "elements = {";
     let parts = block.split_once(BEGIN).and_then(|(head, rest)| Some((head, rest.split_once('}')?)));
     let Some((head, (elements, tail))) = parts else { return block.to_owned() };
@@ -79,7 +79,7 @@ mod tests {
     fn the_order_of_making_does_not_matter() {
         let (set, chain) = ("\tset a {\n\t\telements = { 1,\n\t\t\t     2 }\n\t}\n", "\tchain b {\n\t\tdrop\n\t}\n");
         let turned = "\tset a {\n\t\telements = { 2, 1 }\n\t}\n";
-        let listing = |one: &str, other: &str| in_order(&format!("table ip t {{\n\tset z {{\n\t}}\n{one}{other}}}\n"));
+        let listing = |one: &str, other: &str| normalize_listing(&format!("table ip t {{\n\tset z {{\n\t}}\n{one}{other}}}\n"));
         assert_eq!(listing(set, chain), listing(chain, turned));
         assert_ne!(listing(set, chain), listing(chain, "\tset a {\n\t\telements = { 1 }\n\t}\n"));
     }

@@ -13,38 +13,38 @@ use rustix::net::sockopt::set_socket_reuseaddr;
 use rustix::net::{AddressFamily, Shutdown, SocketAddrV4, SocketType, bind, listen, shutdown, socket_with};
 
 use crate::NetworkError;
-use crate::names::{PORT, RESOLVER};
+use crate::dns::{PORT, RESOLVER};
 
 /// The range from which a port is allocated if none is specified. It is the same as in Swarm.
-const AUTOMATIC: std::ops::RangeInclusive<u16> = 30_000..=32_767;
+const AUTOMATIC_PORT_RANGE: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 /// A published port and the sockets that reserve it.
 #[derive(Debug)]
-pub struct HeldPort {
+pub struct ReservedPort {
     /// The port, with the host port number that was allocated.
     pub port: PublishedPort,
     _sockets: Vec<OwnedFd>,
 }
 
-impl HeldPort {
+impl ReservedPort {
     /// Reserves a port, or allocates a free one if its number is 0.
     ///
     /// # Errors
     /// Fails if the port is in use or no port is free.
-    pub fn take(mut port: PublishedPort) -> Result<Self, NetworkError> {
+    pub fn reserve(mut port: PublishedPort) -> Result<Self, NetworkError> {
         if port.published != 0 {
-            return match hold(port) {
+            return match bind_all(port) {
                 Ok(sockets) => Ok(Self { port, _sockets: sockets }),
                 Err(Errno::ADDRINUSE) => Err(NetworkError::PortTaken { port: port.published, protocol: port.protocol }),
-                Err(Errno::ADDRNOTAVAIL) => Err(lacks(&port)),
+                Err(Errno::ADDRNOTAVAIL) => Err(missing_address_error(&port)),
                 Err(error) => Err(NetworkError::kernel("binding a host port")(error)),
             };
         }
-        for number in AUTOMATIC {
+        for number in AUTOMATIC_PORT_RANGE {
             port.published = number;
-            match hold(port) {
+            match bind_all(port) {
                 Ok(sockets) => return Ok(Self { port, _sockets: sockets }),
-                Err(Errno::ADDRNOTAVAIL) => return Err(lacks(&port)),
+                Err(Errno::ADDRNOTAVAIL) => return Err(missing_address_error(&port)),
                 Err(_) => {}
             }
         }
@@ -55,11 +55,11 @@ impl HeldPort {
 /// Returns whether published ports are served on an address of this host. They are served on
 /// 127.0.0.1 and all external addresses. The rest of 127.0.0.0/8, where systemd-resolved uses port
 /// 53, and the cluster DNS server's address are excluded (`rules/base.rs`).
-pub(crate) fn answers_at(address: Ipv4Addr) -> bool {
+pub(crate) fn serves_published_ports(address: Ipv4Addr) -> bool {
     address != RESOLVER && (!address.is_loopback() || address == Ipv4Addr::LOCALHOST)
 }
 
-fn lacks(port: &PublishedPort) -> NetworkError {
+fn missing_address_error(port: &PublishedPort) -> NetworkError {
     NetworkError::NoAddress { address: port.address.unwrap_or(Ipv4Addr::UNSPECIFIED), port: port.target }
 }
 
@@ -68,19 +68,19 @@ fn lacks(port: &PublishedPort) -> NetworkError {
 /// If the wildcard bind fails because the port is in use, binds one socket to each address on which
 /// published ports are served. Port 53 is always bound this way, so that the cluster's DNS server
 /// can still bind it. Addresses that the host gains later are then not reserved.
-fn hold(port: PublishedPort) -> Result<Vec<OwnedFd>, Errno> {
+fn bind_all(port: PublishedPort) -> Result<Vec<OwnedFd>, Errno> {
     if let Some(address) = port.address {
-        return hold_at(address, port).map(|socket| vec![socket]);
+        return bind_at(address, port).map(|socket| vec![socket]);
     }
     if port.published != PORT {
-        match hold_at(Ipv4Addr::UNSPECIFIED, port) {
+        match bind_at(Ipv4Addr::UNSPECIFIED, port) {
             Err(Errno::ADDRINUSE) => {}
             held => return held.map(|socket| vec![socket]),
         }
     }
     let addresses = getifaddrs().map_err(|error| Errno::from_raw_os_error(error as i32))?;
     let addresses = addresses.filter_map(|interface| Some(interface.address?.as_sockaddr_in()?.ip()));
-    addresses.filter(|address| answers_at(*address)).map(|address| hold_at(address, port)).collect()
+    addresses.filter(|address| serves_published_ports(*address)).map(|address| bind_at(address, port)).collect()
 }
 
 /// Returns a bound socket that does not listen, so that any other attempt to bind the port fails.
@@ -89,7 +89,7 @@ fn hold(port: PublishedPort) -> Result<Vec<OwnedFd>, Errno> {
 /// `TIME_WAIT`. However, two sockets with that option can share a port as long as neither listens.
 /// This socket therefore listens briefly and clears the option, which makes the kernel record it.
 /// It is shut down immediately, so it accepts no connections.
-fn hold_at(address: Ipv4Addr, port: PublishedPort) -> Result<OwnedFd, Errno> {
+fn bind_at(address: Ipv4Addr, port: PublishedPort) -> Result<OwnedFd, Errno> {
     let kind = match port.protocol {
         Protocol::Tcp => SocketType::STREAM,
         Protocol::Udp => SocketType::DGRAM,
@@ -133,17 +133,17 @@ mod tests {
 
     #[test]
     fn a_port_is_held_until_dropped_and_a_taken_one_is_refused() {
-        let held = HeldPort::take(tcp(0)).unwrap();
+        let held = ReservedPort::reserve(tcp(0)).unwrap();
         let number = held.port.published;
         assert!(!is_free(number, Protocol::Tcp));
-        assert!(matches!(HeldPort::take(tcp(number)), Err(NetworkError::PortTaken { port, .. }) if port == number));
+        assert!(matches!(ReservedPort::reserve(tcp(number)), Err(NetworkError::PortTaken { port, .. }) if port == number));
         drop(held);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = listener.local_addr().unwrap().port();
-        assert!(HeldPort::take(tcp(taken)).unwrap_err().to_string().contains("is in use by another program or container"));
+        assert!(ReservedPort::reserve(tcp(taken)).unwrap_err().to_string().contains("is in use by another program or container"));
         for published in [0, number] {
             let elsewhere = PublishedPort { address: Some(Ipv4Addr::new(192, 0, 2, 77)), ..tcp(published) };
-            assert!(matches!(HeldPort::take(elsewhere), Err(NetworkError::NoAddress { port: 80, .. })));
+            assert!(matches!(ReservedPort::reserve(elsewhere), Err(NetworkError::NoAddress { port: 80, .. })));
         }
     }
 
@@ -157,10 +157,10 @@ mod tests {
         drop((connection, server));
         assert_eq!(client.read(&mut [0]).unwrap(), 0);
         drop(client);
-        let held = HeldPort::take(tcp(number)).unwrap();
+        let held = ReservedPort::reserve(tcp(number)).unwrap();
         assert!(!is_free(number, Protocol::Tcp), "a server with SO_REUSEADDR must not get the port");
         assert!(TcpStream::connect(("127.0.0.1", number)).is_err(), "the reserving socket must not listen");
-        assert!(HeldPort::take(tcp(number)).is_err(), "the port must not be reserved twice");
+        assert!(ReservedPort::reserve(tcp(number)).is_err(), "the port must not be reserved twice");
         drop(held);
         assert!(is_free(number, Protocol::Tcp));
     }

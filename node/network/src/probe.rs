@@ -8,16 +8,16 @@
 //! parsing of `/proc` tables are pure.
 
 mod datagram;
-mod holder;
 mod interface;
+mod port_owner;
 mod receiver;
 mod sender;
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-pub use holder::{Held, hold};
 pub use interface::{Interface, interface, overlay_interface};
+pub use port_owner::{BoundPort, bind_port};
 
 use crate::NetworkError;
 use receiver::Receiver;
@@ -28,7 +28,7 @@ pub type Nonce = [u8; 16];
 
 /// The addresses, port and nonce of a probe exchange, from one host's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Way {
+pub struct ProbePath {
     /// The address of this host that the overlay uses.
     pub own: Ipv4Addr,
     /// The address of the other host.
@@ -41,14 +41,14 @@ pub struct Way {
 
 /// The kinds of probes received from the other host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Arrived {
+pub struct ReceivedProbes {
     /// Whether a small packet was received.
     pub small: bool,
     /// Whether an unfragmented full-size packet was received.
     pub full: bool,
 }
 
-impl Arrived {
+impl ReceivedProbes {
     /// Returns whether both kinds were received.
     #[must_use]
     pub fn all(self) -> bool {
@@ -57,18 +57,18 @@ impl Arrived {
 }
 
 /// A probe exchange with another host.
-pub struct Exchange {
+pub struct ProbeExchange {
     receiver: Receiver,
     sender: Sender,
 }
 
-impl Exchange {
+impl ProbeExchange {
     /// Opens the receiving and sending sockets. `mtu` is the size of a full-size probe, which is
     /// the MTU of the interface that has `way.own`.
     ///
     /// # Errors
     /// Fails if the process may not open raw sockets or the address does not belong to this host.
-    pub async fn open(way: Way, mtu: u32) -> Result<Self, NetworkError> {
+    pub async fn open(way: ProbePath, mtu: u32) -> Result<Self, NetworkError> {
         Ok(Self { receiver: Receiver::open(way)?, sender: Sender::open(way, mtu).await? })
     }
 
@@ -77,16 +77,16 @@ impl Exchange {
     ///
     /// Sending continues in the background until all rounds are done, because the other host may
     /// still be waiting for probes. `kept` is dropped at that point.
-    pub async fn run(self, patience: Duration, kept: impl Send + 'static) -> (Arrived, Option<String>) {
+    pub async fn run(self, patience: Duration, kept: impl Send + 'static) -> (ReceivedProbes, Option<String>) {
         let Self { receiver, sender } = self;
         // The first round is sent before listening, because the other host's probes may already
         // have arrived, which would end the wait immediately.
         let trouble = sender.send().await;
         tokio::spawn(async move {
-            sender.send_again().await;
+            sender.resend().await;
             drop(kept);
         });
-        (receiver.arrived(patience).await, trouble)
+        (receiver.wait_for_probes(patience).await, trouble)
     }
 }
 

@@ -9,13 +9,13 @@ use netlink_packet_route::RouteNetlinkMessage::NewLink;
 use netlink_packet_route::link::LinkMessage;
 use rtnetlink::{LinkVeth, LinkVxlan};
 
-use crate::places::VNI;
+use crate::naming::VNI;
 use crate::route_socket::RouteSocket;
 use crate::{NetworkError, distribution, namespace, nft};
 
 /// A requirement that the host does not meet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Lack {
+pub struct MissingRequirement {
     /// A description that completes the sentence "this host lacks ...".
     pub what: String,
     /// A command that installs the requirement.
@@ -23,7 +23,7 @@ pub struct Lack {
 }
 
 /// A ruleset that uses each required nftables feature once.
-const RULES: &str = "table ip cluster_needs {
+const FEATURE_TEST_RULES: &str = "table ip cluster_needs {
   map verdicts { type ipv4_addr : verdict; flags interval; }
   map zones { typeof ether saddr : ct zone; }
   chain zoning { type filter hook prerouting priority raw; iifname \"x\" ct original zone set ether saddr map @zones; }
@@ -39,20 +39,21 @@ const RULES: &str = "table ip cluster_needs {
 ///
 /// # Errors
 /// Returns the first requirement that the host does not meet.
-pub async fn check() -> Result<(), Lack> {
+pub async fn check() -> Result<(), MissingRequirement> {
     if matches!(Command::new("nft").arg("--version").stdout(Stdio::null()).status(), Err(error) if error.kind() == ErrorKind::NotFound) {
-        return Err(Lack { what: "the program `nft`".to_owned(), fix: distribution::fixes().nftables });
+        return Err(MissingRequirement { what: "the program `nft`".to_owned(), fix: distribution::fixes().nftables });
     }
-    let kernel = |what: &str, error: NetworkError| Lack { what: format!("{what} ({error})"), fix: distribution::fixes().kernel };
-    nft::check(RULES).await.map_err(|error| kernel("kernel support for nftables with NAT", error))?;
+    let kernel =
+        |what: &str, error: NetworkError| MissingRequirement { what: format!("{what} ({error})"), fix: distribution::fixes().kernel };
+    nft::check(FEATURE_TEST_RULES).await.map_err(|error| kernel("kernel support for nftables with NAT", error))?;
     // The interfaces are created in a namespace that disappears with the socket.
-    let inside = namespace::nameless(RouteSocket::open).await.map_err(|error| kernel("network namespaces", error))?;
+    let inside = namespace::run_in_anonymous(RouteSocket::open).await.map_err(|error| kernel("network namespaces", error))?;
     let links: [(&str, LinkMessage); 2] = [
         ("kernel support for `veth` interfaces", LinkVeth::new("one", "other").build()),
         ("kernel support for `vxlan` interfaces", LinkVxlan::new("overlay", VNI).port(4789).build()),
     ];
     for (what, link) in links {
-        inside.tell("creating a test interface", NewLink(link)).map_err(|error| kernel(what, error))?;
+        inside.execute("creating a test interface", NewLink(link)).map_err(|error| kernel(what, error))?;
     }
     Ok(())
 }

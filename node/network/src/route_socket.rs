@@ -23,7 +23,7 @@ impl RouteSocket {
     }
 
     /// Applies a change. An existing address, neighbor entry or route is replaced.
-    pub(crate) fn tell(&self, step: &'static str, change: RouteNetlinkMessage) -> Result<(), NetworkError> {
+    pub(crate) fn execute(&self, step: &'static str, change: RouteNetlinkMessage) -> Result<(), NetworkError> {
         let mut message = NetlinkMessage::from(change);
         message.header.flags = NLM_F_REQUEST | NLM_F_CREATE | NLM_F_REPLACE;
         message.finalize();
@@ -31,7 +31,7 @@ impl RouteSocket {
         message.serialize(&mut bytes);
         let socket = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         socket.send(&bytes, 0).map_err(NetworkError::kernel(step))?;
-        netfilter::refusal(&socket).map_or(Ok(()), |errno| Err(NetworkError::kernel(step)(errno)))
+        netfilter::take_error(&socket).map_or(Ok(()), |errno| Err(NetworkError::kernel(step)(errno)))
     }
 
     /// Returns the index of an interface.

@@ -17,12 +17,12 @@ mod rule;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-pub use crate::places::{LINK_PREFIX, OVERLAY_PREFIX, PROBE_MAGIC};
-pub use change::{Change, Step, change};
-pub use desired::{Forward, Wanted, desired};
-pub use draft::{Basis, Draft};
-pub use element::{Key, Value};
-pub use rule::{Action, Condition, Lot, Rule, Target};
+pub use crate::naming::{LINK_PREFIX, OVERLAY_PREFIX, PROBE_MAGIC};
+pub use change::{RulesetChange, RulesetStep, change};
+pub use desired::{PortForward, RuleInputsRef, desired};
+pub use draft::{RuleInputs, RulesetDraft};
+pub use element::{ElementKey, ElementValue};
+pub use rule::{Condition, DnatTarget, Rule, RuleAction, Selector};
 
 /// An nftables table. The same inputs produce the same table, regardless of their order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -43,7 +43,7 @@ pub struct Set {
     /// The declaration of the set or map.
     pub kind: SetKind,
     /// The elements. In a map, each has a value.
-    pub elements: BTreeMap<Key, Option<Value>>,
+    pub elements: BTreeMap<ElementKey, Option<ElementValue>>,
 }
 
 /// The declaration of a set or a map.
@@ -91,8 +91,10 @@ impl Ruleset {
 }
 
 /// Formats elements for `nft`, sorted by their text.
-fn elements(elements: &BTreeMap<Key, Option<Value>>) -> String {
-    let one = |(key, value): (&Key, &Option<Value>)| value.as_ref().map_or_else(|| key.to_string(), |value| format!("{key} : {value}"));
+fn elements(elements: &BTreeMap<ElementKey, Option<ElementValue>>) -> String {
+    let one = |(key, value): (&ElementKey, &Option<ElementValue>)| {
+        value.as_ref().map_or_else(|| key.to_string(), |value| format!("{key} : {value}"))
+    };
     let mut texts: Vec<String> = elements.iter().map(one).collect();
     texts.sort_unstable();
     texts.join(", ")

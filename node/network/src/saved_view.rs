@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cluster_types::{Delivered as _, Version, ViewItem, ViewItems};
+use cluster_types::{SyncItem as _, Version, ViewItem, ViewItems};
 use serde::{Deserialize, Serialize};
 
 use crate::NetworkError;
@@ -20,7 +20,7 @@ pub(crate) struct SavedView {
 
 /// The contents of the file.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Saved {
+pub(crate) struct SavedViewContents {
     /// The version of the view.
     pub(crate) version: Version,
     /// The host's own underlay address.
@@ -40,24 +40,24 @@ impl SavedView {
     }
 
     /// Loads the saved view, or an empty one if the file is missing or unreadable.
-    pub(crate) fn load(&self) -> Saved {
+    pub(crate) fn load(&self) -> SavedViewContents {
         fs::read(&self.path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
     pub(crate) fn save(&self, version: Version, underlay: Option<Ipv4Addr>, view: &ViewItems) -> Result<(), NetworkError> {
         let step = "saving the network view";
-        let saved = Saved { version, underlay, items: view.values().cloned().collect() };
+        let saved = SavedViewContents { version, underlay, items: view.values().cloned().collect() };
         let bytes = serde_json::to_vec(&saved).map_err(NetworkError::kernel(step))?;
         let fresh = self.path.with_extension("new");
         fs::write(&fresh, bytes).and_then(|()| fs::rename(&fresh, &self.path)).map_err(NetworkError::file(step))
     }
 
-    pub(crate) fn forget(&self) {
+    pub(crate) fn remove(&self) {
         let _ = fs::remove_file(&self.path);
     }
 }
 
-impl Saved {
+impl SavedViewContents {
     pub(crate) fn view(&self) -> ViewItems {
         self.items.iter().map(|item| (item.key(), Arc::clone(item))).collect()
     }

@@ -9,7 +9,7 @@ use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen};
 
 use crate::NetworkError;
-use crate::places::OVERLAY_PREFIX;
+use crate::naming::OVERLAY_PREFIX;
 
 /// The only host-wide sysctl that the daemon changes.
 const FORWARDING: &str = "ipv4/ip_forward";
@@ -18,8 +18,8 @@ const ACCEPT_REDIRECTS: &str = "ipv4/conf/all/accept_redirects";
 
 /// Enables forwarding, which must happen only after the rules are in place. Returns the name of the
 /// sysctl if it had to be changed.
-pub(crate) fn settle_host() -> Result<Option<&'static str>, NetworkError> {
-    if forwards() {
+pub(crate) fn enable_forwarding() -> Result<Option<&'static str>, NetworkError> {
+    if is_forwarding() {
         return Ok(None);
     }
     std::fs::write(path(FORWARDING), "1").map_err(NetworkError::file("enabling IP forwarding"))?;
@@ -27,18 +27,18 @@ pub(crate) fn settle_host() -> Result<Option<&'static str>, NetworkError> {
 }
 
 /// Returns whether IP forwarding is enabled.
-pub(crate) fn forwards() -> bool {
-    is(FORWARDING, "1")
+pub(crate) fn is_forwarding() -> bool {
+    has_value(FORWARDING, "1")
 }
 
 /// Returns whether this host accepts ICMP redirects.
 pub(crate) fn accepts_redirects() -> bool {
-    is(ACCEPT_REDIRECTS, "1")
+    has_value(ACCEPT_REDIRECTS, "1")
 }
 
 /// Disables forwarding and undoes its side effect on `accept_redirects`.
 pub(crate) fn stop_forwarding(accepts_redirects: bool) {
-    settle("ipv4", &[("ip_forward", "0"), ("conf/all/accept_redirects", if accepts_redirects { "1" } else { "0" })]);
+    set_all("ipv4", &[("ip_forward", "0"), ("conf/all/accept_redirects", if accepts_redirects { "1" } else { "0" })]);
 }
 
 /// Returns whether this host has one of Docker's standard bridges.
@@ -55,18 +55,20 @@ pub(crate) fn has_overlay() -> bool {
 /// The sysctls of our interfaces. `route_localnet` lets 127.0.0.1 on this host reach containers
 /// through published ports, and the rules drop 127.0.0.0/8 from other sources. IPv6 is disabled
 /// because no rule filters it, and a container could advertise itself as the host's router.
-const LINK: [(&str, &[(&str, &str)]); 2] =
+const INTERFACE_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
     [("ipv6", &[("disable_ipv6", "1"), ("accept_ra", "0")]), ("ipv4", &[("send_redirects", "0"), ("route_localnet", "1")])];
 
 /// Sets the sysctls of one of our interfaces, preferably before it is up. Returns whether any had
 /// to be changed.
-pub(crate) fn settle_link(link: &str) -> bool {
+pub(crate) fn configure_interface(link: &str) -> bool {
     // Clients' packets also arrive through the overlay, which strict reverse path filtering would
     // drop. The kernel uses the higher of the values for `all` and for the interface, so the loose
     // mode (2) on our interfaces overrides a strict host (1) and weakens nothing else.
-    let rp_filter = if is("ipv4/conf/all/rp_filter", "0") { "0" } else { "2" };
-    let changed = settle(&format!("ipv4/conf/{link}"), &[("rp_filter", rp_filter)]);
-    LINK.into_iter().fold(changed, |changed, (family, switches)| settle(&format!("{family}/conf/{link}"), switches) || changed)
+    let rp_filter = if has_value("ipv4/conf/all/rp_filter", "0") { "0" } else { "2" };
+    let changed = set_all(&format!("ipv4/conf/{link}"), &[("rp_filter", rp_filter)]);
+    INTERFACE_SYSCTLS
+        .into_iter()
+        .fold(changed, |changed, (family, switches)| set_all(&format!("{family}/conf/{link}"), switches) || changed)
 }
 
 /// The sysctls of a container's namespace. New interfaces have no IPv6, but the existing loopback
@@ -80,32 +82,32 @@ pub(crate) fn settle_link(link: &str) -> bool {
 /// Without `TIME_WAIT` buckets, the kernel would also immediately drop connections that the client
 /// has not closed yet, unless `tcp_fin_timeout` exceeds one minute. With this value they last one
 /// minute, as usual.
-const INSIDE: [(&str, &[(&str, &str)]); 2] =
+const CONTAINER_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
     [("ipv6/conf/default", &[("disable_ipv6", "1")]), ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")])];
 
 /// Sets the sysctls of a new container namespace.
-pub(crate) fn settle_inside() {
+pub(crate) fn configure_container_namespace() {
     // A private procfs is used because each namespace would leave identically named directory
     // entries in the host's `/proc`, which slows down every later lookup.
     let own = fsopen("proc", FsOpenFlags::FSOPEN_CLOEXEC).and_then(|proc| {
         fsconfig_create(&proc)?;
         fsmount(&proc, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
     });
-    for (folder, switches) in INSIDE {
+    for (folder, switches) in CONTAINER_SYSCTLS {
         match &own {
-            Ok(proc) => settle_at(proc, &format!("sys/net/{folder}"), switches),
-            Err(_) => settle(folder, switches),
+            Ok(proc) => set_all_at(proc, &format!("sys/net/{folder}"), switches),
+            Err(_) => set_all(folder, switches),
         };
     }
 }
 
 /// Sets sysctls and returns whether any had to be changed. Missing ones are ignored, because the
 /// kernel may lack IPv6 or the interface may be gone.
-fn settle(folder: &str, switches: &[(&str, &str)]) -> bool {
-    settle_at(CWD, &path(folder), switches)
+fn set_all(folder: &str, switches: &[(&str, &str)]) -> bool {
+    set_all_at(CWD, &path(folder), switches)
 }
 
-fn settle_at(from: impl AsFd, folder: &str, switches: &[(&str, &str)]) -> bool {
+fn set_all_at(from: impl AsFd, folder: &str, switches: &[(&str, &str)]) -> bool {
     let Ok(folder) = openat(from, folder, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) else { return false };
     switches.iter().fold(false, |changed, (name, value)| set(&folder, name, value) || changed)
 }
@@ -123,7 +125,7 @@ fn set(folder: &OwnedFd, name: &str, value: &str) -> bool {
     true
 }
 
-fn is(name: &str, value: &str) -> bool {
+fn has_value(name: &str, value: &str) -> bool {
     std::fs::read_to_string(path(name)).is_ok_and(|has| has.trim() == value)
 }
 

@@ -11,26 +11,26 @@ use std::future::ready;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use cluster_registry::{Clock, Depot, Registry, door, peers};
+use cluster_registry::{BlobStore, Clock, Registry, listener, peers};
 use cluster_types::time::Timestamp;
 use http::uri::Scheme;
-use memory::Memory;
+use memory::MemoryCluster;
 use tokio::net::TcpListener;
 
 #[tokio::main]
 async fn main() {
     let mut arguments = std::env::args().skip(1);
     let (address, folder) = (arguments.next().unwrap(), arguments.next().unwrap());
-    let cluster = Arc::new(Memory::new(arguments.next()));
+    let cluster = Arc::new(MemoryCluster::new(arguments.next()));
     let haste: u32 = std::env::var("HASTE").map_or(1, |haste| haste.parse().unwrap());
-    let (start, begun) = (Timestamp::of(SystemTime::UNIX_EPOCH.elapsed().unwrap()), Instant::now());
+    let (start, begun) = (Timestamp::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap()), Instant::now());
     let clock: Clock = Arc::new(move || start.plus(begun.elapsed() * haste));
-    let depot = Arc::new(Depot::open(folder).unwrap());
+    let depot = Arc::new(BlobStore::open(folder).unwrap());
     let (kept, known, now) = (Arc::clone(&depot), Arc::clone(&cluster), Arc::clone(&clock));
     tokio::spawn(async move {
         loop {
             let (kept, known, now) = (Arc::clone(&kept), Arc::clone(&known), now());
-            tokio::task::spawn_blocking(move || kept.collect(|digest| known.needs(digest), now)).await.unwrap().unwrap();
+            tokio::task::spawn_blocking(move || kept.collect_garbage(|digest| known.needs(digest), now)).await.unwrap().unwrap();
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
@@ -42,5 +42,5 @@ async fn main() {
     ));
     let listener = TcpListener::bind(address).await.unwrap();
     println!("{}", listener.local_addr().unwrap());
-    door::serve(listener, move |stream| ready(Ok((stream, routes.clone())))).await;
+    listener::serve(listener, move |stream| ready(Ok((stream, routes.clone())))).await;
 }

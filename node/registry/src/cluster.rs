@@ -12,34 +12,34 @@ use crate::digest::Digest;
 pub trait Cluster: Send + Sync + 'static {
     /// Checks that the caller may perform an action on a repository. `None` means the registry as a
     /// whole, for listing repositories (`Pull`) or logging in (`Login`).
-    async fn admit(&self, caller: &Caller, repository: Option<&Repository>, act: Act) -> Result<(), Refusal>;
+    async fn authorize(&self, caller: &Caller, repository: Option<&Repository>, act: Action) -> Result<(), ClusterError>;
 
     /// Returns the manifest that a tag or digest points to in this repository.
-    async fn find(&self, repository: &Repository, wanted: &Wanted) -> Result<Option<Manifest>, Refusal>;
+    async fn find_manifest(&self, repository: &Repository, wanted: &ManifestRef) -> Result<Option<Manifest>, ClusterError>;
 
     /// Atomically records a manifest under its digest and these tags. The manifest must be in the
     /// blob store, and so must its blobs unless `fetch` has found them. Returns once everything is
     /// replicated to enough nodes and committed to the Raft log.
-    async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), Refusal>;
+    async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), ClusterError>;
 
     /// Deletes a tag, or a manifest with all its tags. Returns whether it existed.
-    async fn withdraw(&self, caller: &Caller, repository: &Repository, wanted: &Wanted) -> Result<bool, Refusal>;
+    async fn delete_manifest(&self, caller: &Caller, repository: &Repository, wanted: &ManifestRef) -> Result<bool, ClusterError>;
 
     /// Returns up to `most` tags that sort after `after` in byte order, or `None` if the repository
     /// does not exist.
-    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, Refusal>;
+    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, ClusterError>;
 
     /// Returns up to `most` repositories that sort after `after` in byte order.
-    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, Refusal>;
+    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError>;
 
     /// Returns the manifests in this repository whose subject is `subject`, ordered by digest.
-    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, Refusal>;
+    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, ClusterError>;
 
     /// Finds a blob of this repository on any node, leases it there for an hour, and returns its
     /// size. The lease is needed because a client does not upload a blob that is reported as
     /// present. Returns `None` in the same cases as `fetch`. The default implementation calls
     /// `fetch`, but the blob does not have to be downloaded.
-    async fn hold(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+    async fn lease(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         self.fetch(repository, digest).await
     }
 
@@ -49,7 +49,7 @@ pub trait Cluster: Send + Sync + 'static {
     /// Returns `None` if no node has the blob. Also returns `None`, even if the blob is stored
     /// locally, if no manifest of the repository references it and no other node has leased it to
     /// the repository (a client may push to several nodes).
-    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal>;
+    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError>;
 }
 
 /// The identity of a client.
@@ -57,7 +57,7 @@ pub trait Cluster: Send + Sync + 'static {
 pub enum Caller {
     /// A client without credentials.
     #[default]
-    Anyone,
+    Anonymous,
     /// A client that sent credentials.
     Login {
         /// The user name.
@@ -78,7 +78,7 @@ impl Caller {
 impl fmt::Debug for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Anyone => f.write_str("Anyone"),
+            Self::Anonymous => f.write_str("Anyone"),
             Self::Login { name, .. } => write!(f, "Login({name})"),
         }
     }
@@ -86,11 +86,11 @@ impl fmt::Debug for Caller {
 
 /// An action that requires authorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Act {
+pub enum Action {
     /// Log in. Old clients only send a password after an `Anonymous` request for this action fails
     /// with `ClusterError::Unauthenticated`, so return that whenever a password might be needed.
     /// Such clients can still do everything that `Anonymous` may do.
-    Enter,
+    Login,
     /// Read blobs, manifests and tags.
     Pull,
     /// Add blobs, manifests and tags.
@@ -121,14 +121,14 @@ impl fmt::Display for Repository {
 
 /// A reference to a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ManifestRef {
     /// The manifest that this tag currently points to.
     Tag(String),
     /// The manifest with this digest.
     Digest(Digest),
 }
 
-impl fmt::Display for Wanted {
+impl fmt::Display for ManifestRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Tag(tag) => f.write_str(tag),
@@ -160,10 +160,10 @@ pub struct Manifest {
 
 /// An error from a cluster operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum ClusterError {
     /// The caller's credentials are missing or invalid.
     #[error("authentication required: run `docker login` with a token from `cluster registry token` as the password")]
-    Login,
+    Unauthenticated,
     /// The caller is not allowed to perform the action.
     #[error("{0}")]
     Denied(String),

@@ -54,7 +54,7 @@ impl Algorithm {
         }
     }
 
-    pub(crate) fn begin(self) -> Hash {
+    pub(crate) fn hasher(self) -> Hash {
         match self {
             Self::Sha256 => Hash::Sha256(Sha256::new()),
             Self::Sha512 => Hash::Sha512(Sha512::new()),
@@ -66,9 +66,9 @@ impl Digest {
     /// Computes the digest of `bytes`.
     #[must_use]
     pub fn of(algorithm: Algorithm, bytes: &[u8]) -> Self {
-        let mut hash = algorithm.begin();
+        let mut hash = algorithm.hasher();
         hash.update(bytes);
-        hash.end()
+        hash.finish()
     }
 
     /// Returns the digest's algorithm.
@@ -92,7 +92,7 @@ impl Hash {
         }
     }
 
-    pub(crate) fn end(self) -> Digest {
+    pub(crate) fn finish(self) -> Digest {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into_boxed_str();
         match self {
             Self::Sha256(hash) => Digest { algorithm: Algorithm::Sha256, hex: hex(&hash.finalize()) },

@@ -7,16 +7,16 @@
 //! This crate does not depend on services, containers or the Raft log, and only deletes blobs when
 //! its caller runs garbage collection.
 
+pub mod blob_store;
 pub mod cluster;
-pub mod depot;
 pub mod digest;
-pub mod door;
+pub mod listener;
 mod manifest;
-mod patience;
 pub mod peers;
 pub mod registry;
+mod timeouts;
 
-pub use cluster::{Act, Caller, Cluster, Manifest, Refusal, Repository, Wanted};
-pub use depot::{Blob, Collected, Depot, DepotError};
+pub use blob_store::{Blob, BlobStore, BlobStoreError, GcStats};
+pub use cluster::{Action, Caller, Cluster, ClusterError, Manifest, ManifestRef, Repository};
 pub use digest::{Algorithm, Digest, InvalidDigest};
 pub use registry::{Clock, Registry};

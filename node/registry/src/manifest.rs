@@ -9,20 +9,20 @@ use crate::cluster::Manifest;
 use crate::digest::{Algorithm, Digest};
 
 /// The maximum size of a manifest, as recommended by the specification.
-pub(crate) const LARGEST: usize = 4 << 20;
+pub(crate) const MAX_MANIFEST_BYTES: usize = 4 << 20;
 /// The maximum number of distinct blobs that a manifest may reference. Images have up to 127
 /// layers.
-const PARTS: usize = 1024;
+const MAX_DESCRIPTORS: usize = 1024;
 /// The maximum length of a media type.
-const TYPE: usize = 255;
+const MAX_MEDIA_TYPE_LEN: usize = 255;
 /// The media type of an OCI image index.
-pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+pub(crate) const INDEX_MEDIA_TYPE: &str = "application/vnd.oci.image.index.v1+json";
 /// The media type of an OCI image manifest.
-const IMAGE: &str = "application/vnd.oci.image.manifest.v1+json";
+const IMAGE_MEDIA_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// A parsed manifest, with the details needed to check its references.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Read {
+pub(crate) struct ParsedManifest {
     pub(crate) manifest: Manifest,
     /// Whether the referenced blobs are manifests.
     pub(crate) is_index: bool,
@@ -82,26 +82,26 @@ impl Manifest {
     ///
     /// # Errors
     /// Returns the reason why the registry would reject the manifest.
-    pub fn of(bytes: &[u8]) -> Result<Self, String> {
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
         let untyped = serde_json::from_slice::<Document>(bytes).ok().filter(|document| document.media_type.is_none());
-        let inferred = untyped.map(|document| if document.manifests.is_some() { INDEX } else { IMAGE });
-        read(bytes, Digest::of(Algorithm::Sha256, bytes), inferred).map(|read| read.manifest)
+        let inferred = untyped.map(|document| if document.manifests.is_some() { INDEX_MEDIA_TYPE } else { IMAGE_MEDIA_TYPE });
+        parse(bytes, Digest::of(Algorithm::Sha256, bytes), inferred).map(|read| read.manifest)
     }
 }
 
 /// Parses a manifest that was pushed with the content type `media_type`.
-pub(crate) fn read(bytes: &[u8], digest: Digest, media_type: Option<&str>) -> Result<Read, String> {
+pub(crate) fn parse(bytes: &[u8], digest: Digest, media_type: Option<&str>) -> Result<ParsedManifest, String> {
     let document: Document = serde_json::from_slice(bytes).map_err(|error| format!("cannot parse its JSON: {error}"))?;
     let pushed_as = media_type.and_then(|text| text.split(';').next()).map(str::trim);
-    let media_type = check_type(document.check(pushed_as)?)?;
+    let media_type = validate_media_type(document.check(pushed_as)?)?;
     let (mut parts, mut elsewhere) = (BTreeMap::new(), Vec::new());
     for part in document.parts() {
         let digest: Digest = part.digest.parse().map_err(|error| format!("one of its descriptors: {error}"))?;
         if parts.insert(digest.clone(), part.size).is_some_and(|size| size != part.size) {
             return Err(format!("it lists {digest} with two different sizes"));
         }
-        if parts.len() > PARTS {
-            return Err(format!("it references more than {PARTS} blobs"));
+        if parts.len() > MAX_DESCRIPTORS {
+            return Err(format!("it references more than {MAX_DESCRIPTORS} blobs"));
         }
         elsewhere.extend(part.urls.as_ref().filter(|urls| !urls.is_empty()).map(|_| digest));
     }
@@ -118,18 +118,18 @@ pub(crate) fn read(bytes: &[u8], digest: Digest, media_type: Option<&str>) -> Re
             .map_err(|error| format!("its configuration: {error}"))?,
         parts: parts.into_iter().collect(),
         subject: subject.map_err(|error| format!("its subject: {error}"))?,
-        artifact_type: document.artifact_type().map(check_type).transpose()?,
+        artifact_type: document.artifact_type().map(validate_media_type).transpose()?,
     };
-    Ok(Read { manifest, is_index: document.manifests.is_some(), elsewhere })
+    Ok(ParsedManifest { manifest, is_index: document.manifests.is_some(), elsewhere })
 }
 
 /// Validates a media type, because it is written to HTTP headers and the Raft log.
-fn check_type(name: &str) -> Result<String, String> {
-    if name.len() <= TYPE && name.bytes().all(|byte| byte.is_ascii_graphic()) {
+fn validate_media_type(name: &str) -> Result<String, String> {
+    if name.len() <= MAX_MEDIA_TYPE_LEN && name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(name.to_owned());
     }
-    let shown: String = name.chars().take(TYPE).flat_map(char::escape_debug).collect();
-    Err(format!("invalid media type `{shown}`: expected up to {TYPE} printable ASCII characters"))
+    let shown: String = name.chars().take(MAX_MEDIA_TYPE_LEN).flat_map(char::escape_debug).collect();
+    Err(format!("invalid media type `{shown}`: expected up to {MAX_MEDIA_TYPE_LEN} printable ASCII characters"))
 }
 
 impl Document {

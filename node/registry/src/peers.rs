@@ -14,25 +14,25 @@ use axum::routing::get;
 use futures::future::BoxFuture;
 use http::{Method, StatusCode, header};
 
-use crate::depot::{Depot, DepotError};
+use crate::blob_store::{BlobStore, BlobStoreError};
 use crate::digest::Digest;
-use crate::patience::patiently;
 use crate::registry::Clock;
-use crate::registry::content::{BINARY, send};
-use crate::registry::fault::Fault;
+use crate::registry::content::{OCTET_STREAM, blob_response};
+use crate::registry::error::RegistryError;
+use crate::timeouts::with_timeouts;
 
 /// A callback that starts downloading a blob of the given size, which no node has, into the blob
 /// store. Its error is a message for users.
-pub type Bring = Box<dyn Fn(Digest, u64) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+pub type FetchBlob = Box<dyn Fn(Digest, u64) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 struct Peers {
-    depot: Arc<Depot>,
-    bring: Bring,
+    depot: Arc<BlobStore>,
+    bring: FetchBlob,
     clock: Clock,
 }
 
 /// Returns the routes for other nodes: `/depot/DIGEST`.
-pub fn routes(depot: Arc<Depot>, bring: Bring, clock: Clock) -> Router {
+pub fn routes(depot: Arc<BlobStore>, bring: FetchBlob, clock: Clock) -> Router {
     Router::new().route("/depot/{digest}", get(read).put(store)).with_state(Arc::new(Peers { depot, bring, clock }))
 }
 
@@ -41,9 +41,9 @@ pub fn routes(depot: Arc<Depot>, bring: Bring, clock: Clock) -> Router {
 ///
 /// With `for=REPOSITORY`, the blob must be leased to that repository. With `whole`, it must be
 /// complete. With `bring=SIZE`, it is fetched if it is missing.
-async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, request: Request) -> Result<Response, Fault> {
+async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, request: Request) -> Result<Response, RegistryError> {
     let (digest, request, now) = (parse(&digest)?, request.into_parts().0, (peers.clock)());
-    let missing = || Fault::new(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", format!("{digest} is not on this node"));
+    let missing = || RegistryError::new(StatusCode::NOT_FOUND, "BLOB_UNKNOWN", format!("{digest} is not on this node"));
     let asked: Vec<_> = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).collect();
     let size = asked.iter().find(|(name, _)| name == "bring").and_then(|(_, size)| size.parse().ok());
     if let Some(size) = size.filter(|_| request.method == Method::HEAD)
@@ -51,38 +51,38 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
     {
         let brought = (peers.bring)(digest.clone(), size).await;
         // If this node's disk may be the cause, the caller should try another node.
-        let status = if peers.depot.has_spare(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
-        brought.map_err(|reason| Fault::new(status, "UNAVAILABLE", reason))?;
+        let status = if peers.depot.has_space_for_peer(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
+        brought.map_err(|reason| RegistryError::new(status, "UNAVAILABLE", reason))?;
     }
     let blob = peers.depot.read(&digest).await?.ok_or_else(missing)?;
     let counts = |(name, value): &(Cow<'_, str>, Cow<'_, str>)| match &**name {
-        "for" => peers.depot.is_held(&digest, value, now),
-        "whole" => !blob.is_arriving(),
+        "for" => peers.depot.is_leased_to(&digest, value, now),
+        "whole" => !blob.is_downloading(),
         _ => true,
     };
     if !asked.iter().all(counts) {
         return Err(missing());
     }
     if request.method == Method::HEAD {
-        peers.depot.hold(&digest, "", now).await?;
+        peers.depot.lease(&digest, "", now).await?;
     }
-    Ok(send(&request, blob, &digest, BINARY))
+    Ok(blob_response(&request, blob, &digest, OCTET_STREAM))
 }
 
 /// Stores a blob, and responds once it is synced to disk.
-async fn store(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, request: Request) -> Result<Response, Fault> {
+async fn store(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, request: Request) -> Result<Response, RegistryError> {
     let digest = parse(&digest)?;
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let unknown = || Fault::new(StatusCode::LENGTH_REQUIRED, "SIZE_INVALID", "the Content-Length header is required");
+    let unknown = || RegistryError::new(StatusCode::LENGTH_REQUIRED, "SIZE_INVALID", "the Content-Length header is required");
     let length = length.ok_or_else(unknown)?;
-    if !peers.depot.has_spare(length) {
-        return Err(DepotError::Full.into());
+    if !peers.depot.has_space_for_peer(length) {
+        return Err(BlobStoreError::Full.into());
     }
-    let stream = patiently(request.into_body().into_data_stream());
+    let stream = with_timeouts(request.into_body().into_data_stream());
     peers.depot.receive(&digest, length, stream, (peers.clock)()).await?;
     Ok(StatusCode::CREATED.into_response())
 }
 
-fn parse(text: &str) -> Result<Digest, Fault> {
-    text.parse().map_err(|error| Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", error))
+fn parse(text: &str) -> Result<Digest, RegistryError> {
+    text.parse().map_err(|error| RegistryError::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", error))
 }

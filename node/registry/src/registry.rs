@@ -6,13 +6,13 @@
 //! names are validated before use.
 
 mod blobs;
-mod call;
 pub(crate) mod content;
-pub(crate) mod fault;
+pub(crate) mod error;
 mod lists;
 mod login;
 mod manifests;
 mod range;
+mod request;
 mod route;
 mod uploads;
 
@@ -28,22 +28,22 @@ use http::uri::Scheme;
 use http::{Method, StatusCode, header};
 use tokio::sync::Semaphore;
 
-use crate::cluster::{Act, Cluster, Repository};
-use crate::depot::{Blob, Depot};
+use crate::blob_store::{Blob, BlobStore};
+use crate::cluster::{Action, Cluster, Repository};
 use crate::digest::Digest;
-use call::Call;
-use fault::Fault;
-use route::{Route, Thing};
+use error::RegistryError;
+use request::RequestInfo;
+use route::{Resource, Route};
 
 /// Returns the current time.
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// The maximum number of requests that buffer a manifest in memory at once. Further requests wait.
-const READERS: usize = 16;
+const MAX_BUFFERED_MANIFESTS: usize = 16;
 
 /// The distribution API server.
 pub struct Registry {
-    depot: Arc<Depot>,
+    depot: Arc<BlobStore>,
     cluster: Arc<dyn Cluster>,
     clock: Clock,
     readers: Semaphore,
@@ -52,36 +52,36 @@ pub struct Registry {
 impl Registry {
     /// Creates a registry on top of a blob store and a cluster.
     #[must_use]
-    pub fn new(depot: Arc<Depot>, cluster: Arc<dyn Cluster>, clock: Clock) -> Self {
-        Self { depot, cluster, clock, readers: Semaphore::new(READERS) }
+    pub fn new(depot: Arc<BlobStore>, cluster: Arc<dyn Cluster>, clock: Clock) -> Self {
+        Self { depot, cluster, clock, readers: Semaphore::new(MAX_BUFFERED_MANIFESTS) }
     }
 
     /// Returns the routes under `/v2/`. `scheme` is the URL scheme that clients use to reach them.
     pub fn routes(self: &Arc<Self>, scheme: Scheme) -> Router {
-        Router::new().fallback(answer).with_state((Arc::clone(self), scheme))
+        Router::new().fallback(handle).with_state((Arc::clone(self), scheme))
     }
 
-    async fn respond(&self, parts: Parts, body: Body) -> Result<Response, Fault> {
+    async fn respond(&self, parts: Parts, body: Body) -> Result<Response, RegistryError> {
         if parts.headers.contains_key(header::ORIGIN) {
             // Otherwise a web page in a browser on this host could push over loopback without
             // logging in.
-            return Err(Fault::new(StatusCode::FORBIDDEN, "DENIED", "requests from web browsers are not allowed"));
+            return Err(RegistryError::new(StatusCode::FORBIDDEN, "DENIED", "requests from web browsers are not allowed"));
         }
-        let call = Call::read(parts)?;
-        match Route::read(&call.path)? {
+        let call = RequestInfo::parse(parts)?;
+        match Route::parse(&call.path)? {
             Route::Version => self.version(&call).await,
             Route::Token => self.token(&call).await,
             Route::Catalog => self.catalog(&call).await,
-            Route::Of(name, thing) => {
+            Route::Repository(name, thing) => {
                 let at = call.repository(name)?;
-                self.cluster.admit(&call.caller, Some(&at), act(&call.parts.method, &thing)).await?;
+                self.cluster.authorize(&call.caller, Some(&at), required_action(&call.parts.method, &thing)).await?;
                 match thing {
-                    Thing::Blob(digest) => self.blob(&call, &at, &digest).await,
-                    Thing::Uploads => self.begin(&call, &at, body).await,
-                    Thing::Upload(upload) => self.upload(&call, &at, &upload, body).await,
-                    Thing::Manifest(wanted) => self.manifest(&call, &at, &wanted, body).await,
-                    Thing::Tags => self.tags(&call, &at).await,
-                    Thing::Referrers(digest) => self.referrers(&call, &at, &digest).await,
+                    Resource::Blob(digest) => self.blob(&call, &at, &digest).await,
+                    Resource::Uploads => self.start_upload(&call, &at, body).await,
+                    Resource::Upload(upload) => self.upload(&call, &at, &upload, body).await,
+                    Resource::Manifest(wanted) => self.manifest(&call, &at, &wanted, body).await,
+                    Resource::Tags => self.tags(&call, &at).await,
+                    Resource::Referrers(digest) => self.referrers(&call, &at, &digest).await,
                 }
             }
         }
@@ -89,15 +89,15 @@ impl Registry {
 
     /// Handles the API version check, which also tests the caller's credentials. A client only
     /// sends its password if this request is challenged.
-    async fn version(&self, call: &Call) -> Result<Response, Fault> {
-        call.only(&[Method::GET, Method::HEAD])?;
-        self.cluster.admit(&call.caller, None, Act::Enter).await?;
+    async fn version(&self, call: &RequestInfo) -> Result<Response, RegistryError> {
+        call.allow_methods(&[Method::GET, Method::HEAD])?;
+        self.cluster.authorize(&call.caller, None, Action::Login).await?;
         Ok(([("docker-distribution-api-version", "registry/2.0")], content::json(&serde_json::json!({}))).into_response())
     }
 
     /// Opens a blob that belongs to a repository, either through a lease or through a manifest.
-    async fn open(&self, at: &Repository, digest: &Digest) -> Result<Option<Blob>, Fault> {
-        if self.depot.is_held(digest, &at.to_string(), (self.clock)())
+    async fn open_blob(&self, at: &Repository, digest: &Digest) -> Result<Option<Blob>, RegistryError> {
+        if self.depot.is_leased_to(digest, &at.to_string(), (self.clock)())
             && let Some(blob) = self.depot.read(digest).await?
         {
             return Ok(Some(blob));
@@ -110,39 +110,39 @@ impl Registry {
 
     /// Returns the size of a repository's blob and leases it for an hour, because the client will
     /// then skip uploading it.
-    async fn hold(&self, at: &Repository, digest: &Digest) -> Result<Option<u64>, Fault> {
+    async fn lease_blob(&self, at: &Repository, digest: &Digest) -> Result<Option<u64>, RegistryError> {
         let (name, now) = (at.to_string(), (self.clock)());
-        let own = if self.depot.is_held(digest, &name, now) { self.depot.read(digest).await? } else { None };
+        let own = if self.depot.is_leased_to(digest, &name, now) { self.depot.read(digest).await? } else { None };
         let size = match own {
             Some(blob) => Some(blob.size()),
-            None => self.cluster.hold(at, digest).await?,
+            None => self.cluster.lease(at, digest).await?,
         };
         if size.is_some() {
-            self.depot.hold(digest, &name, now).await?;
+            self.depot.lease(digest, &name, now).await?;
         }
         Ok(size)
     }
 }
 
-async fn answer(State((registry, scheme)): State<(Arc<Registry>, Scheme)>, request: Request) -> Response {
+async fn handle(State((registry, scheme)): State<(Arc<Registry>, Scheme)>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     let challenge = login::challenge(&parts, &scheme);
-    let mut response = registry.respond(parts, body).await.unwrap_or_else(Fault::into_response);
+    let mut response = registry.respond(parts, body).await.unwrap_or_else(RegistryError::into_response);
     if response.status() == StatusCode::UNAUTHORIZED {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
     }
     response
 }
 
-fn act(method: &Method, thing: &Thing) -> Act {
+fn required_action(method: &Method, thing: &Resource) -> Action {
     match (method, thing) {
-        (_, Thing::Upload(_)) => Act::Push,
-        (&Method::GET | &Method::HEAD, _) => Act::Pull,
-        (&Method::DELETE, _) => Act::Delete,
-        _ => Act::Push,
+        (_, Resource::Upload(_)) => Action::Push,
+        (&Method::GET | &Method::HEAD, _) => Action::Pull,
+        (&Method::DELETE, _) => Action::Delete,
+        _ => Action::Push,
     }
 }
 
-fn unsupported() -> Fault {
-    Fault::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", "this method is not supported for this resource")
+fn unsupported() -> RegistryError {
+    RegistryError::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", "this method is not supported for this resource")
 }

@@ -6,17 +6,17 @@
 use std::time::Duration;
 
 /// Latencies below this are treated as equal, because their differences are noise.
-const FAST: Duration = Duration::from_millis(2);
+const LATENCY_FLOOR: Duration = Duration::from_millis(2);
 /// The cost multiplier of a replica on another host.
-const FAR: f64 = 1.2;
+const REMOTE_COST_FACTOR: f64 = 1.2;
 /// The period over which a new replica's share of requests grows from a tenth to full.
-const WARMING: Duration = Duration::from_secs(10);
+const SLOW_START_PERIOD: Duration = Duration::from_secs(10);
 /// The half-life of the latency estimate, so that a replica that was slow once is tried again.
-const HALF_LIFE: Duration = Duration::from_secs(1);
+const LATENCY_HALF_LIFE: Duration = Duration::from_secs(1);
 
 /// The load balancing inputs of one replica.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Load {
+pub(crate) struct ReplicaLoad {
     /// The number of requests in flight.
     pub(crate) open: usize,
     /// The recent time to first byte.
@@ -28,19 +28,19 @@ pub(crate) struct Load {
     pub(crate) is_out: bool,
 }
 
-impl Load {
+impl ReplicaLoad {
     fn cost(self) -> f64 {
-        self.time.max(FAST).as_secs_f64() * (self.open + 1) as f64 * if self.is_here { 1.0 } else { FAR }
+        self.time.max(LATENCY_FLOOR).as_secs_f64() * (self.open + 1) as f64 * if self.is_here { 1.0 } else { REMOTE_COST_FACTOR }
     }
 
-    fn warmth(self) -> f64 {
-        self.age.div_duration_f64(WARMING).clamp(0.1, 1.0)
+    fn slow_start_weight(self) -> f64 {
+        self.age.div_duration_f64(SLOW_START_PERIOD).clamp(0.1, 1.0)
     }
 }
 
 /// Chooses a replica. `load` returns `None` for a replica that must not be chosen, and `chance(n)`
 /// returns a random number below `n`. An ejected replica is chosen only if all are ejected.
-pub(crate) fn choose<T>(all: &[T], load: impl Fn(&T) -> Option<Load>, mut chance: impl FnMut(usize) -> usize) -> Option<&T> {
+pub(crate) fn choose<T>(all: &[T], load: impl Fn(&T) -> Option<ReplicaLoad>, mut chance: impl FnMut(usize) -> usize) -> Option<&T> {
     let from = |place: usize| all[place..].iter().chain(&all[..place]).filter_map(|one| Some((one, load(one)?)));
     if all.len() <= 1 {
         return from(0).next().map(|(only, _)| only);
@@ -49,18 +49,18 @@ pub(crate) fn choose<T>(all: &[T], load: impl Fn(&T) -> Option<Load>, mut chance
     let [one, other] = [first, (first + 1 + chance(all.len() - 1)) % all.len()].map(|place| from(place).find(|(_, load)| !load.is_out));
     let Some((one, other)) = one.zip(other) else { return from(first).next().map(|(any, _)| any) };
     let (better, worse) = if other.1.cost() < one.1.cost() { (other, one) } else { (one, other) };
-    Some(if chance(100) as f64 >= 100.0 * better.1.warmth() / worse.1.warmth() { worse.0 } else { better.0 })
+    Some(if chance(100) as f64 >= 100.0 * better.1.slow_start_weight() / worse.1.slow_start_weight() { worse.0 } else { better.0 })
 }
 
 /// Updates a latency estimate with a new sample. A higher sample takes effect immediately, and a
 /// lower one gradually.
-pub(crate) fn learn(time: Duration, took: Duration) -> Duration {
+pub(crate) fn update_latency(time: Duration, took: Duration) -> Duration {
     if took > time { took } else { time - (time - took) / 8 }
 }
 
 /// Returns a latency estimate decayed by the time since its last update.
-pub(crate) fn faded(time: Duration, ago: Duration) -> Duration {
-    if time <= FAST { time } else { time.mul_f64((-ago.div_duration_f64(HALF_LIFE)).exp2()) }
+pub(crate) fn decayed_latency(time: Duration, ago: Duration) -> Duration {
+    if time <= LATENCY_FLOOR { time } else { time.mul_f64((-ago.div_duration_f64(LATENCY_HALF_LIFE)).exp2()) }
 }
 
 #[cfg(test)]
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     /// Returns how often the first of two replicas is chosen over all 200 possible random outcomes.
-    fn share(loads: [Load; 2]) -> usize {
+    fn share(loads: [ReplicaLoad; 2]) -> usize {
         let takes = |number: &usize| {
             let mut said = [number / 100, 0, number % 100].into_iter();
             choose(&[0, 1], |place| Some(loads[*place]), |_| said.next().unwrap()) == Some(&0)
@@ -80,17 +80,24 @@ mod tests {
 
     #[test]
     fn the_slow_the_busy_the_far_and_the_new_get_less() {
-        let usual = Load { time: 10 * FAST, age: WARMING, ..Load::default() };
-        let here = |times| Load { is_here: true, time: times * FAST, ..usual };
-        let others = [usual, Load { open: 1, ..usual }, here(11), here(13), Load { age: WARMING / 2, ..usual }];
+        let usual = ReplicaLoad { time: 10 * LATENCY_FLOOR, age: SLOW_START_PERIOD, ..ReplicaLoad::default() };
+        let here = |times| ReplicaLoad { is_here: true, time: times * LATENCY_FLOOR, ..usual };
+        let others = [usual, ReplicaLoad { open: 1, ..usual }, here(11), here(13), ReplicaLoad { age: SLOW_START_PERIOD / 2, ..usual }];
         assert_eq!(others.map(|other| share([other, usual])), [100, 0, 200, 0, 50]);
-        assert_eq!([learn(FAST, 9 * FAST), learn(9 * FAST, FAST), faded(8 * FAST, 2 * HALF_LIFE)], [9 * FAST, 8 * FAST, 2 * FAST]);
+        assert_eq!(
+            [
+                update_latency(LATENCY_FLOOR, 9 * LATENCY_FLOOR),
+                update_latency(9 * LATENCY_FLOOR, LATENCY_FLOOR),
+                decayed_latency(8 * LATENCY_FLOOR, 2 * LATENCY_HALF_LIFE)
+            ],
+            [9 * LATENCY_FLOOR, 8 * LATENCY_FLOOR, 2 * LATENCY_FLOOR]
+        );
     }
 
     proptest! {
         #[test]
         fn a_healthy_replica_is_preferred(out in proptest::collection::vec(any::<Option<bool>>(), 0..6), chance: usize) {
-            let taken = choose(&out, |out| out.map(|is_out| Load { is_out, ..Load::default() }), |below| chance % below);
+            let taken = choose(&out, |out| out.map(|is_out| ReplicaLoad { is_out, ..ReplicaLoad::default() }), |below| chance % below);
             prop_assert_eq!(taken.and_then(|out| *out), out.iter().flatten().copied().min());
         }
     }

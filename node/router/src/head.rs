@@ -7,35 +7,35 @@ mod path;
 use std::net::IpAddr;
 
 use cluster_types::route::AppProtocol;
-use cluster_types::{Routing, Scheme};
+use cluster_types::{RoutingConfig, Scheme};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery};
 use http::{Method, Request, Uri, Version};
 use http_body::Body;
 
-use crate::door::Peer;
-use crate::refusal::Refusal;
+use crate::error_response::ErrorResponse;
+use crate::listener::Peer;
 
-pub(crate) const EVENTS: &str = "text/event-stream";
+pub(crate) const EVENT_STREAM_TYPE: &str = "text/event-stream";
 pub(crate) static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-static FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-static HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
-static PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
-static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+static X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// Counts how many times a request has passed through the cluster's routers, to detect loops.
-static ROUNDS: HeaderName = HeaderName::from_static("x-cluster-rounds");
+static X_CLUSTER_ROUNDS: HeaderName = HeaderName::from_static("x-cluster-rounds");
 /// The number of headers that the router adds to a request.
-const ADDED: usize = 7;
+const ADDED_HEADER_COUNT: usize = 7;
 /// The hop-by-hop headers, in addition to those listed in `Connection`.
-const OF_THE_CONNECTION: [&str; 8] =
+const HOP_BY_HOP_HEADERS: [&str; 8] =
     ["connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "proxy-connection", "te", "transfer-encoding", "upgrade"];
 /// The name prefixes of the headers that only the router and trusted load balancers may set.
-const OURS: [&str; 3] = ["x-forwarded-", "forwarded", "x-real-ip"];
+const FORWARDING_HEADER_PREFIXES: [&str; 3] = ["x-forwarded-", "forwarded", "x-real-ip"];
 
 /// A request without its body, as it will be sent to a replica.
 #[derive(Clone)]
-pub(crate) struct Head {
+pub(crate) struct RequestHead {
     pub(crate) parts: Parts,
     /// The host name in lowercase, without the port.
     pub(crate) host: String,
@@ -44,27 +44,29 @@ pub(crate) struct Head {
     pub(crate) scheme: Scheme,
 }
 
-impl Head {
-    pub(crate) fn read(mut parts: Parts, has_body: bool, peer: &Peer, routing: &Routing) -> Result<Self, Refusal> {
-        let (named, rounds) = (authority(&parts)?, next_round(&parts.headers)?);
-        let host = bare(&named).ok_or(Refusal::unclear("invalid Host header"))?;
+impl RequestHead {
+    pub(crate) fn parse(mut parts: Parts, has_body: bool, peer: &Peer, routing: &RoutingConfig) -> Result<Self, ErrorResponse> {
+        let (named, rounds) = (authority(&parts)?, next_hop_count(&parts.headers)?);
+        let host = normalize_host(&named).ok_or(ErrorResponse::bad_request("invalid Host header"))?;
         let mut codings = parts.headers.get_all(header::TRANSFER_ENCODING).iter();
         if codings.next().is_some_and(|only| !only.as_bytes().eq_ignore_ascii_case(b"chunked")) || codings.next().is_some() {
-            return Err(Refusal::unclear("unsupported Transfer-Encoding: only chunked is allowed"));
+            return Err(ErrorResponse::bad_request("unsupported Transfer-Encoding: only chunked is allowed"));
         }
         let target = parts.uri.path_and_query().filter(|_| parts.method != Method::CONNECT);
-        parts.uri = path::plain(target.cloned().ok_or(Refusal::unclear("the request target must be a path"))?)?.into();
+        parts.uri = path::normalize(target.cloned().ok_or(ErrorResponse::bad_request("the request target must be a path"))?)?.into();
         let is_trusted = !routing.proxy_protocol && routing.trusts(peer.address);
         let may_upgrade = parts.version == Version::HTTP_11 && !has_body;
-        renew(&mut parts.headers, is_trusted, may_upgrade);
-        parts.headers.reserve(ADDED);
-        parts.headers.insert(&HOST, named.clone());
+        sanitize_headers(&mut parts.headers, is_trusted, may_upgrade);
+        parts.headers.reserve(ADDED_HEADER_COUNT);
+        parts.headers.insert(&X_FORWARDED_HOST, named.clone());
         parts.headers.insert(header::HOST, named);
-        parts.headers.insert(&ROUNDS, rounds);
-        parts.headers.entry(&REQUEST_ID).or_insert_with(|| value(&format!("{:016x}", rand::random::<u64>())));
+        parts.headers.insert(&X_CLUSTER_ROUNDS, rounds);
+        parts.headers.entry(&REQUEST_ID).or_insert_with(|| header_value(&format!("{:016x}", rand::random::<u64>())));
         let mut head = Self { parts, host, client: peer.address, scheme: peer.scheme };
-        let (way, client) = if is_trusted { head.believe(routing) } else { (peer.text.clone(), peer.text.clone()) };
-        for (name, value) in [(&FOR, way), (&REAL_IP, client), (&PROTO, HeaderValue::from_static(head.scheme.word()))] {
+        let (way, client) = if is_trusted { head.apply_forwarded_headers(routing) } else { (peer.text.clone(), peer.text.clone()) };
+        for (name, value) in
+            [(&X_FORWARDED_FOR, way), (&X_REAL_IP, client), (&X_FORWARDED_PROTO, HeaderValue::from_static(head.scheme.word()))]
+        {
             head.parts.headers.insert(name, value);
         }
         Ok(head)
@@ -74,15 +76,16 @@ impl Head {
     /// the last address in `X-Forwarded-For` before the trusted ones, and earlier entries are
     /// dropped because the client could have forged them. Returns the new `X-Forwarded-For` and
     /// `X-Real-IP` values.
-    fn believe(&mut self, routing: &Routing) -> (HeaderValue, HeaderValue) {
+    fn apply_forwarded_headers(&mut self, routing: &RoutingConfig) -> (HeaderValue, HeaderValue) {
         let mut way = self.client.to_string();
-        for before in words(&self.parts.headers, &FOR).rev().map_while(|word| word.parse::<IpAddr>().ok()) {
+        for before in header_tokens(&self.parts.headers, &X_FORWARDED_FOR).rev().map_while(|word| word.parse::<IpAddr>().ok()) {
             if routing.trusts(self.client) {
                 (self.client, way) = (before.to_canonical(), format!("{before}, {way}"));
             }
         }
-        self.scheme = words(&self.parts.headers, &PROTO).next_back().and_then(|word| word.parse().ok()).unwrap_or(self.scheme);
-        (value(&way), value(&self.client.to_string()))
+        self.scheme =
+            header_tokens(&self.parts.headers, &X_FORWARDED_PROTO).next_back().and_then(|word| word.parse().ok()).unwrap_or(self.scheme);
+        (header_value(&way), header_value(&self.client.to_string()))
     }
 
     pub(crate) fn request<B: Body>(&self, protocol: AppProtocol, body: B) -> Request<B> {
@@ -99,12 +102,12 @@ impl Head {
     }
 
     /// Builds a GET request without a body to another service on behalf of the same client.
-    pub(crate) fn aside(&self, host: &str, target: &str) -> Result<Self, Refusal> {
+    pub(crate) fn subrequest(&self, host: &str, target: &str) -> Result<Self, ErrorResponse> {
         let mut aside = self.clone();
-        (aside.parts.method, aside.parts.uri) = (Method::GET, target.parse().map_err(|_| Refusal::CLOSED)?);
-        strip(&mut aside.parts.headers, |name| name.starts_with("content-") || name.starts_with("if-") || name == "range");
+        (aside.parts.method, aside.parts.uri) = (Method::GET, target.parse().map_err(|_| ErrorResponse::MISSING_DEPENDENCY)?);
+        strip_hop_by_hop(&mut aside.parts.headers, |name| name.starts_with("content-") || name.starts_with("if-") || name == "range");
         for (name, said) in [("host", host), ("x-forwarded-method", self.parts.method.as_str()), ("x-forwarded-uri", self.target())] {
-            aside.parts.headers.insert(name, value(said));
+            aside.parts.headers.insert(name, header_value(said));
         }
         Ok(aside)
     }
@@ -116,17 +119,17 @@ impl Head {
 
     /// Replaces the path and keeps the query. A path from a middleware is normalized and validated
     /// like one from a client.
-    pub(crate) fn set_path(&mut self, path: &str) -> Result<(), Refusal> {
+    pub(crate) fn set_path(&mut self, path: &str) -> Result<(), ErrorResponse> {
         let query =
             self.parts.uri.query().map(|query| format!("{}{query}", if path.contains('?') { '&' } else { '?' })).unwrap_or_default();
-        let target = format!("/{path}{query}").try_into().map_err(|_| Refusal::unclear("the request path is too long"))?;
-        path::plain(target).map(|plain| self.parts.uri = plain.into())
+        let target = format!("/{path}{query}").try_into().map_err(|_| ErrorResponse::bad_request("the request path is too long"))?;
+        path::normalize(target).map(|plain| self.parts.uri = plain.into())
     }
 
     /// Returns the request with its path as a lenient server would interpret it, if that may
     /// differ.
-    pub(crate) fn loosely(&self) -> Result<Option<Self>, Refusal> {
-        let Some(path) = path::loose(self.parts.uri.path()) else { return Ok(None) };
+    pub(crate) fn with_lenient_path(&self) -> Result<Option<Self>, ErrorResponse> {
+        let Some(path) = path::lenient_path(self.parts.uri.path()) else { return Ok(None) };
         let mut loose = self.clone();
         loose.set_path(&path).map(|()| Some(loose))
     }
@@ -142,7 +145,7 @@ impl Head {
 
     /// Returns whether the request can be retried. An upgrade request is treated like its method,
     /// because a handshake without a response has opened nothing.
-    pub(crate) fn may_repeat(&self) -> bool {
+    pub(crate) fn is_idempotent(&self) -> bool {
         self.parts.method.is_idempotent()
     }
 
@@ -155,22 +158,22 @@ impl Head {
         self.parts.version == Version::HTTP_2 && has_type(headers, "application/grpc") && !has_type(headers, "application/grpc-web")
     }
 
-    pub(crate) fn wants_events(&self) -> bool {
-        words(&self.parts.headers, &header::ACCEPT).any(|kind| kind.starts_with(EVENTS))
+    pub(crate) fn accepts_event_stream(&self) -> bool {
+        header_tokens(&self.parts.headers, &header::ACCEPT).any(|kind| kind.starts_with(EVENT_STREAM_TYPE))
     }
 }
 
-fn authority(parts: &Parts) -> Result<HeaderValue, Refusal> {
+fn authority(parts: &Parts) -> Result<HeaderValue, ErrorResponse> {
     let mut named = parts.headers.get_all(header::HOST).iter();
     match (named.next(), named.next(), parts.uri.authority().map(Authority::as_str)) {
-        (None, _, Some(authority)) if parts.version == Version::HTTP_2 => Ok(value(authority)),
+        (None, _, Some(authority)) if parts.version == Version::HTTP_2 => Ok(header_value(authority)),
         (Some(host), None, authority) if authority.is_none_or(|it| it.as_bytes().eq_ignore_ascii_case(host.as_bytes())) => Ok(host.clone()),
-        _ => Err(Refusal::unclear("the request must have exactly one Host header, which must match the request target")),
+        _ => Err(ErrorResponse::bad_request("the request must have exactly one Host header, which must match the request target")),
     }
 }
 
 /// Returns the lowercase host without its port and trailing dot, or `None` if it is invalid.
-fn bare(named: &HeaderValue) -> Option<String> {
+fn normalize_host(named: &HeaderValue) -> Option<String> {
     let named = named.to_str().ok()?;
     let (host, port) = named.rsplit_once(':').filter(|_| !named.ends_with(']')).unwrap_or((named, ""));
     let signs: &[u8] = if host.starts_with('[') { b"[]:." } else { b"-._" };
@@ -179,22 +182,23 @@ fn bare(named: &HeaderValue) -> Option<String> {
     (is_name && port.bytes().all(|digit| digit.is_ascii_digit())).then(|| host.trim_end_matches('.').to_ascii_lowercase())
 }
 
-fn next_round(headers: &HeaderMap) -> Result<HeaderValue, Refusal> {
-    let rounds = words(headers, &ROUNDS).next().and_then(|rounds| rounds.parse().ok()).unwrap_or(0_usize);
-    ["1", "2", "3"].get(rounds).copied().map(HeaderValue::from_static).ok_or(Refusal::CIRCLE)
+fn next_hop_count(headers: &HeaderMap) -> Result<HeaderValue, ErrorResponse> {
+    let rounds = header_tokens(headers, &X_CLUSTER_ROUNDS).next().and_then(|rounds| rounds.parse().ok()).unwrap_or(0_usize);
+    ["1", "2", "3"].get(rounds).copied().map(HeaderValue::from_static).ok_or(ErrorResponse::LOOP_DETECTED)
 }
 
 /// Replaces the client's hop-by-hop headers with those for the upstream connection. This runs
 /// before the router adds its own headers, so a client cannot have them removed.
-fn renew(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
-    let takes_trailers = names(headers, &header::TE, "trailers");
+fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
+    let takes_trailers = has_token(headers, &header::TE, "trailers");
     // After an upgrade to HTTP/2, a client could send requests that bypass routing.
-    let is_http = |word: &str| ["h2", "http/"].iter().any(|front| is_spelled(word, front));
-    let upgrade = headers.get(header::UPGRADE).filter(|_| may_upgrade && names(headers, &header::CONNECTION, "upgrade"));
-    let upgrade = upgrade.filter(|it| it.to_str().is_ok() && !words(headers, &header::UPGRADE).any(is_http)).cloned();
+    let is_http = |word: &str| ["h2", "http/"].iter().any(|front| has_normalized_prefix(word, front));
+    let upgrade = headers.get(header::UPGRADE).filter(|_| may_upgrade && has_token(headers, &header::CONNECTION, "upgrade"));
+    let upgrade = upgrade.filter(|it| it.to_str().is_ok() && !header_tokens(headers, &header::UPGRADE).any(is_http)).cloned();
     // The router handles `Expect` itself. A CGI program would turn `Proxy` into HTTP_PROXY.
-    strip(headers, |name| {
-        ["expect", "proxy"].contains(&name) || (OURS.iter().any(|it| is_spelled(name, it)) && (!is_trusted || name.contains('_')))
+    strip_hop_by_hop(headers, |name| {
+        ["expect", "proxy"].contains(&name)
+            || (FORWARDING_HEADER_PREFIXES.iter().any(|it| has_normalized_prefix(name, it)) && (!is_trusted || name.contains('_')))
     });
     if takes_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
@@ -205,17 +209,18 @@ fn renew(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
     // HTTP/2 sends each cookie as a separate header, but older servers read only the first.
     if headers.get_all(header::COOKIE).iter().nth(1).is_some() {
         let all = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b"; "[..]);
-        headers.insert(header::COOKIE, HeaderValue::from_bytes(&all).unwrap_or_else(|_| value("")));
+        headers.insert(header::COOKIE, HeaderValue::from_bytes(&all).unwrap_or_else(|_| header_value("")));
     }
 }
 
 /// Removes the hop-by-hop headers and those for which `also` returns true. `Content-Length` is
 /// removed if `Transfer-Encoding` overrides it.
-pub(crate) fn strip(headers: &mut HeaderMap, also: impl Fn(&str) -> bool) {
-    let named: Vec<&str> = words(headers, &header::CONNECTION).filter(|word| !word.eq_ignore_ascii_case("keep-alive")).take(32).collect();
+pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&str) -> bool) {
+    let named: Vec<&str> =
+        header_tokens(headers, &header::CONNECTION).filter(|word| !word.eq_ignore_ascii_case("keep-alive")).take(32).collect();
     let goes = |name: &str| {
         let is_overruled = name == "content-length" && headers.contains_key(header::TRANSFER_ENCODING);
-        OF_THE_CONNECTION.contains(&name) || named.iter().any(|word| word.eq_ignore_ascii_case(name)) || is_overruled || also(name)
+        HOP_BY_HOP_HEADERS.contains(&name) || named.iter().any(|word| word.eq_ignore_ascii_case(name)) || is_overruled || also(name)
     };
     let going: Vec<HeaderName> = headers.keys().filter(|name| goes(name.as_str())).cloned().collect();
     going.iter().for_each(|name| drop(headers.remove(name)));
@@ -223,26 +228,26 @@ pub(crate) fn strip(headers: &mut HeaderMap, also: impl Fn(&str) -> bool) {
 
 /// Removes a header, including its spellings with `_` or `.` instead of `-`.
 pub(crate) fn remove(headers: &mut HeaderMap, name: &HeaderName) {
-    let is_same = |other: &&HeaderName| other.as_str().len() == name.as_str().len() && is_spelled(other.as_str(), name.as_str());
+    let is_same = |other: &&HeaderName| other.as_str().len() == name.as_str().len() && has_normalized_prefix(other.as_str(), name.as_str());
     headers.keys().filter(is_same).cloned().collect::<Vec<_>>().iter().for_each(|other| drop(headers.remove(other)));
 }
 
 /// Returns whether `name` starts with `front`, ignoring case and treating `_` and `.` as `-` like
 /// some servers do.
-fn is_spelled(name: &str, front: &str) -> bool {
+fn has_normalized_prefix(name: &str, front: &str) -> bool {
     let plain = |byte: u8| if matches!(byte, b'_' | b'.') { b'-' } else { byte.to_ascii_lowercase() };
     name.len() >= front.len() && name.bytes().zip(front.bytes()).all(|(one, other)| plain(one) == plain(other))
 }
 
 /// Returns the tokens of a comma-separated header. A token that is not valid UTF-8 becomes an empty
 /// string.
-pub(crate) fn words<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl DoubleEndedIterator<Item = &'a str> + use<'a> {
+pub(crate) fn header_tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl DoubleEndedIterator<Item = &'a str> + use<'a> {
     let all = headers.get_all(name).into_iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
     all.map(|word| str::from_utf8(word.trim_ascii()).unwrap_or_default())
 }
 
-pub(crate) fn names(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
-    words(headers, name).any(|other| other.eq_ignore_ascii_case(word))
+pub(crate) fn has_token(headers: &HeaderMap, name: &HeaderName, word: &str) -> bool {
+    header_tokens(headers, name).any(|other| other.eq_ignore_ascii_case(word))
 }
 
 pub(crate) fn has_type(headers: &HeaderMap, front: &str) -> bool {
@@ -251,6 +256,6 @@ pub(crate) fn has_type(headers: &HeaderMap, front: &str) -> bool {
 
 /// Converts text to a header value. The text must come from a header or an address, so that it has
 /// no control characters.
-pub(crate) fn value(text: &str) -> HeaderValue {
+pub(crate) fn header_value(text: &str) -> HeaderValue {
     HeaderValue::from_str(text).unwrap_or(HeaderValue::from_static(""))
 }

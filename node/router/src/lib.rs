@@ -14,28 +14,28 @@
 //!    `pool`, and retries where that is safe.
 //! 4. `upload`, `response_body` and `tunnel` stream the bodies, and `stats` records the request.
 
-mod answer;
 mod balance;
-mod book;
-mod door;
+mod control_socket;
+mod error_response;
+mod forward;
 mod head;
-mod inflow;
+mod incoming_body;
 mod limits;
-mod line;
-mod pass;
+mod listener;
+mod middleware;
 mod pool;
 pub mod process;
-mod refusal;
 mod replica;
+mod request;
+mod response_body;
 mod router;
 mod routers;
 mod service;
-mod step;
+mod stats;
 mod table;
 mod tls;
 mod tunnel;
 mod upload;
-mod visit;
 
-pub use line::{Logged, Wanted};
+pub use control_socket::{AccessLogLine, AccessLogQuery};
 pub use routers::Routers;

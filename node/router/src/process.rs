@@ -1,7 +1,7 @@
 //! The router process. It drops its privileges, serves the daemon's control requests, and exits
 //! once it is retired and its last client is gone. On SIGHUP it asks the daemon to replace it.
 
-mod confine;
+mod sandbox;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,17 +18,17 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 
-use crate::door;
+use crate::control_socket::{ControlRequest, HelloResponse, receive, send};
 use crate::limits::Limits;
-use crate::line::{Call, Hello, receive, send};
+use crate::listener;
 use crate::router::Router;
 
 /// The first argument that makes the binary run as a router. It is not intended for users.
-pub const WORD: &str = "serve-routes";
+pub const SUBCOMMAND: &str = "serve-routes";
 /// How long a retired router keeps serving its existing clients.
-const EVENING: Duration = Duration::from_secs(24 * 3_600);
+const RETIRED_DRAIN_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
-struct Process {
+struct RouterProcess {
     router: Arc<Router>,
     build: String,
     ports: Mutex<BTreeMap<Scheme, Arc<TcpListener>>>,
@@ -44,31 +44,35 @@ pub fn main(trim: fn()) -> io::Result<()> {
     let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.local_addr().and_then(|_| socket.set_nonblocking(true))?;
     // Each client connection may need an upstream connection, and some of those stay in the pool.
-    let connections = Limits::default().connections.min(confine::most_files() / 5 * 2);
+    let connections = Limits::default().connections.min(sandbox::raise_open_file_limit() / 5 * 2);
     let limits = Limits { connections, per_address: Limits::default().per_address.min(connections / 4 * 3), ..Limits::default() };
     // Both calls read host files, so they must run before the sandbox is entered.
     let (router, threads) = (Router::new(limits).map_err(io::Error::other)?, std::thread::available_parallelism()?.get());
-    confine::confine()?;
-    let process =
-        Process { router, build: std::env::args().nth(2).unwrap_or_default(), ports: Mutex::default(), wants_successor: Notify::new() };
+    sandbox::enter()?;
+    let process = RouterProcess {
+        router,
+        build: std::env::args().nth(2).unwrap_or_default(),
+        ports: Mutex::default(),
+        wants_successor: Notify::new(),
+    };
     let mut runtime = if threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
     runtime.worker_threads(threads).enable_all().build()?.block_on(Arc::new(process).run(socket, trim))
 }
 
-impl Process {
+impl RouterProcess {
     async fn run(self: Arc<Self>, socket: std::os::unix::net::UnixListener, trim: fn()) -> io::Result<()> {
         let (socket, mut hangups) = (UnixListener::from_std(socket)?, signal(SignalKind::hangup())?);
         let mut end = std::pin::pin!(async {
             self.router.retired.run_until_cancelled(self.router.sweep(trim)).await;
-            tokio::time::timeout(EVENING, self.router.deserted()).await
+            tokio::time::timeout(RETIRED_DRAIN_TIMEOUT, self.router.wait_until_drained()).await
         });
         loop {
             tokio::select! {
                 _ = &mut end => return Ok(()),
                 _ = hangups.recv() => self.wants_successor.notify_one(),
                 called = socket.accept() => match called {
-                    Ok((line, _)) => drop(tokio::spawn(Arc::clone(&self).obey(line))),
-                    Err(_) => tokio::time::sleep(door::PAUSE).await,
+                    Ok((line, _)) => drop(tokio::spawn(Arc::clone(&self).handle_control_request(line))),
+                    Err(_) => tokio::time::sleep(listener::ACCEPT_RETRY_DELAY).await,
                 },
             }
         }
@@ -76,29 +80,31 @@ impl Process {
 
     /// Handles one control request. Work that is slow with thousands of routes runs on a blocking
     /// thread, so that it does not delay clients.
-    async fn obey(self: Arc<Self>, mut line: UnixStream) -> io::Result<()> {
+    async fn handle_control_request(self: Arc<Self>, mut line: UnixStream) -> io::Result<()> {
         let ((call, sockets), router) = (receive(&mut line).await?, Arc::clone(&self.router));
         let line = &mut line;
         match call {
-            Call::Hello => {
+            ControlRequest::Hello => {
                 let (ports, listeners): (Vec<_>, Vec<_>) = self.ports.lock().clone().into_iter().unzip();
                 let sockets: Vec<_> = listeners.iter().map(|listener| listener.as_fd()).collect();
-                return send(line, &Hello { build: self.build.clone(), ports }, &sockets).await;
+                return send(line, &HelloResponse { build: self.build.clone(), ports }, &sockets).await;
             }
-            Call::View(news) => return send(line, &spawn_blocking(move || router.apply(&news)).await?, &[]).await,
-            Call::Traffic(services) => return send(line, &spawn_blocking(move || router.traffic(&services)).await?, &[]).await,
-            Call::Requests(wanted, from) => return send(line, &spawn_blocking(move || router.requests(&wanted, from)).await?, &[]).await,
-            Call::Certificates(news) => spawn_blocking(move || router.certificates.apply(&news)).await?,
-            Call::Listen(scheme) => {
+            ControlRequest::View(news) => return send(line, &spawn_blocking(move || router.apply(&news)).await?, &[]).await,
+            ControlRequest::Traffic(services) => return send(line, &spawn_blocking(move || router.traffic(&services)).await?, &[]).await,
+            ControlRequest::Requests(wanted, from) => {
+                return send(line, &spawn_blocking(move || router.access_log(&wanted, from)).await?, &[]).await;
+            }
+            ControlRequest::Certificates(news) => spawn_blocking(move || router.certificates.apply(&news)).await?,
+            ControlRequest::Listen(scheme) => {
                 let listener = Arc::new(TcpListener::from_std(sockets.into_iter().next().ok_or(io::ErrorKind::InvalidInput)?.into())?);
                 self.ports.lock().insert(scheme, Arc::clone(&listener));
-                tokio::spawn(door::accept(router, listener, scheme));
+                tokio::spawn(listener::accept(router, listener, scheme));
             }
-            Call::Retire => {
+            ControlRequest::Retire => {
                 self.ports.lock().clear();
                 router.retired.cancel();
             }
-            Call::Watch => tokio::select! {
+            ControlRequest::Watch => tokio::select! {
                 () = self.wants_successor.notified() => {}
                 gone = line.read_u8() => return gone.map(drop),
             },

@@ -14,18 +14,18 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
-use crate::balance::{Load, faded, learn};
-use crate::pool::{self, Cords, Pool};
+use crate::balance::{ReplicaLoad, decayed_latency, update_latency};
+use crate::pool::{self, AbortableConnections, ConnectionPool};
 
 /// A replica is ejected after this many consecutive failures. The next two constants are the
 /// initial and the maximum ejection time.
-const FAILURES: u32 = 5;
-const OUT: Duration = Duration::from_secs(5);
-const LONGEST_OUT: Duration = Duration::from_secs(60);
+const EJECTION_THRESHOLD: u32 = 5;
+const BASE_EJECTION_TIME: Duration = Duration::from_secs(5);
+const MAX_EJECTION_TIME: Duration = Duration::from_secs(60);
 /// The interval between liveness probes of a draining replica, and the number of consecutive
 /// failures after which its connections are aborted.
-const LOOK: Duration = Duration::from_millis(500);
-const UNANSWERED: u32 = 2;
+const DRAIN_PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_FAILED_DRAIN_PROBES: u32 = 2;
 
 /// A container that serves requests for a service.
 pub(crate) struct Replica {
@@ -33,19 +33,19 @@ pub(crate) struct Replica {
     /// The replica's ID in sticky cookies. It is the same on every host and does not reveal the
     /// address.
     pub(crate) mark: String,
-    cords: Arc<Cords>,
+    cords: Arc<AbortableConnections>,
     revision: AtomicU64,
     since: Instant,
     open: AtomicUsize,
     is_gone: AtomicBool,
     /// The time at which the replica left the view, and its drain timeout.
     notice: watch::Sender<Option<(Instant, Duration)>>,
-    record: Mutex<Record>,
-    pools: Mutex<Vec<Arc<Pool>>>,
+    record: Mutex<ReplicaHealth>,
+    pools: Mutex<Vec<Arc<ConnectionPool>>>,
 }
 
 #[derive(Default)]
-struct Record {
+struct ReplicaHealth {
     /// The estimated time to first byte, and when it was last updated.
     time: Option<(Duration, Instant)>,
     failures: u32,
@@ -55,7 +55,7 @@ struct Record {
 }
 
 /// A guard that counts a request as in flight at a replica.
-pub(crate) struct Open(pub(crate) Arc<Replica>);
+pub(crate) struct InFlightRequest(pub(crate) Arc<Replica>);
 
 impl Replica {
     pub(crate) fn new(service: ServiceId, view: EndpointView) -> Self {
@@ -70,7 +70,7 @@ impl Replica {
         self.revision.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn open(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.open.load(Ordering::SeqCst)
     }
 
@@ -80,15 +80,15 @@ impl Replica {
 
     /// Counts a request as in flight. Returns `None` if the replica has just left the view, because
     /// it may already have been reported to the managers as drained.
-    pub(crate) fn begin(self: &Arc<Self>) -> Option<Open> {
+    pub(crate) fn begin(self: &Arc<Self>) -> Option<InFlightRequest> {
         self.open.fetch_add(1, Ordering::SeqCst);
-        Some(Open(Arc::clone(self))).filter(|_| !self.is_gone())
+        Some(InFlightRequest(Arc::clone(self))).filter(|_| !self.is_gone())
     }
 
-    pub(crate) fn load(&self, here: Option<NodeId>, now: Instant) -> Load {
+    pub(crate) fn load(&self, here: Option<NodeId>, now: Instant) -> ReplicaLoad {
         let (record, is_here) = (self.record.lock(), self.view.replica.map(|replica| replica.node) == here);
-        Load {
-            open: self.open(),
+        ReplicaLoad {
+            open: self.in_flight(),
             time: record.time(now),
             age: now - self.since,
             is_here,
@@ -97,63 +97,63 @@ impl Replica {
     }
 
     /// Records the latency of an attempt.
-    pub(crate) fn took(&self, took: Duration, now: Instant) {
+    pub(crate) fn record_latency(&self, took: Duration, now: Instant) {
         let mut record = self.record.lock();
-        record.time = Some((learn(record.time(now), took), now));
+        record.time = Some((update_latency(record.time(now), took), now));
     }
 
-    pub(crate) fn answered(&self) {
+    pub(crate) fn record_success(&self) {
         let mut record = self.record.lock();
-        *record = Record { time: record.time, ..Record::default() };
+        *record = ReplicaHealth { time: record.time, ..ReplicaHealth::default() };
     }
 
     /// Records a failure and returns whether the replica should be ejected.
-    pub(crate) fn failed(&self, now: Instant) -> bool {
+    pub(crate) fn record_failure(&self, now: Instant) -> bool {
         let mut record = self.record.lock();
         record.failing_since.get_or_insert(now);
         record.failures = record.failures.saturating_add(1);
-        record.failures >= FAILURES && record.out.is_none_or(|(until, _)| until <= now)
+        record.failures >= EJECTION_THRESHOLD && record.out.is_none_or(|(until, _)| until <= now)
     }
 
     pub(crate) fn eject(&self, now: Instant) {
         let mut record = self.record.lock();
-        let time = record.out.map_or(OUT, |(_, before)| (2 * before).min(LONGEST_OUT));
+        let time = record.out.map_or(BASE_EJECTION_TIME, |(_, before)| (2 * before).min(MAX_EJECTION_TIME));
         record.out = Some((now + time, time));
     }
 
     /// Returns how long the replica has been failing without a success.
-    pub(crate) fn failing(&self) -> Duration {
+    pub(crate) fn failing_for(&self) -> Duration {
         self.record.lock().failing_since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<Pool> {
+    pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {
         let mut pools = self.pools.lock();
         pools.iter().find(|pool| (pool.address.port(), pool.protocol) == (port, protocol)).cloned().unwrap_or_else(|| {
-            let pool = Arc::new(Pool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords)));
+            let pool = Arc::new(ConnectionPool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords)));
             pools.push(Arc::clone(&pool));
             pool
         })
     }
 
     /// Closes connections that have been idle for at least `unused`.
-    pub(crate) fn sweep(&self, unused: Duration) {
-        self.pools.lock().iter().for_each(|pool| pool.sweep(unused));
+    pub(crate) fn close_idle(&self, unused: Duration) {
+        self.pools.lock().iter().for_each(|pool| pool.close_idle(unused));
     }
 
     /// Starts draining. The replica gets no new requests, and its streams may continue for `limit`.
-    pub(crate) fn dismiss(self: &Arc<Self>, limit: Duration) {
+    pub(crate) fn start_drain(self: &Arc<Self>, limit: Duration) {
         self.is_gone.store(true, Ordering::SeqCst);
         self.notice.send_replace(Some((Instant::now(), limit)));
-        self.sweep(Duration::ZERO);
-        tokio::spawn(Arc::clone(self).look_after());
+        self.close_idle(Duration::ZERO);
+        tokio::spawn(Arc::clone(self).probe_while_draining());
     }
 
     /// Keeps or restores a replica that is in the view. Returns false if it cannot be reused
     /// because its connections were aborted.
-    pub(crate) fn recall(&self, view: &EndpointView) -> bool {
+    pub(crate) fn cancel_drain(&self, view: &EndpointView) -> bool {
         let mut goes_on = true;
         self.notice.send_if_modified(|notice| {
-            goes_on = !self.cords.are_cut();
+            goes_on = !self.cords.is_aborted();
             goes_on && notice.take().is_some()
         });
         self.is_gone.store(!goes_on, Ordering::SeqCst);
@@ -163,23 +163,23 @@ impl Replica {
 
     /// Probes a draining replica and aborts its connections if it is unreachable. A host that loses
     /// power closes no connections, so its requests would otherwise wait until they time out.
-    async fn look_after(self: Arc<Self>) {
+    async fn probe_while_draining(self: Arc<Self>) {
         let mut unanswered = 0;
-        while unanswered < UNANSWERED {
-            sleep(LOOK).await;
+        while unanswered < MAX_FAILED_DRAIN_PROBES {
+            sleep(DRAIN_PROBE_INTERVAL).await;
             let address = self.pools.lock().first().map(|pool| pool.address);
-            let Some(address) = address.filter(|_| self.is_gone() && self.open() > 0) else { return };
+            let Some(address) = address.filter(|_| self.is_gone() && self.in_flight() > 0) else { return };
             let silences = [ErrorKind::TimedOut, ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable];
             unanswered = if pool::dial(address).await.is_err_and(|error| silences.contains(&error.kind())) { unanswered + 1 } else { 0 };
         }
         // Borrowing the notice prevents a concurrent `cancel_drain`.
-        self.notice.borrow().inspect(|_| self.cords.cut());
+        self.notice.borrow().inspect(|_| self.cords.abort_all());
     }
 
     /// Waits until an endless stream must be closed because the replica is draining, and returns
     /// the grace period for closing it. The deadline is chosen at random near the end of the drain
     /// timeout, so that clients do not all reconnect at once.
-    pub(crate) fn closing_time(&self) -> impl Future<Output = Duration> + use<> {
+    pub(crate) fn wait_for_stream_deadline(&self) -> impl Future<Output = Duration> + use<> {
         let (mut notice, share) = (self.notice.subscribe(), rand::random_range(0.88..0.96));
         async move {
             loop {
@@ -195,13 +195,13 @@ impl Replica {
     }
 }
 
-impl Record {
+impl ReplicaHealth {
     fn time(&self, now: Instant) -> Duration {
-        self.time.map_or(Duration::ZERO, |(time, learned)| faded(time, now - learned))
+        self.time.map_or(Duration::ZERO, |(time, learned)| decayed_latency(time, now - learned))
     }
 }
 
-impl Drop for Open {
+impl Drop for InFlightRequest {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::SeqCst);
     }

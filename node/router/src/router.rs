@@ -7,40 +7,40 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use cluster_types::route::{RouteTraffic, drain_limit};
-use cluster_types::{Delivery, ViewItem, ViewItems};
+use cluster_types::route::{RouteTraffic, drain_timeout};
+use cluster_types::{SyncUpdate, ViewItem, ViewItems};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::door::Crowd;
+use crate::control_socket::{AccessLogPage, AccessLogQuery};
 use crate::limits::Limits;
-use crate::line::{Page, Wanted};
+use crate::listener::ConnectionLimiter;
 use crate::replica::Replica;
-use crate::table::Table;
+use crate::table::RoutingTable;
 use crate::tls::Certificates;
 
 /// The drain timeout for streams at a service's last replica. It is short because the next replica
 /// may start only after this one stops, and requests wait for that.
-const HURRY: Duration = Duration::from_secs(1);
+const LAST_REPLICA_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which idle upstream connections are closed.
-const SWEEP: Duration = Duration::from_secs(30);
+const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state shared by all connections of a router.
 pub(crate) struct Router {
     pub(crate) limits: Limits,
-    pub(crate) table: ArcSwap<Table>,
+    pub(crate) table: ArcSwap<RoutingTable>,
     /// Notified when the table is replaced.
     pub(crate) changes: Notify,
     pub(crate) certificates: Certificates,
-    pub(crate) crowd: Arc<Crowd>,
+    pub(crate) crowd: Arc<ConnectionLimiter>,
     /// Cancelled when another router has taken over the ports or no router is needed.
     pub(crate) retired: CancellationToken,
-    known: Mutex<Known>,
+    known: Mutex<RoutingState>,
 }
 
 #[derive(Default)]
-struct Known {
+struct RoutingState {
     view: ViewItems,
     leaving: Vec<Arc<Replica>>,
 }
@@ -53,17 +53,17 @@ impl Router {
 
     /// Applies a view update. Returns the addresses of draining replicas, which get no new requests
     /// but still have some in flight.
-    pub(crate) fn apply(&self, news: &Delivery<ViewItem>) -> BTreeSet<Ipv4Addr> {
-        let Known { view, leaving } = &mut *self.known.lock();
+    pub(crate) fn apply(&self, news: &SyncUpdate<ViewItem>) -> BTreeSet<Ipv4Addr> {
+        let RoutingState { view, leaving } = &mut *self.known.lock();
         if !news.is_empty() {
             news.apply(view);
-            let new = Arc::new(Table::of(view, &self.table.load(), leaving));
+            let new = Arc::new(RoutingTable::of(view, &self.table.load(), leaving));
             let old = self.table.swap(Arc::clone(&new));
             leaving.retain(|replica| replica.is_gone());
-            leaving.extend(dismiss(&old, &new));
+            leaving.extend(drain_removed_replicas(&old, &new));
             self.changes.notify_waiters();
         }
-        leaving.retain(|replica| replica.open() > 0);
+        leaving.retain(|replica| replica.in_flight() > 0);
         leaving.iter().map(|replica| replica.view.address).collect()
     }
 
@@ -77,7 +77,7 @@ impl Router {
             .collect()
     }
 
-    pub(crate) fn requests(&self, wanted: &Wanted, from: Option<u64>) -> Page {
+    pub(crate) fn access_log(&self, wanted: &AccessLogQuery, from: Option<u64>) -> AccessLogPage {
         let table = self.table.load();
         table.services.values().find(|it| it.view.name == wanted.service).map(|service| service.book.page(wanted, from)).unwrap_or_default()
     }
@@ -86,26 +86,31 @@ impl Router {
     /// spikes. It never returns.
     pub(crate) async fn sweep(&self, trim: fn()) {
         loop {
-            tokio::time::sleep(SWEEP).await;
-            self.table.load().services.values().flat_map(|service| &service.replicas).for_each(|replica| replica.sweep(SWEEP));
+            tokio::time::sleep(IDLE_SWEEP_INTERVAL).await;
+            self.table
+                .load()
+                .services
+                .values()
+                .flat_map(|service| &service.replicas)
+                .for_each(|replica| replica.close_idle(IDLE_SWEEP_INTERVAL));
             trim();
         }
     }
 
     /// Waits until the router has no clients, or has no services and no draining replicas left.
-    pub(crate) async fn deserted(&self) {
+    pub(crate) async fn wait_until_drained(&self) {
         let mut is_done = false;
         while !is_done {
-            is_done = self.table.load().services.is_empty() && self.apply(&Delivery::default()).is_empty();
+            is_done = self.table.load().services.is_empty() && self.apply(&SyncUpdate::default()).is_empty();
             // The last responses may still be in transit.
-            tokio::time::sleep(HURRY).await;
+            tokio::time::sleep(LAST_REPLICA_DRAIN_TIMEOUT).await;
             is_done |= self.crowd.is_empty();
         }
     }
 }
 
 /// Starts draining the replicas that are only in the old table, and returns them.
-fn dismiss(old: &Table, new: &Table) -> Vec<Arc<Replica>> {
+fn drain_removed_replicas(old: &RoutingTable, new: &RoutingTable) -> Vec<Arc<Replica>> {
     let mut gone = Vec::new();
     for (id, was) in &old.services {
         let now = new.services.get(id);
@@ -113,9 +118,9 @@ fn dismiss(old: &Table, new: &Table) -> Vec<Arc<Replica>> {
             continue;
         }
         let staying: BTreeSet<_> = now.iter().flat_map(|now| &now.replicas).map(Arc::as_ptr).collect();
-        let limit = now.filter(|_| !staying.is_empty()).map_or(HURRY, |now| drain_limit(&now.routes.list));
+        let limit = now.filter(|_| !staying.is_empty()).map_or(LAST_REPLICA_DRAIN_TIMEOUT, |now| drain_timeout(&now.routes.list));
         let leaving = was.replicas.iter().filter(|replica| !staying.contains(&Arc::as_ptr(replica)));
-        gone.extend(leaving.inspect(|replica| replica.dismiss(limit)).cloned());
+        gone.extend(leaving.inspect(|replica| replica.start_drain(limit)).cloned());
     }
     gone
 }

@@ -5,8 +5,8 @@
 //! refused during a handover. A new daemon takes them from the running router and passes them to
 //! the router that it starts.
 
-mod crew;
-mod member;
+mod handle;
+mod supervisor;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -15,25 +15,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::route::RouteTraffic;
-use cluster_types::{Delivery, Items, NodeValue, ValueKey, ViewItems};
+use cluster_types::{FileContent, FileKey, SyncSet, SyncUpdate, ViewItems};
 use futures::{Stream, StreamExt as _, stream};
 use tokio::sync::{Mutex, Notify, watch};
 
-use self::crew::Crew;
-use self::member::call;
-use crate::line::{Bundle, Call, Logged, Page, Wanted};
+use self::handle::call;
+use self::supervisor::RouterSupervisor;
+use crate::control_socket::{AccessLogLine, AccessLogPage, AccessLogQuery, CertificateBundle, ControlRequest};
 
 /// The interval at which draining replicas and the access log are polled.
-const OFTEN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The delay before retrying after a failure.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The router processes of this host. They keep running when this is dropped.
 pub struct Routers {
-    crew: Mutex<Crew>,
+    crew: Mutex<RouterSupervisor>,
     /// The certificates, or `None` until the managers have sent them. Until then, an adopted router
     /// keeps its own.
-    certificates: watch::Sender<Option<Arc<Items<Bundle>>>>,
+    certificates: watch::Sender<Option<Arc<SyncSet<CertificateBundle>>>>,
     wake: Arc<Notify>,
     answering: watch::Sender<BTreeSet<Ipv4Addr>>,
     trouble: watch::Sender<Option<String>>,
@@ -42,48 +42,50 @@ pub struct Routers {
 impl Routers {
     /// Discovers the running routers whose control sockets are in a directory. They are left
     /// unchanged until a view is applied.
-    pub async fn find(folder: PathBuf) -> Self {
+    pub async fn discover(folder: PathBuf) -> Self {
         let wake = Arc::default();
-        let crew = Mutex::new(Crew::find(folder, Arc::clone(&wake)).await);
+        let crew = Mutex::new(RouterSupervisor::discover(folder, Arc::clone(&wake)).await);
         Self { crew, certificates: Default::default(), wake, answering: Default::default(), trouble: Default::default() }
     }
 
     /// Replaces a router that exits, polls draining replicas and retries ports that could not be
     /// opened. It never returns.
-    pub async fn keep(&self) {
+    pub async fn supervise(&self) {
         loop {
-            let pause = if self.answering.borrow().is_empty() { self.trouble.borrow().as_ref().map(|_| RETRY) } else { Some(OFTEN) };
+            let pause =
+                if self.answering.borrow().is_empty() { self.trouble.borrow().as_ref().map(|_| RETRY_DELAY) } else { Some(POLL_INTERVAL) };
             let _ = tokio::time::timeout(pause.unwrap_or(Duration::MAX), self.wake.notified()).await;
-            self.settle(&mut *self.crew.lock().await).await;
+            self.reconcile(&mut *self.crew.lock().await).await;
         }
     }
 
     /// Applies the latest view to all routers. `newest` is called once this call holds the lock.
     /// Afterwards, [`draining`](Self::draining) includes the busy replicas that the view removed.
     pub async fn apply(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
-        self.show(newest, true).await;
+        self.set_view(newest, true).await;
     }
 
     /// Applies a view that did not just come from the managers. It may have been loaded from a disk
     /// that was full, and may be older than a running router's view.
-    pub async fn suggest(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
-        self.show(newest, false).await;
+    pub async fn apply_cached(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
+        self.set_view(newest, false).await;
     }
 
-    async fn show(&self, newest: impl FnOnce() -> Arc<ViewItems>, is_current: bool) {
+    async fn set_view(&self, newest: impl FnOnce() -> Arc<ViewItems>, is_current: bool) {
         let mut crew = self.crew.lock().await;
         crew.is_current |= is_current;
-        crew.see(&newest());
-        self.settle(&mut crew).await;
+        crew.set_view(&newest());
+        self.reconcile(&mut crew).await;
         self.wake.notify_one();
     }
 
     /// Updates the certificates. They are kept only in memory.
-    pub fn certify(&self, delivery: &Delivery<NodeValue>) {
-        let key = |key: &ValueKey| (key.object, key.number);
-        let bundle =
-            |value: &Arc<NodeValue>| Arc::new(Bundle { key: key(&value.key), pem: String::from_utf8_lossy(value.data.bytes()).into() });
-        let bundles = Delivery {
+    pub fn update_certificates(&self, delivery: &SyncUpdate<FileContent>) {
+        let key = |key: &FileKey| (key.object, key.number);
+        let bundle = |value: &Arc<FileContent>| {
+            Arc::new(CertificateBundle { key: key(&value.key), pem: String::from_utf8_lossy(value.data.bytes()).into() })
+        };
+        let bundles = SyncUpdate {
             full: delivery.full,
             put: delivery.put.iter().map(bundle).collect(),
             remove: delivery.remove.iter().map(key).collect(),
@@ -95,14 +97,14 @@ impl Routers {
     /// Returns a receiver for the addresses of draining containers, which get no new requests but
     /// still have some in flight.
     #[must_use]
-    pub fn answering(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
+    pub fn draining(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         self.answering.subscribe()
     }
 
     /// Returns a receiver for the reason why this host cannot serve its routes. It holds `None` if
     /// the host serves them or has none.
     #[must_use]
-    pub fn trouble(&self) -> watch::Receiver<Option<String>> {
+    pub fn last_error(&self) -> watch::Receiver<Option<String>> {
         self.trouble.subscribe()
     }
 
@@ -110,31 +112,33 @@ impl Routers {
     /// the list is empty.
     pub async fn traffic(&self, services: Vec<String>) -> Vec<RouteTraffic> {
         let Some(socket) = self.crew.lock().await.sockets().pop() else { return Vec::new() };
-        call(&socket, &Call::Traffic(services), &[]).await.map(|(traffic, _)| traffic).unwrap_or_default()
+        call(&socket, &ControlRequest::Traffic(services), &[]).await.map(|(traffic, _)| traffic).unwrap_or_default()
     }
 
     /// Returns the access log of a service. If `follows` is set, the stream continues with new
     /// requests.
-    pub fn requests(self: Arc<Self>, wanted: Wanted, follows: bool) -> impl Stream<Item = Logged> {
-        let turn = |(routers, wanted, mut places): (Arc<Self>, Wanted, BTreeMap<PathBuf, u64>)| async move {
-            tokio::time::sleep(OFTEN).await;
+    pub fn access_log(self: Arc<Self>, wanted: AccessLogQuery, follows: bool) -> impl Stream<Item = AccessLogLine> {
+        let turn = |(routers, wanted, mut places): (Arc<Self>, AccessLogQuery, BTreeMap<PathBuf, u64>)| async move {
+            tokio::time::sleep(POLL_INTERVAL).await;
             let (sockets, mut lines) = (routers.crew.lock().await.sockets(), Vec::new());
             for socket in sockets {
-                if let Ok((page, _)) = call::<Page>(&socket, &Call::Requests(wanted.clone(), places.get(&socket).copied()), &[]).await {
+                if let Ok((page, _)) =
+                    call::<AccessLogPage>(&socket, &ControlRequest::Requests(wanted.clone(), places.get(&socket).copied()), &[]).await
+                {
                     lines.extend(page.lines);
                     places.insert(socket, page.next);
                 }
             }
             lines.sort_by_key(|line| line.at_ns);
-            Some((stream::iter(lines), (routers, Wanted { tail: None, ..wanted }, places)))
+            Some((stream::iter(lines), (routers, AccessLogQuery { tail: None, ..wanted }, places)))
         };
         stream::unfold((self, wanted, BTreeMap::new()), turn).take(if follows { usize::MAX } else { 1 }).flatten()
     }
 
-    async fn settle(&self, crew: &mut Crew) {
+    async fn reconcile(&self, crew: &mut RouterSupervisor) {
         let certificates = self.certificates.borrow().clone();
-        let trouble = Some(crew.settle(certificates.as_ref()).await.join("; ")).filter(|trouble| !trouble.is_empty());
-        self.answering.send_if_modified(|told| std::mem::replace(told, crew.answering()) != *told);
+        let trouble = Some(crew.reconcile(certificates.as_ref()).await.join("; ")).filter(|trouble| !trouble.is_empty());
+        self.answering.send_if_modified(|told| std::mem::replace(told, crew.draining()) != *told);
         if self.trouble.send_if_modified(|told| std::mem::replace(told, trouble.clone()) != *told) {
             trouble.inspect(|trouble| tracing::warn!("{trouble}"));
         }

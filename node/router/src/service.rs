@@ -10,23 +10,23 @@ use cluster_types::route::RouteTraffic;
 use cluster_types::{EndpointView, NodeId, RoutesView, ServiceView};
 
 use crate::balance;
-use crate::book::Book;
 use crate::replica::Replica;
-use crate::table::Way;
+use crate::stats::ServiceStats;
+use crate::table::CompiledRoute;
 
 /// A service with its routes, replicas and statistics.
-pub(crate) struct Service {
+pub(crate) struct UpstreamService {
     pub(crate) view: ServiceView,
     pub(crate) routes: RoutesView,
-    pub(crate) ways: Vec<Arc<Way>>,
+    pub(crate) ways: Vec<Arc<CompiledRoute>>,
     /// The replicas, sorted by revision.
     pub(crate) replicas: Vec<Arc<Replica>>,
-    pub(crate) book: Arc<Book>,
+    pub(crate) book: Arc<ServiceStats>,
 }
 
 /// The properties of a request that affect the choice of a replica.
 #[derive(Default)]
-pub(crate) struct Wish<'a> {
+pub(crate) struct ReplicaPreference<'a> {
     /// The replica ID from the client's sticky cookie.
     pub(crate) sticky: Option<&'a str>,
     /// The client's canary bucket, below 1,000. The lowest buckets go to the canaries.
@@ -35,12 +35,12 @@ pub(crate) struct Wish<'a> {
     pub(crate) tried: Vec<Ipv4Addr>,
 }
 
-impl Service {
-    pub(crate) fn new(view: &ServiceView, ways: Vec<Arc<Way>>, old: Option<&Self>, leaving: &[Arc<Replica>]) -> Self {
+impl UpstreamService {
+    pub(crate) fn new(view: &ServiceView, ways: Vec<Arc<CompiledRoute>>, old: Option<&Self>, leaving: &[Arc<Replica>]) -> Self {
         let known = leaving.iter().chain(old.into_iter().flat_map(|old| &old.replicas));
         let known: BTreeMap<_, _> = known.map(|replica| ((replica.view.address, &replica.view.hostname), replica)).collect();
         let replica = |endpoint: &EndpointView| {
-            let same = known.get(&(endpoint.address, &endpoint.hostname)).filter(|known| known.recall(endpoint));
+            let same = known.get(&(endpoint.address, &endpoint.hostname)).filter(|known| known.cancel_drain(endpoint));
             same.map_or_else(|| Arc::new(Replica::new(view.id, endpoint.clone())), |same| Arc::clone(same))
         };
         // A service's containers are reached through its first network.
@@ -52,7 +52,7 @@ impl Service {
     }
 
     /// Chooses a replica, or returns `None` if all have been tried.
-    pub(crate) fn choose(&self, wish: &Wish<'_>, here: Option<NodeId>, now: Instant) -> Option<&Arc<Replica>> {
+    pub(crate) fn choose(&self, wish: &ReplicaPreference<'_>, here: Option<NodeId>, now: Instant) -> Option<&Arc<Replica>> {
         let load = |replica: &Arc<Replica>| (!wish.tried.contains(&replica.view.address)).then(|| replica.load(here, now));
         let sticky = wish.sticky.and_then(|mark| self.replicas.iter().find(|replica| replica.mark == mark));
         let among = |replicas| balance::choose(replicas, load, |below| rand::random_range(0..below));
@@ -68,9 +68,9 @@ impl Service {
 
     /// Records a failure and ejects the replica if needed. At most a third of the replicas, or one
     /// of two, are ejected, because the others must take their load.
-    pub(crate) fn blame(&self, replica: &Replica, now: Instant) {
+    pub(crate) fn record_failure(&self, replica: &Replica, now: Instant) {
         let most = if self.replicas.len() == 2 { 1 } else { self.replicas.len() / 3 };
-        if replica.failed(now) && self.ejected(now).count() < most {
+        if replica.record_failure(now) && self.ejected(now).count() < most {
             replica.eject(now);
         }
     }
@@ -78,7 +78,7 @@ impl Service {
     pub(crate) fn traffic(&self) -> Vec<RouteTraffic> {
         let complete = |counted: RouteTraffic| {
             let is_its = |replica: &&Arc<Replica>| replica.revision() == counted.revision;
-            let open = self.replicas.iter().filter(is_its).map(|replica| replica.open() as u64).sum();
+            let open = self.replicas.iter().filter(is_its).map(|replica| replica.in_flight() as u64).sum();
             let ejected = self.ejected(Instant::now()).filter(is_its).map(|replica| replica.view.hostname.clone()).collect();
             RouteTraffic { service: self.view.name.clone(), open, ejected, ..counted }
         };

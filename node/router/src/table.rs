@@ -9,45 +9,45 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use cluster_types::route::{ANY_HOST, Matcher, Rule, Target, covers};
-use cluster_types::{NodeId, Route, Routing, RoutingView, Scheme, ServiceId, ViewItem, ViewItems, ViewKey};
+use cluster_types::route::{ANY_HOST, Matcher, Rule, ServiceUrl, covers};
+use cluster_types::{NodeId, Route, RoutingConfig, RoutingView, Scheme, ServiceId, ViewItem, ViewItems, ViewKey};
 use regex::Regex;
 
-use crate::head::Head;
+use crate::head::RequestHead;
+use crate::middleware::CompiledMiddleware;
 use crate::replica::Replica;
-use crate::service::Service;
-use crate::step::Step;
+use crate::service::UpstreamService;
 
 /// The routes and services of one view.
 #[derive(Default)]
-pub(crate) struct Table {
+pub(crate) struct RoutingTable {
     pub(crate) node: Option<NodeId>,
     pub(crate) all: RoutingView,
-    pub(crate) services: BTreeMap<ServiceId, Arc<Service>>,
+    pub(crate) services: BTreeMap<ServiceId, Arc<UpstreamService>>,
     /// The routes by host, highest rank first. Wildcards are stored without the star, so `*` is the
     /// empty string.
-    hosts: HashMap<String, Vec<Entry>>,
+    hosts: HashMap<String, Vec<RouteEntry>>,
     /// The services by name and alias.
-    named: HashMap<String, Vec<Arc<Service>>>,
+    named: HashMap<String, Vec<Arc<UpstreamService>>>,
 }
 
 /// A route with its service.
 #[derive(Clone)]
-pub(crate) struct Entry {
-    pub(crate) service: Arc<Service>,
-    pub(crate) way: Arc<Way>,
+pub(crate) struct RouteEntry {
+    pub(crate) service: Arc<UpstreamService>,
+    pub(crate) way: Arc<CompiledRoute>,
 }
 
 /// A route with its rule and middleware compiled.
-pub(crate) struct Way {
+pub(crate) struct CompiledRoute {
     pub(crate) route: Route,
     pub(crate) name: Arc<str>,
-    pub(crate) steps: Vec<Step>,
+    pub(crate) steps: Vec<CompiledMiddleware>,
     rule: Option<Rule<Regex>>,
     rank: usize,
 }
 
-impl Table {
+impl RoutingTable {
     /// Builds the table of a view. A draining replica in `leaving` that returns to the view keeps
     /// its state.
     pub(crate) fn of(view: &ViewItems, old: &Self, leaving: &[Arc<Replica>]) -> Self {
@@ -64,9 +64,9 @@ impl Table {
                     old => {
                         let routes = seen.routes.as_ref().map_or(&[][..], |routes| &routes.list);
                         let same = old.filter(|old| are_chains_same && old.routes.list == routes).map(|old| old.ways.clone());
-                        let ways =
-                            same.unwrap_or_else(|| routes.iter().map(|route| Arc::new(Way::of(route, &table.all.routing))).collect());
-                        Arc::new(Service::new(seen, ways, old.map(|old| &**old), leaving))
+                        let ways = same
+                            .unwrap_or_else(|| routes.iter().map(|route| Arc::new(CompiledRoute::of(route, &table.all.routing))).collect());
+                        Arc::new(UpstreamService::new(seen, ways, old.map(|old| &**old), leaving))
                     }
                 }),
                 ViewItem::Peer(_) | ViewItem::Network(_) | ViewItem::Routing(_) => {}
@@ -75,13 +75,13 @@ impl Table {
         // If two services have the same route, sorting by name makes every host choose the same
         // one.
         table.hosts.values_mut().for_each(|entries| entries.sort_by_cached_key(|it| (Reverse(it.way.rank), it.service.view.name.clone())));
-        table.services.values().for_each(|service| service.book.share(table.services.len()));
+        table.services.values().for_each(|service| service.book.resize_log(table.services.len()));
         table
     }
 
-    fn add(&mut self, service: Arc<Service>) {
+    fn add(&mut self, service: Arc<UpstreamService>) {
         for way in &service.ways {
-            let entry = Entry { service: Arc::clone(&service), way: Arc::clone(way) };
+            let entry = RouteEntry { service: Arc::clone(&service), way: Arc::clone(way) };
             self.hosts.entry(way.route.host.trim_start_matches(ANY_HOST).to_owned()).or_default().push(entry);
         }
         for name in service.view.networks.iter().take(1).flat_map(|network| &network.aliases).chain([&service.view.name]) {
@@ -91,21 +91,21 @@ impl Table {
     }
 
     /// Finds the route for an external request.
-    pub(crate) fn find(&self, scheme: Scheme, head: &Head) -> Option<&Entry> {
-        let takes = |way: &Way| !way.route.is_internal && way.rule.as_ref().is_none_or(|rule| holds(rule, head));
+    pub(crate) fn find(&self, scheme: Scheme, head: &RequestHead) -> Option<&RouteEntry> {
+        let takes = |way: &CompiledRoute| !way.route.is_internal && way.rule.as_ref().is_none_or(|rule| matches_rule(rule, head));
         self.best(scheme, &head.host, head.parts.uri.path(), takes)
     }
 
     /// Resolves a middleware target in a route of `asker`. Two stacks may use the same alias, so an
     /// alias resolves only within the asker's network or if it is unique.
-    pub(crate) fn target(&self, asker: &Service, target: &Target) -> Option<Entry> {
+    pub(crate) fn target(&self, asker: &UpstreamService, target: &ServiceUrl) -> Option<RouteEntry> {
         let named = self.named.get(&target.host).map_or(&[][..], Vec::as_slice);
-        let network = |service: &Service| service.view.networks.first().map(|first| first.network);
+        let network = |service: &UpstreamService| service.view.networks.first().map(|first| first.network);
         let near = named.iter().find(|service| network(service) == network(asker));
         match near.or_else(|| named.iter().find(|service| named.len() == 1 || service.view.name == target.host)) {
             Some(service) => {
                 let way = service.ways.iter().min_by_key(|way| Some(way.route.port) != target.port)?;
-                Some(Entry { service: Arc::clone(service), way: Arc::clone(way) })
+                Some(RouteEntry { service: Arc::clone(service), way: Arc::clone(way) })
             }
             // Only an exact host matches, so that a wildcard route's service never receives
             // authentication requests while the intended service is missing.
@@ -113,21 +113,21 @@ impl Table {
         }
     }
 
-    fn best(&self, scheme: Scheme, host: &str, path: &str, takes: impl Fn(&Way) -> bool) -> Option<&Entry> {
+    fn best(&self, scheme: Scheme, host: &str, path: &str, takes: impl Fn(&CompiledRoute) -> bool) -> Option<&RouteEntry> {
         let keys = [Some(host), host.find('.').map(|dot| &host[dot..]), Some("")];
-        let fits = |it: &&Entry| it.way.route.scheme == scheme && is_below(&it.way.route.path, path) && takes(&it.way);
+        let fits = |it: &&RouteEntry| it.way.route.scheme == scheme && has_path_prefix(&it.way.route.path, path) && takes(&it.way);
         let found = keys.into_iter().flatten().filter_map(|key| self.hosts.get(key)?.iter().find(fits));
         found.reduce(|best, next| if next.way.route.priority.is_some() && next.way.rank > best.way.rank { next } else { best })
     }
 }
 
-impl Way {
+impl CompiledRoute {
     /// Compiles a route. The managers have validated it, so this should not fail. If it does, the
     /// route still matches its requests and rejects them.
-    fn of(route: &Route, routing: &Routing) -> Self {
+    fn of(route: &Route, routing: &RoutingConfig) -> Self {
         let rule = route.rule.as_ref().map(|rule| rule.parse::<Rule>().ok()?.compile(&Regex::new).ok());
-        let steps: Option<Vec<Step>> = routing.expand(&route.chain).map(Step::of).collect();
-        let steps = steps.filter(|_| !matches!(rule, Some(None))).unwrap_or_else(|| vec![Step::Closed]);
+        let steps: Option<Vec<CompiledMiddleware>> = routing.expand(&route.chain).map(CompiledMiddleware::compile).collect();
+        let steps = steps.filter(|_| !matches!(rule, Some(None))).unwrap_or_else(|| vec![CompiledMiddleware::Unresolved]);
         let path = if route.path == "/" { 0 } else { " && PathPrefix(``)".len() + route.path.len() };
         let length = "Host(``)".len() + route.host.len() + path + route.rule.as_ref().map_or(0, |rule| " && ".len() + rule.len());
         let rank = route.priority.map_or(length, |priority| priority as usize);
@@ -136,24 +136,24 @@ impl Way {
 }
 
 /// Returns whether `above` is a prefix of `path` in whole segments.
-fn is_below(above: &str, path: &str) -> bool {
+fn has_path_prefix(above: &str, path: &str) -> bool {
     path.strip_prefix(above.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', ';']))
 }
 
-fn holds(rule: &Rule<Regex>, head: &Head) -> bool {
+fn matches_rule(rule: &Rule<Regex>, head: &RequestHead) -> bool {
     match rule {
-        Rule::All(rules) => rules.iter().all(|rule| holds(rule, head)),
-        Rule::Any(rules) => rules.iter().any(|rule| holds(rule, head)),
-        Rule::Not(rule) => !holds(rule, head),
-        Rule::Is(Matcher::Host, name) => covers(name, &head.host),
-        Rule::Is(part, text) => has(head, part, |value| value == text),
-        Rule::Like(part, pattern) => has(head, part, |value| pattern.is_match(value)),
+        Rule::All(rules) => rules.iter().all(|rule| matches_rule(rule, head)),
+        Rule::Any(rules) => rules.iter().any(|rule| matches_rule(rule, head)),
+        Rule::Not(rule) => !matches_rule(rule, head),
+        Rule::Equals(Matcher::Host, name) => covers(name, &head.host),
+        Rule::Equals(part, text) => matches_part(head, part, |value| value == text),
+        Rule::Regex(part, pattern) => matches_part(head, part, |value| pattern.is_match(value)),
         Rule::PathPrefix(front) => head.parts.uri.path().starts_with(front),
-        Rule::Client(addresses) => addresses.iter().any(|range| range.contains(&head.client)),
+        Rule::ClientIp(addresses) => addresses.iter().any(|range| range.contains(&head.client)),
     }
 }
 
-fn has(Head { parts, host, .. }: &Head, part: &Matcher, fits: impl Fn(&str) -> bool) -> bool {
+fn matches_part(RequestHead { parts, host, .. }: &RequestHead, part: &Matcher, fits: impl Fn(&str) -> bool) -> bool {
     match part {
         Matcher::Host => fits(host),
         Matcher::Path => fits(parts.uri.path()),

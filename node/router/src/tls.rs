@@ -12,7 +12,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_types::route::wildcard_of;
-use cluster_types::{Delivery, NamedId};
+use cluster_types::{NamedId, SyncUpdate};
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs::{Ticketer, default_provider};
@@ -27,22 +27,22 @@ use tokio_rustls::server::TlsStream;
 use x509_parser::prelude::GeneralName;
 
 pub(crate) use self::replica::connect;
-use crate::line::Bundle;
+use crate::control_socket::CertificateBundle;
 use crate::router::Router;
 
 /// The ALPN protocol of the ACME TLS-ALPN-01 challenge (RFC 8737).
-const ACME: &[u8] = b"acme-tls/1";
+const ACME_ALPN_PROTOCOL: &[u8] = b"acme-tls/1";
 /// The encoded `unrecognized_name` alert, which rustls has no API to send.
-const UNKNOWN_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
+const UNRECOGNIZED_NAME_ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
 
 /// The certificates that a router serves, indexed by host name.
 pub(crate) struct Certificates {
     usual: ServerConfig,
-    all: Mutex<BTreeMap<(NamedId, u64), Arc<Served>>>,
-    by_name: ArcSwap<HashMap<String, Arc<Served>>>,
+    all: Mutex<BTreeMap<(NamedId, u64), Arc<ServedCertificate>>>,
+    by_name: ArcSwap<HashMap<String, Arc<ServedCertificate>>>,
 }
 
-struct Served {
+struct ServedCertificate {
     config: Arc<ServerConfig>,
     names: Vec<String>,
     /// The times at which the cluster obtained the certificate and at which it expires.
@@ -61,11 +61,11 @@ impl Certificates {
 
     /// Applies a certificate update. Unparsable certificates are skipped, but the managers have
     /// already validated each in the same way.
-    pub(crate) fn apply(&self, news: &Delivery<Bundle>) {
+    pub(crate) fn apply(&self, news: &SyncUpdate<CertificateBundle>) {
         let mut all = self.all.lock();
         all.retain(|key, _| !news.full && !news.remove.contains(key));
-        all.extend(news.put.iter().filter_map(|bundle| Some((bundle.key, Arc::new(self.read(bundle)?)))));
-        let mut oldest_first: Vec<&Arc<Served>> = all.values().collect();
+        all.extend(news.put.iter().filter_map(|bundle| Some((bundle.key, Arc::new(self.load(bundle)?)))));
+        let mut oldest_first: Vec<&Arc<ServedCertificate>> = all.values().collect();
         oldest_first.sort_by_key(|served| served.until);
         self.by_name
             .store(Arc::new(oldest_first.into_iter().flat_map(|it| it.names.iter().map(|name| (name.clone(), Arc::clone(it)))).collect()));
@@ -79,7 +79,7 @@ impl Certificates {
         both.into_iter().flatten().max_by_key(|served| (served.until > now, served.since)).map(|served| Arc::clone(&served.config))
     }
 
-    fn read(&self, bundle: &Bundle) -> Option<Served> {
+    fn load(&self, bundle: &CertificateBundle) -> Option<ServedCertificate> {
         let chain: Vec<_> = CertificateDer::pem_slice_iter(bundle.pem.as_bytes()).collect::<Result<_, _>>().ok()?;
         let config = self.config(chain.clone(), PrivateKeyDer::from_pem_slice(bundle.pem.as_bytes()).ok()?)?.into();
         let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
@@ -88,17 +88,17 @@ impl Certificates {
             GeneralName::IPAddress([a, b, c, d]) => Some(Ipv4Addr::new(*a, *b, *c, *d).to_string()),
             _ => None,
         });
-        Some(Served { config, names: names.collect(), since: bundle.key.1, until: leaf.validity().not_after })
+        Some(ServedCertificate { config, names: names.collect(), since: bundle.key.1, until: leaf.validity().not_after })
     }
 
     /// Creates a configuration with a self-signed certificate that holds only the response to a
     /// TLS-ALPN-01 challenge.
-    fn proof(&self, host: &str, answer: &str) -> Option<Arc<ServerConfig>> {
+    fn challenge_config(&self, host: &str, answer: &str) -> Option<Arc<ServerConfig>> {
         let (mut params, key) =
             (rcgen::CertificateParams::new([host.to_owned()]).ok()?, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?);
         params.custom_extensions = vec![rcgen::CustomExtension::new_acme_identifier(digest(&SHA256, answer.as_bytes()).as_ref())];
         let mut config = self.config(vec![params.self_signed(&key).ok()?.into()], PrivateKeyDer::Pkcs8(key.serialize_der().into()))?;
-        config.alpn_protocols = vec![ACME.into()];
+        config.alpn_protocols = vec![ACME_ALPN_PROTOCOL.into()];
         Some(config.into())
     }
 
@@ -113,14 +113,14 @@ impl Certificates {
 /// certificate is selected by the IP address that the client connected to.
 pub(crate) async fn accept(router: &Router, stream: TcpStream) -> io::Result<Option<TlsStream<TcpStream>>> {
     let mut start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-    let is_authority = start.client_hello().alpn().is_some_and(|offered| offered.eq([ACME]));
+    let is_authority = start.client_hello().alpn().is_some_and(|offered| offered.eq([ACME_ALPN_PROTOCOL]));
     let host = match start.client_hello().server_name() {
         Some(name) => name.trim_end_matches('.').to_ascii_lowercase(),
         None => start.io.local_addr()?.ip().to_canonical().to_string(),
     };
-    let proof = || router.certificates.proof(&host, router.table.load().all.challenges.get(&host)?);
+    let proof = || router.certificates.challenge_config(&host, router.table.load().all.challenges.get(&host)?);
     match if is_authority { proof() } else { router.certificates.find(&host) } {
         Some(config) => Ok(Some(start.into_stream(config).await?).filter(|_| !is_authority)),
-        None => start.io.write_all(&UNKNOWN_NAME).await.map(|()| None),
+        None => start.io.write_all(&UNRECOGNIZED_NAME_ALERT).await.map(|()| None),
     }
 }

@@ -16,16 +16,16 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _,
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::io::InspectReader;
 
-use crate::book::Note;
-use crate::replica::Open;
+use crate::replica::InFlightRequest;
+use crate::stats::RequestRecorder;
 
 /// A WebSocket close frame with code 1012 (service restart).
-const RESTART: [u8; 4] = [0x88, 2, 0x03, 0xf4];
+const SERVICE_RESTART_FRAME: [u8; 4] = [0x88, 2, 0x03, 0xf4];
 /// How long one direction may continue after the other has closed.
-const LINGER: Duration = Duration::from_secs(30);
+const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Connects the client and the replica once both connections are upgraded.
-pub(crate) async fn join([client, replica]: [OnUpgrade; 2], is_websocket: bool, open: Open, mut note: Note) {
+pub(crate) async fn run([client, replica]: [OnUpgrade; 2], is_websocket: bool, open: InFlightRequest, mut note: RequestRecorder) {
     let Ok((client, replica)) = tokio::try_join!(client, replica) else { return };
     let [(from_client, mut to_client), (from_replica, mut to_replica)] = [client, replica].map(|side| split(TokioIo::new(side)));
     let is_asked = AtomicBool::new(false);
@@ -34,9 +34,9 @@ pub(crate) async fn join([client, replica]: [OnUpgrade; 2], is_websocket: bool, 
         to_replica.shutdown().await
     });
     let mut down = pin!(async {
-        let mut from_replica = InspectReader::new(from_replica, |bytes| note.sent(bytes.len()));
+        let mut from_replica = InspectReader::new(from_replica, |bytes| note.add_sent_bytes(bytes.len()));
         if is_websocket {
-            messages(from_replica, &mut to_client, &open, &is_asked).await?;
+            forward_websocket(from_replica, &mut to_client, &open, &is_asked).await?;
         } else {
             copy(&mut from_replica, &mut to_client).await?;
         }
@@ -44,21 +44,26 @@ pub(crate) async fn join([client, replica]: [OnUpgrade; 2], is_websocket: bool, 
     });
     // The results are ignored because no peer is left to report an error to.
     tokio::select! {
-        ended = &mut up => if ended.is_ok() { drop(timeout(LINGER, down).await) },
-        ended = &mut down => if ended.is_ok() { drop(timeout(LINGER, up).await) },
+        ended = &mut up => if ended.is_ok() { drop(timeout(HALF_CLOSE_TIMEOUT, down).await) },
+        ended = &mut down => if ended.is_ok() { drop(timeout(HALF_CLOSE_TIMEOUT, up).await) },
     }
 }
 
 /// Forwards the replica's WebSocket frames until it closes the connection or its drain deadline
 /// arrives.
-async fn messages(from: impl AsyncRead + Unpin, to: &mut (impl AsyncWrite + Unpin), open: &Open, is_asked: &AtomicBool) -> io::Result<()> {
-    let (mut from, mut frames, mut closing_time) = (BufReader::new(from), Frames::default(), pin!(open.0.closing_time()));
+async fn forward_websocket(
+    from: impl AsyncRead + Unpin,
+    to: &mut (impl AsyncWrite + Unpin),
+    open: &InFlightRequest,
+    is_asked: &AtomicBool,
+) -> io::Result<()> {
+    let (mut from, mut frames, mut closing_time) = (BufReader::new(from), FrameTracker::default(), pin!(open.0.wait_for_stream_deadline()));
     let mut latest: Option<Instant> = None;
-    while !(frames.is_between() && latest.is_some_and(|latest| latest <= Instant::now() || !is_asked.load(Ordering::Relaxed))) {
+    while !(frames.is_between_messages() && latest.is_some_and(|latest| latest <= Instant::now() || !is_asked.load(Ordering::Relaxed))) {
         tokio::select! {
             bytes = from.fill_buf() => {
                 let bytes = bytes?;
-                let count = frames.follow(bytes, latest.is_some());
+                let count = frames.advance(bytes, latest.is_some());
                 if count == 0 {
                     return Ok(());
                 }
@@ -68,44 +73,44 @@ async fn messages(from: impl AsyncRead + Unpin, to: &mut (impl AsyncWrite + Unpi
                 from.consume(count);
             }
             grace = &mut closing_time, if latest.is_none() => latest = Some(Instant::now() + grace),
-            () = sleep_until(latest.unwrap_or_else(Instant::now)), if latest.is_some() && frames.is_between() => {}
+            () = sleep_until(latest.unwrap_or_else(Instant::now)), if latest.is_some() && frames.is_between_messages() => {}
         }
     }
-    to.write_all(&RESTART).await?;
+    to.write_all(&SERVICE_RESTART_FRAME).await?;
     to.flush().await?;
-    timeout(LINGER, copy(&mut from, &mut sink())).await?.map(drop)
+    timeout(HALF_CLOSE_TIMEOUT, copy(&mut from, &mut sink())).await?.map(drop)
 }
 
 /// Tracks the frame boundaries in the server's side of a WebSocket (RFC 6455, 5.2).
 #[derive(Default)]
-struct Frames {
+struct FrameTracker {
     head: Vec<u8>,
     /// The number of payload bytes left in the current frame.
     left: usize,
     is_in_message: bool,
 }
 
-impl Frames {
-    fn is_between(&self) -> bool {
+impl FrameTracker {
+    fn is_between_messages(&self) -> bool {
         self.head.is_empty() && self.left == 0 && !self.is_in_message
     }
 
     /// Advances over `bytes` and returns how many were consumed. That is all of them, unless
     /// `stops` is set and a message ends.
-    fn follow(&mut self, bytes: &[u8], stops: bool) -> usize {
+    fn advance(&mut self, bytes: &[u8], stops: bool) -> usize {
         let mut done = 0;
-        while done < bytes.len() && !(stops && done > 0 && self.is_between()) {
+        while done < bytes.len() && !(stops && done > 0 && self.is_between_messages()) {
             let skipped = self.left.min(bytes.len() - done);
             self.left -= skipped;
             if skipped == 0 {
-                self.take_head(bytes[done]);
+                self.push_header_byte(bytes[done]);
             }
             done += skipped.max(1);
         }
         done
     }
 
-    fn take_head(&mut self, byte: u8) {
+    fn push_header_byte(&mut self, byte: u8) {
         self.head.push(byte);
         let length = match &self.head[1..] {
             [0..126] => &self.head[1..],
@@ -130,9 +135,9 @@ mod tests {
         #[test]
         fn a_message_ends_where_its_last_frame_does(piece in 1..400_usize) {
             let message = [&[0x01, 126, 1, 0][..], &[0x81; 256], &[0x89, 0], &[0x80, 127, 0, 0, 0, 0, 0, 0, 0, 2, 7, 7]].concat();
-            let (two, mut frames, mut done) = (message.repeat(2), Frames::default(), 0);
-            while done == 0 || !frames.is_between() {
-                done += frames.follow(&two[done..two.len().min(done + piece)], true);
+            let (two, mut frames, mut done) = (message.repeat(2), FrameTracker::default(), 0);
+            while done == 0 || !frames.is_between_messages() {
+                done += frames.advance(&two[done..two.len().min(done + piece)], true);
             }
             prop_assert_eq!(done, message.len());
         }

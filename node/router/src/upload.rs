@@ -14,28 +14,28 @@ use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
-use crate::head::Head;
-use crate::inflow;
+use crate::error_response::ErrorResponse;
+use crate::head::RequestHead;
+use crate::incoming_body;
 use crate::limits::Limits;
-use crate::refusal::Refusal;
 
 /// The maximum number of bytes and of chunks that are buffered for a retry.
-const KEPT: u64 = 64 << 10;
-const PIECES: usize = 64;
+const MAX_REPLAY_BYTES: u64 = 64 << 10;
+const MAX_REPLAY_CHUNKS: usize = 64;
 
 /// The body of a request. It holds `None` if there is no body, as in most requests.
 #[derive(Default)]
-pub(crate) struct Upload(Option<Arc<Mutex<Source>>>);
+pub(crate) struct Upload(Option<Arc<Mutex<UploadState>>>);
 
 /// The request body as read by one attempt.
-pub(crate) struct Sent {
-    source: Option<Arc<Mutex<Source>>>,
+pub(crate) struct AttemptBody {
+    source: Option<Arc<Mutex<UploadState>>>,
     turn: u32,
     /// The number of chunks that this attempt has read.
     place: usize,
 }
 
-struct Source {
+struct UploadState {
     body: Incoming,
     version: Version,
     length: Option<u64>,
@@ -46,12 +46,12 @@ struct Source {
     /// The number of the attempt that may read.
     turn: u32,
     moved: Instant,
-    pace: Option<Pace>,
-    fault: Option<Refusal>,
+    pace: Option<MinimumRate>,
+    fault: Option<ErrorResponse>,
 }
 
 /// Enforces a minimum upload rate. Only time spent waiting for the client counts.
-struct Pace {
+struct MinimumRate {
     limits: (Duration, usize),
     /// The remaining time and bytes of the current period.
     due: (Duration, usize),
@@ -61,10 +61,10 @@ struct Pace {
 impl Upload {
     /// Wraps a request body. gRPC streams have no minimum rate, because they may be idle
     /// indefinitely.
-    pub(crate) fn new(body: Incoming, limits: &Limits, head: &Head) -> Self {
+    pub(crate) fn new(body: Incoming, limits: &Limits, head: &RequestHead) -> Self {
         let limits = (limits.head, limits.pace);
-        let (length, pace) = (body.size_hint().exact(), (!head.is_grpc()).then_some(Pace { limits, due: limits, waiting: None }));
-        let source = |body| Source {
+        let (length, pace) = (body.size_hint().exact(), (!head.is_grpc()).then_some(MinimumRate { limits, due: limits, waiting: None }));
+        let source = |body| UploadState {
             body,
             version: head.parts.version,
             length,
@@ -79,19 +79,19 @@ impl Upload {
         Self(Some(body).filter(|body| !body.is_end_stream()).map(source).map(|source| Arc::new(Mutex::new(source))))
     }
 
-    pub(crate) fn limit(&self, most: u64) -> Result<(), Refusal> {
+    pub(crate) fn limit(&self, most: u64) -> Result<(), ErrorResponse> {
         let Some(mut source) = self.0.as_ref().map(|source| source.lock()) else { return Ok(()) };
         source.most = source.most.min(most);
-        if source.length > Some(most) { Err(Refusal::TOO_LARGE) } else { Ok(()) }
+        if source.length > Some(most) { Err(ErrorResponse::TOO_LARGE) } else { Ok(()) }
     }
 
     /// Returns whether the whole body fits in the replay buffer.
-    pub(crate) fn is_small(&self) -> bool {
-        self.0.as_ref().is_none_or(|source| source.lock().length.is_some_and(|length| length <= KEPT))
+    pub(crate) fn is_replayable(&self) -> bool {
+        self.0.as_ref().is_none_or(|source| source.lock().length.is_some_and(|length| length <= MAX_REPLAY_BYTES))
     }
 
-    pub(crate) fn send(&self) -> Sent {
-        Sent { source: self.0.clone(), turn: self.0.as_ref().map_or(0, |source| source.lock().turn), place: 0 }
+    pub(crate) fn attempt_body(&self) -> AttemptBody {
+        AttemptBody { source: self.0.clone(), turn: self.0.as_ref().map_or(0, |source| source.lock().turn), place: 0 }
     }
 
     /// Detaches the body from the previous attempt. Returns whether it can still be replayed.
@@ -103,47 +103,47 @@ impl Upload {
     }
 
     /// Returns the time since the last chunk was received.
-    pub(crate) fn quiet(&self) -> Duration {
+    pub(crate) fn idle_time(&self) -> Duration {
         self.0.as_ref().map_or(Duration::MAX, |source| source.lock().moved.elapsed())
     }
 
     /// Returns the error that the client caused, if any.
-    pub(crate) fn fault(&self) -> Option<Refusal> {
+    pub(crate) fn client_error(&self) -> Option<ErrorResponse> {
         self.0.as_ref()?.lock().fault
     }
 }
 
-impl Source {
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, Refusal>> {
-        let Poll::Ready(frame) = inflow::poll(&mut self.body, self.version, context) else {
-            return self.pace.as_mut().map_or(Poll::Pending, |pace| pace.poll(context).map(|()| Err(Refusal::SLOW)));
+impl UploadState {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, ErrorResponse>> {
+        let Poll::Ready(frame) = incoming_body::poll_incoming(&mut self.body, self.version, context) else {
+            return self.pace.as_mut().map_or(Poll::Pending, |pace| pace.poll(context).map(|()| Err(ErrorResponse::REQUEST_TIMEOUT)));
         };
-        let Some(frame) = frame.transpose().map_err(|_| Refusal::unclear("the request body is incomplete or malformed"))? else {
+        let Some(frame) = frame.transpose().map_err(|_| ErrorResponse::bad_request("the request body is incomplete or malformed"))? else {
             return Poll::Ready(Ok(None));
         };
         let bytes = frame.data_ref().map_or(0, Bytes::len);
         (self.bytes, self.moved) = (self.bytes + bytes as u64, Instant::now());
-        self.pace.iter_mut().for_each(|pace| pace.came(bytes));
+        self.pace.iter_mut().for_each(|pace| pace.record_bytes(bytes));
         match (&mut self.kept, frame.data_ref()) {
-            (Some(kept), Some(data)) if self.bytes <= KEPT && kept.len() < PIECES => kept.push(data.clone()),
+            (Some(kept), Some(data)) if self.bytes <= MAX_REPLAY_BYTES && kept.len() < MAX_REPLAY_CHUNKS => kept.push(data.clone()),
             _ => self.kept = None,
         }
-        Poll::Ready(if self.bytes > self.most { Err(Refusal::TOO_LARGE) } else { Ok(Some(frame)) })
+        Poll::Ready(if self.bytes > self.most { Err(ErrorResponse::TOO_LARGE) } else { Ok(Some(frame)) })
     }
 }
 
-impl Pace {
+impl MinimumRate {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.waiting.get_or_insert_with(|| Box::pin(sleep(self.due.0))).as_mut().poll(context)
     }
 
-    fn came(&mut self, bytes: usize) {
+    fn record_bytes(&mut self, bytes: usize) {
         let left = self.waiting.take().map_or(self.due.0, |waiting| waiting.deadline() - tokio::time::Instant::now());
         self.due = if bytes >= self.due.1 { self.limits } else { (left, self.due.1 - bytes) };
     }
 }
 
-impl Body for Sent {
+impl Body for AttemptBody {
     type Data = Bytes;
     type Error = &'static str;
 

@@ -4,12 +4,12 @@
 //! tree), creates cgroups with their limits, reads OOM kill counts, kills remaining processes and
 //! removes cgroups. It is used by the container monitor and the agent.
 
+mod create;
 mod devices;
-mod entrance;
+mod exec_group;
 mod freezer;
-mod guest;
+mod join;
 mod limits;
-mod make;
 pub(crate) mod scope;
 
 use std::collections::BTreeSet;
@@ -22,9 +22,9 @@ use rustix::fs::statfs;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use devices::probe_device_filter;
-pub(crate) use entrance::Entrance;
+pub(crate) use exec_group::ExecCgroup;
 pub(crate) use freezer::Freezer;
-pub(crate) use guest::GuestGroup;
+pub(crate) use join::CgroupJoiner;
 
 /// The standard mount point of the cgroup hierarchies.
 pub(crate) const ROOT: &str = "/sys/fs/cgroup";
@@ -68,7 +68,7 @@ impl Layout {
     }
 
     /// Returns the cgroup's directory in each hierarchy.
-    pub(crate) fn folders(&self, group: &str) -> Vec<PathBuf> {
+    pub(crate) fn directories(&self, group: &str) -> Vec<PathBuf> {
         let relative = group.trim_start_matches('/');
         match self {
             Self::Unified => vec![Path::new(ROOT).join(relative)],
@@ -85,7 +85,7 @@ impl Layout {
     }
 
     /// Returns the cgroup's directory for a controller, or `None` if the host lacks the controller.
-    fn folder(&self, controller: &str, group: &str) -> Option<PathBuf> {
+    fn directory(&self, controller: &str, group: &str) -> Option<PathBuf> {
         Some(Path::new(ROOT).join(self.hierarchy(controller)?).join(group.trim_start_matches('/')))
     }
 
@@ -113,13 +113,13 @@ impl Layout {
 
     /// Returns the PIDs in the cgroup and its descendants.
     pub(crate) fn processes(&self, group: &str) -> Vec<i32> {
-        let all: BTreeSet<i32> = self.folders(group).iter().flat_map(|folder| members(folder)).collect();
+        let all: BTreeSet<i32> = self.directories(group).iter().flat_map(|folder| members(folder)).collect();
         all.into_iter().collect()
     }
 
     /// Sends SIGKILL to every process in the cgroup and its descendants.
     pub(crate) fn kill(&self, group: &str) {
-        for folder in self.folders(group) {
+        for folder in self.directories(group) {
             kill_tree(&folder);
         }
     }
@@ -130,7 +130,7 @@ impl Layout {
     /// Returns the first removal error, usually because the cgroup still has a process.
     pub(crate) fn remove(&self, group: &str) -> io::Result<()> {
         let mut outcome = Ok(());
-        for folder in self.folders(group) {
+        for folder in self.directories(group) {
             let removed = remove_tree(&folder);
             if outcome.is_ok() {
                 outcome = removed;
@@ -141,7 +141,7 @@ impl Layout {
 
     /// Removes a parent cgroup if it is empty.
     pub(crate) fn remove_if_empty(&self, group: &str) {
-        for folder in self.folders(group) {
+        for folder in self.directories(group) {
             let _ = std::fs::remove_dir(folder);
         }
     }

@@ -12,10 +12,10 @@ use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use crate::overlay;
 use crate::record::Record;
-use crate::standalone::DOCKER_MARK;
+use crate::standalone::DOCKERENV_PATH;
 
 /// The paths that the runtime adds to every container.
-const MOUNTED: [&str; 7] = [DOCKER_MARK, "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+const DEFAULT_MOUNT_POINTS: [&str; 7] = [DOCKERENV_PATH, "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// The kind of change to a path, in the order of Docker's numeric values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,12 +39,12 @@ pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, 
         // Skip unreadable entries, which were removed concurrently.
         for entry in fs::read_dir(written.join(folder.strip_prefix("/").unwrap_or(&folder))).into_iter().flatten().flatten() {
             let (path, Ok(what)) = (folder.join(entry.file_name()), entry.metadata()) else { continue };
-            if MOUNTED.iter().any(|mounted| path == Path::new(mounted)) {
+            if DEFAULT_MOUNT_POINTS.iter().any(|mounted| path == Path::new(mounted)) {
                 continue;
             }
             folders.extend(what.is_dir().then(|| path.clone()));
             let is_deleted = what.file_type().is_char_device() && what.rdev() == 0;
-            let change = if has(&image, &path) { Change::Changed } else { Change::Added };
+            let change = if exists_in(&image, &path) { Change::Changed } else { Change::Added };
             found.insert(path, if is_deleted { Change::Deleted } else { change });
         }
     }
@@ -54,7 +54,7 @@ pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, 
     Ok(found)
 }
 
-fn has(root: &OwnedFd, path: &Path) -> bool {
+fn exists_in(root: &OwnedFd, path: &Path) -> bool {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS).is_ok()
 }

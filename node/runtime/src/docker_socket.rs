@@ -18,19 +18,20 @@ use crate::RuntimeError;
 use crate::record::private_dir;
 
 /// The socket's file name.
-const NAME: &str = "docker.sock";
+const SOCKET_NAME: &str = "docker.sock";
 /// The mount point of the socket's directory in a container. It is outside `/run` and `/dev`,
 /// because users mount over those.
-const FOLDER: &str = "/.docker-api";
+const CONTAINER_SOCKET_DIR: &str = "/.docker-api";
 /// Mounted at the target until the symlink is in place.
-const STAND_IN: &str = "/dev/null";
+const PLACEHOLDER: &str = "/dev/null";
 
 /// Returns whether a bind mount source refers to the host's Docker socket. The path does not have
 /// to exist.
 #[must_use]
 pub fn is_docker_socket(source: &str) -> bool {
     let parts: Vec<&str> = source.split('/').filter(|part| !["", "."].contains(part)).collect();
-    source.starts_with('/') && matches!(parts.strip_prefix(&["var"]).unwrap_or(&parts), ["run", NAME] | ["run", "cluster", NAME])
+    source.starts_with('/')
+        && matches!(parts.strip_prefix(&["var"]).unwrap_or(&parts), ["run", SOCKET_NAME] | ["run", "cluster", SOCKET_NAME])
 }
 
 /// The directory of the sockets that the daemon serves to containers. Only root can enter it,
@@ -45,10 +46,10 @@ impl DockerSockets {
     /// # Errors
     /// Fails if the directory cannot be created.
     pub fn path(&self, access: &str) -> io::Result<PathBuf> {
-        self.folder(access).map(|folder| folder.join(NAME))
+        self.directory(access).map(|folder| folder.join(SOCKET_NAME))
     }
 
-    fn folder(&self, access: &str) -> io::Result<PathBuf> {
+    fn directory(&self, access: &str) -> io::Result<PathBuf> {
         let folder = self.0.join(access);
         private_dir(&folder)?;
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o755))?;
@@ -57,12 +58,16 @@ impl DockerSockets {
 }
 
 /// Returns the socket directory to mount into a container, if any.
-pub(crate) fn folder(sockets: Option<&DockerSockets>, spec: &ContainerSpec, is_task: bool) -> Result<Option<PathBuf>, RuntimeError> {
-    let Some(sockets) = sockets.filter(|_| spec.mounts.iter().any(is_asked)) else { return Ok(None) };
+pub(crate) fn socket_directory(
+    sockets: Option<&DockerSockets>,
+    spec: &ContainerSpec,
+    is_task: bool,
+) -> Result<Option<PathBuf>, RuntimeError> {
+    let Some(sockets) = sockets.filter(|_| spec.mounts.iter().any(is_socket_mount)) else { return Ok(None) };
     let failed = |error| RuntimeError::Failed(format!("cannot create the directory for the Docker socket: {error}"));
     match spec.labels.get(DOCKER_ACCESS_LABEL).map_or(if is_task { "read" } else { "full" }, String::as_str) {
         "none" => Ok(None),
-        access @ ("read" | "full") => sockets.folder(access).map(Some).map_err(failed),
+        access @ ("read" | "full") => sockets.directory(access).map(Some).map_err(failed),
         other => {
             Err(RuntimeError::Rejected(format!("invalid value `{other}` for label {DOCKER_ACCESS_LABEL}: must be none, read or full")))
         }
@@ -74,27 +79,27 @@ pub(crate) fn folder(sockets: Option<&DockerSockets>, spec: &ContainerSpec, is_t
 pub(crate) fn mounts(spec: &ContainerSpec, folder: Option<&Path>) -> Vec<Mount> {
     let bind =
         |source: &str, target: &str| Mount { kind: MountKind::Bind { source: source.into() }, target: target.into(), read_only: true };
-    let mut all: Vec<Mount> = spec.mounts.iter().filter(|mount| !is_asked(mount)).cloned().collect();
+    let mut all: Vec<Mount> = spec.mounts.iter().filter(|mount| !is_socket_mount(mount)).cloned().collect();
     if let Some(folder) = folder {
         // The directory is shared, so it is read-only to keep a container from removing or
         // replacing the socket.
-        all.push(bind(&folder.to_string_lossy(), FOLDER));
-        all.extend(targets(spec).map(|target| bind(STAND_IN, target)));
+        all.push(bind(&folder.to_string_lossy(), CONTAINER_SOCKET_DIR));
+        all.extend(targets(spec).map(|target| bind(PLACEHOLDER, target)));
     }
     all
 }
 
 /// Returns the paths at which the container mounts the Docker socket.
 pub(crate) fn targets(spec: &ContainerSpec) -> impl Iterator<Item = &str> {
-    spec.mounts.iter().filter(|mount| is_asked(mount)).map(|mount| mount.target.as_str())
+    spec.mounts.iter().filter(|mount| is_socket_mount(mount)).map(|mount| mount.target.as_str())
 }
 
 /// Returns the actual path of the socket inside a container.
-pub(crate) fn inside() -> PathBuf {
-    Path::new(FOLDER).join(NAME)
+pub(crate) fn container_socket_path() -> PathBuf {
+    Path::new(CONTAINER_SOCKET_DIR).join(SOCKET_NAME)
 }
 
-fn is_asked(mount: &Mount) -> bool {
+fn is_socket_mount(mount: &Mount) -> bool {
     matches!(&mount.kind, MountKind::Bind { source } if is_docker_socket(source))
 }
 
@@ -123,7 +128,7 @@ mod tests {
             ..ContainerSpec::default()
         };
         let asked = std::slice::from_ref(&socket);
-        let given = |mounts, access| folder(Some(&sockets), &spec(mounts, access), true);
+        let given = |mounts, access| socket_directory(Some(&sockets), &spec(mounts, access), true);
         assert_eq!(given(asked, None).unwrap(), Some(dir.path().join("read")));
         assert_eq!(given(asked, Some("full")).unwrap(), Some(dir.path().join("full")));
         assert_eq!((given(asked, Some("none")).unwrap(), given(&[], Some("full")).unwrap()), (None, None));

@@ -11,14 +11,14 @@ mod bundle;
 mod config;
 mod connect;
 mod container;
+mod disk_usage;
+mod etc_files;
 mod exec;
-mod files;
 mod freeze;
-mod holdings;
 mod huge_pages;
 mod images;
 mod inherit;
-mod left;
+mod orphans;
 mod prepare;
 mod probe;
 mod release;
@@ -39,28 +39,28 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use cluster_types::{Check, Observed, Payload, TaskId};
+use cluster_types::{CheckKind, ObservedContainer, Payload, TaskId};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedMutexGuard, broadcast};
 
 pub use config::{EmbeddedConfig, ImageSource, LocalImage, ShimCommand};
-pub use freeze::Frozen;
-pub use left::end_left;
+pub use freeze::FrozenContainer;
+pub use orphans::kill_orphans;
 
 use crate::cgroup::{Layout, scope};
 use crate::log::reader;
-use crate::record::{Folder, boot_id, private_dir};
+use crate::record::{ContainerDir, boot_id, private_dir};
 use crate::{
-    ContainerConfig, ContainerEvent, Exec, Execution, ImageHold, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, Usage,
+    ContainerConfig, ContainerEvent, Exec, Execution, ImageLease, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, Usage,
     VolumeSize,
 };
-use cluster_archive::Copy;
+use cluster_archive::CopyOperation;
 use container::Container;
 use spawner::Spawner;
 
 /// The number of events that a subscriber can fall behind before it gets a lag error.
-const EVENTS: usize = 4096;
+const EVENT_CHANNEL_CAPACITY: usize = 4096;
 
 /// Runs containers on this host. Clones share the same state.
 #[derive(Clone)]
@@ -92,9 +92,9 @@ impl EmbeddedRuntime {
         if !rustix::process::geteuid().is_root() {
             return Err(RuntimeError::Failed("running containers requires root: run the daemon as root".to_owned()));
         }
-        make_dirs(&config.data_dir).map_err(failed("create the runtime directory"))?;
+        create_dirs(&config.data_dir).map_err(failed("create the runtime directory"))?;
         private_dir(&config.volumes_dir)
-            .and_then(|()| volumes::clear(&config.volumes_dir))
+            .and_then(|()| volumes::remove_leftovers(&config.volumes_dir))
             .map_err(failed("open the volumes directory"))?;
         let layout = Layout::detect().map_err(failed("read /sys/fs/cgroup"))?;
         let boot = boot_id().map_err(failed("read the boot ID"))?;
@@ -106,7 +106,7 @@ impl EmbeddedRuntime {
             spawner,
             containers: Mutex::default(),
             verbs: Mutex::default(),
-            events: broadcast::channel(EVENTS).0,
+            events: broadcast::channel(EVENT_CHANNEL_CAPACITY).0,
             is_shutting_down: false.into(),
             launches: tokio::sync::RwLock::default(),
         };
@@ -118,8 +118,8 @@ impl EmbeddedRuntime {
     /// Returns the container's overlay upper directory, which holds its writes outside of mounts.
     /// It can be committed as a layer after the container exits.
     #[must_use]
-    pub fn written(&self, task: TaskId) -> PathBuf {
-        self.shared.folder(task).upper()
+    pub fn upper_dir(&self, task: TaskId) -> PathBuf {
+        self.shared.container_dir(task).upper()
     }
 
     /// Returns the runtime's data directory.
@@ -128,7 +128,7 @@ impl EmbeddedRuntime {
     }
 }
 
-fn make_dirs(data_dir: &Path) -> std::io::Result<()> {
+fn create_dirs(data_dir: &Path) -> std::io::Result<()> {
     let containers = data_dir.join("containers");
     private_dir(&containers)?;
     // With `TOPDIR`, ext4 puts each container in a separate block group. Within a single group,
@@ -136,7 +136,7 @@ fn make_dirs(data_dir: &Path) -> std::io::Result<()> {
     // reject the flag.
     let containers = std::fs::File::open(containers)?;
     let _ = ioctl_getflags(&containers).and_then(|flags| ioctl_setflags(&containers, flags | IFlags::TOPDIR));
-    if let Err(error) = crate::floor::lay(data_dir) {
+    if let Err(error) = crate::base_layer::create(data_dir) {
         // A full disk must not prevent the agent from managing running containers.
         tracing::warn!(%error, "failed to create the base layer; containers will start slightly more slowly");
     }
@@ -149,8 +149,8 @@ fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E) -> Runtime
 }
 
 impl Shared {
-    fn folder(&self, task: TaskId) -> Folder {
-        Folder(self.containers_dir().join(task.to_string()))
+    fn container_dir(&self, task: TaskId) -> ContainerDir {
+        ContainerDir(self.containers_dir().join(task.to_string()))
     }
 
     fn containers_dir(&self) -> PathBuf {
@@ -183,7 +183,7 @@ impl Shared {
         lock.lock_owned().await
     }
 
-    fn tell(&self, task: TaskId) {
+    fn notify(&self, task: TaskId) {
         // Sending fails only if there are no subscribers.
         let _ = self.events.send(ContainerEvent { task });
     }
@@ -191,14 +191,14 @@ impl Shared {
 
 #[async_trait]
 impl Runtime for EmbeddedRuntime {
-    async fn fetch(&self, config: &ContainerConfig) -> Result<ImageHold, RuntimeError> {
+    async fn fetch(&self, config: &ContainerConfig) -> Result<ImageLease, RuntimeError> {
         if self.shared.map().contains_key(&config.task) {
             return Ok(Box::new(()));
         }
-        self.fetch_ahead(&config.spec.container.image).await
+        self.prefetch(&config.spec.container.image).await
     }
 
-    async fn fetch_ahead(&self, image: &str) -> Result<ImageHold, RuntimeError> {
+    async fn prefetch(&self, image: &str) -> Result<ImageLease, RuntimeError> {
         self.shared.config.images.ensure(image).await.map(|(_, hold)| hold)
     }
 
@@ -229,7 +229,7 @@ impl Runtime for EmbeddedRuntime {
         Ok(())
     }
 
-    async fn probe(&self, task: TaskId, check: Check) -> Result<ProbeOutcome, RuntimeError> {
+    async fn probe(&self, task: TaskId, check: CheckKind) -> Result<ProbeOutcome, RuntimeError> {
         probe::probe(&self.shared, task, check).await
     }
 
@@ -241,7 +241,7 @@ impl Runtime for EmbeddedRuntime {
         attach::attach(&self.shared, task)
     }
 
-    async fn copy(&self, task: TaskId, copy: Copy) -> Result<Execution, RuntimeError> {
+    async fn copy(&self, task: TaskId, copy: CopyOperation) -> Result<Execution, RuntimeError> {
         exec::copy(&self.shared, task, copy)
     }
 
@@ -249,7 +249,7 @@ impl Runtime for EmbeddedRuntime {
         connect::connect(&self.shared, task, port).await
     }
 
-    async fn observe(&self, task: TaskId) -> Result<Observed, RuntimeError> {
+    async fn observe(&self, task: TaskId) -> Result<ObservedContainer, RuntimeError> {
         Ok(self.shared.map().get(&task).map(|container| container.observed()).unwrap_or_default())
     }
 

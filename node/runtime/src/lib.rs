@@ -7,14 +7,14 @@
 
 pub mod allocator;
 mod async_fd;
+mod base_layer;
 mod cgroup;
 pub mod changes;
+pub mod devices;
 pub mod disk;
 mod docker_socket;
 pub mod embedded;
 pub mod exec;
-mod floor;
-pub mod grant;
 pub mod log;
 pub mod open_files;
 pub mod overlay;
@@ -32,10 +32,10 @@ mod terminal;
 pub mod usage;
 
 pub use docker_socket::{DockerSockets, is_docker_socket};
-pub use embedded::{EmbeddedConfig, EmbeddedRuntime, Frozen, ImageSource, LocalImage, ShimCommand, end_left};
+pub use embedded::{EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, kill_orphans};
 pub use exec::{Control, Exec, Execution, TerminalSize};
 pub use log::LogLimits;
-pub use record::Tree;
-pub use runtime::{ContainerConfig, ContainerEvent, ImageHold, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError};
-pub use standalone::Standalone;
+pub use record::LayerSubtree;
+pub use runtime::{ContainerConfig, ContainerEvent, ImageLease, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError};
+pub use standalone::StandaloneOptions;
 pub use usage::{Counters, Usage, VolumeSize};

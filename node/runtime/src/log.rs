@@ -5,7 +5,7 @@
 //! defines the record, `writer` splits streams into lines and rotates files, `reader` implements
 //! `tail`, `since` and `follow`, and `send` forwards lines to remote log drivers.
 
-mod changes;
+mod dir_watch;
 pub(crate) mod files;
 pub(crate) mod format;
 pub(crate) mod reader;
@@ -13,7 +13,7 @@ pub(crate) mod send;
 pub(crate) mod writer;
 
 /// The maximum length of a line in one record. Longer lines are split and marked as partial.
-pub(crate) const MAX_LINE: usize = 16 * 1024;
+pub(crate) const MAX_LINE_BYTES: usize = 16 * 1024;
 
 /// The log rotation limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -32,7 +32,7 @@ impl Default for LogLimits {
 
 impl LogLimits {
     /// Returns these limits with the spec's overrides applied.
-    pub(crate) fn of(self, logging: &cluster_types::Logging) -> Self {
-        Self { file_bytes: logging.file_bytes().unwrap_or(self.file_bytes), files: logging.files().unwrap_or(self.files) }
+    pub(crate) fn with_overrides(self, logging: &cluster_types::Logging) -> Self {
+        Self { file_bytes: logging.max_file_bytes().unwrap_or(self.file_bytes), files: logging.max_files().unwrap_or(self.files) }
     }
 }

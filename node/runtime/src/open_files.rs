@@ -7,14 +7,14 @@ use std::sync::OnceLock;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
 /// The limit before it was raised.
-static GIVEN: OnceLock<Rlimit> = OnceLock::new();
+static ORIGINAL_LIMIT: OnceLock<Rlimit> = OnceLock::new();
 
 /// Raises the soft limit to the hard limit.
 ///
 /// # Errors
 /// Fails if the kernel rejects the change. The limit is then unchanged.
 pub fn raise() -> io::Result<()> {
-    let given = GIVEN.get_or_init(|| getrlimit(Resource::Nofile));
+    let given = ORIGINAL_LIMIT.get_or_init(|| getrlimit(Resource::Nofile));
     Ok(setrlimit(Resource::Nofile, Rlimit { current: given.maximum, ..*given })?)
 }
 
@@ -23,7 +23,7 @@ pub fn raise() -> io::Result<()> {
 /// # Errors
 /// Fails if the process does not exist.
 pub fn restore(process: u32) -> io::Result<()> {
-    let Some(given) = GIVEN.get() else { return Ok(()) };
+    let Some(given) = ORIGINAL_LIMIT.get() else { return Ok(()) };
     prlimit(Pid::from_raw(process.cast_signed()), Resource::Nofile, *given)?;
     Ok(())
 }

@@ -17,9 +17,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ContainerConfig;
+use crate::base_layer;
 use crate::cgroup::Layout;
-use crate::floor;
-use crate::grant::Edits;
+use crate::devices::DeviceEdits;
 use crate::log::LogLimits;
 use crate::process_id::ProcessId;
 use crate::spec::{ImageSettings, wanted_mounts};
@@ -60,13 +60,13 @@ pub struct Record {
     pub checks: Checks,
     /// The devices, mounts and environment variables added for generic resources and host devices.
     #[serde(default)]
-    pub edits: Edits,
+    pub edits: DeviceEdits,
     /// The node's volumes directory.
     #[serde(default)]
     pub volumes: PathBuf,
     /// The contents of anonymous volumes, by mount target.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub trees: BTreeMap<String, Tree>,
+    pub trees: BTreeMap<String, LayerSubtree>,
     /// The directory of the Docker API socket that is mounted into the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker_socket: Option<PathBuf>,
@@ -75,10 +75,10 @@ pub struct Record {
 impl Record {
     /// Returns the container's mount points, other than those that every container has.
     #[must_use]
-    pub fn targets(&self) -> Vec<String> {
+    pub fn mount_targets(&self) -> Vec<String> {
         let mounts = wanted_mounts(self).into_iter().map(|mount| mount.target);
         let values = self.config.spec.container.values.iter().map(|value| value.target.clone());
-        let mark = self.config.standalone.iter().map(|_| crate::standalone::DOCKER_MARK.to_owned());
+        let mark = self.config.standalone.iter().map(|_| crate::standalone::DOCKERENV_PATH.to_owned());
         mounts.chain(mark).chain(values).chain(self.edits.mounts.iter().map(|mount| mount.target.clone())).collect()
     }
 }
@@ -86,7 +86,7 @@ impl Record {
 /// A file or directory from layers other than the container's image. Writes to it are discarded
 /// with the container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tree {
+pub struct LayerSubtree {
     /// The unpacked layer directories, lowest first.
     pub layers: Vec<PathBuf>,
     /// The path of the file or directory within the layers.
@@ -95,7 +95,7 @@ pub struct Tree {
 
 /// The contents of `state.json`, which the shim writes before it reports the start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Started {
+pub(crate) struct StartRecord {
     /// The container monitor, which waits for the container and writes its log.
     pub(crate) keeper: ProcessId,
     /// PID 1 of the container.
@@ -106,7 +106,7 @@ pub(crate) struct Started {
 
 /// The contents of `exit.json`, which describes how a container exited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Exit {
+pub(crate) struct ExitRecord {
     /// The exit code, from 0 to 255. It is 128 plus the signal number if a signal killed the
     /// container.
     pub(crate) code: i32,
@@ -120,9 +120,9 @@ pub(crate) struct Exit {
 
 /// A container's state directory and the paths inside it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Folder(pub(crate) PathBuf);
+pub(crate) struct ContainerDir(pub(crate) PathBuf);
 
-impl Folder {
+impl ContainerDir {
     pub(crate) fn container(&self) -> PathBuf {
         self.0.join("container.json")
     }
@@ -137,36 +137,36 @@ impl Folder {
         self.container()
     }
     /// The monitor's socket for attaching clients.
-    pub(crate) fn door(&self) -> PathBuf {
+    pub(crate) fn attach_socket(&self) -> PathBuf {
         self.0.join("attach")
     }
     /// The staging directory, where the launcher mounts a private tmpfs.
-    pub(crate) fn stage(&self) -> PathBuf {
+    pub(crate) fn staging(&self) -> PathBuf {
         self.0.join("stage")
     }
     /// The mount point of the root file system in the staging directory.
     pub(crate) fn root(&self) -> PathBuf {
-        self.stage().join("root")
+        self.staging().join("root")
     }
     /// The secrets and configs in the staging directory.
-    pub(crate) fn values(&self) -> PathBuf {
-        self.stage().join("values")
+    pub(crate) fn staged_files(&self) -> PathBuf {
+        self.staging().join("values")
     }
     /// The staging mount point of the volume with index `place`.
     pub(crate) fn volume(&self, place: usize) -> PathBuf {
-        self.stage().join(format!("volume-{place}"))
+        self.staging().join(format!("volume-{place}"))
     }
     /// The symlink to the Docker socket in the staging directory.
     pub(crate) fn socket_link(&self) -> PathBuf {
-        self.stage().join("docker.sock")
+        self.staging().join("docker.sock")
     }
     /// The data of the volumes that are removed with the container.
     pub(crate) fn own_volumes(&self) -> PathBuf {
         self.0.join("volumes")
     }
     /// The runtime's base layer, which lies below every image.
-    pub(crate) fn floor(&self) -> PathBuf {
-        self.0.ancestors().nth(2).unwrap_or(&self.0).join(floor::NAME)
+    pub(crate) fn base_layer(&self) -> PathBuf {
+        self.0.ancestors().nth(2).unwrap_or(&self.0).join(base_layer::DIR_NAME)
     }
     pub(crate) fn upper(&self) -> PathBuf {
         self.0.join("upper")
@@ -230,7 +230,7 @@ mod tests {
             cluster_golden::written(name).iter().map(|path| load(path).unwrap().unwrap()).collect()
         }
         assert!(all::<Record>("container.json").iter().all(|record| record.checks.health.is_some()));
-        assert!(all::<Started>("state.json").iter().all(|started| started.at > 0));
-        assert!(all::<Exit>("exit.json").iter().all(|exit| exit.at > 0));
+        assert!(all::<StartRecord>("state.json").iter().all(|started| started.at > 0));
+        assert!(all::<ExitRecord>("exit.json").iter().all(|exit| exit.at > 0));
     }
 }

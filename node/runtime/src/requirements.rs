@@ -15,7 +15,7 @@ use crate::{seccomp, shim};
 
 /// A feature that the host lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Missing {
+pub struct MissingFeature {
     /// The feature and the error of its probe. It completes the sentence "this host lacks ...".
     pub what: String,
     /// The remedy to suggest to the operator.
@@ -31,7 +31,7 @@ const MOUNT_CGROUPS: &str = "mount cgroup v2 writable: mount -t cgroup2 cgroup2 
 ///
 /// # Errors
 /// Returns the first feature that is missing.
-pub fn check() -> Result<(), Missing> {
+pub fn check() -> Result<(), MissingFeature> {
     check_system_calls()?;
     // This also loads the modules.
     for name in ["overlay", "devpts", "mqueue"] {
@@ -44,7 +44,7 @@ pub fn check() -> Result<(), Missing> {
     check_cgroups()
 }
 
-fn check_system_calls() -> Result<(), Missing> {
+fn check_system_calls() -> Result<(), MissingFeature> {
     let call = |name: &str, result: io::Result<()>| require(&format!("the system call `{name}`"), NEWER_KERNEL, result);
     let opened = |result: rustix::io::Result<_>| Ok(result.map(drop)?);
     call("fsopen", opened(fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)))?;
@@ -53,7 +53,7 @@ fn check_system_calls() -> Result<(), Missing> {
     call("pidfd_open", opened(pidfd_open(getpid(), PidfdFlags::empty())))
 }
 
-fn check_cgroups() -> Result<(), Missing> {
+fn check_cgroups() -> Result<(), MissingFeature> {
     let layout = require("cgroups in /sys/fs/cgroup", MOUNT_CGROUPS, Layout::detect())?;
     let devices = layout.hierarchy("devices").ok_or_else(|| io::Error::other("found neither v2 nor the v1 controller `devices`"));
     let devices = Path::new(cgroup::ROOT).join(require("cgroups in /sys/fs/cgroup", MOUNT_CGROUPS, devices)?);
@@ -62,7 +62,7 @@ fn check_cgroups() -> Result<(), Missing> {
         require("BPF device filters for cgroups", STANDARD_KERNEL, cgroup::probe_device_filter())?;
     }
     // Containers without limits run without these controllers.
-    for controller in ["cpu", "memory", "pids"].into_iter().filter(|controller| !layout.has(controller)) {
+    for controller in ["cpu", "memory", "pids"].into_iter().filter(|controller| !layout.has_controller(controller)) {
         tracing::warn!(
             controller,
             "a cgroup controller is disabled, so containers with such a limit cannot start; check the kernel command line"
@@ -78,8 +78,8 @@ fn check_writable(hierarchy: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn require<T>(feature: &str, fix: &'static str, probed: Result<T, impl std::fmt::Display>) -> Result<T, Missing> {
-    probed.map_err(|error| Missing { what: format!("{feature} ({error})"), fix })
+fn require<T>(feature: &str, fix: &'static str, probed: Result<T, impl std::fmt::Display>) -> Result<T, MissingFeature> {
+    probed.map_err(|error| MissingFeature { what: format!("{feature} ({error})"), fix })
 }
 
 #[cfg(test)]
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     /// Runs the check in a thread that has changed its own view of the host.
-    fn missing_after(change: impl FnOnce() + Send + 'static) -> Missing {
+    fn missing_after(change: impl FnOnce() + Send + 'static) -> MissingFeature {
         let thread = std::thread::spawn(|| {
             unshare(CloneFlags::CLONE_FS | CloneFlags::CLONE_NEWNS).unwrap();
             mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE).unwrap();
@@ -137,7 +137,7 @@ mod tests {
             unified();
             mount_remount(cgroup::ROOT, MountFlags::BIND | MountFlags::RDONLY, "").unwrap();
         });
-        assert_eq!(read_only, Missing { what: "writable cgroups (/sys/fs/cgroup/ is read-only)".to_owned(), fix: MOUNT_CGROUPS });
+        assert_eq!(read_only, MissingFeature { what: "writable cgroups (/sys/fs/cgroup/ is read-only)".to_owned(), fix: MOUNT_CGROUPS });
         let without_bpf = missing_after(move || {
             unified();
             remove_call(libc::SYS_bpf);

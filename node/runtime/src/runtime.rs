@@ -9,15 +9,15 @@ use std::io::Read;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_types::{Check, GenericGrant, Observed, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec};
+use cluster_types::{CheckKind, GenericGrant, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec};
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
-use crate::Standalone;
+use crate::StandaloneOptions;
 use crate::exec::{Exec, Execution};
 use crate::usage::{Usage, VolumeSize};
-use cluster_archive::Copy;
+use cluster_archive::CopyOperation;
 
 /// The configuration of a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,18 +43,18 @@ pub struct ContainerConfig {
     pub beside: Option<TaskId>,
     /// Set for a standalone container, which has a task ID but belongs to no task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub standalone: Option<Standalone>,
+    pub standalone: Option<StandaloneOptions>,
 }
 
 impl ContainerConfig {
     /// Returns whether the container's writable layer must survive a power loss.
-    pub(crate) fn is_lasting(&self) -> bool {
+    pub(crate) fn is_durable(&self) -> bool {
         self.standalone.as_ref().is_some_and(|standalone| standalone.is_lasting)
     }
 }
 
 /// Protects an image from removal until it is dropped.
-pub type ImageHold = Box<dyn Any + Send + Sync>;
+pub type ImageLease = Box<dyn Any + Send + Sync>;
 
 /// A notification that a container's state has changed. The subscriber should call
 /// [`Runtime::observe`].
@@ -139,12 +139,12 @@ pub enum RuntimeError {
 pub trait Runtime: Send + Sync + 'static {
     /// Pulls a container's image, which can take a long time. The returned lease keeps the image
     /// available for [`Runtime::prepare`].
-    async fn fetch(&self, _: &ContainerConfig) -> Result<ImageHold, RuntimeError> {
+    async fn fetch(&self, _: &ContainerConfig) -> Result<ImageLease, RuntimeError> {
         Ok(Box::new(()))
     }
 
     /// Pulls an image for future containers. The returned lease protects it from removal.
-    async fn fetch_ahead(&self, image: &str) -> Result<ImageHold, RuntimeError>;
+    async fn prefetch(&self, image: &str) -> Result<ImageLease, RuntimeError>;
 
     /// Creates a container in the `Prepared` phase, pulling its image if necessary.
     async fn prepare(&self, config: &ContainerConfig) -> Result<(), RuntimeError>;
@@ -169,7 +169,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// Runs one of a container's checks inside it, with the same settings as its main process. All
     /// of the probe's processes have exited when this returns. Probes of one container run one at a
     /// time.
-    async fn probe(&self, task: TaskId, check: Check) -> Result<ProbeOutcome, RuntimeError>;
+    async fn probe(&self, task: TaskId, check: CheckKind) -> Result<ProbeOutcome, RuntimeError>;
 
     /// Runs an additional process in a running container.
     async fn exec(&self, task: TaskId, exec: Exec) -> Result<Execution, RuntimeError>;
@@ -180,13 +180,13 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Copies files into or out of a running container. The tar archive is transferred on the
     /// returned streams.
-    async fn copy(&self, task: TaskId, copy: Copy) -> Result<Execution, RuntimeError>;
+    async fn copy(&self, task: TaskId, copy: CopyOperation) -> Result<Execution, RuntimeError>;
 
     /// Connects to a port of a running container from inside its network namespace.
     async fn connect(&self, task: TaskId, port: u16) -> Result<TcpStream, RuntimeError>;
 
     /// Returns a container's current status. The phase is `Absent` for an unknown container.
-    async fn observe(&self, task: TaskId) -> Result<Observed, RuntimeError>;
+    async fn observe(&self, task: TaskId) -> Result<ObservedContainer, RuntimeError>;
 
     /// Lists the containers of all tasks, including those created before the agent restarted.
     async fn list(&self) -> Result<Vec<TaskId>, RuntimeError>;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::spec::capabilities::Capabilities;
 use abi::Abi;
 use filter::Verdict;
-use profile::{ALWAYS, ALWAYS_32_BIT, CONDITIONAL, Test, WITH_CAPABILITY};
+use profile::{ALWAYS, ALWAYS_32_BIT, ArgumentTest, CONDITIONAL, WITH_CAPABILITY};
 
 pub(crate) use filter::probe;
 
@@ -67,12 +67,12 @@ pub(crate) fn oci_section(capabilities: &Capabilities) -> Value {
     json!({ "defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": libc::EPERM, "architectures": architectures, "syscalls": entries })
 }
 
-fn oci_test(test: Test) -> Value {
+fn oci_test(test: ArgumentTest) -> Value {
     match test {
-        Test::Equal(value) => json!({ "index": 0, "value": value, "op": "SCMP_CMP_EQ" }),
-        Test::Below(value) => json!({ "index": 0, "value": value, "op": "SCMP_CMP_LT" }),
-        Test::Above(value) => json!({ "index": 0, "value": value, "op": "SCMP_CMP_GT" }),
-        Test::Without(mask) => json!({ "index": 0, "value": mask, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ" }),
+        ArgumentTest::Equal(value) => json!({ "index": 0, "value": value, "op": "SCMP_CMP_EQ" }),
+        ArgumentTest::Below(value) => json!({ "index": 0, "value": value, "op": "SCMP_CMP_LT" }),
+        ArgumentTest::Above(value) => json!({ "index": 0, "value": value, "op": "SCMP_CMP_GT" }),
+        ArgumentTest::Without(mask) => json!({ "index": 0, "value": mask, "valueTwo": 0, "op": "SCMP_CMP_MASKED_EQ" }),
     }
 }
 

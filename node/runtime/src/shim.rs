@@ -24,45 +24,45 @@
 mod attach;
 mod copy;
 mod credentials;
+mod empty_mount_ns;
 mod exec;
-mod files;
+mod exec_process;
+mod filesystem;
 mod fork;
-mod guest;
 mod init;
-mod keeper;
-mod landing;
 mod launch;
 mod loopback;
 pub(crate) mod message;
+mod monitor;
 mod mount;
+mod offline_root;
 mod probe;
 mod program;
+mod resolve_path;
 mod root;
-mod slim;
-mod stage;
+mod staging;
 mod stdio;
-pub(crate) mod values;
-mod visit;
-mod void;
+mod trim_memory;
+pub(crate) mod versioned_files;
 mod volumes;
 
-pub(crate) use volumes::copy::contents as copy_volume;
+pub(crate) use volumes::copy::copy_directory as copy_volume;
 
 use std::io;
 use std::os::fd::AsFd;
 
 use nix::sys::signal::Signal;
 
-pub(crate) use attach::call as call_monitor;
-pub(crate) use init::NOT_STARTED;
-pub(crate) use keeper::{UNKNOWN_CODE, UNKNOWN_END};
-pub use landing::place;
+pub(crate) use attach::send_attach_request as call_monitor;
+pub(crate) use init::START_FAILED_EXIT_CODE;
+pub(crate) use monitor::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
 pub(crate) use mount::probe_mount_setattr;
+pub use resolve_path::resolve_in_root;
 pub use root::open_in;
 
-use keeper::Given;
-use message::{Received, Verb};
-use void::Void;
+use empty_mount_ns::EmptyMountNamespace;
+use message::{Received, ShimOperation};
+use monitor::StartPayload;
 
 /// The `oom_score_adj` of the spawner and the monitors, which protects them from the OOM killer.
 /// Containers have 0.
@@ -72,7 +72,7 @@ const OOM_SCORE: &str = "-900";
 /// that provides `shim` must call this first in `main`, before it creates a thread or an async
 /// runtime.
 pub fn shim_main() -> ! {
-    let code = match spawner() {
+    let code = match run_spawner() {
         Ok(()) => 0,
         Err(error) => {
             // The shim has no logger, only the agent's standard error.
@@ -86,7 +86,7 @@ pub fn shim_main() -> ! {
     std::process::exit(code)
 }
 
-fn spawner() -> io::Result<()> {
+fn run_spawner() -> io::Result<()> {
     fork::require_single_thread()?;
     nix::unistd::setsid()?;
     // This is best effort; the default score also works.
@@ -97,31 +97,31 @@ fn spawner() -> io::Result<()> {
     // Let the kernel reap the monitors.
     fork::ignore_children()?;
     nix::sys::prctl::set_name(c"cluster-shim")?;
-    let void = Void::make();
+    let void = EmptyMountNamespace::create();
     let agent = std::io::stdin();
-    let mut packet = vec![0; message::MAX_REQUEST];
+    let mut packet = vec![0; message::MAX_REQUEST_BYTES];
     while let Some(received) = message::receive(agent.as_fd(), &mut packet)? {
-        fork::child(|| keep(received, &void))?;
+        fork::child(|| handle_request(received, &void))?;
         // The child has its own copies of the descriptors. The spawner's were closed with the
         // closure.
     }
     Ok(())
 }
 
-fn keep(Received { request, reply, streams }: Received, void: &Void) -> i32 {
-    let folder = request.folder();
+fn handle_request(Received { request, reply, streams }: Received, void: &EmptyMountNamespace) -> i32 {
+    let folder = request.container_dir();
     match (detach(), request.verb) {
         (Err(error), _) => {
             message::reply(&reply, &message::Reply::Failed(format!("cannot detach the shim process from the agent: {error}")));
             1
         }
-        (Ok(()), Verb::Start(sizes)) => keeper::start(&folder, void, Given::Values(sizes, streams), reply),
-        (Ok(()), Verb::StartAttached { once }) => keeper::start(&folder, void, Given::Caller(streams, once), reply),
-        (Ok(()), Verb::Adopt) => keeper::adopt(&folder, reply),
-        (Ok(()), Verb::Probe(check)) => probe::run(&folder, check, &reply),
-        (Ok(()), Verb::Exec(exec)) => exec::run(&folder, &exec, streams, reply),
-        (Ok(()), Verb::Copy(copy)) => copy::run(&folder, &copy, streams, reply),
-        (Ok(()), Verb::Visit(copy)) => copy::visit(&folder, &copy, streams, reply),
+        (Ok(()), ShimOperation::Start(sizes)) => monitor::start(&folder, void, StartPayload::Files(sizes, streams), reply),
+        (Ok(()), ShimOperation::StartAttached { once }) => monitor::start(&folder, void, StartPayload::Client(streams, once), reply),
+        (Ok(()), ShimOperation::Adopt) => monitor::adopt(&folder, reply),
+        (Ok(()), ShimOperation::Probe(check)) => probe::run(&folder, check, &reply),
+        (Ok(()), ShimOperation::Exec(exec)) => exec::run(&folder, &exec, streams, reply),
+        (Ok(()), ShimOperation::Copy(copy)) => copy::run(&folder, &copy, streams, reply),
+        (Ok(()), ShimOperation::Visit(copy)) => copy::run_offline(&folder, &copy, streams, reply),
     }
 }
 

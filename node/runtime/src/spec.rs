@@ -15,16 +15,16 @@ mod user;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cluster_types::{HealthSpec, NetworkMode, Shared};
+use cluster_types::{HealthSpec, HostNamespace, NetworkMode};
 use serde::{Deserialize, Serialize};
 
-use crate::grant::Device;
-use crate::record::{Folder, Record};
+use crate::devices::Device;
+use crate::record::{ContainerDir, Record};
 
 pub(crate) use devices::{Rule, rules as device_rules};
-pub(crate) use mounts::{Mount, Source, is_volume_name, wanted as wanted_mounts};
+pub(crate) use mounts::{Mount, MountSource, is_volume_name, requested_mounts as wanted_mounts};
 pub(crate) use process::{Process, process};
-pub(crate) use resources::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
+pub(crate) use resources::{CPU_PERIOD, cpu_quota, max_processes, memory_and_swap};
 pub use user::Accounts;
 
 /// An image's defaults for running a container (the `config` object of an OCI image configuration).
@@ -82,10 +82,10 @@ pub(crate) struct Spec {
 
 /// The network namespace of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Network<'a> {
-    Hosts,
+pub(crate) enum NetworkNamespace<'a> {
+    Host,
     /// The existing namespace that is mounted at this path.
-    Kept(&'a Path),
+    Existing(&'a Path),
     /// A new namespace with only a loopback interface.
     Empty,
 }
@@ -94,10 +94,10 @@ pub(crate) enum Network<'a> {
 ///
 /// # Errors
 /// Fails on an unknown user, group, capability, ulimit or sysctl, or if there is no command.
-pub(crate) fn build(record: &Record, folder: &Folder, accounts: &Accounts) -> Result<Spec, SpecError> {
+pub(crate) fn build(record: &Record, folder: &ContainerDir, accounts: &Accounts) -> Result<Spec, SpecError> {
     let container = &record.config.spec.container;
-    let is_named = !container.isolation.has(Shared::Uts);
-    let (masked, read_only) = mounts::guarded(&container.isolation);
+    let is_named = !container.isolation.shares_namespace(HostNamespace::Uts);
+    let (masked, read_only) = mounts::protected_paths(&container.isolation);
     Ok(Spec {
         hostname: is_named.then(|| record.hostname.clone()),
         domain: container.domain.clone().filter(|_| is_named),
@@ -108,18 +108,18 @@ pub(crate) fn build(record: &Record, folder: &Folder, accounts: &Accounts) -> Re
         default_sysctls: resources::default_sysctls(&record.config.spec),
         read_only,
         masked,
-        mounts: mounts::asked(record, folder)?,
+        mounts: mounts::container_mounts(record, folder)?,
         is_read_only: container.read_only,
         process: process(record, accounts)?,
     })
 }
 
 /// Returns the network namespace that a container uses.
-pub(crate) fn network(record: &Record) -> Network<'_> {
+pub(crate) fn network(record: &Record) -> NetworkNamespace<'_> {
     match (&record.config.spec.network, &record.netns) {
-        (NetworkMode::Host, _) => Network::Hosts,
-        (NetworkMode::Default | NetworkMode::Service(_), Some(path)) => Network::Kept(path),
-        (NetworkMode::Default | NetworkMode::Service(_) | NetworkMode::None, _) => Network::Empty,
+        (NetworkMode::Host, _) => NetworkNamespace::Host,
+        (NetworkMode::Default | NetworkMode::Service(_), Some(path)) => NetworkNamespace::Existing(path),
+        (NetworkMode::Default | NetworkMode::Service(_) | NetworkMode::None, _) => NetworkNamespace::Empty,
     }
 }
 

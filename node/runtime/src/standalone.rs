@@ -4,12 +4,12 @@
 use serde::{Deserialize, Serialize};
 
 /// The empty file that programs check to detect that they run in Docker.
-pub(crate) const DOCKER_MARK: &str = "/.dockerenv";
+pub(crate) const DOCKERENV_PATH: &str = "/.dockerenv";
 
 /// The additional settings of a standalone container. Zero and empty values select the defaults.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Standalone {
+pub struct StandaloneOptions {
     /// Whether the writable layer must survive a power loss.
     pub is_lasting: bool,
     /// The size of `/dev/shm` in bytes.

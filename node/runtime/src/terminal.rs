@@ -7,7 +7,7 @@ use rustix::termios::{Winsize, tcsetwinsize};
 use crate::exec::TerminalSize;
 
 /// The size of a terminal until the client reports its own.
-pub(crate) const USUAL: TerminalSize = TerminalSize { rows: 24, columns: 80 };
+pub(crate) const DEFAULT_TERMINAL_SIZE: TerminalSize = TerminalSize { rows: 24, columns: 80 };
 
 /// Resizes a terminal. Sizes with zero rows or columns are ignored, because programs may divide by
 /// them.

@@ -5,8 +5,8 @@
 //! percentages from two samples.
 
 mod group;
-mod machine;
-mod text;
+mod host;
+mod kernel_files;
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -15,9 +15,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cluster_types::TaskId;
 
 use crate::cgroup::{Layout, ROOT};
-use group::Group;
-use machine::Links;
-use text::Texts;
+use group::CgroupReader;
+use host::InterfaceCounters;
+use kernel_files::ReadBuffer;
 
 /// The resource counters of a container or host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -62,7 +62,7 @@ pub struct VolumeSize {
 
 /// Identifies the cgroup and interface that hold a container's counters.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct UsageSource {
     pub(crate) task: TaskId,
     /// The container's cgroup.
     pub(crate) group: String,
@@ -71,17 +71,17 @@ pub(crate) struct Place {
 }
 
 /// Takes a sample. This blocks for a few microseconds per container.
-pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[Place]) -> Usage {
-    let mut texts = Texts::default();
-    let links = machine::links(texts.read("/proc/self/net/dev"));
+pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[UsageSource]) -> Usage {
+    let mut texts = ReadBuffer::default();
+    let links = host::parse_net_dev(texts.read("/proc/self/net/dev"));
     let containers = places.iter().map(|place| (place.task, container(layout, place, &links, &mut texts))).collect();
-    Usage { host: machine::read(layout, &links, &mut texts), disk: machine::space(data_dir), containers }
+    Usage { host: host::read(layout, &links, &mut texts), disk: host::disk_space(data_dir), containers }
 }
 
-fn container(layout: &Layout, place: &Place, links: &Links, texts: &mut Texts) -> Counters {
+fn container(layout: &Layout, place: &UsageSource, links: &InterfaceCounters, texts: &mut ReadBuffer) -> Counters {
     // Data sent by the host side of the veth pair is received by the container.
     let (sent, received) = place.link.as_ref().and_then(|link| links.get(link)).copied().unwrap_or_default();
-    Counters { received, sent, ..Group { root: Path::new(ROOT), layout, name: &place.group, texts }.read() }
+    Counters { received, sent, ..CgroupReader { root: Path::new(ROOT), layout, name: &place.group, texts }.read() }
 }
 
 /// Returns a monotonic time anchored to the wall clock at the first call. It never goes back, and

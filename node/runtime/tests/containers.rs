@@ -7,18 +7,18 @@ mod containers {
     #[cfg(target_arch = "x86_64")]
     mod abi;
     mod attach;
-    mod compared;
+    mod comparison;
     mod exec;
     pub(crate) mod fixture;
     mod health;
+    mod host_access;
     mod isolation;
-    mod life;
+    mod lifecycle;
     mod limits;
     mod logs;
     mod memory;
     mod network;
-    mod opened;
-    mod survival;
+    mod recovery;
     mod unified;
     mod volumes;
 }

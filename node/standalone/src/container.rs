@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use cluster_runtime::Standalone;
+use cluster_runtime::StandaloneOptions;
 use cluster_types::{NetworkId, PublishedPort, TaskAddress, TaskId, TaskSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use crate::{Health, PlainError, Restart};
+use crate::{Health, RestartPolicy, StandaloneError};
 
 /// Returns the 64-digit ID under which Docker clients see a container, whether it is a task's or
 /// standalone.
 #[must_use]
 pub fn container_id(task: TaskId) -> String {
-    digits(task.bits())
+    hex_id(task.bits())
 }
 
-pub(crate) fn digits(bits: u128) -> String {
+pub(crate) fn hex_id(bits: u128) -> String {
     format!("{:x}", Sha256::digest(bits.to_be_bytes()))
 }
 
@@ -34,7 +34,7 @@ pub struct Container {
     /// The creation time in nanoseconds since the epoch.
     pub created_ns: u64,
     /// The requested configuration.
-    pub wish: Wish,
+    pub wish: StandaloneSpec,
     /// The current state.
     pub state: State,
     /// Whether the container belongs to a task. It can then be inspected, entered and stopped, but
@@ -46,7 +46,7 @@ pub struct Container {
 /// The requested configuration of a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Wish {
+pub struct StandaloneSpec {
     /// The name, which is unique on the host.
     pub name: String,
     /// The image reference as given. `spec` has the digest that it resolved to.
@@ -57,13 +57,13 @@ pub struct Wish {
     /// shared.
     pub spec: TaskSpec,
     /// The settings that only standalone containers have.
-    pub standalone: Standalone,
+    pub standalone: StandaloneOptions,
     /// The ports to publish on the host when the container starts.
     pub ports: Vec<PublishedPort>,
     /// The networks to attach to.
     pub endpoints: Vec<Endpoint>,
     /// The restart policy.
-    pub restart: Restart,
+    pub restart: RestartPolicy,
     /// Whether the container is removed when it exits.
     pub auto_remove: bool,
     /// Whether stdin is closed when the client attached at the start closes its input.
@@ -113,7 +113,7 @@ pub enum Phase {
 impl Phase {
     /// Returns Docker's name for the phase.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
             Self::Running => "running",
@@ -201,19 +201,19 @@ impl Container {
     ///
     /// # Errors
     /// Returns a conflict error otherwise.
-    pub fn must_run(&self) -> Result<(), PlainError> {
+    pub fn ensure_running(&self) -> Result<(), StandaloneError> {
         let trouble = match self.state.phase {
             Phase::Running => return Ok(()),
             Phase::Paused => "is paused, unpause the container before exec",
             Phase::Restarting => "is restarting, wait until the container is running",
             Phase::Created | Phase::Exited | Phase::Removing | Phase::Removed => "is not running",
         };
-        Err(PlainError::Conflict(format!("Container {} {trouble}", self.id)))
+        Err(StandaloneError::Conflict(format!("Container {} {trouble}", self.id)))
     }
 }
 
 /// Returns whether a string is a valid container or volume name.
-pub(crate) fn is_name(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.-".contains(letter));
     (2..=200).contains(&name.len()) && is_plain && name.starts_with(|letter: char| letter.is_ascii_alphanumeric())
 }
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_name_can_be_that_of_a_file() {
-        assert!(["web", "shop_db-1.a", "11"].into_iter().all(is_name));
-        assert!(!["", "a", "..", ".a", "-a", "a/b", "a b", "ä1"].into_iter().any(is_name));
+        assert!(["web", "shop_db-1.a", "11"].into_iter().all(is_valid_name));
+        assert!(!["", "a", "..", ".a", "-a", "a/b", "a b", "ä1"].into_iter().any(is_valid_name));
     }
 }

@@ -5,7 +5,7 @@ use cluster_runtime::RuntimeError;
 
 /// An error from an operation on a standalone container, network or volume.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum PlainError {
+pub enum StandaloneError {
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -23,7 +23,7 @@ pub enum PlainError {
     Failed(String),
 }
 
-impl From<RuntimeError> for PlainError {
+impl From<RuntimeError> for StandaloneError {
     fn from(error: RuntimeError) -> Self {
         match error {
             RuntimeError::Rejected(reason) => Self::Invalid(reason),
@@ -33,7 +33,7 @@ impl From<RuntimeError> for PlainError {
     }
 }
 
-impl From<NetworkError> for PlainError {
+impl From<NetworkError> for StandaloneError {
     fn from(error: NetworkError) -> Self {
         Self::Failed(error.to_string())
     }

@@ -7,7 +7,7 @@ use cluster_types::{HealthCheck, HealthState};
 use serde::{Deserialize, Serialize};
 
 /// The number of probe results that are kept.
-const KEPT: usize = 5;
+const MAX_PROBE_HISTORY: usize = 5;
 
 /// The health status of a standalone container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -35,25 +35,25 @@ pub struct Probe {
 
 impl Health {
     /// Returns the delay before the next probe of a container that has run for `age`.
-    pub(crate) fn pause(&self, check: &HealthCheck, age: Duration) -> Duration {
-        if self.is_spared(check, age) { check.start_interval } else { check.interval }
+    pub(crate) fn next_interval(&self, check: &HealthCheck, age: Duration) -> Duration {
+        if self.is_in_start_period(check, age) { check.start_interval } else { check.interval }
     }
 
     /// Records the result of a probe that started when the container had run for `age`.
-    pub(crate) fn hear(&mut self, check: &HealthCheck, age: Duration, probe: Probe) {
+    pub(crate) fn record(&mut self, check: &HealthCheck, age: Duration, probe: Probe) {
         if probe.code == 0 {
             (self.state, self.failures) = (HealthState::Healthy, 0);
-        } else if !self.is_spared(check, age) {
+        } else if !self.is_in_start_period(check, age) {
             self.failures = self.failures.saturating_add(1);
             self.state = if self.failures >= check.retries { HealthState::Unhealthy } else { self.state };
         }
         self.probes.push(probe);
-        self.probes.drain(..self.probes.len().saturating_sub(KEPT));
+        self.probes.drain(..self.probes.len().saturating_sub(MAX_PROBE_HISTORY));
     }
 
     /// Returns Docker's name for the status.
     #[must_use]
-    pub fn word(&self) -> &'static str {
+    pub fn as_str(&self) -> &'static str {
         match self.state {
             HealthState::Starting => "starting",
             HealthState::Healthy => "healthy",
@@ -61,7 +61,7 @@ impl Health {
         }
     }
 
-    fn is_spared(&self, check: &HealthCheck, age: Duration) -> bool {
+    fn is_in_start_period(&self, check: &HealthCheck, age: Duration) -> bool {
         self.state == HealthState::Starting && age < check.start_period
     }
 }
@@ -78,10 +78,10 @@ mod tests {
         let check = HealthSpec { test, retries: Some(2), start_period, ..HealthSpec::default() }.resolve(None).unwrap();
         let mut health = Health::default();
         let words = [(0, 1), (1, 1), (3, 1), (4, 1), (5, 0), (6, 1)].map(|(age, code)| {
-            health.hear(&check, Duration::from_secs(age), Probe { began_ns: 0, ended_ns: 0, code, output: String::new() });
-            health.word()
+            health.record(&check, Duration::from_secs(age), Probe { began_ns: 0, ended_ns: 0, code, output: String::new() });
+            health.as_str()
         });
         assert_eq!(words, ["starting", "starting", "starting", "unhealthy", "healthy", "healthy"]);
-        assert_eq!((health.failures, health.probes.len()), (1, KEPT));
+        assert_eq!((health.failures, health.probes.len()), (1, MAX_PROBE_HISTORY));
     }
 }

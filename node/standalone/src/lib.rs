@@ -10,25 +10,25 @@
 //! performs the I/O. The Docker API calls this crate. Its error messages match Docker's, because
 //! clients depend on them.
 
+mod block_lease;
 mod container;
+mod engine;
 mod error;
+mod events;
 mod health;
-mod journal;
-mod lender;
+mod json_store;
 mod network;
-mod plain;
 mod restart;
-mod shelf;
 mod view;
 mod volume;
 
+pub use block_lease::BlockLeaseClient;
 pub use cluster_image::{Image, ImageConfig};
-pub use container::{Container, Endpoint, Phase, State, Wish, container_id};
-pub use error::PlainError;
+pub use container::{Container, Endpoint, Phase, StandaloneSpec, State, container_id};
+pub use engine::{PendingAttach, StandaloneConfig, StandaloneEngine, StopOptions, WaitCondition, find_network, start_failure_exit_code};
+pub use error::StandaloneError;
+pub use events::{Event, EventLog, now_ns};
 pub use health::{Health, Probe};
-pub use journal::{Event, Journal, now_ns};
-pub use lender::Lender;
 pub use network::{BRIDGE, Network};
-pub use plain::{Attaching, Plain, PlainConfig, Stop, Until, meant, start_code};
-pub use restart::Restart;
-pub use volume::{ANONYMOUS, Volume};
+pub use restart::RestartPolicy;
+pub use volume::{ANONYMOUS_VOLUME_LABEL, Volume};

@@ -10,7 +10,7 @@ use cluster_types::{NetworkId, Subnet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::container::digits;
+use crate::container::hex_id;
 
 /// The default network. Containers have no DNS names in it.
 pub const BRIDGE: &str = "bridge";
@@ -19,7 +19,7 @@ pub const BRIDGE: &str = "bridge";
 /// Docker allocates.
 const POOL: (Ipv4Addr, u8) = (Ipv4Addr::new(172, 24, 0, 0), 13);
 /// Gives 128 networks with 4,093 containers each.
-const PREFIX: u8 = 20;
+const SUBNET_PREFIX_LENGTH: u8 = 20;
 
 /// A host-local network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ impl Network {
     /// Returns the 64-digit ID that users see.
     #[must_use]
     pub fn id(&self) -> String {
-        digits(self.key.bits())
+        hex_id(self.key.bits())
     }
 
     /// Returns whether an address may be assigned to a container.
@@ -86,8 +86,10 @@ impl Network {
 
 /// Returns the first subnet of the pool that overlaps none of `taken`.
 pub(crate) fn free_subnet(taken: &[Subnet]) -> Option<Subnet> {
-    let pool = Subnet::around(POOL.0, POOL.1)?;
-    (0..pool.parts(PREFIX)).filter_map(|index| pool.part(PREFIX, index)).find(|subnet| !taken.iter().any(|taken| taken.overlaps(*subnet)))
+    let pool = Subnet::containing(POOL.0, POOL.1)?;
+    (0..pool.parts(SUBNET_PREFIX_LENGTH))
+        .filter_map(|index| pool.part(SUBNET_PREFIX_LENGTH, index))
+        .find(|subnet| !taken.iter().any(|taken| taken.overlaps(*subnet)))
 }
 
 #[cfg(test)]

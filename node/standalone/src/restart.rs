@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::State;
 
-const FIRST: Duration = Duration::from_millis(100);
-const LONGEST: Duration = Duration::from_secs(60);
+const INITIAL_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 /// A run of at least this length resets the backoff.
-const STEADY: Duration = Duration::from_secs(10);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
 /// A restart policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Restart {
+pub enum RestartPolicy {
     /// Never restart.
     #[default]
     No,
@@ -26,7 +26,7 @@ pub enum Restart {
     Always,
 }
 
-impl Restart {
+impl RestartPolicy {
     /// Returns the delay before restarting a container that has just exited, or `None` if it is not
     /// restarted.
     pub(crate) fn delay(self, ended: &State) -> Option<Duration> {
@@ -35,8 +35,9 @@ impl Restart {
             Self::OnFailure(most) => ended.code != 0 && (most == 0 || ended.restarts < most),
             Self::UnlessStopped | Self::Always => true,
         };
-        let was_steady = ended.error.is_empty() && Duration::from_nanos(ended.ended_ns.saturating_sub(ended.started_ns)) >= STEADY;
-        (is_wanted && !ended.is_stopped).then(|| if was_steady { FIRST } else { (ended.delay * 2).clamp(FIRST, LONGEST) })
+        let was_steady =
+            ended.error.is_empty() && Duration::from_nanos(ended.ended_ns.saturating_sub(ended.started_ns)) >= BACKOFF_RESET_AFTER;
+        (is_wanted && !ended.is_stopped).then(|| if was_steady { INITIAL_DELAY } else { (ended.delay * 2).clamp(INITIAL_DELAY, MAX_DELAY) })
     }
 }
 
@@ -46,19 +47,24 @@ mod tests {
 
     #[test]
     fn a_policy_asks_for_the_code_the_count_and_who_stopped_it() {
-        let restarts =
-            |policy: Restart, code, restarts, is_stopped| policy.delay(&State { code, restarts, is_stopped, ..State::default() }).is_some();
-        assert!(restarts(Restart::Always, 0, 9, false) && !restarts(Restart::Always, 1, 0, true) && !restarts(Restart::No, 1, 0, false));
-        assert!(restarts(Restart::OnFailure(2), 1, 1, false) && restarts(Restart::OnFailure(0), 1, 99, false));
-        assert!(!restarts(Restart::OnFailure(2), 1, 2, false) && !restarts(Restart::OnFailure(2), 0, 0, false));
+        let restarts = |policy: RestartPolicy, code, restarts, is_stopped| {
+            policy.delay(&State { code, restarts, is_stopped, ..State::default() }).is_some()
+        };
+        assert!(
+            restarts(RestartPolicy::Always, 0, 9, false)
+                && !restarts(RestartPolicy::Always, 1, 0, true)
+                && !restarts(RestartPolicy::No, 1, 0, false)
+        );
+        assert!(restarts(RestartPolicy::OnFailure(2), 1, 1, false) && restarts(RestartPolicy::OnFailure(0), 1, 99, false));
+        assert!(!restarts(RestartPolicy::OnFailure(2), 1, 2, false) && !restarts(RestartPolicy::OnFailure(2), 0, 0, false));
     }
 
     #[test]
     fn the_delay_doubles_until_a_run_was_long() {
-        let delay = |delay, ended_ns| Restart::Always.delay(&State { delay, ended_ns, ..State::default() }).unwrap();
+        let delay = |delay, ended_ns| RestartPolicy::Always.delay(&State { delay, ended_ns, ..State::default() }).unwrap();
         assert_eq!(
-            [delay(Duration::ZERO, 0), delay(FIRST, 0), delay(LONGEST, 0), delay(LONGEST, 11_000_000_000)],
-            [FIRST, FIRST * 2, LONGEST, FIRST]
+            [delay(Duration::ZERO, 0), delay(INITIAL_DELAY, 0), delay(MAX_DELAY, 0), delay(MAX_DELAY, 11_000_000_000)],
+            [INITIAL_DELAY, INITIAL_DELAY * 2, MAX_DELAY, INITIAL_DELAY]
         );
     }
 }

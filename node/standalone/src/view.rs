@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, LentNames, NetworkId, NetworkView, ServiceId, ServiceNetworkView,
-    ServiceView, ViewItem, ViewItems, tellable_names,
+    EndpointAffinity, EndpointMode, EndpointView, LeasedNames, NetworkId, NetworkView, ServiceId, ServiceNetworkView, ServiceView,
+    SyncItem as _, ViewItem, ViewItems, publishable_names,
 };
 
 use crate::{BRIDGE, Container, Endpoint, Network};
@@ -28,13 +28,13 @@ pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers:
 
 /// Returns the DNS names in this host's blocks of a cluster network, if they differ from the
 /// managers' copy.
-pub(crate) fn untold(view: &ViewItems, network: &NetworkView) -> Option<LentNames> {
+pub(crate) fn unpublished_names(view: &ViewItems, network: &NetworkView) -> Option<LeasedNames> {
     let is_own = |address: &Ipv4Addr| network.lent.iter().any(|(_, block)| block.contains(*address));
     let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
     let parts = services.flat_map(|service| &service.networks).filter(|part| part.network == network.id);
     let endpoints = parts.flat_map(|part| part.endpoints.iter().filter(|it| is_own(&it.address)).map(move |it| (it, &part.aliases)));
-    let named = endpoints.map(|(endpoint, aliases)| (endpoint.address, tellable_names([&endpoint.hostname].into_iter().chain(aliases))));
-    let names: LentNames = named.filter(|(_, names)| !names.is_empty()).collect();
+    let named = endpoints.map(|(endpoint, aliases)| (endpoint.address, publishable_names([&endpoint.hostname].into_iter().chain(aliases))));
+    let names: LeasedNames = named.filter(|(_, names)| !names.is_empty()).collect();
     names.iter().ne(network.names.iter().filter(|(address, _)| is_own(address))).then_some(names)
 }
 

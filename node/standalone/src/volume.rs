@@ -7,7 +7,7 @@ use cluster_types::VolumeOptions;
 use serde::{Deserialize, Serialize};
 
 /// The label that marks an anonymous volume.
-pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
+pub const ANONYMOUS_VOLUME_LABEL: &str = "com.docker.volume.anonymous";
 
 /// A volume on this host.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ impl Volume {
     /// Makes the volume anonymous by giving it a random name and the anonymous label.
     #[must_use]
     pub fn anonymous(mut self) -> Self {
-        self.labels.insert(ANONYMOUS.to_owned(), String::new());
-        Self { name: crate::container::digits(rand::random()), ..self }
+        self.labels.insert(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new());
+        Self { name: crate::container::hex_id(rand::random()), ..self }
     }
 }

@@ -28,7 +28,7 @@ impl Action {
 
     /// Returns the action's name for log messages.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Prepare => "prepare",
             Self::Start => "start",

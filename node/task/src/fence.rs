@@ -18,7 +18,7 @@ pub struct Fence {
 
 /// The reason why a message from a manager is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum FenceError {
     /// The message comes from a stale leader.
     #[error("message from a stale leader (incarnation {}, term {}): this node has already accepted incarnation {}, term {}", .told.incarnation, .told.term, .obeyed.incarnation, .obeyed.term)]
     Stale {
@@ -51,20 +51,20 @@ impl Fence {
 
 /// Checks the leader and the order of the messages in one session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Sequence {
+pub struct SessionSequence {
     fence: Fence,
     last: u64,
 }
 
-impl Sequence {
+impl SessionSequence {
     /// Starts a session with its first stamp and raises the fence to that stamp.
     ///
     /// # Errors
     /// Fails if the stamp belongs to a stale leader.
-    pub fn begin(fence: &mut Fence, stamp: SessionStamp) -> Result<Self, Refused> {
+    pub fn begin(fence: &mut Fence, stamp: SessionStamp) -> Result<Self, FenceError> {
         let told = Fence::of(stamp);
         if told < *fence {
-            return Err(Refused::Stale { told, obeyed: *fence });
+            return Err(FenceError::Stale { told, obeyed: *fence });
         }
         *fence = told;
         Ok(Self { fence: told, last: 0 })
@@ -74,12 +74,12 @@ impl Sequence {
     ///
     /// # Errors
     /// Fails if the stamp's incarnation or term differs from the session's.
-    pub fn check(&self, stamp: SessionStamp) -> Result<(), Refused> {
+    pub fn check(&self, stamp: SessionStamp) -> Result<(), FenceError> {
         let told = Fence::of(stamp);
         match told.cmp(&self.fence) {
-            std::cmp::Ordering::Less => Err(Refused::Stale { told, obeyed: self.fence }),
+            std::cmp::Ordering::Less => Err(FenceError::Stale { told, obeyed: self.fence }),
             std::cmp::Ordering::Equal => Ok(()),
-            std::cmp::Ordering::Greater => Err(Refused::Changed(told)),
+            std::cmp::Ordering::Greater => Err(FenceError::Changed(told)),
         }
     }
 
@@ -87,10 +87,10 @@ impl Sequence {
     ///
     /// # Errors
     /// Fails if the stamp belongs to another leader or is not the next in the sequence.
-    pub fn advance(&mut self, stamp: SessionStamp) -> Result<(), Refused> {
+    pub fn advance(&mut self, stamp: SessionStamp) -> Result<(), FenceError> {
         self.check(stamp)?;
         if stamp.sequence != self.last + 1 {
-            return Err(Refused::Gap { last: self.last, told: stamp.sequence });
+            return Err(FenceError::Gap { last: self.last, told: stamp.sequence });
         }
         self.last = stamp.sequence;
         Ok(())
@@ -108,23 +108,23 @@ mod tests {
     #[test]
     fn an_older_leader_is_refused_and_the_fence_never_falls() {
         let mut fence = Fence { incarnation: 2, term: 5 };
-        assert!(matches!(Sequence::begin(&mut fence, stamp(2, 4, 0)), Err(Refused::Stale { .. })));
-        assert!(matches!(Sequence::begin(&mut fence, stamp(1, 9, 0)), Err(Refused::Stale { .. })));
+        assert!(matches!(SessionSequence::begin(&mut fence, stamp(2, 4, 0)), Err(FenceError::Stale { .. })));
+        assert!(matches!(SessionSequence::begin(&mut fence, stamp(1, 9, 0)), Err(FenceError::Stale { .. })));
         assert_eq!(fence, Fence { incarnation: 2, term: 5 });
-        assert!(Sequence::begin(&mut fence, stamp(2, 5, 0)).is_ok());
+        assert!(SessionSequence::begin(&mut fence, stamp(2, 5, 0)).is_ok());
         // Terms may start over after a recovery.
-        assert!(Sequence::begin(&mut fence, stamp(3, 1, 0)).is_ok());
+        assert!(SessionSequence::begin(&mut fence, stamp(3, 1, 0)).is_ok());
         assert_eq!(fence, Fence { incarnation: 3, term: 1 });
     }
 
     #[test]
     fn gaps_repeats_and_other_terms_end_a_session() {
-        let mut session = Sequence::begin(&mut Fence::default(), stamp(1, 1, 0)).unwrap();
+        let mut session = SessionSequence::begin(&mut Fence::default(), stamp(1, 1, 0)).unwrap();
         assert_eq!(session.advance(stamp(1, 1, 1)), Ok(()));
-        assert_eq!(session.advance(stamp(1, 1, 3)), Err(Refused::Gap { last: 1, told: 3 }));
-        assert_eq!(session.advance(stamp(1, 1, 1)), Err(Refused::Gap { last: 1, told: 1 }));
+        assert_eq!(session.advance(stamp(1, 1, 3)), Err(FenceError::Gap { last: 1, told: 3 }));
+        assert_eq!(session.advance(stamp(1, 1, 1)), Err(FenceError::Gap { last: 1, told: 1 }));
         assert_eq!(session.advance(stamp(1, 1, 2)), Ok(()));
-        assert!(matches!(session.check(stamp(1, 0, 2)), Err(Refused::Stale { .. })));
-        assert!(matches!(session.check(stamp(1, 2, 2)), Err(Refused::Changed(_))));
+        assert!(matches!(session.check(stamp(1, 0, 2)), Err(FenceError::Stale { .. })));
+        assert!(matches!(session.check(stamp(1, 2, 2)), Err(FenceError::Changed(_))));
     }
 }

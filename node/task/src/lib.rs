@@ -7,19 +7,19 @@
 
 pub mod action;
 pub mod fence;
-pub mod held_task;
 pub mod memory;
 pub mod probe;
 pub mod step;
+pub mod tracked_task;
 pub mod volumes;
 
 #[cfg(test)]
 mod samples;
 
 pub use action::{Action, Outcome};
-pub use fence::{Fence, Refused, Sequence};
-pub use held_task::{Busy, HeldTask, Turn};
+pub use fence::{Fence, FenceError, SessionSequence};
 pub use memory::TaskMemory;
-pub use probe::Verdict;
-pub use step::{Step, step};
-pub use volumes::writes_before;
+pub use probe::ProbeResult;
+pub use step::{TaskStep, step};
+pub use tracked_task::{RuntimeOperation, TaskEffects, TrackedTask};
+pub use volumes::blocking_volume_writer;

@@ -6,16 +6,16 @@ use std::time::Duration;
 use cluster_types::{TaskState, TaskStatus, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::probe::Probing;
+use crate::probe::ProbeState;
 use crate::{Action, Outcome};
 
 /// The delay after the first attempt that made no progress. It doubles up to [`MAX_BACKOFF`].
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 /// The maximum delay between two attempts.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// The interval at which a stop is repeated, because the runtime's grace timer may have been lost
 /// when a previous agent exited.
-const STOP_AGAIN: Duration = Duration::from_secs(30);
+const STOP_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of a task that is kept between steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub struct TaskMemory {
     /// The state of the container's probes. It is not persisted, so a restarted agent probes
     /// immediately.
     #[serde(skip)]
-    pub(crate) probing: Probing,
+    pub(crate) probing: ProbeState,
     /// The container's last lines of output, which are added to the status if the task fails. The
     /// agent sets this before the step that observes the exit.
     #[serde(skip)]
@@ -54,7 +54,7 @@ pub(crate) struct Attempt {
 impl Default for TaskMemory {
     fn default() -> Self {
         let status = TaskStatus { state: TaskState::Assigned, ..TaskStatus::default() };
-        Self { status, stop_asked: false, rebooted: false, attempt: None, probing: Probing::default(), last_lines: None }
+        Self { status, stop_asked: false, rebooted: false, attempt: None, probing: ProbeState::default(), last_lines: None }
     }
 }
 
@@ -66,7 +66,7 @@ impl TaskMemory {
             Some(attempt) if attempt.action == action => attempt.count.saturating_add(1),
             Some(_) | None => 1,
         };
-        let pause = if action == Action::Stop && outcome == Outcome::Done { STOP_AGAIN } else { pause(count) };
+        let pause = if action == Action::Stop && outcome == Outcome::Done { STOP_RETRY_INTERVAL } else { backoff(count) };
         self.attempt = Some(Attempt { action, count, not_before: now.plus(pause) });
         match (action, outcome) {
             (Action::Prepare | Action::Start, Outcome::Rejected(error)) => self.end(TaskState::Rejected, "rejected", Some(error), now),
@@ -100,6 +100,6 @@ impl TaskMemory {
     }
 }
 
-fn pause(count: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << count.saturating_sub(1).min(16)).min(MAX_PAUSE)
+fn backoff(count: u32) -> Duration {
+    INITIAL_BACKOFF.saturating_mul(1 << count.saturating_sub(1).min(16)).min(MAX_BACKOFF)
 }

@@ -11,17 +11,17 @@
 
 use std::time::Duration;
 
-use cluster_types::{Check, Checks, ContainerPhase, HealthCheck, HealthState, Observed, TaskHealth, TaskState, Timestamp};
+use cluster_types::{CheckKind, Checks, ContainerPhase, HealthCheck, HealthState, ObservedContainer, TaskHealth, TaskState, Timestamp};
 
 use crate::TaskMemory;
 
 /// The minimum interval between two probes. An image may configure a shorter one.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The result of a probe. The text holds the probe's output and the cause of a failure, and is at
 /// most `limits::PROBE_BYTES` long.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ProbeResult {
     /// The probe succeeded.
     Passed(String),
     /// The probe failed.
@@ -32,16 +32,16 @@ pub enum Verdict {
 
 /// The state of a container's probes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Probing {
-    under_way: Option<UnderWay>,
-    health: Course,
-    readiness: Course,
+pub(crate) struct ProbeState {
+    under_way: Option<RunningProbe>,
+    health: CheckHistory,
+    readiness: CheckHistory,
 }
 
 /// A probe that is in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct UnderWay {
-    check: Check,
+struct RunningProbe {
+    check: CheckKind,
     /// Whether a failure counts toward `retries`.
     counts: bool,
     retries: u32,
@@ -49,7 +49,7 @@ struct UnderWay {
 
 /// The results of one check so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Course {
+struct CheckHistory {
     /// The time at which the last probe finished, or the container's start time before the first
     /// probe.
     last: Option<Timestamp>,
@@ -57,43 +57,45 @@ struct Course {
     passed: bool,
 }
 
-impl Probing {
-    fn course(&mut self, check: Check) -> &mut Course {
+impl ProbeState {
+    fn history_mut(&mut self, check: CheckKind) -> &mut CheckHistory {
         match check {
-            Check::Health => &mut self.health,
-            Check::Readiness => &mut self.readiness,
+            CheckKind::Health => &mut self.health,
+            CheckKind::Readiness => &mut self.readiness,
         }
     }
 }
 
 /// Returns either the probe to run now or the time at which the next probe is due. Returns neither
 /// if a probe is in progress or none is needed.
-pub(crate) fn next(observed: &Observed, memory: &mut TaskMemory, now: Timestamp) -> (Option<Check>, Option<Timestamp>) {
+pub(crate) fn next(observed: &ObservedContainer, memory: &mut TaskMemory, now: Timestamp) -> (Option<CheckKind>, Option<Timestamp>) {
     let over = memory.status.state.is_terminal() || memory.stop_asked || memory.is_unhealthy();
     if observed.phase != ContainerPhase::Running || over || memory.probing.under_way.is_some() {
         return (None, None);
     }
-    let all = [Check::Health, Check::Readiness].into_iter().filter_map(|check| Some((check, observed.checks.of(check)?)));
-    let first = all.map(|(check, how)| (due(check, how, observed.at, memory, now), check, how)).min_by_key(|(at, check, _)| (*at, *check));
+    let all = [CheckKind::Health, CheckKind::Readiness].into_iter().filter_map(|check| Some((check, observed.checks.get(check)?)));
+    let first = all
+        .map(|(check, how)| (next_probe_time(check, how, observed.at, memory, now), check, how))
+        .min_by_key(|(at, check, _)| (*at, *check));
     let Some((at, check, how)) = first else { return (None, None) };
     if at > now {
         return (None, Some(at));
     }
-    let counts = memory.has_passed(check) || now >= observed.at.plus(grace(how));
-    memory.probing.under_way = Some(UnderWay { check, counts, retries: how.retries });
+    let counts = memory.has_passed(check) || now >= observed.at.plus(grace_period(how));
+    memory.probing.under_way = Some(RunningProbe { check, counts, retries: how.retries });
     (Some(check), None)
 }
 
 /// Returns when the next probe of a check is due. The host's clock may have been set back, so a
 /// timestamp in the future is treated as `now`.
-fn due(check: Check, how: &HealthCheck, started: Timestamp, memory: &mut TaskMemory, now: Timestamp) -> Timestamp {
+fn next_probe_time(check: CheckKind, how: &HealthCheck, started: Timestamp, memory: &mut TaskMemory, now: Timestamp) -> Timestamp {
     let passed = memory.has_passed(check);
-    let course = memory.probing.course(check);
+    let course = memory.probing.history_mut(check);
     let last = course.last.unwrap_or(started).min(now);
     course.last = Some(last);
-    let hurried = !passed && last < started.plus(grace(how));
+    let hurried = !passed && last < started.plus(grace_period(how));
     let pause = if hurried { how.start_interval.min(how.interval) } else { how.interval };
-    last.plus(pause.max(MIN_PAUSE))
+    last.plus(pause.max(MIN_PROBE_INTERVAL))
 }
 
 /// Returns the period after the container's start during which failures do not count.
@@ -101,59 +103,59 @@ fn due(check: Check, how: &HealthCheck, started: Timestamp, memory: &mut TaskMem
 /// Docker runs the first probe a full interval after the start. This agent probes earlier to detect
 /// a healthy container sooner, and those extra probes must not make the container fail any earlier
 /// than in Docker.
-fn grace(how: &HealthCheck) -> Duration {
+fn grace_period(how: &HealthCheck) -> Duration {
     how.start_period.max(how.interval)
 }
 
 impl TaskMemory {
     /// Records the result of a probe. Returns whether the status changed and must be reported.
-    pub fn record_probe(&mut self, check: Check, verdict: &Verdict, now: Timestamp) -> bool {
+    pub fn record_probe(&mut self, check: CheckKind, verdict: &ProbeResult, now: Timestamp) -> bool {
         let Some(under_way) = self.probing.under_way.take_if(|under_way| under_way.check == check) else { return false };
-        self.probing.course(check).last = Some(now);
+        self.probing.history_mut(check).last = Some(now);
         if self.status.state.is_terminal() || self.stop_asked {
             return false;
         }
         let before = self.status.health.clone();
         match verdict {
-            Verdict::Passed(text) => self.passed(check, text),
-            Verdict::Failed(text) if under_way.counts => self.failed(check, text, under_way.retries),
-            Verdict::Failed(_) | Verdict::Unknown => {}
+            ProbeResult::Passed(text) => self.record_success(check, text),
+            ProbeResult::Failed(text) if under_way.counts => self.record_failure(check, text, under_way.retries),
+            ProbeResult::Failed(_) | ProbeResult::Unknown => {}
         }
         self.status.health != before
     }
 
-    fn passed(&mut self, check: Check, text: &str) {
-        *self.probing.course(check) = Course { failures: 0, passed: true, ..*self.probing.course(check) };
+    fn record_success(&mut self, check: CheckKind, text: &str) {
+        *self.probing.history_mut(check) = CheckHistory { failures: 0, passed: true, ..*self.probing.history_mut(check) };
         let Some(health) = &mut self.status.health else { return };
         let before = (health.state, health.ready);
         match check {
-            Check::Health => health.state = HealthState::Healthy,
-            Check::Readiness => health.ready = true,
+            CheckKind::Health => health.state = HealthState::Healthy,
+            CheckKind::Readiness => health.ready = true,
         }
         if before != (health.state, health.ready) {
             text.clone_into(&mut health.output);
         }
     }
 
-    fn failed(&mut self, check: Check, text: &str, retries: u32) {
-        let course = self.probing.course(check);
+    fn record_failure(&mut self, check: CheckKind, text: &str, retries: u32) {
+        let course = self.probing.history_mut(check);
         course.failures = course.failures.saturating_add(1);
         let Some(health) = &mut self.status.health else { return };
-        if course.failures < retries || (check == Check::Readiness && !health.ready) {
+        if course.failures < retries || (check == CheckKind::Readiness && !health.ready) {
             return;
         }
-        if check == Check::Health {
+        if check == CheckKind::Health {
             health.state = HealthState::Unhealthy;
         }
         health.ready = false;
         text.clone_into(&mut health.output);
     }
 
-    fn has_passed(&self, check: Check) -> bool {
+    fn has_passed(&self, check: CheckKind) -> bool {
         let said = self.status.health.as_ref();
         match check {
-            Check::Health => said.is_some_and(|health| health.state == HealthState::Healthy),
-            Check::Readiness => self.probing.readiness.passed || said.is_some_and(|health| health.ready),
+            CheckKind::Health => said.is_some_and(|health| health.state == HealthState::Healthy),
+            CheckKind::Readiness => self.probing.readiness.passed || said.is_some_and(|health| health.ready),
         }
     }
 
@@ -165,7 +167,7 @@ impl TaskMemory {
 
     /// Initializes or updates the health status of a running container. Returns whether the task
     /// counts as running, which it does if it has no health check or has passed it.
-    pub(crate) fn lives(&mut self, checks: &Checks) -> bool {
+    pub(crate) fn update_liveness(&mut self, checks: &Checks) -> bool {
         if checks.health.is_none() && checks.readiness.is_none() {
             return true;
         }

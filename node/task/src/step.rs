@@ -9,13 +9,13 @@
 
 use std::time::Duration;
 
-use cluster_types::{Check, ContainerPhase, DesiredState, Observed, TaskAssignment, TaskState, TaskStatus, Timestamp, bug};
+use cluster_types::{CheckKind, ContainerPhase, DesiredState, ObservedContainer, TaskAssignment, TaskState, TaskStatus, Timestamp, bug};
 
 use crate::{Action, TaskMemory, probe};
 
 /// The result of one step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
+pub struct TaskStep {
     /// The updated memory. If [`Action::needs_memory_saved`] is true, it must be saved before the
     /// action runs.
     pub memory: TaskMemory,
@@ -26,7 +26,7 @@ pub struct Step {
     pub action: Option<Action>,
     /// The probe to run, concurrently with any other work. The caller passes its result to
     /// [`TaskMemory::record_probe`] and steps again.
-    pub probe: Option<Check>,
+    pub probe: Option<CheckKind>,
     /// The time at which to step again even if nothing was observed. A time not after `now` means
     /// immediately.
     pub wake_at: Option<Timestamp>,
@@ -37,32 +37,32 @@ pub struct Step {
 /// Computes the next step of a task. If `assignment` is `None`, the managers have deleted the task,
 /// and its container is stopped and removed. `now` is the current time on the host.
 #[must_use]
-pub fn step(assignment: Option<&TaskAssignment>, observed: &Observed, memory: &TaskMemory, now: Timestamp) -> Step {
+pub fn step(assignment: Option<&TaskAssignment>, observed: &ObservedContainer, memory: &TaskMemory, now: Timestamp) -> TaskStep {
     let mut memory = memory.clone();
     let before = memory.status.clone();
-    judge(observed, &mut memory, now);
+    update_status(observed, &mut memory, now);
     let wanted = assignment.map_or(DesiredState::Remove, |assignment| assignment.desired);
-    let next = steer(wanted, observed.phase, &mut memory, now);
+    let next = choose_action(wanted, observed.phase, &mut memory, now);
     let (action, probe, wake_at) = match next {
-        Next::Rest => {
+        NextStep::Idle => {
             let (probe, wake_at) = probe::next(observed, &mut memory, now);
             (None, probe, wake_at)
         }
-        Next::Again => (None, None, Some(now)),
-        Next::Act(action) => throttle(action, &memory, now),
+        NextStep::Again => (None, None, Some(now)),
+        NextStep::Act(action) => throttle(action, &memory, now),
     };
     let forgotten = assignment.is_none() && observed.phase == ContainerPhase::Absent;
-    Step { status: (memory.status != before).then(|| memory.status.clone()), memory, action, probe, wake_at, forgotten }
+    TaskStep { status: (memory.status != before).then(|| memory.status.clone()), memory, action, probe, wake_at, forgotten }
 }
 
-enum Next {
-    Rest,
+enum NextStep {
+    Idle,
     Again,
     Act(Action),
 }
 
 /// Updates the task's status from the observed container.
-fn judge(observed: &Observed, memory: &mut TaskMemory, now: Timestamp) {
+fn update_status(observed: &ObservedContainer, memory: &mut TaskMemory, now: Timestamp) {
     let state = memory.status.state;
     if state.is_terminal() {
         return;
@@ -73,28 +73,28 @@ fn judge(observed: &Observed, memory: &mut TaskMemory, now: Timestamp) {
         ContainerPhase::Running => {
             memory.rebooted = false;
             memory.status.container = Some(observed.container.clone());
-            match memory.lives(&observed.checks) {
+            match memory.update_liveness(&observed.checks) {
                 true => memory.advance(TaskState::Running, "started", if observed.checks.health.is_some() { now } else { at }),
                 false => memory.advance(TaskState::Starting, "starting", at),
             }
         }
         ContainerPhase::Exited => {
             memory.status.container = Some(observed.container.clone());
-            ended(observed, memory, at);
+            handle_exit(observed, memory, at);
         }
-        ContainerPhase::Prepared if started => lost(memory, now),
+        ContainerPhase::Prepared if started => handle_lost_container(memory, now),
         ContainerPhase::Prepared if state >= TaskState::Accepted => memory.advance(TaskState::Ready, "prepared", now),
         ContainerPhase::Prepared => {}
-        ContainerPhase::Absent if state >= TaskState::Starting && !bug!(StartsAgain) => lost(memory, now),
+        ContainerPhase::Absent if state >= TaskState::Starting && !bug!(StartsAgain) => handle_lost_container(memory, now),
         ContainerPhase::Absent => {}
     }
 }
 
 /// Ends the task after its container's process has exited.
-fn ended(observed: &Observed, memory: &mut TaskMemory, at: Timestamp) {
+fn handle_exit(observed: &ObservedContainer, memory: &mut TaskMemory, at: Timestamp) {
     let code = observed.container.exit_code;
     if memory.is_unhealthy() {
-        return unhealthy(memory, at);
+        return fail_unhealthy(memory, at);
     }
     if memory.stop_asked {
         return memory.end(TaskState::Shutdown, "stopped", None, at);
@@ -114,15 +114,15 @@ fn ended(observed: &Observed, memory: &mut TaskMemory, at: Timestamp) {
 
 /// Fails a task whose unhealthy container has exited. The task must not fail earlier, because the
 /// container uses its address until it exits.
-fn unhealthy(memory: &mut TaskMemory, at: Timestamp) {
+fn fail_unhealthy(memory: &mut TaskMemory, at: Timestamp) {
     let error = memory.unhealthy_error();
     memory.end(TaskState::Failed, "failed", Some(error), at);
 }
 
 /// Ends a task whose container was started and no longer exists.
-fn lost(memory: &mut TaskMemory, now: Timestamp) {
+fn handle_lost_container(memory: &mut TaskMemory, now: Timestamp) {
     if memory.is_unhealthy() {
-        return unhealthy(memory, now);
+        return fail_unhealthy(memory, now);
     }
     if memory.stop_asked {
         return memory.end(TaskState::Shutdown, "stopped", None, now);
@@ -132,12 +132,12 @@ fn lost(memory: &mut TaskMemory, now: Timestamp) {
 }
 
 /// Chooses the action that moves the task toward its desired state.
-fn steer(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> Next {
+fn choose_action(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> NextStep {
     if wanted > DesiredState::Running && phase != ContainerPhase::Running {
         memory.end(TaskState::Shutdown, "stopped before it started", None, now);
     }
     if memory.status.state.is_terminal() {
-        return tidy(wanted, phase, memory);
+        return clean_up(wanted, phase, memory);
     }
     if wanted > DesiredState::Running {
         return stop(memory);
@@ -147,43 +147,43 @@ fn steer(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, n
 
 /// Cleans up after a task in a terminal state. A running container is stopped, and an exited
 /// container is kept for its logs until the task is removed.
-fn tidy(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory) -> Next {
+fn clean_up(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory) -> NextStep {
     match phase {
-        ContainerPhase::Absent => Next::Rest,
+        ContainerPhase::Absent => NextStep::Idle,
         ContainerPhase::Running => stop(memory),
-        ContainerPhase::Prepared => Next::Act(Action::Remove),
-        ContainerPhase::Exited if wanted == DesiredState::Remove => Next::Act(Action::Remove),
-        ContainerPhase::Exited => Next::Rest,
+        ContainerPhase::Prepared => NextStep::Act(Action::Remove),
+        ContainerPhase::Exited if wanted == DesiredState::Remove => NextStep::Act(Action::Remove),
+        ContainerPhase::Exited => NextStep::Idle,
     }
 }
 
-fn stop(memory: &mut TaskMemory) -> Next {
+fn stop(memory: &mut TaskMemory) -> NextStep {
     memory.stop_asked = true;
-    Next::Act(Action::Stop)
+    NextStep::Act(Action::Stop)
 }
 
 /// Advances a task that has not ended and whose desired state is ready or running.
-fn start(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> Next {
+fn start(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> NextStep {
     if memory.status.state < TaskState::Accepted {
         memory.advance(TaskState::Accepted, "accepted", now);
-        return Next::Again;
+        return NextStep::Again;
     }
     match phase {
         ContainerPhase::Absent => {
             memory.advance(TaskState::Preparing, "preparing", now);
-            Next::Act(Action::Prepare)
+            NextStep::Act(Action::Prepare)
         }
         ContainerPhase::Prepared if wanted == DesiredState::Running => {
             memory.advance(TaskState::Starting, "starting", now);
-            Next::Act(Action::Start)
+            NextStep::Act(Action::Start)
         }
         ContainerPhase::Running if memory.is_unhealthy() => stop(memory),
-        ContainerPhase::Prepared | ContainerPhase::Running | ContainerPhase::Exited => Next::Rest,
+        ContainerPhase::Prepared | ContainerPhase::Running | ContainerPhase::Exited => NextStep::Idle,
     }
 }
 
 /// Delays an action that was recently attempted without progress.
-fn throttle(action: Action, memory: &TaskMemory, now: Timestamp) -> (Option<Action>, Option<Check>, Option<Timestamp>) {
+fn throttle(action: Action, memory: &TaskMemory, now: Timestamp) -> (Option<Action>, Option<CheckKind>, Option<Timestamp>) {
     match memory.attempt {
         Some(attempt) if attempt.action == action && attempt.not_before.since(now) > Duration::ZERO => {
             (None, None, Some(attempt.not_before))

@@ -11,13 +11,13 @@ use crate::incoming::Peer;
 
 /// The header in which a manager identifies the original caller of a request that it forwards. It
 /// is accepted only from managers.
-pub const FORWARDED: &str = "cluster-forwarded";
+pub const FORWARDED_HEADER: &str = "cluster-forwarded";
 
 /// The header that carries an access token.
-pub const TOKEN: &str = "cluster-token";
+pub const TOKEN_HEADER: &str = "cluster-token";
 
 /// The names of the caller kinds in [`FORWARDED_HEADER`].
-const KINDS: [(CallerKind, &str); 7] = [
+const KIND_NAMES: [(CallerKind, &str); 7] = [
     (CallerKind::Anyone, "anyone"),
     (CallerKind::Worker, "worker"),
     (CallerKind::Manager, "manager"),
@@ -49,7 +49,7 @@ impl Caller {
     ///
     /// # Errors
     /// Returns `INTERNAL` if the request did not pass through the authorization layer.
-    pub fn of<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
+    pub fn from_request<T>(request: &tonic::Request<T>) -> Result<Self, Status> {
         request.extensions().get::<Self>().copied().ok_or_else(|| Status::internal("the request bypassed authorization"))
     }
 
@@ -59,7 +59,7 @@ impl Caller {
         match peer {
             Some(Peer::Socket) => Self::OPERATOR,
             Some(Peer::Network { identity: Some(identity), .. }) => {
-                Self { kind: identity.kind(identity.role), node: Some(identity.node), token: None }
+                Self { kind: identity.caller_kind(identity.role), node: Some(identity.node), token: None }
             }
             Some(Peer::Network { identity: None, .. }) | None => Self::ANYONE,
         }
@@ -67,8 +67,8 @@ impl Caller {
 
     /// Formats this caller as a value of [`FORWARDED_HEADER`].
     #[must_use]
-    pub fn forwarded(self) -> String {
-        let kind = KINDS.iter().find(|(kind, _)| *kind == self.kind).map_or("anyone", |(_, word)| word);
+    pub fn to_forwarded(self) -> String {
+        let kind = KIND_NAMES.iter().find(|(kind, _)| *kind == self.kind).map_or("anyone", |(_, word)| word);
         match (self.token, self.node) {
             (Some(token), _) => format!("{kind} token {token}"),
             (None, Some(node)) => format!("{kind} {node}"),
@@ -81,7 +81,7 @@ impl Caller {
     pub fn from_forwarded(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         let word = words.next()?;
-        let (kind, _) = *KINDS.iter().find(|(_, known)| *known == word)?;
+        let (kind, _) = *KIND_NAMES.iter().find(|(_, known)| *known == word)?;
         match (words.next(), words.next(), words.next()) {
             (None, ..) => Some(Self { kind, node: None, token: None }),
             (Some("token"), Some(token), None) => Some(Self { kind, node: None, token: Some(token.parse().ok()?) }),
@@ -104,7 +104,7 @@ mod tests {
             Caller { kind: CallerKind::Expired, node: Some(NodeId::from_bits(77)), token: None },
             Caller { kind: CallerKind::Deployer, node: None, token: Some(NamedId::from_bits(5)) },
         ] {
-            assert_eq!(Caller::from_forwarded(&caller.forwarded()), Some(caller));
+            assert_eq!(Caller::from_forwarded(&caller.to_forwarded()), Some(caller));
         }
         assert_eq!(Caller::from_forwarded("root"), None);
         assert_eq!(Caller::from_forwarded("worker x"), None);

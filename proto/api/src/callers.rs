@@ -3,7 +3,7 @@
 //! The build script generates it from `option (allow)` in the `.proto` files. Methods that are not
 //! in the table are rejected.
 
-use cluster_types::{Access, Role};
+use cluster_types::{AccessLevel, Role};
 
 /// The kind of a caller, determined from its certificate, its access token or the socket that it
 /// used.
@@ -35,12 +35,12 @@ impl CallerKind {
     }
 }
 
-impl From<Access> for CallerKind {
-    fn from(access: Access) -> Self {
+impl From<AccessLevel> for CallerKind {
+    fn from(access: AccessLevel) -> Self {
         match access {
-            Access::Read => Self::Reader,
-            Access::Deploy => Self::Deployer,
-            Access::Operator => Self::Operator,
+            AccessLevel::Read => Self::Reader,
+            AccessLevel::Deploy => Self::Deployer,
+            AccessLevel::Operator => Self::Operator,
         }
     }
 }
@@ -60,14 +60,14 @@ pub const TABLE: &[(&str, &[CallerKind])] = include!(concat!(env!("OUT_DIR"), "/
 /// Returns whether `caller` may call the method at `path`, such as `/cluster.v1.Control/ListNodes`.
 /// Every kind may call the methods that allow `Anyone`.
 #[must_use]
-pub fn allowed(path: &str, caller: CallerKind) -> bool {
+pub fn is_allowed(path: &str, caller: CallerKind) -> bool {
     let callers = TABLE.iter().find(|(known, _)| *known == path).map_or(&[] as &[CallerKind], |(_, callers)| *callers);
     callers.iter().any(|least| caller.includes(*least))
 }
 
 /// Returns whether this version has a method at `path`. A newer version may have more methods.
 #[must_use]
-pub fn known(path: &str) -> bool {
+pub fn is_known_method(path: &str) -> bool {
     TABLE.iter().any(|(known, _)| *known == path)
 }
 
@@ -77,11 +77,11 @@ mod tests {
 
     #[test]
     fn workers_cannot_control_and_unknown_paths_are_closed() {
-        assert!(allowed("/cluster.v1.Control/ListNodes", CallerKind::Operator));
-        assert!(!allowed("/cluster.v1.Control/ListNodes", CallerKind::Worker));
-        assert!(!allowed("/cluster.v1.Raft/Append", CallerKind::Worker));
-        assert!(allowed("/cluster.v1.Ca/Issue", CallerKind::Anyone));
-        assert!(!allowed("/cluster.v1.Ca/Nothing", CallerKind::Manager));
+        assert!(is_allowed("/cluster.v1.Control/ListNodes", CallerKind::Operator));
+        assert!(!is_allowed("/cluster.v1.Control/ListNodes", CallerKind::Worker));
+        assert!(!is_allowed("/cluster.v1.Raft/Append", CallerKind::Worker));
+        assert!(is_allowed("/cluster.v1.Ca/Issue", CallerKind::Anyone));
+        assert!(!is_allowed("/cluster.v1.Ca/Nothing", CallerKind::Manager));
     }
 
     /// Checks that the table in the documentation is up to date.
@@ -97,7 +97,7 @@ mod tests {
             CallerKind::Anyone,
         ];
         let row = |path: &str| {
-            let marks: String = columns.map(|kind| if allowed(path, kind) { " x |" } else { " |" }).concat();
+            let marks: String = columns.map(|kind| if is_allowed(path, kind) { " x |" } else { " |" }).concat();
             format!("| {} |{marks}\n", path.trim_start_matches("/cluster.v1."))
         };
         let table: String = TABLE.iter().map(|(path, _)| row(path)).collect();
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ended_certificate_is_good_for_its_renewal_alone() {
+    fn an_expired_certificate_can_only_be_renewed() {
         let open = TABLE.iter().filter(|(_, callers)| !callers.contains(&CallerKind::Anyone) && callers.contains(&CallerKind::Expired));
         assert_eq!(open.map(|(path, _)| *path).collect::<Vec<_>>(), ["/cluster.v1.Ca/Renew"]);
     }

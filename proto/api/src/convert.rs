@@ -12,7 +12,7 @@ mod assignment;
 mod certificate;
 mod container;
 mod health;
-mod isolation;
+mod host_access;
 mod job;
 mod manifest;
 mod named;
@@ -27,7 +27,7 @@ mod spec;
 mod task;
 #[cfg(test)]
 mod tests;
-mod value;
+mod versioned_file;
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -114,7 +114,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn stamp(at: Option<u64>) -> Option<Timestamp> {
+fn optional_timestamp(at: Option<u64>) -> Option<Timestamp> {
     at.map(Timestamp)
 }
 

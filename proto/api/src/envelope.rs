@@ -7,7 +7,7 @@
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, Nonce, RandomizedNonceKey};
 use aws_lc_rs::error::Unspecified;
-use cluster_types::{Delivery, NodeValue};
+use cluster_types::{FileContent, SyncUpdate};
 
 use crate::{FieldError, pb};
 
@@ -25,13 +25,13 @@ impl Envelope {
     pub fn new() -> (Self, Vec<u8>) {
         let mut key = vec![0; AES_256_GCM.key_len()];
         aws_lc_rs::rand::fill(&mut key).expect("randomness");
-        (Self::of(&key).expect("the key has the cipher's key length"), key)
+        (Self::from_key(&key).expect("the key has the cipher's key length"), key)
     }
 
     /// Creates an envelope from `key`. Returns `None` if the key is invalid, such as the empty key
     /// of a node that predates envelopes.
     #[must_use]
-    pub fn of(key: &[u8]) -> Option<Self> {
+    pub fn from_key(key: &[u8]) -> Option<Self> {
         RandomizedNonceKey::new(&AES_256_GCM, key).ok().map(Self)
     }
 
@@ -41,7 +41,7 @@ impl Envelope {
     /// Never panics in practice, because the cipher's size limit is larger than any message.
     #[must_use]
     #[expect(clippy::expect_used, reason = "messages are small")]
-    pub fn seal(&self, mut piece: pb::ValuePiece) -> pb::ValuePiece {
+    pub fn encrypt(&self, mut piece: pb::ValuePiece) -> pb::ValuePiece {
         for value in &mut piece.put {
             let nonce = self.0.seal_in_place_append_tag(Aad::empty(), &mut value.data).expect("a message is below the cipher's size limit");
             value.nonce = nonce.as_ref().to_vec();
@@ -53,14 +53,14 @@ impl Envelope {
     ///
     /// # Errors
     /// Fails if the chunk was encrypted with another key or is malformed.
-    pub fn open(&self, mut piece: pb::ValuePiece) -> Result<Delivery<NodeValue>, FieldError> {
+    pub fn decrypt(&self, mut piece: pb::ValuePiece) -> Result<SyncUpdate<FileContent>, FieldError> {
         for value in piece.put.iter_mut().filter(|value| !value.nonce.is_empty()) {
-            self.unseal(value).map_err(|_| FieldError::new("put.data", "is encrypted with a different key"))?;
+            self.decrypt_item(value).map_err(|_| FieldError::new("put.data", "is encrypted with a different key"))?;
         }
         piece.try_into()
     }
 
-    fn unseal(&self, value: &mut pb::NodeValue) -> Result<(), Unspecified> {
+    fn decrypt_item(&self, value: &mut pb::NodeValue) -> Result<(), Unspecified> {
         let nonce = Nonce::try_assume_unique_for_key(&value.nonce)?;
         let plain = self.0.open_in_place(nonce, Aad::empty(), &mut value.data)?.len();
         value.data.truncate(plain);
@@ -78,17 +78,17 @@ mod tests {
     }
 
     #[test]
-    fn only_who_made_the_key_reads_what_is_sealed() {
+    fn decryption_requires_the_session_key() {
         let (node, key) = Envelope::new();
-        let sealed = Envelope::of(&key).unwrap().seal(piece());
+        let sealed = Envelope::from_key(&key).unwrap().encrypt(piece());
         assert!(!sealed.put[0].data.windows(3).any(|part| part == b"hun"));
-        assert!(Envelope::new().0.open(sealed.clone()).is_err());
-        assert_eq!(node.open(sealed).unwrap().put[0].data.bytes(), b"hunter2");
+        assert!(Envelope::new().0.decrypt(sealed.clone()).is_err());
+        assert_eq!(node.decrypt(sealed).unwrap().put[0].data.bytes(), b"hunter2");
     }
 
     #[test]
     fn an_older_manager_seals_nothing_and_an_older_node_has_no_key() {
-        assert_eq!(Envelope::new().0.open(piece()).unwrap().put[0].data.bytes(), b"hunter2");
-        assert!(Envelope::of(&[]).is_none());
+        assert_eq!(Envelope::new().0.decrypt(piece()).unwrap().put[0].data.bytes(), b"hunter2");
+        assert!(Envelope::from_key(&[]).is_none());
     }
 }

@@ -7,7 +7,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use cluster_types::{ClusterId, Edition, KnownManagers, NodeId, Role, Timestamp, Version};
+use cluster_types::{ClusterId, KnownManagers, NodeId, Role, StateVersion, Timestamp, Version};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
@@ -33,7 +33,7 @@ pub struct Identity {
     /// The node's role.
     pub role: Role,
     /// The state version from which the certificate was issued.
-    pub edition: Edition,
+    pub edition: StateVersion,
     /// Not valid before, in seconds since the epoch.
     pub not_before: i64,
     /// Not valid after, in seconds since the epoch.
@@ -57,9 +57,9 @@ impl Identity {
         let invalid = |what: &str| InvalidCredentials(what.to_owned());
         let (_, certificate) = X509Certificate::from_der(der).map_err(|_| invalid("the certificate is not X.509"))?;
         let subject = certificate.subject();
-        let node = single(subject.iter_common_name()).and_then(|name| name.parse().ok());
-        let cluster = single(subject.iter_organization()).and_then(|name| name.parse().ok());
-        let role = match single(subject.iter_organizational_unit()) {
+        let node = single_attribute(subject.iter_common_name()).and_then(|name| name.parse().ok());
+        let cluster = single_attribute(subject.iter_organization()).and_then(|name| name.parse().ok());
+        let role = match single_attribute(subject.iter_organizational_unit()) {
             Some(MANAGER_UNIT) => Role::Manager,
             Some(WORKER_UNIT) => Role::Worker,
             _ => return Err(invalid("the certificate has no valid role")),
@@ -69,7 +69,7 @@ impl Identity {
             node: node.ok_or_else(|| invalid("the certificate has no valid node id"))?,
             cluster: cluster.ok_or_else(|| invalid("the certificate has no valid cluster id"))?,
             role,
-            edition: edition(certificate.raw_serial()),
+            edition: parse_state_version(certificate.raw_serial()),
             not_before: validity.not_before.timestamp(),
             not_after: validity.not_after.timestamp(),
             ended: false,
@@ -78,7 +78,7 @@ impl Identity {
 
     /// Returns the expiry time.
     #[must_use]
-    pub fn end(&self) -> Timestamp {
+    pub fn expires_at(&self) -> Timestamp {
         Timestamp(u64::try_from(self.not_after).unwrap_or_default().saturating_mul(1000))
     }
 
@@ -86,12 +86,12 @@ impl Identity {
     /// the expiry time of the newest certificate that the node has used. A superseded certificate
     /// may be a copy, so it grants nothing.
     #[must_use]
-    pub fn is_outlived(&self, newest: Timestamp) -> bool {
-        self.ended && self.end() < newest
+    pub fn is_superseded(&self, newest: Timestamp) -> bool {
+        self.ended && self.expires_at() < newest
     }
 
     /// Returns the holder's caller kind, given its current role in the state.
-    pub(crate) fn kind(&self, role: Role) -> CallerKind {
+    pub(crate) fn caller_kind(&self, role: Role) -> CallerKind {
         if self.ended { CallerKind::Expired } else { role.min(self.role).into() }
     }
 }
@@ -102,7 +102,7 @@ const SERIAL_BYTES: usize = 20;
 /// Builds the serial number of a certificate from a state version. The random number `chance`
 /// distinguishes certificates that have the same state version.
 #[must_use]
-pub fn serial(edition: Edition, chance: u32) -> [u8; SERIAL_BYTES] {
+pub fn serial(edition: StateVersion, chance: u32) -> [u8; SERIAL_BYTES] {
     let mut serial = [0; SERIAL_BYTES];
     serial[..8].copy_from_slice(&edition.incarnation.to_be_bytes());
     serial[8..16].copy_from_slice(&edition.index.0.to_be_bytes());
@@ -111,16 +111,16 @@ pub fn serial(edition: Edition, chance: u32) -> [u8; SERIAL_BYTES] {
 }
 
 /// Extracts the state version from a serial number, whose leading zeros X.509 omits.
-fn edition(serial: &[u8]) -> Edition {
+fn parse_state_version(serial: &[u8]) -> StateVersion {
     let number = |bytes: &[u8]| bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte));
     let (made_from, _) = serial.split_at(serial.len().saturating_sub(4));
     let (incarnation, index) = made_from.split_at(made_from.len().saturating_sub(8));
-    Edition { incarnation: number(incarnation), index: Version(number(index)) }
+    StateVersion { incarnation: number(incarnation), index: Version(number(index)) }
 }
 
 /// Returns the only value of an attribute. Returns `None` if there are several, so that a second
 /// name cannot be hidden behind the first.
-fn single<'a>(mut attributes: impl Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>) -> Option<&'a str> {
+fn single_attribute<'a>(mut attributes: impl Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>) -> Option<&'a str> {
     let first = attributes.next()?;
     if attributes.next().is_some() { None } else { first.as_str().ok() }
 }
@@ -143,12 +143,12 @@ pub fn certificate_der(pem: &str) -> Result<CertificateDer<'static>, InvalidCred
 /// updates all clones, so new connections use a renewed certificate without a restart.
 #[derive(Clone)]
 pub struct Credentials {
-    current: Arc<RwLock<Arc<Material>>>,
+    current: Arc<RwLock<Arc<KeyMaterial>>>,
     managers: Arc<RwLock<KnownManagers>>,
 }
 
 /// The parts of the credentials that are replaced atomically.
-pub(crate) struct Material {
+pub(crate) struct KeyMaterial {
     pub(crate) identity: Identity,
     pub(crate) certified: Arc<rustls::sign::CertifiedKey>,
     pub(crate) root: CertificateDer<'static>,
@@ -161,7 +161,7 @@ impl Credentials {
     /// # Errors
     /// Fails if an input is malformed or the key does not match the certificate.
     pub fn from_pem(certificate: &str, key: &str, root: &str) -> Result<Self, InvalidCredentials> {
-        let material = Arc::new(Material::from_pem(certificate, key, root)?);
+        let material = Arc::new(KeyMaterial::from_pem(certificate, key, root)?);
         Ok(Self { current: Arc::new(RwLock::new(material)), managers: Arc::default() })
     }
 
@@ -170,14 +170,14 @@ impl Credentials {
     /// # Errors
     /// Fails like [`Credentials::from_pem`], and keeps the old credentials.
     pub fn replace(&self, certificate: &str, key: &str, root: &str) -> Result<(), InvalidCredentials> {
-        let material = Arc::new(Material::from_pem(certificate, key, root)?);
+        let material = Arc::new(KeyMaterial::from_pem(certificate, key, root)?);
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = material;
         Ok(())
     }
 
     /// Updates the list of trusted managers in all clones. An older list is ignored. So is an empty
     /// list, which comes from managers that do not send one.
-    pub fn know(&self, managers: &KnownManagers) {
+    pub fn set_managers(&self, managers: &KnownManagers) {
         let mut known = self.managers.write().unwrap_or_else(PoisonError::into_inner);
         if managers.edition >= known.edition && !managers.nodes.is_empty() {
             known.clone_from(managers);
@@ -186,8 +186,8 @@ impl Credentials {
 
     /// Returns whether the holder of a manager certificate is still a manager, according to the
     /// latest list.
-    pub(crate) fn knows(&self, manager: &Identity) -> bool {
-        self.managers.read().unwrap_or_else(PoisonError::into_inner).has(manager.node, manager.edition)
+    pub(crate) fn is_current_manager(&self, manager: &Identity) -> bool {
+        self.managers.read().unwrap_or_else(PoisonError::into_inner).is_manager(manager.node, manager.edition)
     }
 
     /// Returns the identity in the certificate.
@@ -202,7 +202,7 @@ impl Credentials {
         digest(&self.material().root)
     }
 
-    pub(crate) fn material(&self) -> Arc<Material> {
+    pub(crate) fn material(&self) -> Arc<KeyMaterial> {
         Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
     }
 }
@@ -214,7 +214,7 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-impl Material {
+impl KeyMaterial {
     fn from_pem(certificate: &str, key: &str, root: &str) -> Result<Self, InvalidCredentials> {
         let leaf = certificate_der(certificate)?;
         let root = certificate_der(root)?;
@@ -236,11 +236,11 @@ mod tests {
     #[test]
     fn a_serial_number_names_its_state_also_without_the_zeros_at_its_beginning() {
         for (incarnation, index) in [(1, 0), (1, 7_000), (300, u64::MAX), (0, 3)] {
-            let made_from = Edition { incarnation, index: Version(index) };
+            let made_from = StateVersion { incarnation, index: Version(index) };
             let serial = serial(made_from, 5);
             let zeros = serial.iter().take_while(|byte| **byte == 0).count();
-            assert_eq!(edition(&serial), made_from);
-            assert_eq!(edition(&serial[zeros..]), made_from);
+            assert_eq!(parse_state_version(&serial), made_from);
+            assert_eq!(parse_state_version(&serial[zeros..]), made_from);
         }
     }
 }

@@ -24,26 +24,26 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-use crate::crowd::{Crowd, Guest};
-use crate::flow::FRAME;
+use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
+use crate::flow_control::MAX_FRAME_BYTES;
 use crate::identity::Identity;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The maximum number of concurrent handshakes, per address and in total. A thousand agents behind
 /// one address may reconnect at the same time.
-const HANDSHAKES: (usize, usize) = (1_024, 8_192);
+const MAX_HANDSHAKES: (usize, usize) = (1_024, 8_192);
 /// The maximum number of established connections without a certificate, per address and in total. A
 /// joining node uses one.
-const STRANGERS: (usize, usize) = (64, 512);
+const MAX_ANONYMOUS_CONNECTIONS: (usize, usize) = (64, 512);
 /// The maximum lifetime of such a connection. Joining takes a few seconds.
-const STRANGERS_LIFE: Duration = Duration::from_secs(60);
+const ANONYMOUS_CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of established connections that may wait for the server.
-const READY: usize = 1_024;
+const ACCEPT_QUEUE_LENGTH: usize = 1_024;
 /// The maximum number of concurrent requests on one connection. Each manager forwards all of its
 /// requests to the leader over a single connection.
-const STREAMS: u32 = 4_096;
+const MAX_CONCURRENT_STREAMS: u32 = 4_096;
 /// The interval and timeout of the pings that detect half-open connections.
-const KEEPALIVE: Duration = Duration::from_secs(10);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The remote end of a connection. It is stored in each request's extensions.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ pub enum Peer {
         address: SocketAddr,
         /// The last use of a valid access token, which keeps a connection without a certificate
         /// open.
-        welcome: Welcome,
+        welcome: LastTokenUse,
     },
     /// A connection on the Unix socket, to which the socket's file mode controls access.
     Socket,
@@ -65,16 +65,16 @@ pub enum Peer {
 /// The last time that a connection presented a valid access token. The authorization layer updates
 /// it on each request and during long-running calls.
 #[derive(Debug, Clone, Default)]
-pub struct Welcome(Arc<Mutex<Option<Instant>>>);
+pub struct LastTokenUse(Arc<Mutex<Option<Instant>>>);
 
-impl Welcome {
-    pub(crate) fn say(&self) {
+impl LastTokenUse {
+    pub(crate) fn record(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// Returns the time until which the token keeps the connection open.
-    fn end(&self) -> Option<Instant> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|last| last + STRANGERS_LIFE)
+    fn deadline(&self) -> Option<Instant> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).map(|last| last + ANONYMOUS_CONNECTION_TIMEOUT)
     }
 }
 
@@ -83,22 +83,22 @@ pub struct TlsConnection {
     stream: TlsStream<TcpStream>,
     peer: Peer,
     /// The limits that apply if the client presented no certificate.
-    stranger: Option<Stranger>,
+    stranger: Option<AnonymousLimits>,
 }
 
 /// The limits on a connection without a certificate.
-struct Stranger {
+struct AnonymousLimits {
     /// The connection's slot in the limiter. It is released once the client presents a valid token.
-    guest: Option<Guest>,
+    guest: Option<ConnectionSlot>,
     end: Pin<Box<Sleep>>,
-    welcome: Welcome,
+    welcome: LastTokenUse,
 }
 
 /// Returns a server builder with the limits that all servers share.
 #[must_use]
 pub fn server() -> Server {
-    let server = Server::builder().max_concurrent_streams(STREAMS).max_frame_size(FRAME);
-    server.http2_keepalive_interval(Some(KEEPALIVE)).http2_keepalive_timeout(Some(KEEPALIVE))
+    let server = Server::builder().max_concurrent_streams(MAX_CONCURRENT_STREAMS).max_frame_size(MAX_FRAME_BYTES);
+    server.http2_keepalive_interval(Some(KEEPALIVE_INTERVAL)).http2_keepalive_timeout(Some(KEEPALIVE_INTERVAL))
 }
 
 /// A connection on the Unix socket.
@@ -124,10 +124,10 @@ impl Connected for SocketConnection {
 /// stops accepting.
 #[must_use]
 pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<io::Result<TlsConnection>> {
-    let (ready, incoming) = mpsc::channel(READY);
+    let (ready, incoming) = mpsc::channel(ACCEPT_QUEUE_LENGTH);
     tokio::spawn(async move {
         let acceptor = TlsAcceptor::from(config);
-        let [greeting, strangers] = [HANDSHAKES, STRANGERS].map(|(each, all)| Crowd::new(each, all));
+        let [greeting, strangers] = [MAX_HANDSHAKES, MAX_ANONYMOUS_CONNECTIONS].map(|(each, all)| ConnectionLimiter::new(each, all));
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -141,11 +141,11 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
                 continue;
             };
             let (acceptor, ready, strangers) = (acceptor.clone(), ready.clone(), Arc::clone(&strangers));
-            let mut guest = greeting.enter(address.ip());
+            let mut guest = greeting.admit(address.ip());
             tokio::spawn(async move {
                 let shaken = tokio::select! {
                     shaken = handshake(acceptor, stream, address, &strangers) => shaken,
-                    () = guest.sent_away() => Err(io::Error::other("too many concurrent handshakes from this address")),
+                    () = guest.evicted() => Err(io::Error::other("too many concurrent handshakes from this address")),
                 };
                 match shaken {
                     Ok(connection) => drop(ready.send(Ok(connection)).await),
@@ -157,39 +157,44 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
     ReceiverStream::new(incoming)
 }
 
-async fn handshake(acceptor: TlsAcceptor, stream: TcpStream, address: SocketAddr, strangers: &Arc<Crowd>) -> io::Result<TlsConnection> {
+async fn handshake(
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    address: SocketAddr,
+    strangers: &Arc<ConnectionLimiter>,
+) -> io::Result<TlsConnection> {
     stream.set_nodelay(true)?;
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let identity = certificate.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
-    let now = Timestamp::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
-    let identity = identity.map(|identity| Identity { ended: identity.end() < now, ..identity });
-    let welcome = Welcome::default();
-    let stranger = identity.is_none().then(|| Stranger {
-        guest: Some(strangers.enter(address.ip())),
-        end: Box::pin(tokio::time::sleep(STRANGERS_LIFE)),
+    let now = Timestamp::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    let identity = identity.map(|identity| Identity { ended: identity.expires_at() < now, ..identity });
+    let welcome = LastTokenUse::default();
+    let stranger = identity.is_none().then(|| AnonymousLimits {
+        guest: Some(strangers.admit(address.ip())),
+        end: Box::pin(tokio::time::sleep(ANONYMOUS_CONNECTION_TIMEOUT)),
         welcome: welcome.clone(),
     });
     Ok(TlsConnection { stream, peer: Peer::Network { identity, address, welcome }, stranger })
 }
 
-impl Stranger {
+impl AnonymousLimits {
     /// Returns whether the connection has timed out or been evicted. Otherwise, registers the task
     /// to be woken when that happens.
-    fn is_over(&mut self, cx: &mut Context<'_>) -> bool {
-        if let Some(end) = self.welcome.end() {
+    fn is_exceeded(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Some(end) = self.welcome.deadline() {
             self.guest = None;
             if end > self.end.deadline() {
                 self.end.as_mut().reset(end);
             }
         }
-        self.end.as_mut().poll(cx).is_ready() || self.guest.as_mut().is_some_and(|guest| guest.poll_sent_away(cx).is_ready())
+        self.end.as_mut().poll(cx).is_ready() || self.guest.as_mut().is_some_and(|guest| guest.poll_evicted(cx).is_ready())
     }
 }
 
 impl AsyncRead for TlsConnection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.stranger.as_mut().is_some_and(|stranger| stranger.is_over(cx)) {
+        if self.stranger.as_mut().is_some_and(|stranger| stranger.is_exceeded(cx)) {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the unauthenticated connection timed out or was evicted",

@@ -10,19 +10,19 @@ pub mod pb {
     tonic::include_proto!("cluster.v1");
 }
 
+pub mod authz;
 pub mod caller;
 pub mod callers;
+pub mod chunking;
+mod connection_limit;
 pub mod convert;
-mod crowd;
 pub mod envelope;
-pub mod flow;
-pub mod guard;
+pub mod flow_control;
 pub mod identity;
 pub mod incoming;
 pub mod merge;
-pub mod pieces;
-pub mod place;
-mod secret;
+mod redact;
+pub mod rpc_routing;
 pub mod status;
 pub mod tls;
 
@@ -30,7 +30,7 @@ pub use caller::Caller;
 pub use convert::FieldError;
 pub use identity::{Credentials, Identity};
 pub use incoming::Peer;
-pub use status::{ApiError, Kind};
+pub use status::{ApiError, ApiErrorKind};
 
 /// The default gRPC port of managers.
 pub const DEFAULT_PORT: u16 = 4740;

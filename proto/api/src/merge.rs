@@ -13,7 +13,7 @@ use futures::{Stream, StreamExt as _};
 use tokio::time::{Instant, Sleep};
 
 /// An item that has a timestamp.
-pub trait Timed {
+pub trait Timestamped {
     /// Returns the timestamp in nanoseconds since the epoch. An item without one returns 0 and
     /// sorts first.
     fn at_ns(&self) -> u64;
@@ -21,13 +21,13 @@ pub trait Timed {
 
 /// A stream that merges log streams. It ends when all of them have ended. More streams can be added
 /// at any time, even after that.
-pub struct Merge<S: Stream> {
-    logs: Vec<Log<S>>,
+pub struct LogMerger<S: Stream> {
+    logs: Vec<LogSource<S>>,
     hold: Duration,
     timer: Pin<Box<Sleep>>,
 }
 
-struct Log<S: Stream> {
+struct LogSource<S: Stream> {
     lines: S,
     next: Option<S::Item>,
     /// The time since which the stream has had no line ready.
@@ -36,11 +36,11 @@ struct Log<S: Stream> {
 
 /// The state of one log stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Next {
+enum SourceState {
     /// The stream's next line has this timestamp.
     Line(u64),
     /// The stream has had no line ready for this long.
-    Silent(Duration),
+    Idle(Duration),
 }
 
 /// The next action of the merge.
@@ -51,27 +51,27 @@ enum Choice {
     /// Wait this long, because an earlier line may still arrive.
     Wait(Duration),
     /// No stream has a line ready.
-    Rest,
+    NoLine,
 }
 
 /// Chooses the stream with the earliest line, once no idle stream is worth waiting for.
-fn choose(logs: impl Iterator<Item = Next>, hold: Duration) -> Choice {
+fn choose(logs: impl Iterator<Item = SourceState>, hold: Duration) -> Choice {
     let (mut first, mut patience) = (None, Duration::ZERO);
     for (place, next) in logs.enumerate() {
         match next {
-            Next::Line(at) if first.is_none_or(|(earliest, _)| at < earliest) => first = Some((at, place)),
-            Next::Line(_) => {}
-            Next::Silent(since) => patience = patience.max(hold.saturating_sub(since)),
+            SourceState::Line(at) if first.is_none_or(|(earliest, _)| at < earliest) => first = Some((at, place)),
+            SourceState::Line(_) => {}
+            SourceState::Idle(since) => patience = patience.max(hold.saturating_sub(since)),
         }
     }
     match first {
-        None => Choice::Rest,
+        None => Choice::NoLine,
         Some((_, place)) if patience.is_zero() => Choice::Take(place),
         Some(_) => Choice::Wait(patience),
     }
 }
 
-impl<S: Stream> Merge<S> {
+impl<S: Stream> LogMerger<S> {
     /// Creates an empty merger that waits up to `hold` for a stream with no line ready.
     #[must_use]
     pub fn new(hold: Duration) -> Self {
@@ -80,7 +80,7 @@ impl<S: Stream> Merge<S> {
 
     /// Adds a log stream.
     pub fn push(&mut self, lines: S) {
-        self.logs.push(Log { lines, next: None, silent: None });
+        self.logs.push(LogSource { lines, next: None, silent: None });
     }
 
     /// Returns whether all streams have ended.
@@ -91,11 +91,11 @@ impl<S: Stream> Merge<S> {
 }
 
 // The timer is pinned in its own box, and the streams are never pinned.
-impl<S: Stream> Unpin for Merge<S> {}
+impl<S: Stream> Unpin for LogMerger<S> {}
 
-impl<S: Stream + Unpin> Stream for Merge<S>
+impl<S: Stream + Unpin> Stream for LogMerger<S>
 where
-    S::Item: Timed,
+    S::Item: Timestamped,
 {
     type Item = S::Item;
 
@@ -103,13 +103,13 @@ where
         let this = &mut *self;
         loop {
             let now = Instant::now();
-            this.logs.retain_mut(|log| log.look(cx, now));
+            this.logs.retain_mut(|log| log.poll_line(cx, now));
             if this.logs.is_empty() {
                 return Poll::Ready(None);
             }
             match choose(this.logs.iter().map(|log| log.state(now)), this.hold) {
                 Choice::Take(place) => return Poll::Ready(this.logs.get_mut(place).and_then(|log| log.next.take())),
-                Choice::Rest => return Poll::Pending,
+                Choice::NoLine => return Poll::Pending,
                 Choice::Wait(patience) => {
                     this.timer.as_mut().reset(now + patience);
                     if this.timer.as_mut().poll(cx).is_pending() {
@@ -121,12 +121,12 @@ where
     }
 }
 
-impl<S: Stream + Unpin> Log<S>
+impl<S: Stream + Unpin> LogSource<S>
 where
-    S::Item: Timed,
+    S::Item: Timestamped,
 {
     /// Polls for the next line unless one is buffered. Returns `false` if the stream has ended.
-    fn look(&mut self, cx: &mut Context<'_>, now: Instant) -> bool {
+    fn poll_line(&mut self, cx: &mut Context<'_>, now: Instant) -> bool {
         if self.next.is_some() {
             return true;
         }
@@ -138,9 +138,9 @@ where
         true
     }
 
-    fn state(&self, now: Instant) -> Next {
-        let silent = || Next::Silent(self.silent.map_or(Duration::ZERO, |since| now.saturating_duration_since(since)));
-        self.next.as_ref().map_or_else(silent, |line| Next::Line(line.at_ns()))
+    fn state(&self, now: Instant) -> SourceState {
+        let silent = || SourceState::Idle(self.silent.map_or(Duration::ZERO, |since| now.saturating_duration_since(since)));
+        self.next.as_ref().map_or_else(silent, |line| SourceState::Line(line.at_ns()))
     }
 }
 
@@ -153,7 +153,7 @@ mod tests {
 
     const HOLD: Duration = Duration::from_millis(100);
 
-    impl Timed for (u64, usize) {
+    impl Timestamped for (u64, usize) {
         fn at_ns(&self) -> u64 {
             self.0
         }
@@ -161,21 +161,21 @@ mod tests {
 
     #[test]
     fn the_earliest_line_comes_next_once_no_other_can_be_earlier() {
-        use Next::{Line, Silent};
+        use SourceState::{Idle, Line};
         let ms = Duration::from_millis;
         for (logs, choice) in [
             (vec![Line(7), Line(5), Line(6)], Choice::Take(1)),
             (vec![Line(5), Line(5)], Choice::Take(0)),
-            (vec![Line(5), Silent(ms(30)), Silent(ms(90))], Choice::Wait(ms(70))),
-            (vec![Line(5), Silent(HOLD)], Choice::Take(0)),
-            (vec![Silent(ms(30))], Choice::Rest),
+            (vec![Line(5), Idle(ms(30)), Idle(ms(90))], Choice::Wait(ms(70))),
+            (vec![Line(5), Idle(HOLD)], Choice::Take(0)),
+            (vec![Idle(ms(30))], Choice::NoLine),
         ] {
             assert_eq!(choose(logs.iter().copied(), HOLD), choice, "{logs:?}");
         }
     }
 
-    fn merged(logs: Vec<BoxStream<'static, (u64, usize)>>) -> Merge<BoxStream<'static, (u64, usize)>> {
-        let mut merge = Merge::new(HOLD);
+    fn merged(logs: Vec<BoxStream<'static, (u64, usize)>>) -> LogMerger<BoxStream<'static, (u64, usize)>> {
+        let mut merge = LogMerger::new(HOLD);
         logs.into_iter().for_each(|log| merge.push(log));
         merge
     }

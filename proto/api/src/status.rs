@@ -15,12 +15,12 @@ use crate::FieldError;
 
 /// The maximum length of an error message. Percent-encoding can triple it, and hyper accepts 16 KiB
 /// of headers in total.
-const MESSAGE_BYTES: usize = 1_536;
+const MAX_ERROR_MESSAGE_BYTES: usize = 1_536;
 /// The maximum length of a hint.
-const HINT_BYTES: usize = 768;
+const MAX_HINT_BYTES: usize = 768;
 /// The maximum number of field errors in a status. The next constant limits the length of each.
-const FIELDS: usize = 12;
-const FIELD_BYTES: usize = 256;
+const MAX_FIELDS: usize = 12;
+const MAX_FIELD_BYTES: usize = 256;
 
 /// The header with the error code, which every domain error has.
 const CODE_KEY: &str = "cluster-code";
@@ -30,7 +30,7 @@ const HINT_KEY: &str = "cluster-hint-bin";
 const FIELD_KEY: &str = "cluster-field-bin";
 
 /// The text with which version 0.1.0 rejects an unknown method.
-const UNKNOWN_TO_THE_FIRST: &str = "is not for a caller of kind";
+const LEGACY_UNKNOWN_METHOD: &str = "is not for a caller of kind";
 
 /// Stable error codes, which `cluster` prints as `error[E0501]`. The meaning of a code never
 /// changes.
@@ -83,7 +83,7 @@ pub mod code {
 
 /// The category of an error. It determines the gRPC code and the CLI's exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
+pub enum ApiErrorKind {
     /// The request is invalid.
     Invalid,
     /// The requested object does not exist.
@@ -109,7 +109,7 @@ pub enum Kind {
 #[error("{message}")]
 pub struct ApiError {
     /// The category.
-    pub kind: Kind,
+    pub kind: ApiErrorKind,
     /// A value from [`code`], or a code that a newer server defines.
     pub code: String,
     /// A description of what failed and why.
@@ -122,7 +122,7 @@ pub struct ApiError {
 
 impl ApiError {
     /// Creates an error without a hint.
-    pub fn new(kind: Kind, code: &str, message: impl Into<String>) -> Self {
+    pub fn new(kind: ApiErrorKind, code: &str, message: impl Into<String>) -> Self {
         Self { kind, code: code.to_owned(), message: message.into(), hint: None, fields: Vec::new() }
     }
 
@@ -137,39 +137,39 @@ impl ApiError {
     #[must_use]
     pub fn invalid(fields: Vec<FieldError>) -> Self {
         let message = fields.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        Self { fields, ..Self::new(Kind::Invalid, code::INVALID, message) }
+        Self { fields, ..Self::new(ApiErrorKind::Invalid, code::INVALID, message) }
     }
 
     /// Creates an error for a `reference` that matches no object of the kind `noun`.
     #[must_use]
     pub fn not_found(noun: &str, reference: &str) -> Self {
-        Self::new(Kind::NotFound, code::NOT_FOUND, format!("no {noun} has the id or name `{reference}`"))
+        Self::new(ApiErrorKind::NotFound, code::NOT_FOUND, format!("no {noun} has the id or name `{reference}`"))
     }
 
     /// Creates an error for a `reference` that matches several objects of the kind `noun`.
     #[must_use]
     pub fn ambiguous(noun: &str, reference: &str, count: usize) -> Self {
-        Self::new(Kind::Invalid, code::AMBIGUOUS, format!("`{reference}` matches {count} {noun}s: use a longer id prefix"))
+        Self::new(ApiErrorKind::Invalid, code::AMBIGUOUS, format!("`{reference}` matches {count} {noun}s: use a longer id prefix"))
     }
 
     /// Creates a permission error.
     #[must_use]
     pub fn denied(message: impl Into<String>) -> Self {
-        Self::new(Kind::Denied, code::DENIED, message)
+        Self::new(ApiErrorKind::Denied, code::DENIED, message)
     }
 
     /// Creates the error for a caller whose node was removed. The agent stops all its containers
     /// once the managers agree on this.
     #[must_use]
     pub fn removed() -> Self {
-        Self::new(Kind::Denied, code::REMOVED, "this node was removed from the cluster")
+        Self::new(ApiErrorKind::Denied, code::REMOVED, "this node was removed from the cluster")
             .hint("to rejoin, run `cluster leave --force` and then `cluster join` on that node")
     }
 
     /// Creates the error for an expired certificate whose node has used a newer one. It must differ
     /// from [`ApiError::removed`], which makes the agent stop its containers.
     #[must_use]
-    pub fn outlived() -> Self {
+    pub fn superseded() -> Self {
         Self::denied("this certificate has expired, and its node has since used a newer one")
             .hint("if this is the original node and not a copy of its disk, run `cluster leave --force` and then `cluster join`")
     }
@@ -177,39 +177,39 @@ impl ApiError {
     /// Creates an error for a concurrent modification.
     #[must_use]
     pub fn conflict(message: impl Into<String>) -> Self {
-        Self::new(Kind::Conflict, code::CHANGED, message).hint("check the current state, then run the command again")
+        Self::new(ApiErrorKind::Conflict, code::CHANGED, message).hint("check the current state, then run the command again")
     }
 
     /// Creates an error for an operation that the object's state does not allow.
     #[must_use]
     pub fn precondition(message: impl Into<String>) -> Self {
-        Self::new(Kind::Precondition, code::PRECONDITION, message)
+        Self::new(ApiErrorKind::Precondition, code::PRECONDITION, message)
     }
 
     /// Creates an error for when no leader is known or reachable.
     #[must_use]
     pub fn no_leader(message: impl Into<String>) -> Self {
-        Self::new(Kind::Unavailable, code::NO_LEADER, message)
+        Self::new(ApiErrorKind::Unavailable, code::NO_LEADER, message)
             .hint("running tasks are not affected; bring a majority of the managers back online, then run the command again")
     }
 
     /// Creates an error for a temporary failure.
     #[must_use]
     pub fn unavailable(message: impl Into<String>) -> Self {
-        Self::new(Kind::Unavailable, code::UNAVAILABLE, message)
+        Self::new(ApiErrorKind::Unavailable, code::UNAVAILABLE, message)
     }
 
     /// Creates an error for a bug or a corrupted disk.
     #[must_use]
     pub fn internal(message: impl Into<String>) -> Self {
-        Self::new(Kind::Internal, code::INTERNAL, message)
+        Self::new(ApiErrorKind::Internal, code::INTERNAL, message)
     }
 }
 
 /// Returns the status with which a manager that is not the leader rejects a call. It includes the
 /// leader's address, if known.
 #[must_use]
-pub fn not_leading(leader: Option<std::net::SocketAddr>) -> Status {
+pub fn not_leader(leader: Option<std::net::SocketAddr>) -> Status {
     let mut status = Status::failed_precondition("this manager is not the leader");
     if let Some(address) = leader.and_then(|leader| MetadataValue::try_from(leader.to_string()).ok()) {
         status.metadata_mut().insert(LEADER_KEY, address);
@@ -226,7 +226,7 @@ pub fn leader(status: &Status) -> Option<&str> {
 /// Returns whether the status only means that the manager is not the leader or is not ready, so
 /// that another manager may succeed.
 #[must_use]
-pub fn is_elsewhere(status: &Status) -> bool {
+pub fn is_not_leader(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => ApiError::from(status).code == code::NO_LEADER,
         // Domain errors carry an error code. A status without one comes from a port or stream that
@@ -237,10 +237,10 @@ pub fn is_elsewhere(status: &Status) -> bool {
 }
 
 /// Returns whether the server does not implement the method, because it is an older version.
-fn is_unknown(status: &Status) -> bool {
+fn is_unknown_method(status: &Status) -> bool {
     match status.code() {
         Code::Unimplemented => true,
-        Code::PermissionDenied => status.message().contains(UNKNOWN_TO_THE_FIRST),
+        Code::PermissionDenied => status.message().contains(LEGACY_UNKNOWN_METHOD),
         _ => false,
     }
 }
@@ -248,7 +248,7 @@ fn is_unknown(status: &Status) -> bool {
 /// Returns the root cause of a failed call: the server's message, or the innermost source of a
 /// transport error.
 #[must_use]
-pub fn cause(status: &Status) -> String {
+pub fn root_cause(status: &Status) -> String {
     let mut words = status.message().to_owned();
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
@@ -283,13 +283,13 @@ impl From<ApiError> for Status {
             metadata.insert(CODE_KEY, code);
         }
         if let Some(hint) = &error.hint {
-            metadata.insert_bin(HINT_KEY, MetadataValue::from_bytes(cut(hint, HINT_BYTES).as_bytes()));
+            metadata.insert_bin(HINT_KEY, MetadataValue::from_bytes(truncate(hint, MAX_HINT_BYTES).as_bytes()));
         }
-        for field in error.fields.iter().take(FIELDS) {
+        for field in error.fields.iter().take(MAX_FIELDS) {
             let line = format!("{}\n{}", field.field, field.reason);
-            metadata.append_bin(FIELD_KEY, MetadataValue::from_bytes(cut(&line, FIELD_BYTES).as_bytes()));
+            metadata.append_bin(FIELD_KEY, MetadataValue::from_bytes(truncate(&line, MAX_FIELD_BYTES).as_bytes()));
         }
-        Self::with_metadata(grpc(error.kind), cut(&error.message, MESSAGE_BYTES), metadata)
+        Self::with_metadata(grpc_code(error.kind), truncate(&error.message, MAX_ERROR_MESSAGE_BYTES), metadata)
     }
 }
 
@@ -304,9 +304,9 @@ impl From<&Status> for ApiError {
         // Only local transport errors have a source. This is a lost connection, such as when a
         // manager exits, and not a response from the server.
         if status.code() == Code::Unknown && std::error::Error::source(status).is_some() {
-            return Self::unavailable(format!("connection lost: {}", cause(status)));
+            return Self::unavailable(format!("connection lost: {}", root_cause(status)));
         }
-        if is_unknown(status) {
+        if is_unknown_method(status) {
             return Self::precondition("the daemon runs an older version of cluster that does not support this operation")
                 .hint("upgrade cluster on all hosts, including the managers, then run the command again");
         }
@@ -328,7 +328,7 @@ fn field(line: &[u8]) -> Option<FieldError> {
 }
 
 /// Truncates `text` to at most `most` bytes at a character boundary, and marks the truncation.
-fn cut(text: &str, most: usize) -> String {
+fn truncate(text: &str, most: usize) -> String {
     const MARK: &str = " ...";
     if text.len() <= most {
         return text.to_owned();
@@ -340,45 +340,45 @@ fn cut(text: &str, most: usize) -> String {
     format!("{}{MARK}", &text[..end])
 }
 
-fn grpc(kind: Kind) -> Code {
+fn grpc_code(kind: ApiErrorKind) -> Code {
     match kind {
-        Kind::Invalid => Code::InvalidArgument,
-        Kind::NotFound => Code::NotFound,
-        Kind::Denied => Code::PermissionDenied,
-        Kind::Conflict => Code::Aborted,
-        Kind::Unavailable => Code::Unavailable,
-        Kind::Precondition => Code::FailedPrecondition,
-        Kind::Timeout => Code::DeadlineExceeded,
-        Kind::Full => Code::ResourceExhausted,
-        Kind::Internal => Code::Internal,
+        ApiErrorKind::Invalid => Code::InvalidArgument,
+        ApiErrorKind::NotFound => Code::NotFound,
+        ApiErrorKind::Denied => Code::PermissionDenied,
+        ApiErrorKind::Conflict => Code::Aborted,
+        ApiErrorKind::Unavailable => Code::Unavailable,
+        ApiErrorKind::Precondition => Code::FailedPrecondition,
+        ApiErrorKind::Timeout => Code::DeadlineExceeded,
+        ApiErrorKind::Full => Code::ResourceExhausted,
+        ApiErrorKind::Internal => Code::Internal,
     }
 }
 
-fn kind(code: Code) -> Kind {
+fn kind(code: Code) -> ApiErrorKind {
     match code {
-        Code::InvalidArgument | Code::OutOfRange | Code::Unimplemented => Kind::Invalid,
-        Code::NotFound => Kind::NotFound,
-        Code::PermissionDenied | Code::Unauthenticated => Kind::Denied,
-        Code::Aborted | Code::AlreadyExists => Kind::Conflict,
-        Code::Unavailable | Code::Cancelled => Kind::Unavailable,
-        Code::FailedPrecondition => Kind::Precondition,
-        Code::DeadlineExceeded => Kind::Timeout,
-        Code::ResourceExhausted => Kind::Full,
-        Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss => Kind::Internal,
+        Code::InvalidArgument | Code::OutOfRange | Code::Unimplemented => ApiErrorKind::Invalid,
+        Code::NotFound => ApiErrorKind::NotFound,
+        Code::PermissionDenied | Code::Unauthenticated => ApiErrorKind::Denied,
+        Code::Aborted | Code::AlreadyExists => ApiErrorKind::Conflict,
+        Code::Unavailable | Code::Cancelled => ApiErrorKind::Unavailable,
+        Code::FailedPrecondition => ApiErrorKind::Precondition,
+        Code::DeadlineExceeded => ApiErrorKind::Timeout,
+        Code::ResourceExhausted => ApiErrorKind::Full,
+        Code::Ok | Code::Unknown | Code::Internal | Code::DataLoss => ApiErrorKind::Internal,
     }
 }
 
-fn default_code(kind: Kind) -> &'static str {
+fn default_code(kind: ApiErrorKind) -> &'static str {
     match kind {
-        Kind::Invalid => code::INVALID,
-        Kind::NotFound => code::NOT_FOUND,
-        Kind::Denied => code::DENIED,
-        Kind::Conflict => code::CHANGED,
-        Kind::Unavailable => code::UNAVAILABLE,
-        Kind::Precondition => code::PRECONDITION,
-        Kind::Timeout => code::TIMEOUT,
+        ApiErrorKind::Invalid => code::INVALID,
+        ApiErrorKind::NotFound => code::NOT_FOUND,
+        ApiErrorKind::Denied => code::DENIED,
+        ApiErrorKind::Conflict => code::CHANGED,
+        ApiErrorKind::Unavailable => code::UNAVAILABLE,
+        ApiErrorKind::Precondition => code::PRECONDITION,
+        ApiErrorKind::Timeout => code::TIMEOUT,
         // An error about a full disk always carries its own code.
-        Kind::Full => code::LIMIT,
-        Kind::Internal => code::INTERNAL,
+        ApiErrorKind::Full => code::LIMIT,
+        ApiErrorKind::Internal => code::INTERNAL,
     }
 }

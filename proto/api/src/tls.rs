@@ -5,8 +5,8 @@
 //! server must present a manager certificate from the same cluster and must still be a manager
 //! (`manager_verifier`).
 
+mod manager_verifier;
 mod nodes;
-mod present;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +24,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::flow;
+use crate::flow_control;
 use crate::identity::{Credentials, Identity, InvalidCredentials, MANAGER_NAME, digest};
-pub use nodes::{between_nodes, registry_config};
-use present::PresentManager;
+use manager_verifier::ManagerVerifier;
+pub use nodes::{node_client_config, registry_config};
 
 /// The interval of the HTTP/2 pings that detect half-open connections.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
@@ -42,9 +42,9 @@ struct Timeouts {
 }
 
 /// These are short, because the caller usually has other managers to try.
-const FAILOVER: Timeouts = Timeouts { connect: Duration::from_secs(3), keepalive: Duration::from_secs(4) };
+const FAILOVER_TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(3), keepalive: Duration::from_secs(4) };
 /// A joining node knows only one manager, which may be overloaded.
-const JOIN: Timeouts = Timeouts { connect: Duration::from_secs(60), keepalive: Duration::from_secs(60) };
+const JOIN_TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(60), keepalive: Duration::from_secs(60) };
 
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
@@ -68,13 +68,13 @@ fn server(credentials: &Credentials, protocol: &[u8]) -> Result<Arc<ServerConfig
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(&credentials.material().root)?, provider())
         .allow_unauthenticated()
         .build()
-        .map(|inner| Arc::new(AnyAge(inner)))
+        .map(|inner| Arc::new(AllowExpired(inner)))
         .map_err(|error| InvalidCredentials(error.to_string()))?;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
         .with_client_cert_verifier(verifier)
-        .with_cert_resolver(Arc::new(Current(credentials.clone())));
+        .with_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
     config.alpn_protocols = vec![protocol.to_vec()];
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     Ok(Arc::new(config))
@@ -88,8 +88,8 @@ fn client_config(credentials: &Credentials) -> Result<ClientConfig, InvalidCrede
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PresentManager { verifier, credentials: credentials.clone() }))
-        .with_client_cert_resolver(Arc::new(Current(credentials.clone())));
+        .with_custom_certificate_verifier(Arc::new(ManagerVerifier { verifier, credentials: credentials.clone() }))
+        .with_client_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
     Ok(with_h2(config))
 }
 
@@ -106,7 +106,7 @@ fn with_h2(mut config: ClientConfig) -> ClientConfig {
 /// # Errors
 /// Fails if the address or the credentials are invalid.
 pub fn connect(address: &str, credentials: &Credentials) -> Result<Channel, InvalidCredentials> {
-    channel(address, client_config(credentials)?, FAILOVER)
+    channel(address, client_config(credentials)?, FAILOVER_TIMEOUTS)
 }
 
 /// Creates a channel for a node that has no certificate yet. It trusts only the root certificate
@@ -115,7 +115,7 @@ pub fn connect(address: &str, credentials: &Credentials) -> Result<Channel, Inva
 /// # Errors
 /// Fails if the address is invalid.
 pub fn connect_pinned(address: &str, root_digest: [u8; 32]) -> Result<Channel, InvalidCredentials> {
-    channel(address, pinned_config(root_digest)?, FAILOVER)
+    channel(address, pinned_config(root_digest)?, FAILOVER_TIMEOUTS)
 }
 
 /// Like [`connect_pinned`], but waits for a slow manager.
@@ -123,7 +123,7 @@ pub fn connect_pinned(address: &str, root_digest: [u8; 32]) -> Result<Channel, I
 /// # Errors
 /// The address is invalid.
 pub fn connect_to_join(address: &str, root_digest: [u8; 32]) -> Result<Channel, InvalidCredentials> {
-    channel(address, pinned_config(root_digest)?, JOIN)
+    channel(address, pinned_config(root_digest)?, JOIN_TIMEOUTS)
 }
 
 fn pinned_config(root_digest: [u8; 32]) -> Result<ClientConfig, InvalidCredentials> {
@@ -142,7 +142,7 @@ fn channel(address: &str, config: ClientConfig, timeouts: Timeouts) -> Result<Ch
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(timeouts.keepalive)
         .keep_alive_while_idle(false);
-    let endpoint = flow::wide(endpoint);
+    let endpoint = flow_control::with_large_windows(endpoint);
     let connector = TlsConnector::from(Arc::new(config));
     Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| open(connector.clone(), uri, timeouts.connect))))
 }
@@ -168,15 +168,15 @@ async fn open(
 
 /// Presents the credentials that are current at the time of each handshake.
 #[derive(Debug)]
-struct Current(Credentials);
+struct CurrentCredentials(Credentials);
 
-impl ResolvesServerCert for Current {
+impl ResolvesServerCert for CurrentCredentials {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.0.material().certified))
     }
 }
 
-impl ResolvesClientCert for Current {
+impl ResolvesClientCert for CurrentCredentials {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.0.material().certified))
     }
@@ -190,9 +190,9 @@ impl ResolvesClientCert for Current {
 /// otherwise never renew its certificate. The authorization layer allows such a caller nothing
 /// except renewal.
 #[derive(Debug)]
-struct AnyAge(Arc<dyn ClientCertVerifier>);
+struct AllowExpired(Arc<dyn ClientCertVerifier>);
 
-impl ClientCertVerifier for AnyAge {
+impl ClientCertVerifier for AllowExpired {
     fn verify_client_cert(
         &self,
         leaf: &CertificateDer<'_>,

@@ -10,7 +10,7 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, flistxattr_query, fsetxattr}
 use rustix::io::Errno;
 
 /// The kernel's size limit for a file's list of attribute names, and for one value.
-const MOST: usize = 64 << 10;
+const MAX_XATTR_BYTES: usize = 64 << 10;
 
 /// The error for an attribute that does not exist.
 #[cfg(target_os = "linux")]
@@ -22,7 +22,7 @@ const NO_ATTRIBUTE: Errno = Errno::NOATTR;
 pub type Attributes = Vec<(OsString, Vec<u8>)>;
 
 /// Returns whether an attribute is archived: user attributes, POSIX ACLs and file capabilities.
-pub(crate) fn is_kept(name: &[u8]) -> bool {
+pub(crate) fn is_preserved(name: &[u8]) -> bool {
     let is_users = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.");
     is_users || name == b"security.capability" || name.starts_with(b"system.posix_acl_")
 }
@@ -35,11 +35,11 @@ pub fn read(file: impl AsFd) -> io::Result<Attributes> {
         Ok(_) => {}
         Err(error) => return Err(error.into()),
     }
-    let (mut names, mut found) = (vec![0; MOST], Vec::new());
+    let (mut names, mut found) = (vec![0; MAX_XATTR_BYTES], Vec::new());
     let length = flistxattr(&file, names.as_mut_slice())?;
     for name in names[..length].split_inclusive(|byte| *byte == 0).filter_map(|name| CStr::from_bytes_with_nul(name).ok()) {
-        if is_kept(name.to_bytes()) {
-            let mut value = vec![0; MOST];
+        if is_preserved(name.to_bytes()) {
+            let mut value = vec![0; MAX_XATTR_BYTES];
             match fgetxattr(&file, name, value.as_mut_slice()) {
                 Ok(length) => value.truncate(length),
                 // The attribute was removed concurrently.

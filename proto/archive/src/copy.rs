@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use tar::EntryType;
 
-use crate::pack::{Manner, write};
-use crate::reader::{Dress, Reader};
-use crate::unpack::{Unpacker, unpack_into, without_rights};
-use crate::{at, pack};
+use crate::pack::{PackMode, write};
+use crate::reader::{FileMetadata, Reader};
+use crate::unpack::{Unpacker, strip_privileges, unpack_into};
+use crate::{error_at, pack};
 
 /// A copy operation, as performed on the container's side.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Copy {
+pub enum CopyOperation {
     /// Writes a file or directory to the output as a tar archive.
     Out {
         /// The source path in the container.
@@ -33,7 +33,7 @@ pub enum Copy {
         path: PathBuf,
         /// The file or directory that the archive holds. If `None`, the whole archive is extracted
         /// into an existing directory.
-        source: Option<Source>,
+        source: Option<CopySource>,
     },
     /// Extracts a tar archive into an existing directory, preserving owners and modes.
     Whole {
@@ -49,7 +49,7 @@ pub enum Copy {
 
 /// The metadata of a path.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stat {
+pub struct PathStat {
     /// The size in bytes.
     pub size: u64,
     /// The file type and permissions (`st_mode`).
@@ -60,7 +60,7 @@ pub struct Stat {
     pub target: Option<PathBuf>,
 }
 
-impl Stat {
+impl PathStat {
     fn of(path: &Path) -> io::Result<Self> {
         let what = fs::symlink_metadata(path)?;
         let dangling = |_| fs::read_link(path).map(|target| path.with_file_name("").join(target));
@@ -71,14 +71,14 @@ impl Stat {
 
 /// Where a tar of [`pack`](crate::pack()) comes from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub struct CopySource {
     /// The source's name. It is used when the destination is an existing directory.
     pub name: PathBuf,
     /// Whether to copy only the contents of a directory.
     pub contents: bool,
 }
 
-impl Copy {
+impl CopyOperation {
     /// Runs the operation on the given streams. `descriptors` is this process's `/proc/self/fd`,
     /// opened in advance because that path cannot be trusted inside a container.
     ///
@@ -86,14 +86,14 @@ impl Copy {
     /// Returns the read or write error, including the path.
     pub fn run(&self, descriptors: &File, input: impl Read, output: impl Write) -> io::Result<()> {
         match self {
-            Self::Out { path, name, follow } => write(pack::open(path, *follow)?, name, Manner::Copy, Some(descriptors), output),
+            Self::Out { path, name, follow } => write(pack::open(path, *follow)?, name, PackMode::Copy, Some(descriptors), output),
             Self::Whole { path } => unpack_into(input, path, None, u64::MAX),
-            Self::Stat { path } => Ok(serde_json::to_writer(output, &Stat::of(path)?)?),
+            Self::Stat { path } => Ok(serde_json::to_writer(output, &PathStat::of(path)?)?),
             Self::In { path, source: Some(source) } => unpack(input, path, source),
             Self::In { path, source: None } => {
                 let mut tar = Reader::new(input);
                 let first = tar.first()?;
-                Unpacker::new(path, false, ours)?.all(first, tar)
+                Unpacker::new(path, false, strip_ownership)?.unpack_all(first, tar)
             }
         }
     }
@@ -101,8 +101,8 @@ impl Copy {
 
 /// Drops privileged metadata and the owner, so that copied files belong to the user who extracts
 /// them.
-fn ours(dress: &mut Dress) {
-    without_rights(dress);
+fn strip_ownership(dress: &mut FileMetadata) {
+    strip_privileges(dress);
     dress.owner = None;
 }
 
@@ -110,7 +110,7 @@ fn ours(dress: &mut Dress) {
 ///
 /// # Errors
 /// What cannot be written, or is refused, with its path.
-pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -> io::Result<()> {
+pub fn unpack(tar: impl Read, path: &Path, CopySource { name, contents }: &CopySource) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let mut first = tar.first()?;
     let is_there = path.is_dir();
@@ -118,9 +118,9 @@ pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -
     if first.kind == EntryType::Directory {
         let is_new = !place.is_dir();
         if is_new {
-            fs::create_dir(&place).map_err(|error| at(&place, error))?;
+            fs::create_dir(&place).map_err(|error| error_at(&place, error))?;
         }
-        return Unpacker::new(&place, is_new, ours)?.all(first, tar).map_err(|error| at(&place, error));
+        return Unpacker::new(&place, is_new, strip_ownership)?.unpack_all(first, tar).map_err(|error| error_at(&place, error));
     }
     let refused = match first.kind {
         // The link would give access to an existing file on this side.
@@ -129,12 +129,12 @@ pub fn unpack(tar: impl Read, path: &Path, Source { name, contents }: &Source) -
         _ => None,
     };
     if let Some(error) = refused {
-        return Err(at(&place, error));
+        return Err(error_at(&place, error));
     }
     first.path = place.file_name().unwrap_or_default().into();
     let above = place.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // Any further entries are ignored.
-    Unpacker::new(above, false, ours)?.add(&first, &mut tar).map_err(|error| at(&place, error))?;
+    Unpacker::new(above, false, strip_ownership)?.add(&first, &mut tar).map_err(|error| error_at(&place, error))?;
     tar.finish()
 }
 

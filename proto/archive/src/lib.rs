@@ -25,29 +25,29 @@ use linux as system;
 #[cfg(not(target_os = "linux"))]
 use portable as system;
 
-pub use copy::{Copy, Source, Stat, unpack};
+pub use copy::{CopyOperation, CopySource, PathStat, unpack};
 pub use listing::Listing;
 pub use pack::pack_volume;
-pub use pack::{pack, pack_folder, parts};
-pub use unpack::fill;
+pub use pack::{data_extents, pack, pack_directory};
+pub use unpack::populate_volume;
 pub use unpack::{is_archive, unpack_into, unpack_volume};
 
 /// The prefix of PAX records that hold extended attributes, as used by GNU tar and others.
-const ATTRIBUTE: &str = "SCHILY.xattr.";
+const XATTR_PREFIX: &str = "SCHILY.xattr.";
 
 /// Returns a fingerprint that distinguishes a directory from one with the same path on another host
 /// or in another container.
 ///
 /// # Errors
 /// Fails if the directory does not exist.
-pub fn mark(folder: &Path) -> io::Result<String> {
+pub fn directory_fingerprint(folder: &Path) -> io::Result<String> {
     use std::os::unix::fs::MetadataExt as _;
     let what = std::fs::metadata(folder)?;
     Ok(format!("{}.{}.{}.{}", what.dev(), what.ino(), what.ctime(), what.ctime_nsec()))
 }
 
 /// Prefixes an error with the path that caused it.
-fn at(path: &Path, error: impl Into<io::Error>) -> io::Error {
+fn error_at(path: &Path, error: impl Into<io::Error>) -> io::Error {
     let error = error.into();
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }

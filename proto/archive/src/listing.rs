@@ -13,11 +13,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Two changes within one clock tick have the same ctime. Files changed more recently than this get
 /// no fingerprint.
-const DOUBT: Duration = Duration::from_millis(20);
+const CTIME_GRANULARITY: Duration = Duration::from_millis(20);
 /// Like `CTIME_GRANULARITY`, for file systems with a resolution of one or two seconds.
-const COARSE_DOUBT: Duration = Duration::from_secs(3);
+const COARSE_CTIME_GRANULARITY: Duration = Duration::from_secs(3);
 /// The fingerprint of every directory. Directory metadata is always sent.
-const FOLDER: &str = "d";
+const DIRECTORY_FINGERPRINT: &str = "d";
 
 /// The paths in a directory tree, each with its fingerprint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,9 +28,9 @@ impl Listing {
     /// mtime.
     pub fn add(&mut self, path: &Path, what: &Metadata, now: SystemTime) {
         let changed = Duration::new(what.ctime().try_into().unwrap_or_default(), what.ctime_nsec().try_into().unwrap_or_default());
-        let doubt = if what.ctime_nsec() == 0 { COARSE_DOUBT } else { DOUBT };
+        let doubt = if what.ctime_nsec() == 0 { COARSE_CTIME_GRANULARITY } else { CTIME_GRANULARITY };
         let mark = match what.is_dir() {
-            true => FOLDER.to_owned(),
+            true => DIRECTORY_FINGERPRINT.to_owned(),
             false if UNIX_EPOCH + changed + doubt >= now => String::new(),
             false => format!("{}.{}.{}.{}.{}", what.dev(), what.ino(), what.size(), what.ctime(), what.ctime_nsec()),
         };
@@ -39,14 +39,14 @@ impl Listing {
 
     /// Returns whether both listings have the same non-empty fingerprint for `path`.
     #[must_use]
-    pub fn agrees(&self, other: &Self, path: &Path) -> bool {
+    pub fn is_unchanged(&self, other: &Self, path: &Path) -> bool {
         self.0.get(path).is_some_and(|mark| !mark.is_empty() && other.0.get(path) == Some(mark))
     }
 
     /// Returns whether a file can be omitted for a receiver that has the files in `other`.
     #[must_use]
-    pub fn spares(&self, other: &Self, path: &Path) -> bool {
-        self.agrees(other, path) && self.0.get(path).is_some_and(|mark| mark != FOLDER)
+    pub fn can_skip(&self, other: &Self, path: &Path) -> bool {
+        self.is_unchanged(other, path) && self.0.get(path).is_some_and(|mark| mark != DIRECTORY_FINGERPRINT)
     }
 
     /// Serializes the listing for transfer and storage.
@@ -71,16 +71,16 @@ impl Listing {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn clear(&self, other: &Self, copy: &Path) -> io::Result<()> {
-        self.clear_below(other, copy, Path::new(""))
+    pub fn remove_changed(&self, other: &Self, copy: &Path) -> io::Result<()> {
+        self.remove_changed_below(other, copy, Path::new(""))
     }
 
-    fn clear_below(&self, other: &Self, copy: &Path, path: &Path) -> io::Result<()> {
+    fn remove_changed_below(&self, other: &Self, copy: &Path, path: &Path) -> io::Result<()> {
         for entry in fs::read_dir(copy.join(path))? {
             let (entry, is_folder) = entry.and_then(|entry| entry.file_type().map(|kind| (entry, kind.is_dir())))?;
             let path = path.join(entry.file_name());
-            match (self.agrees(other, &path), is_folder) {
-                (true, true) => self.clear_below(other, copy, &path)?,
+            match (self.is_unchanged(other, &path), is_folder) {
+                (true, true) => self.remove_changed_below(other, copy, &path)?,
                 (true, false) => {}
                 (false, true) => fs::remove_dir_all(entry.path())?,
                 (false, false) => fs::remove_file(entry.path())?,
@@ -102,21 +102,21 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_the_same_beyond_doubt_is_spared() {
+    fn only_certainly_unchanged_files_are_skipped() {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join("d")).unwrap();
         let names = ["a b", "d", "d/c", "d/\n"];
         names.iter().filter(|name| **name != "d").for_each(|name| fs::write(folder.path().join(name), "1").unwrap());
         let (fresh, first) = (list(folder.path(), &names, 0), list(folder.path(), &names, 10));
         assert_eq!(Listing::read(&first.to_bytes()), first);
-        assert!(!fresh.agrees(&fresh, Path::new("a b")), "a recently changed file may change again within the same clock tick");
+        assert!(!fresh.is_unchanged(&fresh, Path::new("a b")), "a recently changed file may change again within the same clock tick");
         // Replace the file with one of the same size and mtime.
         let time = fs::metadata(folder.path().join("d/c")).unwrap().modified().unwrap();
         fs::write(folder.path().join("next"), "2").unwrap();
         fs::File::options().write(true).open(folder.path().join("next")).unwrap().set_modified(time).unwrap();
         fs::rename(folder.path().join("next"), folder.path().join("d/c")).unwrap();
         let second = list(folder.path(), &names, 10);
-        let spared: Vec<&str> = names.into_iter().filter(|name| second.spares(&first, Path::new(name))).collect();
+        let spared: Vec<&str> = names.into_iter().filter(|name| second.can_skip(&first, Path::new(name))).collect();
         assert_eq!(spared, ["a b", "d/\n"]);
     }
 
@@ -131,7 +131,7 @@ mod tests {
         let old = list(folder.path(), &["d", "d/a", "d/b", "link"], 10);
         let mut new = list(folder.path(), &["d", "d/b"], 10);
         new.0.insert("../x".into(), "1".to_owned());
-        new.clear(&old, folder.path()).unwrap();
+        new.remove_changed(&old, folder.path()).unwrap();
         let left = |name: &str| fs::symlink_metadata(folder.path().join(name)).is_ok();
         assert_eq!(["d", "d/a", "d/b", "link"].map(left), [true, false, true, false]);
         assert!(outside.path().join("x").exists());

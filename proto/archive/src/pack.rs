@@ -15,21 +15,21 @@ use rustix::io::Errno;
 use tar::{Builder, EntryType, GnuExtSparseHeader, Header, HeaderMode};
 
 use crate::system::Handle;
-use crate::{ATTRIBUTE, at, attributes};
+use crate::{XATTR_PREFIX, attributes, error_at};
 
 /// The number of sparse extents that fit in a GNU tar header.
-const FIRST_PARTS: usize = 4;
+const HEADER_SPARSE_SLOTS: usize = 4;
 /// The size of one read.
-const CHUNK: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// The purpose of an archive, which determines what it includes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Manner {
+pub(crate) enum PackMode {
     /// Includes everything visible below the path, crossing mount points.
     Copy,
     /// Omits owners, times and other host-specific metadata, so that the same files give the same
     /// bytes on every host.
-    Plain,
+    Reproducible,
     /// Preserves all metadata and does not cross mount points.
     Volume,
 }
@@ -39,7 +39,7 @@ pub(crate) enum Manner {
 /// # Errors
 /// Returns the I/O error, including the path.
 pub fn pack(path: &Path, name: &Path, follow: bool, out: impl Write) -> io::Result<()> {
-    write(open(path, follow)?, name, Manner::Copy, None, out)
+    write(open(path, follow)?, name, PackMode::Copy, None, out)
 }
 
 /// Writes the contents of a directory as a tar archive. With `is_plain`, owners and times are
@@ -47,28 +47,28 @@ pub fn pack(path: &Path, name: &Path, follow: bool, out: impl Write) -> io::Resu
 ///
 /// # Errors
 /// Returns the I/O error, including the path.
-pub fn pack_folder(folder: &Path, is_plain: bool, out: impl Write) -> io::Result<()> {
-    let manner = if is_plain { Manner::Plain } else { Manner::Copy };
+pub fn pack_directory(folder: &Path, is_plain: bool, out: impl Write) -> io::Result<()> {
+    let manner = if is_plain { PackMode::Reproducible } else { PackMode::Copy };
     write(open(folder, true)?, Path::new("."), manner, None, out)
 }
 
 /// Writes the contents of a volume as a tar archive.
 pub fn pack_volume(folder: &Path, out: impl Write) -> io::Result<()> {
-    write(open(folder, false)?, Path::new("."), Manner::Volume, None, out)
+    write(open(folder, false)?, Path::new("."), PackMode::Volume, None, out)
 }
 
 /// Opens a path with `O_PATH`. The handle refers to the same file even if the path is replaced
 /// later.
 pub(crate) fn open(path: &Path, follow: bool) -> io::Result<Handle> {
-    Handle::new(path, follow).map_err(|error| at(path, error))
+    Handle::new(path, follow).map_err(|error| error_at(path, error))
 }
 
 /// Archives `top` and everything below it.
-pub(crate) fn write(top: Handle, name: &Path, manner: Manner, descriptors: Option<&File>, out: impl Write) -> io::Result<()> {
-    let mut packer = Packer { top, name, manner, descriptors, tar: Builder::new(out), names: HashMap::new(), chunk: vec![0; CHUNK] };
+pub(crate) fn write(top: Handle, name: &Path, manner: PackMode, descriptors: Option<&File>, out: impl Write) -> io::Result<()> {
+    let mut packer = Packer { top, name, manner, descriptors, tar: Builder::new(out), names: HashMap::new(), chunk: vec![0; CHUNK_BYTES] };
     let mut paths = vec![PathBuf::new()];
     while let Some(path) = paths.pop() {
-        let mut inside = packer.add(&path).map_err(|error| at(&name.join(&path), error))?;
+        let mut inside = packer.add(&path).map_err(|error| error_at(&name.join(&path), error))?;
         inside.sort_unstable();
         paths.extend(inside.iter().rev().map(|name| path.join(name)));
     }
@@ -79,7 +79,7 @@ struct Packer<'a, W: Write> {
     top: Handle,
     /// The name of `top` in the archive.
     name: &'a Path,
-    manner: Manner,
+    manner: PackMode,
     /// `/proc/self/fd`, used to reopen `O_PATH` handles for reading.
     descriptors: Option<&'a File>,
     tar: Builder<W>,
@@ -91,7 +91,7 @@ struct Packer<'a, W: Write> {
 impl<W: Write> Packer<'_, W> {
     /// Writes one file, directory, link or FIFO. For a directory, returns the names of its entries.
     fn add(&mut self, path: &Path) -> io::Result<Vec<OsString>> {
-        let Some(found) = self.top.find(path, self.manner == Manner::Volume)? else { return Ok(Vec::new()) };
+        let Some(found) = self.top.find(path, self.manner == PackMode::Volume)? else { return Ok(Vec::new()) };
         let (what, shown) = (found.metadata()?, if path.as_os_str().is_empty() { self.name.to_owned() } else { self.name.join(path) });
         let kind = what.file_type();
         if kind.is_dir() {
@@ -103,13 +103,14 @@ impl<W: Write> Packer<'_, W> {
         if !kind.is_symlink() && !kind.is_fifo() && !kind.is_file() {
             return Ok(Vec::new());
         }
-        let has_more = what.nlink() > 1 && self.manner != Manner::Plain;
+        let has_more = what.nlink() > 1 && self.manner != PackMode::Reproducible;
         if has_more && let Some(first) = self.names.get(&(what.dev(), what.ino())) {
             let mut header = Header::new_gnu();
             header.set_metadata(&what);
             header.set_entry_type(EntryType::Link);
             header.set_size(0);
-            let finer: Vec<_> = self.spelt("path", &shown).into_iter().chain(self.spelt("linkpath", first)).collect();
+            let finer: Vec<_> =
+                self.dotted_path_record("path", &shown).into_iter().chain(self.dotted_path_record("linkpath", first)).collect();
             self.tar.append_pax_extensions(finer.iter().map(|(key, value)| (key.as_str(), value.as_slice())))?;
             self.tar.append_link(&mut header, &shown, first)?;
             return Ok(Vec::new());
@@ -135,8 +136,8 @@ impl<W: Write> Packer<'_, W> {
     fn file(&mut self, found: &Handle, what: &Metadata, shown: &Path) -> io::Result<()> {
         let file = found.open_file(self.descriptors)?;
         let mut header = self.header(what, Some(&file), shown)?;
-        let parts = if self.manner == Manner::Plain { vec![(0, what.len())] } else { parts(&file, what)? };
-        let map = describe(&parts, &mut header, what.len());
+        let parts = if self.manner == PackMode::Reproducible { vec![(0, what.len())] } else { data_extents(&file, what)? };
+        let map = write_sparse_map(&parts, &mut header, what.len());
         // The `tar` crate writes only the header, because it would copy the content with a small
         // buffer.
         self.tar.append_data(&mut header, shown, io::empty())?;
@@ -144,7 +145,7 @@ impl<W: Write> Packer<'_, W> {
         out.write_all(&map)?;
         for (mut begin, mut left) in parts.iter().copied() {
             while left > 0 {
-                let wanted = CHUNK.min(usize::try_from(left).unwrap_or(CHUNK));
+                let wanted = CHUNK_BYTES.min(usize::try_from(left).unwrap_or(CHUNK_BYTES));
                 let mut count = file.read_at(&mut self.chunk[..wanted], begin)?;
                 if count == 0 {
                     self.chunk[..wanted].fill(0);
@@ -161,7 +162,7 @@ impl<W: Write> Packer<'_, W> {
 
     /// Returns a PAX record that preserves the path's leading `./`, if that was requested. The
     /// `tar` crate strips it.
-    fn spelt(&self, key: &str, path: &Path) -> Option<(String, Vec<u8>)> {
+    fn dotted_path_record(&self, key: &str, path: &Path) -> Option<(String, Vec<u8>)> {
         (self.name.as_os_str() == "./").then(|| (key.to_owned(), path.as_os_str().as_bytes().to_vec()))
     }
 
@@ -169,18 +170,18 @@ impl<W: Write> Packer<'_, W> {
     /// fit in the header.
     fn header(&mut self, what: &Metadata, open: Option<&File>, shown: &Path) -> io::Result<Header> {
         let mut header = Header::new_gnu();
-        if self.manner == Manner::Plain {
+        if self.manner == PackMode::Reproducible {
             header.set_metadata_in_mode(what, HeaderMode::Deterministic);
             header.set_mtime(0);
             return Ok(header);
         }
         header.set_metadata(what);
-        let mut finer: Vec<(String, Vec<u8>)> = self.spelt("path", shown).into_iter().collect();
+        let mut finer: Vec<(String, Vec<u8>)> = self.dotted_path_record("path", shown).into_iter().collect();
         if what.mtime_nsec() != 0 && what.mtime() >= 0 {
             finer.push(("mtime".to_owned(), format!("{}.{:09}", what.mtime(), what.mtime_nsec()).into_bytes()));
         }
         let attributes = open.map_or(Ok(Vec::new()), attributes::read)?;
-        finer.extend(attributes.into_iter().filter_map(|(name, value)| Some((format!("{ATTRIBUTE}{}", name.to_str()?), value))));
+        finer.extend(attributes.into_iter().filter_map(|(name, value)| Some((format!("{XATTR_PREFIX}{}", name.to_str()?), value))));
         if !finer.is_empty() {
             self.tar.append_pax_extensions(finer.iter().map(|(key, value)| (key.as_str(), value.as_slice())))?;
         }
@@ -199,7 +200,7 @@ fn names(folder: &File) -> io::Result<Vec<OsString>> {
 ///
 /// # Errors
 /// Fails on an I/O error.
-pub fn parts(file: &File, what: &Metadata) -> io::Result<Vec<(u64, u64)>> {
+pub fn data_extents(file: &File, what: &Metadata) -> io::Result<Vec<(u64, u64)>> {
     let (size, mut parts, mut from) = (what.len(), Vec::new(), 0);
     // Pseudo files, such as those in sysfs, appear sparse but do not support `SEEK_HOLE`.
     if what.blocks() * 512 >= size || seek(file, SeekFrom::Hole(0)).is_err() {
@@ -223,17 +224,17 @@ pub fn parts(file: &File, what: &Metadata) -> io::Result<Vec<(u64, u64)>> {
 
 /// Stores the sparse map in the header. Returns the extension blocks for extents that do not fit,
 /// which precede the content.
-fn describe(parts: &[(u64, u64)], header: &mut Header, size: u64) -> Vec<u8> {
+fn write_sparse_map(parts: &[(u64, u64)], header: &mut Header, size: u64) -> Vec<u8> {
     let (true, Some(gnu)) = (parts != [(0, size)], header.as_gnu_mut()) else { return Vec::new() };
     gnu.set_real_size(size);
-    gnu.set_is_extended(parts.len() > FIRST_PARTS);
+    gnu.set_is_extended(parts.len() > HEADER_SPARSE_SLOTS);
     for (place, (begin, length)) in gnu.sparse.iter_mut().zip(parts) {
         place.set_offset(*begin);
         place.set_length(*length);
     }
     header.set_entry_type(EntryType::GNUSparse);
     header.set_size(parts.iter().map(|(_, length)| length).sum());
-    let (mut map, mut rest) = (Vec::new(), parts.iter().skip(FIRST_PARTS).peekable());
+    let (mut map, mut rest) = (Vec::new(), parts.iter().skip(HEADER_SPARSE_SLOTS).peekable());
     while rest.peek().is_some() {
         let mut more = GnuExtSparseHeader::new();
         for (place, (begin, length)) in more.sparse_mut().iter_mut().zip(rest.by_ref()) {

@@ -12,17 +12,17 @@ use std::path::PathBuf;
 use rustix::fs::Timespec;
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
-use crate::ATTRIBUTE;
-use crate::attributes::{Attributes, is_kept};
+use crate::XATTR_PREFIX;
+use crate::attributes::{Attributes, is_preserved};
 
 /// The tar block size.
-const BLOCK: usize = 512;
+const BLOCK_BYTES: usize = 512;
 /// The maximum size of a long name or a PAX header.
-const WORDS: u64 = 1 << 20;
+const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 /// The maximum number of extents in a sparse file.
-const PARTS: usize = 1 << 20;
+const MAX_SPARSE_EXTENTS: usize = 1 << 20;
 /// The size of one read of file content.
-const CHUNK: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Reads a tar archive one entry at a time.
 pub(crate) struct Reader<R> {
@@ -38,7 +38,7 @@ pub(crate) struct Entry {
     pub(crate) path: PathBuf,
     /// The link target.
     pub(crate) link: PathBuf,
-    pub(crate) dress: Dress,
+    pub(crate) dress: FileMetadata,
     /// The offset and length of each data extent.
     parts: Vec<(u64, u64)>,
     /// The size of the file, including holes.
@@ -48,7 +48,7 @@ pub(crate) struct Entry {
 /// The metadata of a file. Without an owner or a time, the file keeps the ones that it gets on
 /// extraction.
 #[derive(Clone)]
-pub(crate) struct Dress {
+pub(crate) struct FileMetadata {
     pub(crate) owner: Option<(u32, u32)>,
     pub(crate) mode: u32,
     pub(crate) time: Option<Timespec>,
@@ -57,20 +57,20 @@ pub(crate) struct Dress {
 
 /// Values from extension headers, which precede an entry whose header cannot hold them.
 #[derive(Default)]
-struct Before {
+struct HeaderExtensions {
     path: Option<Vec<u8>>,
     link: Option<Vec<u8>>,
     /// PAX records as key-value pairs.
     facts: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-fn broken(what: &str) -> io::Error {
+fn invalid_archive(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("invalid tar archive: {what}"))
 }
 
 impl<R: Read> Reader<R> {
     pub(crate) fn new(tar: R) -> Self {
-        Self { tar, rest: 0, chunk: vec![0; CHUNK] }
+        Self { tar, rest: 0, chunk: vec![0; CHUNK_BYTES] }
     }
 
     /// Returns the first entry. An empty archive is an error.
@@ -79,23 +79,23 @@ impl<R: Read> Reader<R> {
     }
 
     /// Reads one header and returns whether it is valid.
-    pub(crate) fn is_begun(&mut self) -> bool {
+    pub(crate) fn has_valid_header(&mut self) -> bool {
         self.header().is_ok_and(|header| header.is_some())
     }
 
     /// Returns the next entry, or `None` at the end. Unread content of the previous entry is
     /// skipped.
     pub(crate) fn next(&mut self) -> io::Result<Option<Entry>> {
-        let mut before = Before::default();
+        let mut before = HeaderExtensions::default();
         loop {
             self.skip()?;
             let Some(header) = self.header()? else { return Ok(None) };
-            let size = header.entry_size().map_err(|_| broken("invalid entry size"))?;
+            let size = header.entry_size().map_err(|_| invalid_archive("invalid entry size"))?;
             match header.entry_type() {
-                EntryType::GNULongName => before.path = Some(self.words(size)?),
-                EntryType::GNULongLink => before.link = Some(self.words(size)?),
-                EntryType::XHeader => before.facts = facts(&self.words(size)?)?,
-                EntryType::XGlobalHeader => drop(self.words(size)?),
+                EntryType::GNULongName => before.path = Some(self.read_extension(size)?),
+                EntryType::GNULongLink => before.link = Some(self.read_extension(size)?),
+                EntryType::XHeader => before.facts = parse_pax_records(&self.read_extension(size)?)?,
+                EntryType::XGlobalHeader => drop(self.read_extension(size)?),
                 kind => return self.entry(kind, &header, size, before).map(Some),
             }
         }
@@ -111,7 +111,7 @@ impl<R: Read> Reader<R> {
         let mut end = 0;
         for (mut begin, mut left) in entry.parts.iter().copied() {
             while left > 0 {
-                let wanted = CHUNK.min(usize::try_from(left).unwrap_or(CHUNK));
+                let wanted = CHUNK_BYTES.min(usize::try_from(left).unwrap_or(CHUNK_BYTES));
                 self.tar.read_exact(&mut self.chunk[..wanted])?;
                 self.rest -= wanted as u64;
                 file.write_all_at(&self.chunk[..wanted], begin)?;
@@ -122,30 +122,32 @@ impl<R: Read> Reader<R> {
         if end < entry.size { file.set_len(entry.size) } else { Ok(()) }
     }
 
-    fn entry(&mut self, kind: EntryType, header: &Header, size: u64, before: Before) -> io::Result<Entry> {
+    fn entry(&mut self, kind: EntryType, header: &Header, size: u64, before: HeaderExtensions) -> io::Result<Entry> {
         let fact = |key: &str| before.facts.iter().rfind(|(known, _)| known == key.as_bytes()).map(|(_, value)| value.as_slice());
         if before.facts.iter().any(|(key, _)| key.starts_with(b"GNU.sparse.")) {
-            return Err(broken("POSIX sparse files are not supported; create the archive with `tar --format=gnu`"));
+            return Err(invalid_archive("POSIX sparse files are not supported; create the archive with `tar --format=gnu`"));
         }
         let number = |key: &str| fact(key).and_then(|value| std::str::from_utf8(value).ok()?.parse::<u64>().ok());
         let stored = number("size").unwrap_or(size);
         let has_content = matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse);
         let stored = if has_content { stored } else { 0 };
-        let (parts, real) = if kind == EntryType::GNUSparse { self.parts(header, stored)? } else { (vec![(0, stored)], stored) };
-        self.rest = stored.checked_next_multiple_of(BLOCK as u64).ok_or_else(|| broken("entry size is too large"))?;
+        let (parts, real) = if kind == EntryType::GNUSparse { self.read_sparse_map(header, stored)? } else { (vec![(0, stored)], stored) };
+        self.rest = stored.checked_next_multiple_of(BLOCK_BYTES as u64).ok_or_else(|| invalid_archive("entry size is too large"))?;
         let owner = |key: &str, known: io::Result<u64>| {
             let id = number(key).or(known.ok()).and_then(|id| u32::try_from(id).ok());
             // `chown` interprets `u32::MAX` as "do not change".
-            id.filter(|id| *id != u32::MAX).ok_or_else(|| broken("invalid user or group ID"))
+            id.filter(|id| *id != u32::MAX).ok_or_else(|| invalid_archive("invalid user or group ID"))
         };
         let attributes = before.facts.iter().filter_map(|(key, value)| {
-            let name = key.strip_prefix(ATTRIBUTE.as_bytes()).filter(|name| is_kept(name))?;
+            let name = key.strip_prefix(XATTR_PREFIX.as_bytes()).filter(|name| is_preserved(name))?;
             Some((OsString::from_vec(name.to_vec()), value.clone()))
         });
-        let dress = Dress {
+        let dress = FileMetadata {
             owner: Some((owner("uid", header.uid())?, owner("gid", header.gid())?)),
-            mode: header.mode().map_err(|_| broken("invalid file mode"))? & 0o7777,
-            time: fact("mtime").and_then(time).or(Some(Timespec { tv_sec: header.mtime().unwrap_or_default().cast_signed(), tv_nsec: 0 })),
+            mode: header.mode().map_err(|_| invalid_archive("invalid file mode"))? & 0o7777,
+            time: fact("mtime")
+                .and_then(parse_pax_time)
+                .or(Some(Timespec { tv_sec: header.mtime().unwrap_or_default().cast_signed(), tv_nsec: 0 })),
             attributes: attributes.collect(),
         };
         let name = |fact: Option<&[u8]>, long: &Option<Vec<u8>>, short: &[u8]| {
@@ -159,24 +161,24 @@ impl<R: Read> Reader<R> {
     }
 
     /// Returns the extents of a sparse file and its total size.
-    fn parts(&mut self, header: &Header, stored: u64) -> io::Result<(Vec<(u64, u64)>, u64)> {
-        let gnu = header.as_gnu().ok_or_else(|| broken("a sparse file has no map"))?;
+    fn read_sparse_map(&mut self, header: &Header, stored: u64) -> io::Result<(Vec<(u64, u64)>, u64)> {
+        let gnu = header.as_gnu().ok_or_else(|| invalid_archive("a sparse file has no map"))?;
         let (size, mut parts) = (gnu.real_size()?, Vec::new());
-        take_parts(&gnu.sparse, &mut parts)?;
+        append_extents(&gnu.sparse, &mut parts)?;
         let mut goes_on = gnu.is_extended();
         while goes_on {
             let mut more = GnuExtSparseHeader::new();
             self.tar.read_exact(more.as_mut_bytes())?;
-            take_parts(more.sparse(), &mut parts)?;
+            append_extents(more.sparse(), &mut parts)?;
             goes_on = more.is_extended();
         }
         let mut end = 0;
         for (begin, length) in &parts {
             let next = begin.checked_add(*length).filter(|next| *begin >= end && *next <= size);
-            end = next.ok_or_else(|| broken("the extents of a sparse file overlap or exceed its size"))?;
+            end = next.ok_or_else(|| invalid_archive("the extents of a sparse file overlap or exceed its size"))?;
         }
         let is_whole = parts.iter().map(|(_, length)| length).sum::<u64>() == stored;
-        if is_whole { Ok((parts, size)) } else { Err(broken("the size of a sparse file does not match its extents")) }
+        if is_whole { Ok((parts, size)) } else { Err(invalid_archive("the size of a sparse file does not match its extents")) }
     }
 
     fn skip(&mut self) -> io::Result<()> {
@@ -190,9 +192,9 @@ impl<R: Read> Reader<R> {
     fn header(&mut self) -> io::Result<Option<Header>> {
         let mut header = Header::new_old();
         let mut filled = 0;
-        while filled < BLOCK {
+        while filled < BLOCK_BYTES {
             match self.tar.read(&mut header.as_mut_bytes()[filled..])? {
-                0 => return Err(broken("unexpected end of file")),
+                0 => return Err(invalid_archive("unexpected end of file")),
                 count => filled += count,
             }
         }
@@ -202,16 +204,16 @@ impl<R: Read> Reader<R> {
         }
         // The checksum is computed with its own field filled with spaces.
         let sum: u32 = bytes.iter().enumerate().map(|(at, byte)| if (148..156).contains(&at) { 32 } else { u32::from(*byte) }).sum();
-        if header.cksum().is_ok_and(|told| told == sum) { Ok(Some(header)) } else { Err(broken("header checksum mismatch")) }
+        if header.cksum().is_ok_and(|told| told == sum) { Ok(Some(header)) } else { Err(invalid_archive("header checksum mismatch")) }
     }
 
     /// Reads the body of an extension header, without a trailing NUL.
-    fn words(&mut self, size: u64) -> io::Result<Vec<u8>> {
-        if size > WORDS {
-            return Err(broken("a file name or extended header is too long"));
+    fn read_extension(&mut self, size: u64) -> io::Result<Vec<u8>> {
+        if size > MAX_EXTENSION_BYTES {
+            return Err(invalid_archive("a file name or extended header is too long"));
         }
         let mut words = Vec::new();
-        self.rest = size.next_multiple_of(BLOCK as u64);
+        self.rest = size.next_multiple_of(BLOCK_BYTES as u64);
         self.rest -= self.tar.by_ref().take(size).read_to_end(&mut words)? as u64;
         if words.last() == Some(&0) {
             words.pop();
@@ -220,15 +222,15 @@ impl<R: Read> Reader<R> {
     }
 }
 
-fn take_parts(places: &[GnuSparseHeader], parts: &mut Vec<(u64, u64)>) -> io::Result<()> {
+fn append_extents(places: &[GnuSparseHeader], parts: &mut Vec<(u64, u64)>) -> io::Result<()> {
     for place in places.iter().filter(|place| !place.is_empty()) {
         parts.push((place.offset()?, place.length()?));
     }
-    if parts.len() > PARTS { Err(broken("a sparse file has too many extents")) } else { Ok(()) }
+    if parts.len() > MAX_SPARSE_EXTENTS { Err(invalid_archive("a sparse file has too many extents")) } else { Ok(()) }
 }
 
 /// Parses PAX records of the form `LENGTH KEY=VALUE\n`. Values may contain newlines.
-fn facts(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+fn parse_pax_records(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut facts = Vec::new();
     while !words.is_empty() {
         let fact = || {
@@ -238,7 +240,7 @@ fn facts(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
             let equals = fact.iter().position(|byte| *byte == b'=')?;
             Some(((fact[..equals].to_vec(), fact[equals + 1..].to_vec()), rest))
         };
-        let (fact, rest) = fact().ok_or_else(|| broken("malformed PAX header"))?;
+        let (fact, rest) = fact().ok_or_else(|| invalid_archive("malformed PAX header"))?;
         facts.push(fact);
         words = rest;
     }
@@ -246,7 +248,7 @@ fn facts(mut words: &[u8]) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
 }
 
 /// Parses a PAX timestamp of the form `SECONDS.FRACTION`.
-fn time(text: &[u8]) -> Option<Timespec> {
+fn parse_pax_time(text: &[u8]) -> Option<Timespec> {
     let text = std::str::from_utf8(text).ok()?;
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits: String = fraction.chars().chain("000000000".chars()).take(9).collect();

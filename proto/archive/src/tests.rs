@@ -12,17 +12,17 @@ use tar::{Builder, EntryType, Header};
 use super::*;
 
 /// Describes a tree as one line per path, with its metadata and content.
-fn seen(root: &Path) -> Vec<String> {
-    look(root, true)
+fn snapshot(root: &Path) -> Vec<String> {
+    snapshot_with(root, true)
 }
 
-fn look(root: &Path, at_times_of_folders: bool) -> Vec<String> {
+fn snapshot_with(root: &Path, at_times_of_folders: bool) -> Vec<String> {
     let (mut found, mut folders) = (Vec::new(), vec![root.to_owned()]);
     while let Some(path) = folders.pop() {
         let what = fs::symlink_metadata(&path).unwrap();
         let content = match what.file_type() {
             kind if kind.is_symlink() => fs::read_link(&path).unwrap().display().to_string(),
-            kind if kind.is_file() => format!("{:?}", Vec::from(blake(&fs::read(&path).unwrap()))),
+            kind if kind.is_file() => format!("{:?}", Vec::from(content_hash(&fs::read(&path).unwrap()))),
             _ => String::new(),
         };
         let attributes = if what.is_file() || what.is_dir() { attributes::read(File::open(&path).unwrap()).unwrap() } else { Vec::new() };
@@ -45,7 +45,7 @@ fn look(root: &Path, at_times_of_folders: bool) -> Vec<String> {
 }
 
 /// A hash that is good enough to compare file contents.
-fn blake(bytes: &[u8]) -> [u8; 8] {
+fn content_hash(bytes: &[u8]) -> [u8; 8] {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)).to_le_bytes()
 }
 
@@ -54,7 +54,7 @@ fn is_root() -> bool {
 }
 
 /// Fills a directory with one file of each kind.
-fn furnish(root: &Path) {
+fn populate(root: &Path) {
     fs::write(root.join("plain"), "hello").unwrap();
     fs::hard_link(root.join("plain"), root.join("second name")).unwrap();
     fs::write(root.join(".wh.no mark here"), "").unwrap();
@@ -83,17 +83,17 @@ fn furnish(root: &Path) {
 }
 
 #[test]
-fn a_folder_comes_back_with_all_that_it_had() {
+fn round_trip_preserves_all_metadata() {
     let dir = tempfile::tempdir().unwrap();
     let [from, to] = ["from", "to"].map(|name| dir.path().join(name));
     fs::create_dir(&from).unwrap();
     fs::create_dir(&to).unwrap();
-    furnish(&from);
+    populate(&from);
     let mut tar = Vec::new();
     pack_volume(&from, &mut tar).unwrap();
     assert!(tar.len() < 1 << 20, "holes must not be stored: {}", tar.len());
     unpack_volume(tar.as_slice(), &to).unwrap();
-    assert_eq!(seen(&to), seen(&from));
+    assert_eq!(snapshot(&to), snapshot(&from));
     let blocks = |root: &Path| fs::metadata(root.join("with holes")).unwrap().blocks();
     assert!(blocks(&to) <= blocks(&from) + 64, "{} of {}", blocks(&to), blocks(&from));
 }
@@ -103,7 +103,7 @@ fn gnu_tar_reads_what_we_write_and_we_what_it_writes() {
     let dir = tempfile::tempdir().unwrap();
     let [from, theirs, ours] = ["from", "theirs", "ours"].map(|name| dir.path().join(name));
     [&from, &theirs, &ours].iter().for_each(|path| fs::create_dir(path).unwrap());
-    furnish(&from);
+    populate(&from);
     let tar = |arguments: &[&str]| {
         let status = Command::new("tar").args(arguments).current_dir(dir.path()).stderr(Stdio::null()).status().unwrap();
         assert!(status.success(), "tar {arguments:?}");
@@ -111,10 +111,10 @@ fn gnu_tar_reads_what_we_write_and_we_what_it_writes() {
     pack_volume(&from, File::create(dir.path().join("ours.tar")).unwrap()).unwrap();
     tar(&["--xattrs", "--xattrs-include=*", "-xpf", "ours.tar", "-C", "theirs"]);
     // GNU tar does not restore the times of all directories.
-    assert_eq!(look(&theirs, false), look(&from, false));
+    assert_eq!(snapshot_with(&theirs, false), snapshot_with(&from, false));
     tar(&["--xattrs", "--format=posix", "-cf", "theirs.tar", "-C", "from", "."]);
     unpack_volume(File::open(dir.path().join("theirs.tar")).unwrap(), &ours).unwrap();
-    assert_eq!(seen(&ours), seen(&from));
+    assert_eq!(snapshot(&ours), snapshot(&from));
 }
 
 fn header(kind: EntryType, size: u64) -> Header {

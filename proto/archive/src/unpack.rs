@@ -16,8 +16,8 @@ use rustix::fs::{
 use rustix::io::Errno;
 use tar::EntryType;
 
-use crate::reader::{Dress, Entry, Reader};
-use crate::{at, attributes, system};
+use crate::reader::{Entry, FileMetadata, Reader};
+use crate::{attributes, error_at, system};
 
 /// Extracts volume data or a build context into a directory that is not in use yet. Existing files
 /// are replaced.
@@ -27,13 +27,13 @@ use crate::{at, attributes, system};
 pub fn unpack_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let first = tar.first()?;
-    Unpacker::new(folder, true, |_| ())?.all(first, tar)
+    Unpacker::new(folder, true, |_| ())?.unpack_all(first, tar)
 }
 
 /// Returns whether the input starts with a valid tar header.
 #[must_use]
 pub fn is_archive(what: impl Read) -> bool {
-    Reader::new(what).is_begun()
+    Reader::new(what).has_valid_header()
 }
 
 /// Extracts an archive into an existing directory, resolving symlinks with that directory as the
@@ -48,25 +48,25 @@ pub fn unpack_into(tar: impl Read, folder: &Path, owner: Option<(u32, u32)>, mut
     let mut next = Some(tar.first()?);
     while let Some(mut entry) = next {
         // Holes count toward the limit: they use no disk space, but still take time to read.
-        room = room.checked_sub(entry.size).ok_or_else(|| refused("the files in the archive are larger than the size limit"))?;
+        room = room.checked_sub(entry.size).ok_or_else(|| invalid_data("the files in the archive are larger than the size limit"))?;
         entry.dress.owner = owner.or(entry.dress.owner);
-        unpacker.add(&entry, &mut tar).map_err(|error| at(&entry.path, error))?;
+        unpacker.add(&entry, &mut tar).map_err(|error| error_at(&entry.path, error))?;
         next = tar.next()?;
     }
     tar.finish()?;
-    unpacker.leave(|_| true)
+    unpacker.finish_directories(|_| true)
 }
 
 /// Populates a new volume with files that a user uploaded.
-pub fn fill(tar: impl Read, folder: &Path) -> io::Result<()> {
+pub fn populate_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let first = tar.first()?;
-    Unpacker::new(folder, true, without_rights)?.all(first, tar)
+    Unpacker::new(folder, true, strip_privileges)?.unpack_all(first, tar)
 }
 
 /// Removes the setuid and setgid bits and all but user attributes. Also drops a zero mtime, which
 /// reproducible archives use in place of a time.
-pub(crate) fn without_rights(dress: &mut Dress) {
+pub(crate) fn strip_privileges(dress: &mut FileMetadata) {
     dress.mode &= 0o1777;
     dress.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
     dress.time = dress.time.filter(|time| time.tv_sec != 0);
@@ -79,103 +79,103 @@ pub(crate) struct Unpacker {
     /// Whether the archive's metadata is applied to the destination directory itself.
     is_new: bool,
     /// Removes the metadata that must not be applied.
-    limit: fn(&mut Dress),
+    limit: fn(&mut FileMetadata),
     /// The most recently opened directory, cached because its files are consecutive in an archive.
     last: Option<(PathBuf, Rc<OwnedFd>)>,
     /// The parent directories of the current entry. Their metadata is applied only after their last
     /// entry, because adding files changes the mtime, the mode may deny writing, and new files
     /// would inherit the default ACL.
-    folders: Vec<(PathBuf, Dress)>,
+    folders: Vec<(PathBuf, FileMetadata)>,
 }
 
-fn refused(why: &str) -> io::Error {
+fn invalid_data(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.to_owned())
 }
 
 impl Unpacker {
-    pub(crate) fn new(folder: &Path, is_new: bool, limit: fn(&mut Dress)) -> io::Result<Self> {
+    pub(crate) fn new(folder: &Path, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root = rustix::fs::open(folder, flags, Mode::empty()).map_err(|error| at(folder, error))?.into();
+        let root = rustix::fs::open(folder, flags, Mode::empty()).map_err(|error| error_at(folder, error))?.into();
         // No path can escape `/`, and absolute symlinks are legitimate there.
         let is_chroot = folder == Path::new("/");
         Ok(Self { root, is_chroot, is_new, limit, last: None, folders: Vec::new() })
     }
 
     /// Extracts the whole archive.
-    pub(crate) fn all(mut self, first: Entry, mut tar: Reader<impl Read>) -> io::Result<()> {
+    pub(crate) fn unpack_all(mut self, first: Entry, mut tar: Reader<impl Read>) -> io::Result<()> {
         let mut next = Some(first);
         while let Some(entry) = next {
-            self.add(&entry, &mut tar).map_err(|error| at(&entry.path, error))?;
+            self.add(&entry, &mut tar).map_err(|error| error_at(&entry.path, error))?;
             next = tar.next()?;
         }
         tar.finish()?;
-        self.leave(|_| true)
+        self.finish_directories(|_| true)
     }
 
     pub(crate) fn add(&mut self, entry: &Entry, tar: &mut Reader<impl Read>) -> io::Result<()> {
-        let path = inside(&entry.path)?;
-        self.leave(|folder| !path.starts_with(folder))?;
+        let path = sanitize_path(&entry.path)?;
+        self.finish_directories(|folder| !path.starts_with(folder))?;
         let mut dress = entry.dress.clone();
         (self.limit)(&mut dress);
         if entry.kind == EntryType::Directory {
-            self.folder(&path)?;
+            self.ensure_directory(&path)?;
             if self.is_new || !path.as_os_str().is_empty() {
                 self.folders.push((path, dress));
             }
             return Ok(());
         }
-        let name = path.file_name().ok_or_else(|| refused("the archive has a file in place of the destination directory"))?;
-        let folder = &*self.folder(path.parent().unwrap_or(Path::new("")))?;
+        let name = path.file_name().ok_or_else(|| invalid_data("the archive has a file in place of the destination directory"))?;
+        let folder = &*self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
         let read_write = Mode::RUSR | Mode::WUSR;
         match entry.kind {
             // Device nodes would give access to the host.
             EntryType::Char | EntryType::Block => Ok(()),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let file = File::from(make(folder, name, || openat(folder, name, flags, read_write))?);
+                let file = File::from(create_replacing(folder, name, || openat(folder, name, flags, read_write))?);
                 tar.content(entry, &file)?;
-                wear(&file, &dress)
+                apply_metadata(&file, &dress)
             }
             EntryType::Symlink => {
-                make(folder, name, || symlinkat(&entry.link, folder, name))?;
+                create_replacing(folder, name, || symlinkat(&entry.link, folder, name))?;
                 if let Some((uid, gid)) = dress.owner {
                     chownat(folder, name, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
                 }
                 times(&dress).map_or(Ok(()), |times| Ok(utimensat(folder, name, &times, AtFlags::SYMLINK_NOFOLLOW)?))
             }
             EntryType::Fifo => {
-                make(folder, name, || system::create_fifo(folder, name, read_write))?;
+                create_replacing(folder, name, || system::create_fifo(folder, name, read_write))?;
                 let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                wear(openat(folder, name, flags, Mode::empty())?, &dress)
+                apply_metadata(openat(folder, name, flags, Mode::empty())?, &dress)
             }
             // A hard link to an earlier file in the archive.
             EntryType::Link => {
-                let first = inside(&entry.link)?;
-                let there = self.folder(first.parent().unwrap_or(Path::new("")))?;
-                make(folder, name, || linkat(&*there, first.file_name().unwrap_or_default(), folder, name, AtFlags::empty()))
+                let first = sanitize_path(&entry.link)?;
+                let there = self.ensure_directory(first.parent().unwrap_or(Path::new("")))?;
+                create_replacing(folder, name, || linkat(&*there, first.file_name().unwrap_or_default(), folder, name, AtFlags::empty()))
             }
-            other => Err(refused(&format!("unknown entry type {:?}", char::from(other.as_byte())))),
+            other => Err(invalid_data(&format!("unknown entry type {:?}", char::from(other.as_byte())))),
         }
     }
 
     /// Opens a directory, creating it with mode 0755 if it does not exist.
-    fn folder(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
+    fn ensure_directory(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
         if let Some((known, folder)) = &self.last
             && known == path
         {
             return Ok(Rc::clone(folder));
         }
-        let opened = match self.below(path) {
+        let opened = match self.open_directory(path) {
             Err(Errno::NOENT) => {
-                let above = self.folder(path.parent().unwrap_or(Path::new("")))?;
+                let above = self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
                 mkdirat(&*above, path.file_name().unwrap_or_default(), Mode::from_raw_mode(0o755))?;
-                self.below(path)
+                self.open_directory(path)
             }
             opened => opened,
         };
         let folder = Rc::new(opened.map_err(|error| match error {
-            Errno::XDEV => refused("the path contains a symlink that points outside the destination directory"),
-            Errno::NOTDIR => refused("a path component is not a directory"),
+            Errno::XDEV => invalid_data("the path contains a symlink that points outside the destination directory"),
+            Errno::NOTDIR => invalid_data("a path component is not a directory"),
             _ => error.into(),
         })?);
         self.last = Some((path.to_owned(), Rc::clone(&folder)));
@@ -183,14 +183,14 @@ impl Unpacker {
     }
 
     /// Opens an existing directory. Symlinks are followed, but cannot escape the root.
-    fn below(&self, path: &Path) -> rustix::io::Result<OwnedFd> {
+    fn open_directory(&self, path: &Path) -> rustix::io::Result<OwnedFd> {
         system::open_below(&self.root, path, self.is_chroot)
     }
 
     /// Applies the metadata of pending directories, innermost first, while `is_over` returns true.
-    fn leave(&mut self, is_over: impl Fn(&Path) -> bool) -> io::Result<()> {
+    fn finish_directories(&mut self, is_over: impl Fn(&Path) -> bool) -> io::Result<()> {
         while let Some((path, dress)) = self.folders.pop_if(|(path, _)| is_over(path)) {
-            wear(&*self.folder(&path)?, &dress).map_err(|error| at(&path, error))?;
+            apply_metadata(&*self.ensure_directory(&path)?, &dress).map_err(|error| error_at(&path, error))?;
         }
         Ok(())
     }
@@ -198,10 +198,10 @@ impl Unpacker {
 
 /// Runs an exclusive create. As in other tar tools, an existing file is replaced, but a directory
 /// is not.
-fn make<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
+fn create_replacing<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
     match make() {
         Err(Errno::EXIST) => match unlinkat(folder, name, AtFlags::empty()) {
-            Err(Errno::ISDIR) => Err(refused("a directory with that name already exists")),
+            Err(Errno::ISDIR) => Err(invalid_data("a directory with that name already exists")),
             Err(error) if error != Errno::NOENT => Err(error.into()),
             _ => Ok(make()?),
         },
@@ -211,7 +211,7 @@ fn make<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result
 
 /// Applies metadata to an open file. The owner is set first, because `chown` clears setuid bits and
 /// capabilities.
-fn wear(file: impl AsFd, dress: &Dress) -> io::Result<()> {
+fn apply_metadata(file: impl AsFd, dress: &FileMetadata) -> io::Result<()> {
     if let Some((uid, gid)) = dress.owner {
         fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
     }
@@ -220,19 +220,19 @@ fn wear(file: impl AsFd, dress: &Dress) -> io::Result<()> {
     times(dress).map_or(Ok(()), |times| Ok(futimens(&file, &times)?))
 }
 
-fn times(dress: &Dress) -> Option<Timestamps> {
+fn times(dress: &FileMetadata) -> Option<Timestamps> {
     dress.time.map(|time| Timestamps { last_access: time, last_modification: time })
 }
 
 /// Converts an entry's path to a relative one. A leading `/` is stripped, as in other tar tools,
 /// and `..` is rejected.
-fn inside(path: &Path) -> io::Result<PathBuf> {
+fn sanitize_path(path: &Path) -> io::Result<PathBuf> {
     let mut inside = PathBuf::new();
     for part in path.components() {
         match part {
             Component::Normal(name) => inside.push(name),
             Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
-            Component::ParentDir => return Err(refused("the path points outside the destination directory")),
+            Component::ParentDir => return Err(invalid_data("the path points outside the destination directory")),
         }
     }
     Ok(inside)

@@ -14,24 +14,24 @@ use cluster_api::pb::errand::What;
 use cluster_api::pb::images_client::ImagesClient;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_api::pb::lock_client::LockClient;
-use cluster_api::place::OLD;
+use cluster_api::rpc_routing::STALE_HEADER;
 use cluster_api::status::code;
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_types::{IdStream, RequestId, TaskId, TaskState};
 use tokio::io::duplex;
 use tonic::{Response, Status};
 
-use crate::call::{CHUNK, Call};
-use crate::connect::{Connection, Host, Target, connect, over};
+use crate::connect::{Connection, Host, Target, connect, connect_over_stream};
 use crate::failure::{Exit, Failure};
 use crate::model::{ServiceView, TaskView};
-use crate::noun::Noun;
+use crate::relay_stream::{MAX_CHUNK_BYTES, RelayStream};
+use crate::resource::Resource;
 use crate::suggest;
 
 /// The timeout of one request. Operations that wait for the cluster have their own deadline.
-const ANSWER: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The delay before a broken stream is reopened.
-const PAUSE: Duration = Duration::from_millis(300);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(300);
 
 /// An open connection to a cluster.
 #[derive(Debug, Clone)]
@@ -56,7 +56,7 @@ impl Client {
 
     /// Describes the target, for display before a destructive action. Returns `None` for the local
     /// daemon.
-    pub fn place(&self) -> Option<String> {
+    pub fn target_description(&self) -> Option<String> {
         match &self.name {
             Some(name) => Some(format!("{name} ({})", self.host)),
             None => Some(self.host.to_string()).filter(|_| self.host != Host::default()),
@@ -64,14 +64,14 @@ impl Client {
     }
 
     /// Returns a client that accepts stale responses, for read-only commands.
-    pub fn showing(&self) -> Self {
+    pub fn allow_stale(&self) -> Self {
         Self { shows: true, ..self.clone() }
     }
 
     /// Returns a client for supplementary output: a stale response causes a warning but does not
     /// affect the exit code.
-    pub fn beside(&self) -> Self {
-        Self { old: Arc::default(), ..self.showing() }
+    pub fn for_supplementary_reads(&self) -> Self {
+        Self { old: Arc::default(), ..self.allow_stale() }
     }
 
     /// Returns the exit code for a command that succeeded, which is nonzero if it showed stale
@@ -82,19 +82,19 @@ impl Client {
 
     /// Awaits the response to a read-only request.
     pub async fn read<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
-        let response = in_time(call).await?;
-        if response.metadata().contains_key(OLD) {
-            self.take_old()?;
+        let response = with_request_timeout(call).await?;
+        if response.metadata().contains_key(STALE_HEADER) {
+            self.accept_stale()?;
         }
         Ok(response.into_inner())
     }
 
     /// Reopens a broken stream. With `follows`, warns once and retries while the cluster is
     /// unavailable; otherwise returns the first error.
-    pub async fn again<T, F: Future<Output = Result<T, Failure>>>(&self, follows: bool, open: impl Fn() -> F) -> Result<T, Failure> {
+    pub async fn reconnect<T, F: Future<Output = Result<T, Failure>>>(&self, follows: bool, open: impl Fn() -> F) -> Result<T, Failure> {
         let mut told = false;
         loop {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RECONNECT_INTERVAL).await;
             match open().await {
                 Err(failure) if failure.exit == Exit::Unavailable && follows => {
                     if !std::mem::replace(&mut told, true) {
@@ -106,7 +106,7 @@ impl Client {
         }
     }
 
-    fn take_old(&self) -> Result<(), Failure> {
+    fn accept_stale(&self) -> Result<(), Failure> {
         if !self.shows {
             return Err(Failure::from(ApiError::no_leader("the cluster currently has no leader")));
         }
@@ -128,7 +128,7 @@ impl Client {
 
     /// Returns a client for the daemon at the other end of the connection.
     pub fn local(&self) -> Result<LocalClient<Connection>, Failure> {
-        self.of_host().map(LocalClient::new)
+        self.daemon_connection().map(LocalClient::new)
     }
 
     /// Connects to a node's daemon through the managers. Requires the operator role.
@@ -136,18 +136,18 @@ impl Client {
     /// # Errors
     /// Fails if the node does not exist or is unreachable.
     pub async fn daemon_of(&self, node: &str) -> Result<LocalClient<Connection>, Failure> {
-        let call = Call::open(self, node, What::Talk(pb::Talk {})).await?;
-        let (ours, theirs) = duplex(CHUNK);
-        tokio::spawn(call.join(theirs));
-        Ok(LocalClient::new(over(ours).await?))
+        let call = RelayStream::open(self, node, What::Talk(pb::Talk {})).await?;
+        let (ours, theirs) = duplex(MAX_CHUNK_BYTES);
+        tokio::spawn(call.proxy(theirs));
+        Ok(LocalClient::new(connect_over_stream(ours).await?))
     }
 
     /// Returns a client for the API that the daemon serves while it is locked.
     pub fn lock(&self) -> Result<LockClient<Connection>, Failure> {
-        self.of_host().map(LockClient::new)
+        self.daemon_connection().map(LockClient::new)
     }
 
-    fn of_host(&self) -> Result<Connection, Failure> {
+    fn daemon_connection(&self) -> Result<Connection, Failure> {
         match &self.host {
             Host::Socket(_) | Host::Ssh(_) => Ok(self.connection.clone()),
             Host::Manager(address) => {
@@ -159,9 +159,9 @@ impl Client {
 
     /// If `failure` occurred because this host is a worker, rewrites it to explain where to run the
     /// command.
-    pub async fn elsewhere(&self, failure: Failure) -> Failure {
+    pub async fn add_worker_hint(&self, failure: Failure) -> Failure {
         let Some(mut local) = self.local().ok().filter(|_| failure.code.as_deref() == Some(code::NO_CLUSTER)) else { return failure };
-        match answer(local.status(pb::StatusRequest {})).await {
+        match call_with_timeout(local.status(pb::StatusRequest {})).await {
             Ok(host) if !host.node_id.is_empty() => {
                 let managers = host.manager_addresses.join(", ");
                 let what = "this host is a worker: only managers accept cluster commands";
@@ -179,34 +179,34 @@ impl Client {
     }
 
     /// Lists all resources of one kind.
-    pub async fn all<N: Noun>(&self) -> Result<Vec<N>, Failure> {
+    pub async fn all<N: Resource>(&self) -> Result<Vec<N>, Failure> {
         self.list("").await
     }
 
     /// Returns the one resource that `reference` matches.
-    pub async fn one<N: Noun>(&self, reference: &str) -> Result<N, Failure> {
-        match self.list(reference).await.and_then(|found| only(N::NOUN, reference, found)) {
+    pub async fn one<N: Resource>(&self, reference: &str) -> Result<N, Failure> {
+        match self.list(reference).await.and_then(|found| exactly_one(N::NOUN, reference, found)) {
             Err(failure) => Err(self.suggest::<N>(reference, failure).await),
             found => found,
         }
     }
 
-    async fn list<N: Noun>(&self, reference: &str) -> Result<Vec<N>, Failure> {
-        pages(|page_token| N::page(self, reference.to_owned(), page_token)).await
+    async fn list<N: Resource>(&self, reference: &str) -> Result<Vec<N>, Failure> {
+        collect_pages(|page_token| N::page(self, reference.to_owned(), page_token)).await
     }
 
     /// Adds similar names as suggestions to a not-found error.
-    pub async fn suggest<N: Noun>(&self, reference: &str, failure: Failure) -> Failure {
+    pub async fn suggest<N: Resource>(&self, reference: &str, failure: Failure) -> Failure {
         if failure.exit != Exit::NotFound {
             return failure;
         }
         let names = self.all().await.unwrap_or_default().iter().map(|one: &N| one.name().to_owned()).collect();
-        suggest::name(failure, reference, names, N::FIX)
+        suggest::with_suggestions(failure, reference, names, N::FIX)
     }
 
     /// Lists the tasks that match `request`, following pagination.
     pub async fn tasks(&self, request: pb::ListTasksRequest) -> Result<Vec<TaskView>, Failure> {
-        pages(|page_token| {
+        collect_pages(|page_token| {
             let request = pb::ListTasksRequest { page_token, ..request.clone() };
             async move {
                 let page = self.read(self.control().list_tasks(request)).await?;
@@ -223,21 +223,21 @@ impl Client {
 
     /// Returns the IDs of a service's tasks that have already ended, so that they are not counted
     /// as failures of the next change.
-    pub async fn ended(&self, service: &ServiceView) -> Result<std::collections::BTreeSet<TaskId>, Failure> {
+    pub async fn ended_task_ids(&self, service: &ServiceView) -> Result<std::collections::BTreeSet<TaskId>, Failure> {
         let ended = |view: &TaskView| view.task.status.state > TaskState::Running;
         Ok(self.tasks_of(service).await?.iter().filter(|view| ended(view)).map(|view| view.task.id).collect())
     }
 
     /// Returns the ID of the local node, which lists mark, or an empty string if it is unknown.
-    pub async fn own_node(&self) -> String {
+    pub async fn local_node_id(&self) -> String {
         let Ok(mut local) = self.local() else { return String::new() };
-        answer(local.status(pb::StatusRequest {})).await.map(|status| status.node_id).unwrap_or_default()
+        call_with_timeout(local.status(pb::StatusRequest {})).await.map(|status| status.node_id).unwrap_or_default()
     }
 }
 
 /// Collects all pages of a list. `page` fetches the page for a token and returns it with the next
 /// token.
-async fn pages<M, V, F>(page: impl Fn(String) -> F) -> Result<Vec<V>, Failure>
+async fn collect_pages<M, V, F>(page: impl Fn(String) -> F) -> Result<Vec<V>, Failure>
 where
     V: TryFrom<M, Error = FieldError>,
     F: Future<Output = Result<(Vec<M>, String), Failure>>,
@@ -257,12 +257,12 @@ where
 }
 
 /// Converts the service in a response.
-pub fn answered(service: Option<pb::Service>) -> Result<ServiceView, Failure> {
+pub fn service_from_response(service: Option<pb::Service>) -> Result<ServiceView, Failure> {
     Ok(service.ok_or_else(|| FieldError::new("service", "is missing"))?.try_into()?)
 }
 
 /// Returns the only match, or a not-found or ambiguous-reference error.
-fn only<T>(noun: &str, reference: &str, mut found: Vec<T>) -> Result<T, Failure> {
+fn exactly_one<T>(noun: &str, reference: &str, mut found: Vec<T>) -> Result<T, Failure> {
     match (found.len(), found.pop()) {
         (1, Some(found)) => Ok(found),
         (0, _) | (_, None) => Err(ApiError::not_found(noun, reference).into()),
@@ -272,21 +272,21 @@ fn only<T>(noun: &str, reference: &str, mut found: Vec<T>) -> Result<T, Failure>
 
 /// Awaits the response to a mutating request or a request to the local daemon, with the request
 /// timeout.
-pub async fn answer<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
-    in_time(call).await.map(Response::into_inner)
+pub async fn call_with_timeout<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
+    with_request_timeout(call).await.map(Response::into_inner)
 }
 
 /// Awaits the response to a disk-bound request, such as deleting images, without a timeout.
-pub async fn outcome<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
+pub async fn call_without_timeout<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Failure> {
     Ok(call.await?.into_inner())
 }
 
 /// Awaits `call` for at most the request timeout.
-async fn in_time<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<T>, Failure> {
-    match tokio::time::timeout(ANSWER, call).await {
+async fn with_request_timeout<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<T>, Failure> {
+    match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(status)) => Err(status.into()),
-        Err(_) => Err(Failure::new("E0504", format!("no response within {} s", ANSWER.as_secs()))
+        Err(_) => Err(Failure::new("E0504", format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))
             .exit(Exit::Timeout)
             .fix("check the cluster: cluster status")),
     }
@@ -304,9 +304,9 @@ mod tests {
 
     #[test]
     fn one_is_found_none_and_several_are_errors() {
-        assert_eq!(only("node", "n1", vec![7]), Ok(7));
-        assert_eq!(only::<u8>("node", "n1", vec![]).unwrap_err().exit, Exit::NotFound);
-        assert_eq!(only("node", "n", vec![1, 2]).unwrap_err().what, "`n` matches 2 nodes: use a longer id prefix");
+        assert_eq!(exactly_one("node", "n1", vec![7]), Ok(7));
+        assert_eq!(exactly_one::<u8>("node", "n1", vec![]).unwrap_err().exit, Exit::NotFound);
+        assert_eq!(exactly_one("node", "n", vec![1, 2]).unwrap_err().what, "`n` matches 2 nodes: use a longer id prefix");
         assert_ne!(request_id(), request_id());
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::status::{self, code};
-use cluster_api::{Caller, Credentials, DEFAULT_PORT, DEFAULT_SOCKET, caller, flow, pb, tls};
+use cluster_api::{Caller, Credentials, DEFAULT_PORT, DEFAULT_SOCKET, caller, flow_control, pb, tls};
 use cluster_types::AccessToken;
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
@@ -51,14 +51,14 @@ impl FromStr for Host {
         if address.contains("://") {
             return Err(format!("unsupported scheme in `{text}`: use unix:///PATH, ssh://USER@HOST or HOST:PORT"));
         }
-        manager(address)
+        parse_manager_address(address)
             .map(Self::Manager)
             .ok_or_else(|| format!("invalid address `{text}`: expected unix:///PATH, ssh://USER@HOST or HOST:PORT"))
     }
 }
 
 /// Normalizes an address to `HOST:PORT`, adding the default port if needed.
-fn manager(address: &str) -> Option<String> {
+fn parse_manager_address(address: &str) -> Option<String> {
     if let Ok(address) = address.parse::<std::net::Ipv6Addr>() {
         return Some(format!("[{address}]:{DEFAULT_PORT}"));
     }
@@ -88,9 +88,9 @@ impl Default for Host {
 
 /// An interceptor that adds the header by which a manager identifies the caller.
 #[derive(Debug, Clone, Default)]
-pub struct Badge(Option<(&'static str, AsciiMetadataValue)>);
+pub struct AuthHeader(Option<(&'static str, AsciiMetadataValue)>);
 
-impl Badge {
+impl AuthHeader {
     fn new(header: &'static str, text: &str) -> Self {
         let value = AsciiMetadataValue::try_from(text).ok();
         Self(value.map(|mut value| {
@@ -100,7 +100,7 @@ impl Badge {
     }
 }
 
-impl Interceptor for Badge {
+impl Interceptor for AuthHeader {
     fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
         if let Some((header, value)) = &self.0 {
             request.metadata_mut().insert(*header, value.clone());
@@ -110,11 +110,11 @@ impl Interceptor for Badge {
 }
 
 /// An open connection to a daemon or manager.
-pub type Connection = InterceptedService<Channel, Badge>;
+pub type Connection = InterceptedService<Channel, AuthHeader>;
 
 /// How the client authenticates at a manager's port.
 #[derive(Clone)]
-pub enum Proof {
+pub enum Authentication {
     /// A manager's certificate. Anyone who can read its private key acts as the cluster's operator.
     Certificate(Credentials),
     /// An access token, for users and programs outside the cluster.
@@ -127,7 +127,7 @@ pub struct Target {
     /// The address.
     pub host: Host,
     /// The credentials. Required for a manager's port, unused for a socket.
-    pub proof: Option<Proof>,
+    pub proof: Option<Authentication>,
     /// The name under which the user knows the target, such as a context name.
     pub name: Option<String>,
 }
@@ -135,13 +135,14 @@ pub struct Target {
 /// Connects to `target`.
 pub(crate) async fn connect(target: &Target) -> Result<Connection, Failure> {
     let (channel, badge) = match (&target.host, &target.proof) {
-        (Host::Socket(path), _) => (socket(path).await?, Badge::default()),
-        (Host::Ssh(to), _) => (ssh::connect(to).await?, Badge::default()),
-        (Host::Manager(address), Some(Proof::Certificate(credentials))) => {
-            (port(address, credentials).await?, Badge::new(caller::FORWARDED, &Caller::OPERATOR.forwarded()))
-        }
-        (Host::Manager(address), Some(Proof::Token(token))) => {
-            (pinned(address, token).await?, Badge::new(caller::TOKEN, &token.to_string()))
+        (Host::Socket(path), _) => (connect_socket(path).await?, AuthHeader::default()),
+        (Host::Ssh(to), _) => (ssh::connect(to).await?, AuthHeader::default()),
+        (Host::Manager(address), Some(Authentication::Certificate(credentials))) => (
+            connect_with_certificate(address, credentials).await?,
+            AuthHeader::new(caller::FORWARDED_HEADER, &Caller::OPERATOR.to_forwarded()),
+        ),
+        (Host::Manager(address), Some(Authentication::Token(token))) => {
+            (connect_with_token(address, token).await?, AuthHeader::new(caller::TOKEN_HEADER, &token.to_string()))
         }
         (Host::Manager(address), None) => {
             return Err(
@@ -153,26 +154,26 @@ pub(crate) async fn connect(target: &Target) -> Result<Connection, Failure> {
 }
 
 /// Creates a connection over an existing stream. It cannot reconnect once the stream is closed.
-pub(crate) async fn over(stream: DuplexStream) -> Result<Connection, Failure> {
+pub(crate) async fn connect_over_stream(stream: DuplexStream) -> Result<Connection, Failure> {
     let mut stream = Some(TokioIo::new(stream));
     let dial =
         tower::service_fn(move |_| std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the connection is closed"))));
-    let channel = flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await;
+    let channel = flow_control::with_large_windows(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await;
     let channel =
         channel.map_err(|error| Failure::new("E0101", format!("cannot connect to the node's daemon: {error}")).exit(Exit::Unavailable))?;
-    Ok(InterceptedService::new(channel, Badge::default()))
+    Ok(InterceptedService::new(channel, AuthHeader::default()))
 }
 
-async fn socket(path: &Path) -> Result<Channel, Failure> {
+async fn connect_socket(path: &Path) -> Result<Channel, Failure> {
     let tried = tokio::time::timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await;
-    tried.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())).map_err(|error| no_daemon(path, &error))?;
+    tried.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())).map_err(|error| daemon_connect_error(path, &error))?;
     let endpoint = Endpoint::from_shared(format!("unix://{}", path.display()));
     let endpoint = endpoint.map_err(|_| Failure::usage(format!("{} is not a valid socket path", path.display())))?;
-    Ok(flow::wide(endpoint).connect_lazy())
+    Ok(flow_control::with_large_windows(endpoint).connect_lazy())
 }
 
 /// Explains an error from connecting to the daemon's socket.
-pub fn no_daemon(path: &Path, error: &std::io::Error) -> Failure {
+pub fn daemon_connect_error(path: &Path, error: &std::io::Error) -> Failure {
     let failure = Failure::new("E0101", format!("cannot connect to the daemon at {}", path.display())).exit(Exit::Unavailable);
     match error.kind() {
         std::io::ErrorKind::PermissionDenied => Failure::new("E0410", format!("permission denied for {}", path.display()))
@@ -190,18 +191,18 @@ pub fn no_daemon(path: &Path, error: &std::io::Error) -> Failure {
     }
 }
 
-async fn port(address: &str, credentials: &Credentials) -> Result<Channel, Failure> {
-    in_time(address, TcpStream::connect(address)).await?.map_err(|error| unreachable(address, error.to_string()))?;
+async fn connect_with_certificate(address: &str, credentials: &Credentials) -> Result<Channel, Failure> {
+    with_connect_timeout(address, TcpStream::connect(address)).await?.map_err(|error| unreachable(address, error.to_string()))?;
     tls::connect(address, credentials).map_err(|error| Failure::new("E0107", error.to_string()).exit(Exit::Denied))
 }
 
 /// Connects and verifies, with a first request, that the manager belongs to the cluster that issued
 /// the token. That request does not carry the token.
-async fn pinned(address: &str, token: &AccessToken) -> Result<Channel, Failure> {
+async fn connect_with_token(address: &str, token: &AccessToken) -> Result<Channel, Failure> {
     let channel = tls::connect_pinned(address, token.ca_digest).map_err(|error| Failure::usage(error.to_string()))?;
-    match in_time(address, CaClient::new(channel.clone()).get_root(pb::GetRootRequest {})).await? {
+    match with_connect_timeout(address, CaClient::new(channel.clone()).get_root(pb::GetRootRequest {})).await? {
         Ok(_) => Ok(channel),
-        Err(status) => match status::cause(&status) {
+        Err(status) => match status::root_cause(&status) {
             cause if cause.contains("UnknownIssuer") => {
                 Err(Failure::new(code::TOKEN, format!("the manager {address} does not belong to the cluster that issued the access token"))
                     .exit(Exit::Denied)
@@ -213,7 +214,7 @@ async fn pinned(address: &str, token: &AccessToken) -> Result<Channel, Failure> 
     }
 }
 
-async fn in_time<T>(address: &str, answer: impl Future<Output = T>) -> Result<T, Failure> {
+async fn with_connect_timeout<T>(address: &str, answer: impl Future<Output = T>) -> Result<T, Failure> {
     let silence = |_| unreachable(address, format!("no response within {} s", CONNECT_TIMEOUT.as_secs()));
     tokio::time::timeout(CONNECT_TIMEOUT, answer).await.map_err(silence)
 }

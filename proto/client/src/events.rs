@@ -38,32 +38,32 @@ impl Events {
             match self.stream.message().await {
                 Ok(Some(response)) => {
                     self.rest.since = response.place.map(Since::After);
-                    return Ok(Some(response.missed_until_ms.map(missed).into_iter().chain(response.events).collect()));
+                    return Ok(Some(response.missed_until_ms.map(missed_events_marker).into_iter().chain(response.events).collect()));
                 }
                 Ok(None) => return Ok(None),
                 Err(_) => {
                     let (client, rest) = (&self.client, &self.rest);
                     let open = || async { client.read(client.control().events(rest.clone())).await };
-                    self.stream = client.again(!rest.past_only && rest.until_ms.is_none(), open).await?;
+                    self.stream = client.reconnect(!rest.past_only && rest.until_ms.is_none(), open).await?;
                 }
             }
         }
     }
 }
 
-fn missed(until_ms: u64) -> pb::Event {
+fn missed_events_marker(until_ms: u64) -> pb::Event {
     let (r#type, action) = ("events".to_owned(), "missed".to_owned());
     pb::Event { at_ms: until_ms, r#type, action, words: "missed: earlier events are no longer retained".to_owned(), ..Default::default() }
 }
 
 /// Formats an event cursor, such as `4711-2`.
-fn print_place(place: &pb::EventPlace) -> String {
+fn format_event_cursor(place: &pb::EventPlace) -> String {
     format!("{}-{}", place.index, place.event)
 }
 
 /// Parses an event cursor, such as `4711-2`.
 #[must_use]
-pub fn read_place(text: &str) -> Option<pb::EventPlace> {
+pub fn parse_event_cursor(text: &str) -> Option<pb::EventPlace> {
     let (index, event) = text.split_once('-')?;
     Some(pb::EventPlace { index: index.parse().ok()?, event: event.parse().ok()? })
 }
@@ -75,7 +75,7 @@ pub fn event_json(event: &pb::Event) -> Value {
     let facts = event.facts.iter().map(|(key, value)| (key.clone(), value));
     let attributes: Map<String, Value> = name.chain(facts).map(|(key, value)| (key, json!(value))).collect();
     json!({
-        "Index": event.place.as_ref().map(print_place).unwrap_or_default(),
+        "Index": event.place.as_ref().map(format_event_cursor).unwrap_or_default(),
         "Type": event.r#type,
         "Action": event.action,
         "Actor": { "ID": event.id, "Attributes": attributes },
@@ -93,8 +93,8 @@ mod tests {
     #[test]
     fn a_place_is_read_as_it_is_printed_and_is_no_date() {
         let place = pb::EventPlace { index: 4711, event: 2 };
-        assert_eq!((print_place(&place).as_str(), read_place("4711-2")), ("4711-2", Some(place)));
-        assert_eq!((read_place("2026-11-23T17:00:00Z"), read_place("4711"), read_place("10m")), (None, None, None));
+        assert_eq!((format_event_cursor(&place).as_str(), parse_event_cursor("4711-2")), ("4711-2", Some(place)));
+        assert_eq!((parse_event_cursor("2026-11-23T17:00:00Z"), parse_event_cursor("4711"), parse_event_cursor("10m")), (None, None, None));
     }
 
     #[test]

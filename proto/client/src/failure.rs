@@ -3,7 +3,7 @@
 use std::fmt;
 
 use cluster_api::FieldError;
-use cluster_api::status::{ApiError, Kind, code};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
 
 /// The exit codes of `cluster`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Exit {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Cause {
     /// A free-form message.
-    Words(String),
+    Message(String),
     /// A field of a spec is invalid. Each front end translates the field path into its own terms.
     Field(FieldError),
 }
@@ -97,7 +97,7 @@ impl Failure {
 
     /// Passes on the exit code of a process in a container. There is no message, because the
     /// process printed its own.
-    pub fn of_program(code: u8) -> Self {
+    pub fn from_exit_code(code: u8) -> Self {
         Self::usage(String::new()).exit(Exit::Program(code))
     }
 
@@ -109,7 +109,7 @@ impl Failure {
 
     /// Adds a cause.
     pub fn cause(mut self, cause: impl Into<String>) -> Self {
-        self.causes.push(Cause::Words(cause.into()));
+        self.causes.push(Cause::Message(cause.into()));
         self
     }
 
@@ -136,10 +136,10 @@ impl std::error::Error for Failure {}
 
 impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
-        let exit = exit_of(error.kind);
+        let exit = exit_for_kind(error.kind);
         let causes = error.fields.into_iter().map(Cause::Field).collect();
-        let fixes = error.hint.into_iter().chain(usual_fix(&error.code)).take(1).collect();
-        let note = (error.kind == Kind::Invalid).then(|| "Nothing was changed.".to_owned());
+        let fixes = error.hint.into_iter().chain(default_fix(&error.code)).take(1).collect();
+        let note = (error.kind == ApiErrorKind::Invalid).then(|| "Nothing was changed.".to_owned());
         Self { exit, code: Some(error.code.into()), what: error.message, causes, fixes, note }
     }
 }
@@ -162,19 +162,19 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-fn exit_of(kind: Kind) -> Exit {
+fn exit_for_kind(kind: ApiErrorKind) -> Exit {
     match kind {
-        Kind::NotFound => Exit::NotFound,
-        Kind::Denied => Exit::Denied,
-        Kind::Conflict => Exit::Conflict,
-        Kind::Unavailable => Exit::Unavailable,
-        Kind::Timeout => Exit::Timeout,
-        Kind::Invalid | Kind::Precondition | Kind::Full | Kind::Internal => Exit::Error,
+        ApiErrorKind::NotFound => Exit::NotFound,
+        ApiErrorKind::Denied => Exit::Denied,
+        ApiErrorKind::Conflict => Exit::Conflict,
+        ApiErrorKind::Unavailable => Exit::Unavailable,
+        ApiErrorKind::Timeout => Exit::Timeout,
+        ApiErrorKind::Invalid | ApiErrorKind::Precondition | ApiErrorKind::Full | ApiErrorKind::Internal => Exit::Error,
     }
 }
 
 /// Returns the suggested fix for an error code, used when the server sent no hint.
-fn usual_fix(code: &str) -> Option<String> {
+fn default_fix(code: &str) -> Option<String> {
     let fix = match code {
         code::NO_CLUSTER => "create a cluster: cluster init     or join one: cluster join --token TOKEN HOST:4740",
         code::TOKEN => "get a token on a manager: cluster join-token worker",

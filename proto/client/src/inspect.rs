@@ -16,7 +16,7 @@ pub use service::scaling;
 pub use spec::{node_loss, service as spec_json};
 
 /// Returns the fields that all objects share.
-fn head(id: &str, meta: &Meta) -> Map<String, Value> {
+fn base_object(id: &str, meta: &Meta) -> Map<String, Value> {
     let mut object = Map::new();
     object.insert("ID".to_owned(), json!(id));
     object.insert("Version".to_owned(), json!({ "Index": meta.version.0 }));
@@ -26,7 +26,7 @@ fn head(id: &str, meta: &Meta) -> Map<String, Value> {
 }
 
 /// Inserts a field unless its value is null, zero or empty, because Docker omits such fields.
-fn put(object: &mut Map<String, Value>, key: &str, value: Value) {
+fn insert_nonempty(object: &mut Map<String, Value>, key: &str, value: Value) {
     let empty = match &value {
         Value::Null => true,
         Value::Bool(_) => false,

@@ -5,35 +5,35 @@
 //! `cluster` command. [`Client`] sends requests, [`RelayStream`] is a bidirectional stream to a
 //! container, and each view type renders itself as Docker's JSON (`inspect`).
 
-mod call;
 mod client;
 mod connect;
 mod events;
 mod failure;
 mod inspect;
-mod load;
+mod log_cursor;
 mod model;
-mod noun;
-mod printed;
+mod relay_stream;
+mod resource;
 mod route;
 pub mod setup;
 pub mod spec;
 mod ssh;
 pub mod suggest;
-mod value;
+mod usage;
+mod versioned_file;
 mod volume;
 
-pub use call::{CHUNK, Call, Heard, Speaker};
-pub use client::{Client, answer, answered, outcome, request_id};
-pub use connect::{Connection, Host, Proof, Target, no_daemon};
-pub use events::{Events, event_json, read_place};
+pub use client::{Client, call_with_timeout, call_without_timeout, request_id, service_from_response};
+pub use connect::{Authentication, Connection, Host, Target, daemon_connect_error};
+pub use events::{Events, event_json, parse_event_cursor};
 pub use failure::{Cause, Exit, Failure};
 pub use inspect::{NETWORK_DRIVER, NETWORK_SCOPE, node_loss, rfc3339, scaling, spec_json};
-pub use load::{Load, Look, Picture, TaskLoad};
+pub use log_cursor::LogCursor;
 pub use model::{BlockView, NetworkView, NodeView, ServiceView, TaskView, TokenView};
-pub use noun::Noun;
-pub use printed::Printed;
+pub use relay_stream::{MAX_CHUNK_BYTES, RelayMessage, RelaySender, RelayStream};
+pub use resource::Resource;
 pub use route::{CertificateView, RouteKey, RouteLoad};
 pub use ssh::{Destination, GREETING};
-pub use value::{Config, Secret, ValueNoun, ValueView};
+pub use usage::{Load, TaskLoad, UsagePoller, UsageSample};
+pub use versioned_file::{Config, Secret, VersionedFileResource, VersionedFileView};
 pub use volume::VolumeView;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::{Named, Network, Node, Permit, PublishMode, PublishedPort, Service, ServiceMode, Task, Version};
+use cluster_types::{Named, Network, Node, PublishMode, PublishedPort, Service, ServiceMode, Task, TokenRecord, Version};
 
 /// A node.
 #[derive(Debug, Clone, PartialEq)]
@@ -76,7 +76,7 @@ pub struct TokenView {
     /// The ID and name.
     pub named: Named,
     /// The token's role and expiry.
-    pub permit: Permit,
+    pub permit: TokenRecord,
 }
 
 /// An address block of a network and its usage.
@@ -173,7 +173,7 @@ impl NodeView {
 impl ServiceView {
     /// Returns the desired number of tasks: the spec's replica count, or the leader's count for
     /// global services and jobs.
-    pub fn goal(&self) -> u64 {
+    pub fn desired_tasks(&self) -> u64 {
         match self.service.spec.mode {
             ServiceMode::Replicated { replicas } => replicas,
             ServiceMode::Global | ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => self.wanted,
@@ -187,7 +187,7 @@ impl ServiceView {
 
     /// Returns problems that do not stop tasks from running: addresses or ports that could not be
     /// allocated, and hosts on which a port is not open.
-    pub fn troubles(&self) -> impl Iterator<Item = &str> {
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
         self.service.endpoint.error.iter().chain(&self.conflicts).map(String::as_str)
     }
 

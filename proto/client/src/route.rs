@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::route::Answers;
+use cluster_types::route::ResponseStats;
 use cluster_types::{Certificate, Named};
 
 /// The certificate for a domain name, without its private key.
@@ -41,9 +41,9 @@ pub type RouteKey = (String, String, u64);
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct RouteLoad {
     /// The responses since the routers started.
-    pub all: Answers,
+    pub all: ResponseStats,
     /// The responses since the previous sample.
-    pub lately: Answers,
+    pub lately: ResponseStats,
     /// Responses per second since the previous sample.
     pub rate: f64,
     /// The number of requests in progress at this revision's replicas.
@@ -52,19 +52,19 @@ pub struct RouteLoad {
 
 /// The time and counters of each node's previous sample.
 #[derive(Default)]
-pub(crate) struct Readings(BTreeMap<String, (Instant, BTreeMap<RouteKey, Answers>)>);
+pub(crate) struct RouteSamples(BTreeMap<String, (Instant, BTreeMap<RouteKey, ResponseStats>)>);
 
-impl Readings {
+impl RouteSamples {
     /// Adds one node's counters to the totals in `loads`.
     pub(crate) fn add(&mut self, answer: &pb::UsageResponse, loads: &mut BTreeMap<RouteKey, RouteLoad>) {
         let mut read = BTreeMap::new();
         for traffic in &answer.routes {
-            let (key, answers) = ((traffic.service.clone(), traffic.route.clone(), traffic.revision), Answers::from(traffic));
+            let (key, answers) = ((traffic.service.clone(), traffic.route.clone(), traffic.revision), ResponseStats::from(traffic));
             let load = loads.entry(key.clone()).or_default();
-            (load.all, load.open) = (load.all.and(&answers), load.open.saturating_add(traffic.open));
+            (load.all, load.open) = (load.all.merged(&answers), load.open.saturating_add(traffic.open));
             if let Some((at, before)) = self.0.get(&answer.node) {
                 let lately = answers.since(&before.get(&key).copied().unwrap_or_default());
-                (load.lately, load.rate) = (load.lately.and(&lately), load.rate + lately.count() as f64 / at.elapsed().as_secs_f64());
+                (load.lately, load.rate) = (load.lately.merged(&lately), load.rate + lately.count() as f64 / at.elapsed().as_secs_f64());
             }
             read.insert(key, answers);
         }

@@ -13,20 +13,20 @@ use sha2::{Digest as _, Sha256};
 use crate::failure::Failure;
 
 /// The longest time that a daemon may take to start on a slow host.
-pub const SLOW_START: Duration = Duration::from_secs(600);
+pub const MAX_STARTUP_TIME: Duration = Duration::from_secs(600);
 /// The path at which the binary is installed.
-pub const PROGRAM: &str = "/usr/bin/cluster";
+pub const BINARY_PATH: &str = "/usr/bin/cluster";
 /// The path of the uploaded binary until it is installed.
-pub const FRESH: &str = "/usr/bin/.cluster-new";
+pub const STAGED_BINARY_PATH: &str = "/usr/bin/.cluster-new";
 
 /// A request to the remote side.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Ask {
+pub enum SetupRequest {
     /// Checks whether the host can become a node, without changing anything.
-    Check(Part, Via),
+    Check(SetupRole, SshOrigin),
     /// Installs the binary and the systemd unit, starts the daemon, and creates or joins the
     /// cluster.
-    Enter(Part, Via),
+    Enter(SetupRole, SshOrigin),
     /// Rolls back the changes made so far.
     Undo,
     /// Confirms the changes, so that they are no longer rolled back.
@@ -40,9 +40,9 @@ pub enum Ask {
 
 /// Whether the host creates a cluster or joins one.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Part {
+pub enum SetupRole {
     /// The host becomes the first manager of a new cluster.
-    First(First),
+    First(NewCluster),
     /// The host joins an existing cluster.
     Further {
         /// The cluster's ID.
@@ -60,7 +60,7 @@ pub enum Part {
 
 /// The address by which ssh reached the host.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Via {
+pub struct SshOrigin {
     /// The host in `USER@HOST`.
     pub host: String,
     /// Whether SSH used port 22.
@@ -69,7 +69,7 @@ pub struct Via {
 
 /// The settings of a new cluster, as given to `init`. Empty or zero values get defaults.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct First {
+pub struct NewCluster {
     /// The cluster's name.
     pub name: String,
     /// The address that other nodes reach this one at.
@@ -87,18 +87,18 @@ pub struct First {
 
 /// A response from the remote side.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Told {
+pub enum SetupResponse {
     /// A progress line. More responses follow.
-    Line(Line),
+    Line(ReportLine),
     /// The request has succeeded.
-    Done(Standing),
+    Done(HostState),
     /// The request has failed.
-    Failed(Refusal),
+    Failed(RemoteFailure),
 }
 
 /// The serialized form of a [`Failure`].
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct RemoteFailure {
     /// The error code.
     pub code: String,
     /// The message.
@@ -113,9 +113,9 @@ pub struct Refusal {
 
 /// The result of one check or step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Line {
+pub struct ReportLine {
     /// The outcome.
-    pub word: Word,
+    pub word: StepStatus,
     /// The name of the check or the step.
     pub check: String,
     /// The details.
@@ -124,7 +124,7 @@ pub struct Line {
 
 /// The status of a check or step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Word {
+pub enum StepStatus {
     /// It has passed.
     Ok,
     /// It was skipped.
@@ -137,7 +137,7 @@ pub enum Word {
 
 /// A host's cluster membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct HostState {
     /// The host's name.
     pub hostname: String,
     /// The node ID, or empty if the host is not a node.
@@ -156,9 +156,9 @@ pub struct Standing {
     pub unlock_key: String,
 }
 
-impl Line {
+impl ReportLine {
     /// Creates the line of a check or a step.
-    pub fn new(word: Word, check: &str, result: impl Into<String>) -> Self {
+    pub fn new(word: StepStatus, check: &str, result: impl Into<String>) -> Self {
         Self { word, check: check.to_owned(), result: result.into() }
     }
 
@@ -166,30 +166,30 @@ impl Line {
     /// names the host when there are several.
     pub fn text(&self, machine: &str) -> String {
         let word = match self.word {
-            Word::Ok => "ok",
-            Word::Skip => "skip",
-            Word::Warn => "warn",
-            Word::Fail => "FAIL",
+            StepStatus::Ok => "ok",
+            StepStatus::Skip => "skip",
+            StepStatus::Warn => "warn",
+            StepStatus::Fail => "FAIL",
         };
         format!("  {word:<5} {machine}{:<12} {}", self.check, self.result).trim_end().to_owned()
     }
 }
 
-impl From<pb::JoinResponse> for Line {
+impl From<pb::JoinResponse> for ReportLine {
     fn from(told: pb::JoinResponse) -> Self {
-        Self { word: if told.skipped { Word::Skip } else { Word::Ok }, check: told.check, result: told.result }
+        Self { word: if told.skipped { StepStatus::Skip } else { StepStatus::Ok }, check: told.check, result: told.result }
     }
 }
 
-impl From<First> for pb::InitRequest {
-    fn from(first: First) -> Self {
+impl From<NewCluster> for pb::InitRequest {
+    fn from(first: NewCluster) -> Self {
         let network = pb::NetworkPool { pool: first.pool, network_prefix: first.network_prefix, data_port: first.data_port };
         Self { name: first.name, advertise_address: first.advertise, network: Some(network), autolock: first.autolock }
     }
 }
 
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
+impl From<RemoteFailure> for Failure {
+    fn from(refusal: RemoteFailure) -> Self {
         let failure = refusal.causes.into_iter().fold(Self::new(&refusal.code, refusal.what), Self::cause);
         Self { fixes: refusal.fixes, note: refusal.note, ..failure }
     }
@@ -197,7 +197,7 @@ impl From<Refusal> for Failure {
 
 /// Which build runs here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Running {
+pub struct RunningBinary {
     /// The SHA-256 of the binary.
     pub digest: String,
     /// Why the last one that came was given up; empty when none was.
@@ -206,6 +206,6 @@ pub struct Running {
 
 /// Returns the SHA-256 of `bytes` in hexadecimal.
 #[must_use]
-pub fn hex(bytes: &[u8]) -> String {
+pub fn sha256_hex(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster_api::flow;
+use cluster_api::flow_control;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, Join, join};
 use tokio::process::{ChildStdin, ChildStdout, Command};
@@ -19,7 +19,7 @@ use crate::failure::{Exit, Failure};
 pub const GREETING: &[u8] = b"cluster\n";
 
 /// The remote command. It uses sudo if the user cannot access the socket but has passwordless sudo.
-const DIAL: &str =
+const DIAL_COMMAND: &str =
     "sh -c 'as=; [ $(id -u) = 0 ] || [ -w /run/cluster/api.sock ] || ! sudo -n true 2>/dev/null || as=\"sudo -n\"; exec $as cluster dial'";
 
 /// `[USER@]HOST[:PORT]`.
@@ -55,7 +55,7 @@ impl Destination {
     }
 
     /// Returns the ssh command line that a user would type to reach the host.
-    pub fn by_hand(&self) -> String {
+    pub fn command_line(&self) -> String {
         let port = self.port.map(|port| format!("-p {port} ")).unwrap_or_default();
         format!("ssh {port}{}", self.host)
     }
@@ -96,11 +96,11 @@ pub(crate) async fn connect(to: &Destination) -> Result<Channel, Failure> {
             Ok::<_, io::Error>(TokioIo::new(stream))
         }
     });
-    flow::wide(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await.map_err(|error| {
+    flow_control::with_large_windows(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await.map_err(|error| {
         Failure::new("E0101", format!("cannot connect to the daemon at {to}"))
             .exit(Exit::Unavailable)
             .cause(root_cause(&error))
-            .fix(format!("test the connection: {} cluster status", to.by_hand()))
+            .fix(format!("test the connection: {} cluster status", to.command_line()))
     })
 }
 
@@ -111,7 +111,7 @@ fn root_cause(error: &dyn std::error::Error) -> String {
 /// Starts one ssh process. It exits when its streams are closed.
 async fn open(to: &Destination, errors: Stdio) -> io::Result<Join<ChildStdout, ChildStdin>> {
     let mut command = to.ssh();
-    command.args(["-T", "--", &to.host, DIAL]);
+    command.args(["-T", "--", &to.host, DIAL_COMMAND]);
     let not_started = |error: io::Error| io::Error::other(format!("could not run ssh: {error}"));
     let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors).spawn().map_err(not_started)?;
     let missing = || io::Error::other("cannot open a pipe to ssh");

@@ -4,11 +4,11 @@ use crate::failure::Failure;
 
 /// The minimum Jaro-Winkler similarity of a suggestion. It is high enough that `ps` is not
 /// suggested for `ls`.
-pub const LIKE: f64 = 0.8;
+pub const MIN_SIMILARITY: f64 = 0.8;
 
 /// Returns the similarity of two words, from 0 to 1. A swap of adjacent letters (`wbe`) scores high
 /// even in short words, where Jaro-Winkler alone rates it low.
-pub fn alike(word: &str, known: &str) -> f64 {
+pub fn similarity(word: &str, known: &str) -> f64 {
     let letters = |word: &str| {
         let mut letters: Vec<char> = word.chars().collect();
         letters.sort_unstable();
@@ -19,17 +19,17 @@ pub fn alike(word: &str, known: &str) -> f64 {
 }
 
 /// Returns up to three known words that are similar to `word`, best first.
-pub fn like<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
+pub fn similar_names<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let mut found: Vec<(f64, &str)> =
-        known.into_iter().map(|known| (alike(word, known), known)).filter(|(like, _)| *like >= LIKE).collect();
+        known.into_iter().map(|known| (similarity(word, known), known)).filter(|(like, _)| *like >= MIN_SIMILARITY).collect();
     found.sort_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(b.1)));
     found.into_iter().map(|(_, known)| known).take(3).collect()
 }
 
 /// Replaces the fixes of `failure` with the names similar to `reference`, or with `otherwise` if
 /// there are none.
-pub fn name(failure: Failure, reference: &str, names: Vec<String>, otherwise: &str) -> Failure {
-    let close = like(reference, names.iter().map(String::as_str));
+pub fn with_suggestions(failure: Failure, reference: &str, names: Vec<String>, otherwise: &str) -> Failure {
+    let close = similar_names(reference, names.iter().map(String::as_str));
     let mut failure = failure;
     failure.fixes.clear();
     if close.is_empty() {
@@ -41,11 +41,11 @@ pub fn name(failure: Failure, reference: &str, names: Vec<String>, otherwise: &s
 
 #[cfg(test)]
 mod tests {
-    use super::like;
+    use super::similar_names;
 
     #[test]
     fn names_are_suggested_when_they_are_close() {
-        assert_eq!(like("wbe", ["web", "api", "web2"]), ["web", "web2"]);
-        assert!(like("ls", ["ps"]).is_empty());
+        assert_eq!(similar_names("wbe", ["web", "api", "web2"]), ["web", "web2"]);
+        assert!(similar_names("ls", ["ps"]).is_empty());
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::inspect::rfc3339;
-use crate::noun::Noun;
+use crate::resource::Resource;
 
 /// A volume without its data.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,7 +49,7 @@ impl TryFrom<pb::Named> for VolumeView {
     }
 }
 
-impl Noun for VolumeView {
+impl Resource for VolumeView {
     type Message = pb::Named;
     const NOUN: &'static str = "volume";
     const FIX: &'static str = "list volumes: cluster volume ls";
@@ -67,7 +67,7 @@ impl Noun for VolumeView {
 impl VolumeView {
     /// Fetches the sizes of `volumes` from their nodes. Returns a warning for each node that does
     /// not respond.
-    pub async fn measure(client: &Client, volumes: &mut [Self]) -> Result<Vec<String>, Failure> {
+    pub async fn fetch_sizes(client: &Client, volumes: &mut [Self]) -> Result<Vec<String>, Failure> {
         let request = pb::UsageRequest { volumes: true, ..pb::UsageRequest::default() };
         let mut answers = client.control().usage(request).await?.into_inner();
         let (mut sizes, mut warnings) = (BTreeMap::new(), Vec::new());

@@ -3,27 +3,27 @@
 
 use std::sync::Arc;
 
-use crate::model::Names;
+use crate::diagnostic::{Diagnostic, Location, SourceFile};
+use crate::interpolate::Lookup;
+use crate::model::StringMap;
 use crate::node::{Node, Value};
-use crate::problem::{Place, Problem, Source};
 use crate::report::Report;
-use crate::variables::Lookup;
 
 /// Adds a file's variables to `known`. A value may refer to earlier variables, but `lookup` takes
 /// precedence.
-pub(crate) fn read(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'_>, report: &mut Report) {
+pub(crate) fn read(source: &Arc<SourceFile>, known: &mut StringMap, lookup: Lookup<'_>, report: &mut Report) {
     let rest = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
-    let mut file = File { rest, line: 1, source };
+    let mut file = EnvFileParser { rest, line: 1, source };
     while file.next_statement() {
         if let Err(problem) = file.statement(known, lookup, report) {
-            return report.problem(problem);
+            return report.error(problem);
         }
     }
 }
 
 /// Like [`read`], for `format: raw`: quotes and dollar signs are literal, and values are not
 /// trimmed.
-pub(crate) fn read_raw(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'_>, report: &mut Report) {
+pub(crate) fn read_raw(source: &Arc<SourceFile>, known: &mut StringMap, lookup: Lookup<'_>, report: &mut Report) {
     let text = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
     for (line, text) in (1..).zip(text.lines()) {
         let text = text.trim_start();
@@ -32,24 +32,24 @@ pub(crate) fn read_raw(source: &Arc<Source>, known: &mut Names, lookup: Lookup<'
             continue;
         }
         if name.is_empty() || name.contains(char::is_whitespace) {
-            report.problem(Problem::new(format!("invalid variable name \"{name}\"")).at(place(source, line)));
+            report.error(Diagnostic::new(format!("invalid variable name \"{name}\"")).at(line_location(source, line)));
         } else if let Some(value) = value.or_else(|| lookup(name)) {
             known.insert(name.to_owned(), value);
         }
     }
 }
 
-fn place(source: &Arc<Source>, line: u32) -> Place {
-    Place { source: source.clone(), line, column: 1, width: 0 }
+fn line_location(source: &Arc<SourceFile>, line: u32) -> Location {
+    Location { source: source.clone(), line, column: 1, width: 0 }
 }
 
-struct File<'a> {
+struct EnvFileParser<'a> {
     rest: &'a str,
     line: u32,
-    source: &'a Arc<Source>,
+    source: &'a Arc<SourceFile>,
 }
 
-impl<'a> File<'a> {
+impl<'a> EnvFileParser<'a> {
     /// Consumes and returns `length` bytes.
     fn take(&mut self, length: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at_checked(length).unwrap_or((self.rest, ""));
@@ -58,8 +58,8 @@ impl<'a> File<'a> {
         taken
     }
 
-    fn wrong(&self, what: String) -> Problem {
-        Problem::new(what).at(place(self.source, self.line))
+    fn error(&self, what: String) -> Diagnostic {
+        Diagnostic::new(what).at(line_location(self.source, self.line))
     }
 
     /// Skips whitespace and comments. Returns whether a statement follows.
@@ -73,7 +73,7 @@ impl<'a> File<'a> {
         }
     }
 
-    fn statement(&mut self, known: &mut Names, lookup: Lookup<'_>, report: &mut Report) -> Result<(), Problem> {
+    fn statement(&mut self, known: &mut StringMap, lookup: Lookup<'_>, report: &mut Report) -> Result<(), Diagnostic> {
         let exported = self.rest.strip_prefix("export").filter(|rest| rest.starts_with(char::is_whitespace));
         if let Some(rest) = exported {
             self.take(self.rest.len() - rest.trim_start().len());
@@ -81,7 +81,7 @@ impl<'a> File<'a> {
         let end = self.rest.find(['=', ':', '\n']).unwrap_or(self.rest.len());
         let name = self.rest.get(..end).unwrap_or_default().trim();
         if let Some(letter) = name.chars().find(|letter| !letter.is_alphanumeric() && !"_.-[]".contains(*letter)) {
-            return Err(self.wrong(format!("invalid variable name \"{name}\": '{letter}' is not allowed")));
+            return Err(self.error(format!("invalid variable name \"{name}\": '{letter}' is not allowed")));
         }
         let has_value = self.rest.get(end..).is_some_and(|rest| rest.starts_with(['=', ':']));
         let line = self.line;
@@ -97,10 +97,10 @@ impl<'a> File<'a> {
         Ok(())
     }
 
-    fn value(&mut self, line: u32, lookup: Lookup<'_>, report: &mut Report) -> Result<Option<String>, Problem> {
+    fn value(&mut self, line: u32, lookup: Lookup<'_>, report: &mut Report) -> Result<Option<String>, Diagnostic> {
         let fill = |text: &str, report: &mut Report| {
-            let node = Node::new(Value::Null, place(self.source, line));
-            report.fill(text, &node, lookup, "")
+            let node = Node::new(Value::Null, line_location(self.source, line));
+            report.interpolate(text, &node, lookup, "")
         };
         let Some(quote) = self.rest.chars().next().filter(|first| *first == '"' || *first == '\'') else {
             let end = self.rest.find('\n').unwrap_or(self.rest.len());
@@ -110,9 +110,9 @@ impl<'a> File<'a> {
             return Ok(filled);
         };
         let Some((text, end)) = quoted(self.rest, quote) else {
-            return Err(self.wrong(format!("unterminated quote ({quote})")));
+            return Err(self.error(format!("unterminated quote ({quote})")));
         };
-        let filled = if quote == '"' { fill(&escaped(&text), report) } else { Some(text) };
+        let filled = if quote == '"' { fill(&unescape(&text), report) } else { Some(text) };
         self.take(end);
         Ok(filled)
     }
@@ -140,7 +140,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, usize)> {
 }
 
 /// Replaces escape sequences. Unknown ones are left unchanged.
-fn escaped(text: &str) -> String {
+fn unescape(text: &str) -> String {
     let (mut found, mut rest) = (String::new(), text);
     while let Some((before, after)) = rest.split_once('\\') {
         found.push_str(before);
@@ -175,11 +175,11 @@ fn escaped(text: &str) -> String {
 mod tests {
     use super::*;
 
-    type Reads = fn(&Arc<Source>, &mut Names, Lookup<'_>, &mut Report);
+    type ReadFn = fn(&Arc<SourceFile>, &mut StringMap, Lookup<'_>, &mut Report);
 
-    fn variables(text: &str, read: Reads) -> Result<Vec<(String, String)>, String> {
-        let source = Arc::new(Source { name: ".env".to_owned(), text: text.to_owned() });
-        let (mut known, mut report) = (Names::new(), Report::default());
+    fn variables(text: &str, read: ReadFn) -> Result<Vec<(String, String)>, String> {
+        let source = Arc::new(SourceFile { name: ".env".to_owned(), text: text.to_owned() });
+        let (mut known, mut report) = (StringMap::new(), Report::default());
         let lookup = |name: &str| (name == "SHELL_VAR").then(|| "shell".to_owned());
         read(&source, &mut known, &lookup, &mut report);
         report.problems.first().map_or_else(|| Ok(known.into_iter().collect()), |problem| Err(problem.to_string()))
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_has_its_line() {
+    fn errors_include_the_line() {
         assert_eq!(
             variables("A=x\nB C=y", read).unwrap_err(),
             "invalid variable name \"B C\": ' ' is not allowed\n  --> .env:2:1\n  2 | B C=y\n    | ^^^^^"

@@ -1,30 +1,30 @@
 //! Loads the `env_file` and `label_file` entries of services.
 
-use crate::disk::Disk;
+use crate::diagnostic::Diagnostic;
 use crate::env_file::{read, read_raw};
-use crate::model::{EnvFile, Names, Project, Service};
-use crate::places::Places;
-use crate::problem::Problem;
+use crate::file_loader::FileLoader;
+use crate::model::{EnvFile, Project, Service, StringMap};
 use crate::report::Report;
+use crate::source_map::SourceMap;
 
 /// Reads the files of all enabled services.
-pub(crate) fn read_files(project: &mut Project, variables: &Names, disk: &Disk<'_>, places: &Places, report: &mut Report) {
+pub(crate) fn read_files(project: &mut Project, variables: &StringMap, disk: &FileLoader<'_>, places: &SourceMap, report: &mut Report) {
     for (name, service) in &mut project.services {
         let mut found = service.environment.iter().filter_map(|(name, value)| Some((name.clone(), value.clone()?))).collect();
         let files = service.env_file.clone();
         for (index, file) in files.iter().enumerate() {
             read_file(file, &mut found, service, variables, disk, report)
-                .unwrap_or_else(|problem| report.problem(place(problem, places, &format!("services.{name}.env_file[{index}]"))));
+                .unwrap_or_else(|problem| report.error(locate(problem, places, &format!("services.{name}.env_file[{index}]"))));
         }
         let mut environment: crate::model::Variables = found.into_iter().map(|(name, value)| (name, Some(value))).collect();
         environment.append(&mut service.environment);
         service.environment = environment;
 
-        let mut labels = Names::new();
+        let mut labels = StringMap::new();
         for (index, file) in service.label_file.iter().enumerate() {
             match disk.open(file) {
                 Ok(source) => read(&source, &mut labels, &|_| None, report),
-                Err(problem) => report.problem(place(problem, places, &format!("services.{name}.label_file[{index}]"))),
+                Err(problem) => report.error(locate(problem, places, &format!("services.{name}.label_file[{index}]"))),
             }
         }
         labels.append(&mut service.labels);
@@ -32,30 +32,30 @@ pub(crate) fn read_files(project: &mut Project, variables: &Names, disk: &Disk<'
     }
 }
 
-fn place(problem: Problem, places: &Places, path: &str) -> Problem {
-    problem.at(places.get(path).cloned()).of(path)
+fn locate(problem: Diagnostic, places: &SourceMap, path: &str) -> Diagnostic {
+    problem.at(places.get(path).cloned()).with_path(path)
 }
 
 /// Adds a file's variables to `found`. Its values may refer to the project's variables and to the
 /// service's environment.
 fn read_file(
     file: &EnvFile,
-    found: &mut Names,
+    found: &mut StringMap,
     service: &Service,
-    variables: &Names,
-    disk: &Disk<'_>,
+    variables: &StringMap,
+    disk: &FileLoader<'_>,
     report: &mut Report,
-) -> Result<(), Problem> {
+) -> Result<(), Diagnostic> {
     let own = |name: &str| variables.get(name).cloned().or_else(|| service.environment.get(name).cloned().flatten());
     let Some(source) = disk.find(&file.path)? else {
-        let missing = Problem::new(format!("file not found: {}", disk.name(&file.path)));
+        let missing = Diagnostic::new(format!("file not found: {}", disk.display_name(&file.path)));
         return if file.required { Err(missing.help("set \"required: false\" to make it optional".to_owned())) } else { Ok(()) };
     };
     match file.format.as_str() {
         "" | ".env" => read(&source, found, &own, report),
         "raw" => read_raw(&source, found, &own, report),
         other => {
-            return Err(Problem::new(format!("unsupported env_file format \"{other}\"")).help("use raw, or omit the format".to_owned()));
+            return Err(Diagnostic::new(format!("unsupported env_file format \"{other}\"")).help("use raw, or omit the format".to_owned()));
         }
     }
     Ok(())

@@ -11,36 +11,36 @@
 //! `finalize` cleans up the merged result; `defaults` adds implied values; and `check` validates
 //! consistency.
 
-mod assembly;
 mod check;
-mod complete;
-mod disk;
+mod defaults;
+mod diagnostic;
 mod env_file;
 mod environment;
+mod file_loader;
+mod finalize;
+mod interpolate;
 mod load;
 mod merge;
 pub mod model;
 mod node;
+mod options;
 mod path;
-mod places;
 mod print;
-mod problem;
 mod read;
 mod report;
 mod request;
+mod resolve;
+mod schema;
 mod select;
-mod setting;
-mod settle;
-mod shape;
-mod short;
+mod short_syntax;
+mod source_map;
 pub mod stack;
 mod suggest;
 mod value;
-mod variables;
 mod yaml;
 
-pub use load::{Loaded, load};
+pub use diagnostic::{Diagnostic, Diagnostics, Location, SourceFile};
+pub use load::{LoadedProject, load};
 pub use model::Project;
-pub use problem::{Place, Problem, Problems, Source};
-pub use request::{Folder, Request};
-pub use value::{Bytes, Mode, Period};
+pub use request::{FileSystem, LoadRequest};
+pub use value::{Bytes, ComposeDuration, Mode};

@@ -2,43 +2,43 @@
 //!
 //! Both sides are already normalized. Duplicate list entries are handled later, by `finalize`.
 
-use crate::node::{Effect, Map, Node, Value};
-use crate::shape::{Merge, Shape, Table};
+use crate::node::{Map, MergeEffect, Node, Value};
+use crate::schema::{MergeStrategy, ObjectSchema, Schema};
 
 /// Merges `later` over `earlier`. A `!reset` or `!override` tag is preserved, because it may also
 /// apply to a still earlier value.
-pub(crate) fn merge(earlier: Node, later: Node, shape: &'static Shape) -> Node {
+pub(crate) fn merge(earlier: Node, later: Node, shape: &'static Schema) -> Node {
     match shape {
-        _ if later.effect != Effect::Merge => return later,
-        Shape::Maybe(inner) | Shape::Plain(inner) | Shape::Short(_, inner) | Shape::Either(_, inner) => {
+        _ if later.effect != MergeEffect::Merge => return later,
+        Schema::Nullable(inner) | Schema::NullAsEmpty(inner) | Schema::Short(_, inner) | Schema::Either(_, inner) => {
             return merge(earlier, later, inner);
         }
-        Shape::Before(_, inner) | Shape::After(inner, _) => return merge(earlier, later, inner),
-        Shape::Command(_) => return later,
+        Schema::Preprocess(_, inner) | Schema::Postprocess(inner, _) => return merge(earlier, later, inner),
+        Schema::Command(_) => return later,
         _ => {}
     }
     match (earlier.value, later.value) {
         (value, Value::Null) => Node { value, ..earlier },
-        (Value::Map(one), Value::Map(other)) => Node { value: Value::Map(maps(one, other, shape)), ..later },
+        (Value::Map(one), Value::Map(other)) => Node { value: Value::Map(merge_maps(one, other, shape)), ..later },
         (Value::List(one), Value::List(other)) => Node { value: Value::List(one.into_iter().chain(other).collect()), ..later },
         (_, value) => Node { value, ..later },
     }
 }
 
-fn maps(mut earlier: Map, later: Map, shape: &'static Shape) -> Map {
-    if let Shape::Object(table) = shape
+fn merge_maps(mut earlier: Map, later: Map, shape: &'static Schema) -> Map {
+    if let Schema::Object(table) = shape
         && replaces(&earlier, &later, table)
     {
         return later;
     }
     for (key, node) in later {
         let inner = match shape {
-            Shape::Object(table) => table.shape(&key).unwrap_or(&Shape::Any),
-            Shape::Map(inner) | Shape::Names(inner, _) => inner,
-            _ => &Shape::Any,
+            Schema::Object(table) => table.schema_for(&key).unwrap_or(&Schema::Any),
+            Schema::Map(inner) | Schema::Names(inner, _) => inner,
+            _ => &Schema::Any,
         };
         // In these maps, a later name without a value clears the earlier value.
-        let whole = matches!(shape, Shape::Variables | Shape::Labels | Shape::Options);
+        let whole = matches!(shape, Schema::Variables | Schema::Labels | Schema::Options);
         let merged = match earlier.remove(&key) {
             Some(old) if !whole => merge(old, node, inner),
             _ => node,
@@ -48,11 +48,11 @@ fn maps(mut earlier: Map, later: Map, shape: &'static Shape) -> Map {
     earlier
 }
 
-fn replaces(earlier: &Map, later: &Map, table: &Table) -> bool {
+fn replaces(earlier: &Map, later: &Map, table: &ObjectSchema) -> bool {
     let driver = |map: &Map| map.get("driver").and_then(Node::text).map(ToOwned::to_owned);
     match table.merge {
-        Merge::Keys => false,
-        Merge::Whole => true,
-        Merge::Driver => driver(earlier).zip(driver(later)).is_some_and(|(one, other)| one != other),
+        MergeStrategy::Keys => false,
+        MergeStrategy::Whole => true,
+        MergeStrategy::Driver => driver(earlier).zip(driver(later)).is_some_and(|(one, other)| one != other),
     }
 }

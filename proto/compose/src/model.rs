@@ -20,19 +20,19 @@ pub use deploy::{
 };
 pub use mount::{BindOptions, FileReference, ImageOptions, Mount, TmpfsOptions, VolumeOptions};
 pub use service::{
-    Attachment, Blkio, CredentialSpec, Dependency, Device, EnvFile, Healthcheck, Hook, Host, Logging, ModelReference, Port, Provider, Rate,
-    Service, Ulimit, Weight,
+    Attachment, Blkio, CredentialSpec, Dependency, Device, EnvFile, Healthcheck, Hook, HostEntry, Logging, ModelReference, Port, Provider,
+    Rate, Service, Ulimit, Weight,
 };
 
 /// A map of strings.
-pub type Names = BTreeMap<String, String>;
+pub type StringMap = BTreeMap<String, String>;
 /// Environment variables. A variable without a value is unset in the container.
 pub type Variables = BTreeMap<String, Option<String>>;
 /// The values of `x-` keys, unprocessed.
 pub type Extensions = BTreeMap<String, Value>;
 
 /// Returns whether a value is empty, and therefore omitted from the output.
-fn blank<T: Default + PartialEq>(value: &T) -> bool {
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -50,7 +50,7 @@ macro_rules! model {
                 #[doc = concat!("`", stringify!($field), "`")]
                 #[doc = ""]
                 $(#[$note])*
-                #[serde(skip_serializing_if = "crate::model::blank")]
+                #[serde(skip_serializing_if = "crate::model::is_default")]
                 pub $field: $kind,
             )*
             $($(
@@ -60,7 +60,7 @@ macro_rules! model {
                 pub $kept: $kept_kind,
             )*)?
             /// The `x-` keys.
-            #[serde(rename = "#extensions", skip_serializing_if = "crate::model::blank")]
+            #[serde(rename = "#extensions", skip_serializing_if = "crate::model::is_default")]
             pub extensions: crate::model::Extensions,
         }
     )*};
@@ -88,11 +88,11 @@ model! {
         /// The name outside the project.
         name: String,
         driver: String,
-        driver_opts: Names,
+        driver_opts: StringMap,
         external: bool,
         internal: bool,
         attachable: bool,
-        labels: Names,
+        labels: StringMap,
         enable_ipv4: Option<bool>,
         enable_ipv6: Option<bool>,
     } always {
@@ -110,7 +110,7 @@ model! {
         subnet: String,
         gateway: String,
         ip_range: String,
-        aux_addresses: Names,
+        aux_addresses: StringMap,
     }
 
     /// A volume.
@@ -118,9 +118,9 @@ model! {
         /// The name outside the project.
         name: String,
         driver: String,
-        driver_opts: Names,
+        driver_opts: StringMap,
         external: bool,
-        labels: Names,
+        labels: StringMap,
     }
 
     /// A secret. Its content comes from `file` or from the variable named by `environment`.
@@ -130,9 +130,9 @@ model! {
         file: String,
         environment: String,
         external: bool,
-        labels: Names,
+        labels: StringMap,
         driver: String,
-        driver_opts: Names,
+        driver_opts: StringMap,
         template_driver: String,
         /// The value of the variable named by `environment`. It is never printed.
         #[serde(skip_serializing)]
@@ -147,7 +147,7 @@ model! {
         environment: String,
         content: String,
         external: bool,
-        labels: Names,
+        labels: StringMap,
         template_driver: String,
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Number, Value as Json};
 
-use crate::problem::Place;
+use crate::diagnostic::Location;
 
 /// The entries of a map.
 pub(crate) type Map = BTreeMap<String, Node>;
@@ -16,11 +16,11 @@ pub(crate) struct Node {
     /// The value.
     pub(crate) value: Value,
     /// The location of the value.
-    pub(crate) place: Place,
+    pub(crate) place: Location,
     /// The location of the key, if the value is a map entry.
-    pub(crate) key: Option<Place>,
+    pub(crate) key: Option<Location>,
     /// How the value is merged over that of an earlier file.
-    pub(crate) effect: Effect,
+    pub(crate) effect: MergeEffect,
     /// The original text, if interpolation or number parsing changed it.
     pub(crate) written: Option<Arc<str>>,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Node {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Value {
     Null,
-    Flag(bool),
+    Bool(bool),
     Int(i128),
     Float(f64),
     /// An unquoted date, which YAML parses as a timestamp.
@@ -37,11 +37,11 @@ pub(crate) enum Value {
     List(Vec<Node>),
     Map(Map),
     /// An invalid value. It has already been reported, so later passes ignore it.
-    Wrong,
+    Invalid,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum MergeEffect {
     Merge,
     /// `!override`: replaces the earlier value.
     Replace,
@@ -50,8 +50,8 @@ pub(crate) enum Effect {
 }
 
 impl Node {
-    pub(crate) fn new(value: Value, place: Place) -> Self {
-        Self { value, place, key: None, effect: Effect::Merge, written: None }
+    pub(crate) fn new(value: Value, place: Location) -> Self {
+        Self { value, place, key: None, effect: MergeEffect::Merge, written: None }
     }
 
     /// Returns a node with another value and the same location and merge effect.
@@ -61,12 +61,12 @@ impl Node {
 
     /// Returns a node derived from this one, with the same location and the default merge effect.
     pub(crate) fn child(&self, value: Value) -> Self {
-        Self { effect: Effect::Merge, ..self.with(value) }
+        Self { effect: MergeEffect::Merge, ..self.with(value) }
     }
 
     /// Returns the location to show in a diagnostic: the key for null values and collections,
     /// otherwise the value.
-    pub(crate) fn at(&self) -> Place {
+    pub(crate) fn location(&self) -> Location {
         match (&self.value, &self.key) {
             (Value::Null | Value::List(_) | Value::Map(_), Some(key)) => key.clone(),
             _ => self.place.clone(),
@@ -77,7 +77,7 @@ impl Node {
     pub(crate) fn derive(&self, json: Json) -> Self {
         let value = match json {
             Json::Null => Value::Null,
-            Json::Bool(flag) => Value::Flag(flag),
+            Json::Bool(flag) => Value::Bool(flag),
             Json::Number(number) => {
                 number.as_i64().map_or(Value::Float(number.as_f64().unwrap_or_default()), |number| Value::Int(number.into()))
             }
@@ -124,14 +124,14 @@ impl Node {
 
     pub(crate) fn to_json(&self) -> Json {
         match &self.value {
-            Value::Null | Value::Wrong => Json::Null,
-            Value::Flag(flag) => Json::Bool(*flag),
+            Value::Null | Value::Invalid => Json::Null,
+            Value::Bool(flag) => Json::Bool(*flag),
             Value::Int(number) => i64::try_from(*number).map_or_else(|_| u64::try_from(*number).map_or(Json::Null, Json::from), Json::from),
             Value::Float(number) => Number::from_f64(*number).map_or(Json::Null, Json::Number),
             Value::Date(text) | Value::Text(text) => Json::String(text.clone()),
-            Value::List(list) => Json::Array(list.iter().filter(|node| node.value != Value::Wrong).map(Node::to_json).collect()),
+            Value::List(list) => Json::Array(list.iter().filter(|node| node.value != Value::Invalid).map(Node::to_json).collect()),
             Value::Map(map) => {
-                let right = map.iter().filter(|(_, node)| node.value != Value::Wrong);
+                let right = map.iter().filter(|(_, node)| node.value != Value::Invalid);
                 Json::Object(right.map(|(key, node)| (key.clone(), node.to_json())).collect())
             }
         }

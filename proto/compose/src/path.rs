@@ -24,7 +24,7 @@ pub(crate) fn parent(path: &str) -> String {
 }
 
 /// Returns the last component of a path.
-pub(crate) fn last(path: &str) -> &str {
+pub(crate) fn file_name(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
 }
 
@@ -40,19 +40,19 @@ pub(crate) fn relative(folder: &str, path: &str) -> String {
 
 /// The directories against which relative paths and `~` are resolved.
 #[derive(Debug, Clone)]
-pub(crate) struct Base {
+pub(crate) struct PathBase {
     pub(crate) folder: String,
     pub(crate) home: Option<String>,
 }
 
-impl Base {
+impl PathBase {
     /// Returns a base with another directory and the same home.
-    pub(crate) fn at(&self, folder: String) -> Self {
+    pub(crate) fn with_dir(&self, folder: String) -> Self {
         Self { folder, home: self.home.clone() }
     }
 
     /// Returns whether `path` is resolved against the base directory.
-    pub(crate) fn begins(&self, path: &str) -> bool {
+    pub(crate) fn is_relative(&self, path: &str) -> bool {
         !path.starts_with(['/', '~']) && !is_windows(path)
     }
 
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn paths_begin_at_their_base() {
-        let base = Base { folder: "/project".to_owned(), home: Some("/home/user".to_owned()) };
+        let base = PathBase { folder: "/project".to_owned(), home: Some("/home/user".to_owned()) };
         let cases = [
             ("./data", "/project/data"),
             ("../data/", "/data"),

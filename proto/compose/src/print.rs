@@ -12,10 +12,10 @@ impl Project {
     /// Returns the output of `docker compose config --format json`.
     #[must_use]
     pub fn to_json(&self) -> Value {
-        let mut project = tidy(self.plain(), false);
+        let mut project = prepare_output(self.to_value(), false);
         if let Value::Object(map) = &mut project {
             map.remove("models");
-            map.extend(self.extensions.iter().map(|(key, value)| (key.clone(), tidy(value.clone(), false))));
+            map.extend(self.extensions.iter().map(|(key, value)| (key.clone(), prepare_output(value.clone(), false))));
         }
         project
     }
@@ -23,7 +23,7 @@ impl Project {
     /// Returns the output of `docker compose config`.
     #[must_use]
     pub fn to_yaml(&self) -> String {
-        let mut project = self.plain();
+        let mut project = self.to_value();
         for service in entries(&mut project, "services") {
             ["command", "entrypoint"].iter().for_each(|key| drop_if(service, key, &Value::Null));
             if let Some(Value::Object(deploy)) = service.get_mut("deploy") {
@@ -31,12 +31,12 @@ impl Project {
             }
         }
         entries(&mut project, "networks").for_each(|network| drop_if(network, "ipam", &json!({})));
-        yaml::print(&tidy(project, true))
+        yaml::print(&prepare_output(project, true))
     }
 
     /// Serializes the project. For a config that comes from a variable, only the variable's name is
     /// included.
-    fn plain(&self) -> Value {
+    fn to_value(&self) -> Value {
         let mut project = serde_json::to_value(self).unwrap_or_default();
         entries(&mut project, "configs")
             .filter(|config| config.contains_key("environment"))
@@ -59,15 +59,15 @@ fn drop_if(map: &mut Map<String, Value>, key: &str, nothing: &Value) {
 
 /// Doubles dollar signs, prints whole floats as integers, and restores the `x-` keys if
 /// `extensions` is set or drops them otherwise.
-fn tidy(value: Value, extensions: bool) -> Value {
+fn prepare_output(value: Value, extensions: bool) -> Value {
     match value {
         Value::String(text) => Value::String(text.replace('$', "$$")),
-        Value::Array(list) => Value::Array(list.into_iter().map(|item| tidy(item, extensions)).collect()),
+        Value::Array(list) => Value::Array(list.into_iter().map(|item| prepare_output(item, extensions)).collect()),
         Value::Object(mut map) => {
             if let Some(Value::Object(more)) = map.remove(EXTENSIONS).filter(|_| extensions) {
                 map.extend(more);
             }
-            Value::Object(map.into_iter().map(|(key, value)| (key.replace('$', "$$"), tidy(value, extensions))).collect())
+            Value::Object(map.into_iter().map(|(key, value)| (key.replace('$', "$$"), prepare_output(value, extensions))).collect())
         }
         Value::Number(number) if number.is_f64() => {
             let whole = number.as_f64().and_then(|number| crate::yaml::number(number).parse::<i64>().ok());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// The options that `docker compose` takes from its flags and environment.
 #[derive(Debug, Clone, Default)]
-pub struct Request {
+pub struct LoadRequest {
     /// The absolute path of the user's working directory.
     pub folder: String,
     /// The files (`-f`). Later ones override earlier ones. If empty, the default file names are
@@ -29,7 +29,7 @@ pub struct Request {
 }
 
 /// Reads files on behalf of the loader, which does no I/O itself.
-pub trait Folder {
+pub trait FileSystem {
     /// Returns the contents of a file, or `None` if it does not exist. `path` is absolute or `-`.
     ///
     /// # Errors

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::diagnostic::Diagnostic;
 use crate::model::{Project, Service};
-use crate::problem::Problem;
 use crate::report::Report;
 use crate::suggest;
 
@@ -14,8 +14,8 @@ pub(crate) fn select(project: &mut Project, mut profiles: Vec<String>, wanted: &
         match project.services.get(name) {
             Some(service) => profiles.extend(service.profiles.iter().cloned()),
             None => {
-                let help = suggest::name(name, project.services.keys().map(String::as_str));
-                report.problem(Problem::new(format!("there is no service \"{name}\"")).help(help));
+                let help = suggest::did_you_mean(name, project.services.keys().map(String::as_str));
+                report.error(Diagnostic::new(format!("there is no service \"{name}\"")).help(help));
             }
         }
     }

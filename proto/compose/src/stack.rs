@@ -5,28 +5,28 @@
 //! with a source location. The `cluster` command runs the conversion, and the managers compare the
 //! result with the current state.
 
-mod bind;
 mod build;
 mod container;
 mod deploy;
 mod docker;
 mod health;
-mod isolation;
+mod host_access;
+mod local_files;
 mod logging;
-mod luggage;
+mod mounts;
 mod networks;
 mod ports;
 mod routes;
-mod unmeant;
-mod values;
+mod unsupported;
+mod versioned_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_types::{NamedAttachment, NetworkSpec, ServiceSpec, TaskSpec, ValueKind, limits};
+use cluster_types::{FileKind, NamedAttachment, NetworkSpec, ServiceSpec, TaskSpec, limits};
 
-use crate::load::Loaded;
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::load::LoadedProject;
 use crate::model::{Build, Service};
-use crate::problem::{Problem, Problems};
 
 /// A project converted to cluster objects.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -38,9 +38,9 @@ pub struct Stack {
     /// The services.
     pub services: Vec<StackService>,
     /// The secrets and configs to write.
-    pub values: Vec<StackValue>,
+    pub values: Vec<StackFile>,
     /// Notes for the user.
-    pub notes: Vec<Problem>,
+    pub notes: Vec<Diagnostic>,
 }
 
 /// A service, with its networks identified by name.
@@ -69,9 +69,9 @@ pub struct StackBuild {
 
 /// A secret or config.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StackValue {
+pub struct StackFile {
     /// Whether this is a secret or a config.
-    pub kind: ValueKind,
+    pub kind: FileKind,
     /// The name in the cluster.
     pub name: String,
     /// The labels.
@@ -86,26 +86,26 @@ pub struct StackValue {
 
 /// The entry at a path on the user's machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found {
+pub enum LocalEntry {
     /// The path does not exist.
-    Nothing,
+    Missing,
     /// A file's contents, and whether it is executable.
     File(Vec<u8>, bool),
     /// A directory.
-    Folder,
+    Directory,
 }
 
 /// The maximum total size of the local files that one service uploads.
-pub const MOST_BYTES: usize = 8 << 20;
+pub const MAX_UPLOAD_BYTES: usize = 8 << 20;
 
 /// Reads the local files that a project refers to. They may be binary.
-pub trait Luggage {
+pub trait LocalFiles {
     /// Returns the entry at `path`.
     ///
     /// # Errors
     ///
     /// Returns the reason if the path cannot be read.
-    fn look(&self, path: &str) -> Result<Found, String>;
+    fn read_entry(&self, path: &str) -> Result<LocalEntry, String>;
 
     /// Archives a directory as a tar. With `is_plain`, owners and timestamps are omitted, so that
     /// the same files produce the same bytes on any machine.
@@ -113,7 +113,7 @@ pub trait Luggage {
     /// # Errors
     ///
     /// Fails if the directory cannot be read or is larger than [`MAX_UPLOAD_BYTES`].
-    fn pack(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String>;
+    fn tar_directory(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String>;
 }
 
 /// Converts a project to a stack.
@@ -121,41 +121,42 @@ pub trait Luggage {
 /// # Errors
 ///
 /// Returns every setting that the cluster does not support, with its source location.
-pub fn stack(loaded: &Loaded, luggage: &dyn Luggage) -> Result<Stack, Problems> {
-    let mut maker = Maker { loaded, luggage, stack: Stack { name: loaded.project.name.clone(), ..Stack::default() }, problems: Vec::new() };
+pub fn stack(loaded: &LoadedProject, luggage: &dyn LocalFiles) -> Result<Stack, Diagnostics> {
+    let mut maker =
+        Converter { loaded, luggage, stack: Stack { name: loaded.project.name.clone(), ..Stack::default() }, problems: Vec::new() };
     maker.networks();
-    maker.values();
+    maker.secrets_and_configs();
     for (key, service) in &loaded.project.services {
         maker.service(key, service);
     }
-    maker.clashes();
+    maker.check_name_collisions();
     // A note that applies to several services is shown only once.
     let mut said = BTreeSet::new();
     maker.stack.notes.retain(|note| said.insert(note.what.clone()));
-    if maker.problems.is_empty() { Ok(maker.stack) } else { Err(Problems::sorted(maker.problems)) }
+    if maker.problems.is_empty() { Ok(maker.stack) } else { Err(Diagnostics::sorted(maker.problems)) }
 }
 
-struct Maker<'a> {
-    loaded: &'a Loaded,
-    luggage: &'a dyn Luggage,
+struct Converter<'a> {
+    loaded: &'a LoadedProject,
+    luggage: &'a dyn LocalFiles,
     stack: Stack,
-    problems: Vec<Problem>,
+    problems: Vec<Diagnostic>,
 }
 
-impl Maker<'_> {
-    fn problem(&mut self, path: &str, what: impl Into<String>, help: &str) {
-        let problem = self.loaded.problem(path, what);
+impl Converter<'_> {
+    fn error(&mut self, path: &str, what: impl Into<String>, help: &str) {
+        let problem = self.loaded.diagnostic(path, what);
         self.problems.push(problem.help(Some(help.to_owned()).filter(|help| !help.is_empty())));
     }
 
     fn note(&mut self, path: &str, what: impl Into<String>) {
-        let note = self.loaded.problem(path, what);
+        let note = self.loaded.diagnostic(path, what);
         self.stack.notes.push(note);
     }
 
     fn service(&mut self, key: &str, service: &Service) {
         let path = format!("services.{key}");
-        self.unmeant(&path, service);
+        self.report_unsupported(&path, service);
         let name = self.name(key);
         let build = self.build(&path, service);
         let (mode, keeps_scale) = self.mode(&path, service);
@@ -189,17 +190,17 @@ impl Maker<'_> {
 
     /// Returns a service's name in the cluster.
     fn name(&self, key: &str) -> String {
-        label(&format!("{}-{key}", self.loaded.project.name))
+        dns_label(&format!("{}-{key}", self.loaded.project.name))
     }
 
     /// Reports keys that map to the same name, such as `web_1` and `web-1`.
-    fn clashes(&mut self) {
+    fn check_name_collisions(&mut self) {
         let mut keys: BTreeMap<String, String> = BTreeMap::new();
         let services: Vec<(String, String)> =
             self.stack.services.iter().map(|service| (service.key.clone(), service.spec.name.clone())).collect();
         for (key, name) in services {
             if let Some(other) = keys.insert(name.clone(), key.clone()) {
-                self.problem(
+                self.error(
                     &format!("services.{key}"),
                     format!("the services {key} and {other} would both be named {name} in the cluster"),
                     "rename one of them",
@@ -210,8 +211,8 @@ impl Maker<'_> {
 }
 
 /// Converts a name to a DNS label, as services and networks require: `My_App` becomes `my-app`.
-fn label(text: &str) -> String {
+fn dns_label(text: &str) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
-    let label: String = text.chars().take(limits::NAME_CHARACTERS).map(plain).collect();
+    let label: String = text.chars().take(limits::MAX_NAME_LENGTH).map(plain).collect();
     label.trim_matches('-').to_owned()
 }

@@ -1,11 +1,11 @@
 //! "Did you mean" suggestions for names that do not exist.
 
 /// The minimum Jaro-Winkler similarity of a suggestion.
-const LIKE: f64 = 0.8;
+const MIN_SIMILARITY: f64 = 0.8;
 
 /// Returns `did you mean "x"?` if a known name is similar to `word`.
-pub(crate) fn name<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
+pub(crate) fn did_you_mean<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let likeness = |known: &str| strsim::jaro_winkler(&word.to_lowercase(), &known.to_lowercase());
-    let all = known.into_iter().map(|known| (likeness(known), known)).filter(|(like, _)| *like >= LIKE);
+    let all = known.into_iter().map(|known| (likeness(known), known)).filter(|(like, _)| *like >= MIN_SIMILARITY);
     all.max_by(|one, other| one.0.total_cmp(&other.0)).map(|(_, known)| format!("did you mean \"{known}\"?"))
 }

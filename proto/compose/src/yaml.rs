@@ -10,25 +10,25 @@ use std::sync::Arc;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, ScanError, Span, StrInput, Tag};
 
-use crate::node::{Effect, Map, Node, Value};
-use crate::problem::{Place, Problem, Source};
+use crate::diagnostic::{Diagnostic, Location, SourceFile};
+use crate::node::{Map, MergeEffect, Node, Value};
 use crate::report::Report;
 
 pub(crate) use scalar::{is_text, number};
 
 /// The maximum number of values in one document, counted as Compose counts them.
-const MOST_VALUES: usize = 100_000;
+const MAX_DOCUMENT_VALUES: usize = 100_000;
 /// The maximum nesting depth of maps and lists.
-const MOST_LEVELS: usize = 100;
+const MAX_DEPTH: usize = 100;
 
 /// Parses the documents of a file, continuing after recoverable errors. Returns `None` after a
 /// syntax error or an exceeded limit.
-pub(crate) fn documents(source: &Arc<Source>, report: &mut Report) -> Option<Vec<Node>> {
+pub(crate) fn documents(source: &Arc<SourceFile>, report: &mut Report) -> Option<Vec<Node>> {
     let mut reader = Reader { events: Parser::new_from_str(&source.text), source, anchors: BTreeMap::new(), values: 0, report };
     match reader.stream() {
         Ok(documents) => Some(documents),
         Err(problem) => {
-            report.problem(*problem);
+            report.error(*problem);
             None
         }
     }
@@ -39,14 +39,14 @@ type Tree = (Node, usize);
 
 struct Reader<'a> {
     events: Parser<'a, StrInput<'a>>,
-    source: &'a Arc<Source>,
+    source: &'a Arc<SourceFile>,
     anchors: BTreeMap<usize, Tree>,
     values: usize,
     report: &'a mut Report,
 }
 
 impl<'a> Reader<'a> {
-    fn stream(&mut self) -> Result<Vec<Node>, Box<Problem>> {
+    fn stream(&mut self) -> Result<Vec<Node>, Box<Diagnostic>> {
         let mut documents = Vec::new();
         loop {
             match self.next()?.0 {
@@ -61,17 +61,18 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn next(&mut self) -> Result<(Event<'a>, Span), Box<Problem>> {
+    fn next(&mut self) -> Result<(Event<'a>, Span), Box<Diagnostic>> {
         let event = self.events.next_event().unwrap_or_else(|| Ok((Event::StreamEnd, Span::default())));
-        event.map_err(|fault: ScanError| Box::new(Problem::new(format!("invalid YAML: {}", fault.info())).at(self.mark(*fault.marker()))))
+        event
+            .map_err(|fault: ScanError| Box::new(Diagnostic::new(format!("invalid YAML: {}", fault.info())).at(self.mark(*fault.marker()))))
     }
 
-    fn node(&mut self, event: Event<'a>, span: Span, level: usize) -> Result<Tree, Box<Problem>> {
+    fn node(&mut self, event: Event<'a>, span: Span, level: usize) -> Result<Tree, Box<Diagnostic>> {
         let place = self.place(span);
         self.values += 1;
-        if self.values > MOST_VALUES || level > MOST_LEVELS {
+        if self.values > MAX_DOCUMENT_VALUES || level > MAX_DEPTH {
             return Err(Box::new(
-                Problem::new(format!("the document is too large (limit: {MOST_VALUES} values, {MOST_LEVELS} levels)")).at(place),
+                Diagnostic::new(format!("the document is too large (limit: {MAX_DOCUMENT_VALUES} values, {MAX_DEPTH} levels)")).at(place),
             ));
         }
         let mut written = None;
@@ -90,11 +91,11 @@ impl<'a> Reader<'a> {
                 let (map, depth) = self.map(level)?;
                 (Value::Map(map), depth + 1, anchor, tag)
             }
-            _ => return Err(Box::new(Problem::new("a value is missing").at(place))),
+            _ => return Err(Box::new(Diagnostic::new("a value is missing").at(place))),
         };
         let effect = effect(tag.as_deref());
         // The value after a `!reset` tag is ignored.
-        let value = if effect == Effect::Remove { Value::Null } else { value };
+        let value = if effect == MergeEffect::Remove { Value::Null } else { value };
         let node = Node { effect, written, ..Node::new(value, place) };
         if anchor > 0 {
             self.anchors.insert(anchor, (node.clone(), depth));
@@ -102,19 +103,19 @@ impl<'a> Reader<'a> {
         Ok((node, depth))
     }
 
-    fn alias(&mut self, anchor: usize, place: Place, level: usize) -> Result<Tree, Box<Problem>> {
+    fn alias(&mut self, anchor: usize, place: Location, level: usize) -> Result<Tree, Box<Diagnostic>> {
         let Some((node, depth)) = self.anchors.get(&anchor).cloned() else {
-            return Err(Box::new(Problem::new("this alias refers to an anchor that is not completely defined before it").at(place)));
+            return Err(Box::new(Diagnostic::new("this alias refers to an anchor that is not completely defined before it").at(place)));
         };
         self.values += node.size();
-        if self.values > MOST_VALUES || level + depth > MOST_LEVELS {
-            let what = format!("this alias expands to too much data (limit: {MOST_VALUES} values, {MOST_LEVELS} levels)");
-            return Err(Box::new(Problem::new(what).at(place)));
+        if self.values > MAX_DOCUMENT_VALUES || level + depth > MAX_DEPTH {
+            let what = format!("this alias expands to too much data (limit: {MAX_DOCUMENT_VALUES} values, {MAX_DEPTH} levels)");
+            return Err(Box::new(Diagnostic::new(what).at(place)));
         }
         Ok((node, depth))
     }
 
-    fn list(&mut self, level: usize) -> Result<(Vec<Node>, usize), Box<Problem>> {
+    fn list(&mut self, level: usize) -> Result<(Vec<Node>, usize), Box<Diagnostic>> {
         let (mut list, mut deepest) = (Vec::new(), 0);
         loop {
             let (event, span) = self.next()?;
@@ -123,11 +124,11 @@ impl<'a> Reader<'a> {
             }
             let (node, depth) = self.node(event, span, level + 1)?;
             deepest = deepest.max(depth);
-            list.extend(Some(node).filter(|node| node.effect != Effect::Remove));
+            list.extend(Some(node).filter(|node| node.effect != MergeEffect::Remove));
         }
     }
 
-    fn map(&mut self, level: usize) -> Result<(Map, usize), Box<Problem>> {
+    fn map(&mut self, level: usize) -> Result<(Map, usize), Box<Diagnostic>> {
         let (mut map, mut merged, mut deepest) = (Map::new(), None, 0);
         loop {
             let (event, span) = self.next()?;
@@ -143,7 +144,7 @@ impl<'a> Reader<'a> {
             deepest = deepest.max(depth);
             let earlier = if merges { merged.replace(value) } else { map.insert(self.name(&key, name), value) };
             if let Some(earlier) = earlier {
-                self.report.problem(twice(&key.place, &earlier));
+                self.report.error(duplicate_key(&key.place, &earlier));
             }
         }
         merged.into_iter().for_each(|merged| self.merge(&mut map, merged));
@@ -157,14 +158,14 @@ impl<'a> Reader<'a> {
         }
         let what = if written.is_empty() { "a key must be a string".to_owned() } else { format!("the key {written} is not a string") };
         let help = Some(format!("put it in quotes: \"{written}\"")).filter(|_| !written.is_empty());
-        self.report.problem(Problem::new(what).at(key.place.clone()).help(help));
+        self.report.error(Diagnostic::new(what).at(key.place.clone()).help(help));
         written
     }
 
     /// Applies a `<<` merge key, adding the entries that the map does not have. In a list of maps,
     /// earlier ones take precedence.
     fn merge(&mut self, map: &mut Map, merged: Node) {
-        let place = merged.at();
+        let place = merged.location();
         match merged.value {
             Value::Map(mut other) => {
                 other.append(map);
@@ -172,18 +173,18 @@ impl<'a> Reader<'a> {
             }
             Value::List(maps) if maps.iter().all(|node| node.map().is_some()) => maps.into_iter().for_each(|node| self.merge(map, node)),
             _ => {
-                self.report.problem(Problem::new("only maps can be merged").at(place).help("use <<: *name or <<: [*one, *two]".to_owned()))
+                self.report.error(Diagnostic::new("only maps can be merged").at(place).help("use <<: *name or <<: [*one, *two]".to_owned()))
             }
         }
     }
 
-    fn place(&self, span: Span) -> Place {
+    fn place(&self, span: Span) -> Location {
         let one_line = span.start.line() == span.end.line();
-        Place { width: if one_line { count(span.end.col() - span.start.col()).max(1) } else { 0 }, ..self.mark(span.start) }
+        Location { width: if one_line { count(span.end.col() - span.start.col()).max(1) } else { 0 }, ..self.mark(span.start) }
     }
 
-    fn mark(&self, mark: Marker) -> Place {
-        Place { source: self.source.clone(), line: count(mark.line()), column: count(mark.col() + 1), width: 1 }
+    fn mark(&self, mark: Marker) -> Location {
+        Location { source: self.source.clone(), line: count(mark.line()), column: count(mark.col() + 1), width: 1 }
     }
 }
 
@@ -191,15 +192,15 @@ fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
 }
 
-fn effect(tag: Option<&Tag>) -> Effect {
+fn effect(tag: Option<&Tag>) -> MergeEffect {
     match tag.filter(|tag| tag.handle == "!").map(|tag| tag.suffix.as_str()) {
-        Some("reset") => Effect::Remove,
-        Some("override") => Effect::Replace,
-        _ => Effect::Merge,
+        Some("reset") => MergeEffect::Remove,
+        Some("override") => MergeEffect::Replace,
+        _ => MergeEffect::Merge,
     }
 }
 
-fn twice(key: &Place, earlier: &Node) -> Problem {
+fn duplicate_key(key: &Location, earlier: &Node) -> Diagnostic {
     let line = earlier.key.as_ref().map_or(0, |key| key.line);
-    Problem::new("duplicate key").at(key.clone()).help(format!("first defined on line {line}"))
+    Diagnostic::new("duplicate key").at(key.clone()).help(format!("first defined on line {line}"))
 }

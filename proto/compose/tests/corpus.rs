@@ -9,22 +9,22 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cluster_compose::stack::{Found, Luggage, stack};
-use cluster_compose::{Folder, Loaded, Problems, Request, load};
+use cluster_compose::stack::{LocalEntry, LocalFiles, stack};
+use cluster_compose::{Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
 use cluster_decide::routes::labels;
 use cluster_decide::validate;
-use cluster_types::{MountKind, Routing, ServiceSpec};
+use cluster_types::{MountKind, RoutingConfig, ServiceSpec};
 use serde_json::Value;
 
 /// The cases that intentionally differ from Compose: project, case and reason.
-const MEANT: &[(&str, &str, &str)] = &[];
+const KNOWN_DIFFERENCES: &[(&str, &str, &str)] = &[];
 
 fn corpus() -> PathBuf {
     std::env::var_os("COMPOSE_CORPUS").map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases"), PathBuf::from)
 }
 
 /// One row of `sets.tsv`.
-struct Set {
+struct TestCase {
     project: String,
     name: String,
     files: Vec<String>,
@@ -34,7 +34,7 @@ struct Set {
     verdict: String,
 }
 
-fn sets() -> Vec<Set> {
+fn test_cases() -> Vec<TestCase> {
     let table = fs::read_to_string(corpus().join("sets.tsv")).expect("the corpus should contain sets.tsv");
     let words = |text: &str| text.split_whitespace().map(ToOwned::to_owned).collect::<Vec<_>>();
     let pairs = |text: &str, sign: &str| {
@@ -46,7 +46,7 @@ fn sets() -> Vec<Set> {
     let row = |line: &str| {
         let fields: Vec<&str> = line.split('\t').collect();
         let field = |index: usize| fields.get(index).copied().unwrap_or_default();
-        Set {
+        TestCase {
             project: field(0).to_owned(),
             name: field(1).to_owned(),
             files: words(field(2)),
@@ -71,7 +71,7 @@ impl Project<'_> {
     }
 }
 
-impl Folder for Project<'_> {
+impl FileSystem for Project<'_> {
     fn read(&self, path: &str) -> Result<Option<String>, String> {
         let relative = path.strip_prefix(&format!("{}/", self.path())).unwrap_or(path);
         // The source of a copy is in the same directory, and may itself be a created file.
@@ -85,16 +85,16 @@ impl Folder for Project<'_> {
     }
 }
 
-fn run(set: &Set) -> Result<Loaded, Problems> {
+fn run(set: &TestCase) -> Result<LoadedProject, Diagnostics> {
     let project = Project { root: corpus().join(&set.project), create: &set.create };
-    let request = Request {
+    let request = LoadRequest {
         folder: project.path(),
         files: set.files.clone(),
         env_files: set.env_files.clone(),
         profiles: vec!["*".to_owned()],
         variables: set.variables.clone(),
         home: Some("/home/user".to_owned()),
-        ..Request::default()
+        ..LoadRequest::default()
     };
     load(&request, &project)
 }
@@ -102,16 +102,20 @@ fn run(set: &Set) -> Result<Loaded, Problems> {
 /// A file system with a single in-memory file.
 struct Printed(String);
 
-impl Folder for Printed {
+impl FileSystem for Printed {
     fn read(&self, path: &str) -> Result<Option<String>, String> {
         Ok((path == "/printed.yaml").then(|| self.0.clone()))
     }
 }
 
 /// Checks that the printed YAML loads to the same project, and returns the difference if not.
-fn again(loaded: &Loaded) -> Option<String> {
-    let request =
-        Request { folder: "/".to_owned(), files: vec!["printed.yaml".to_owned()], profiles: vec!["*".to_owned()], ..Request::default() };
+fn round_trip_difference(loaded: &LoadedProject) -> Option<String> {
+    let request = LoadRequest {
+        folder: "/".to_owned(),
+        files: vec!["printed.yaml".to_owned()],
+        profiles: vec!["*".to_owned()],
+        ..LoadRequest::default()
+    };
     match load(&request, &Printed(loaded.project.to_yaml())) {
         Ok(other) => difference("printed as YAML", &other.project.to_json(), &loaded.project.to_json()),
         Err(problems) => Some(format!("printed as YAML: {problems}")),
@@ -142,9 +146,9 @@ fn difference(path: &str, ours: &Value, theirs: &Value) -> Option<String> {
 #[test]
 fn real_projects_load_as_compose_loads_them() {
     let (mut equal, mut refused, mut meant, mut wrong) = (0, 0, 0, Vec::new());
-    for set in sets() {
+    for set in test_cases() {
         let name = format!("{}/{}", set.project, set.name);
-        let known = MEANT.iter().any(|(project, other, _)| *project == set.project && *other == set.name);
+        let known = KNOWN_DIFFERENCES.iter().any(|(project, other, _)| *project == set.project && *other == set.name);
         let fault = match (run(&set), set.verdict.as_str()) {
             (Ok(loaded), "ok") => {
                 let root = corpus().join(&set.project).to_string_lossy().into_owned();
@@ -153,7 +157,7 @@ fn real_projects_load_as_compose_loads_them() {
                 let ours = serde_json::from_str(&ours).expect("JSON");
                 let golden = corpus().join("golden").join(&set.project).join(format!("{}.json", set.name));
                 let theirs = serde_json::from_str(&fs::read_to_string(golden).expect("the golden file should exist")).expect("JSON");
-                difference("", &ours, &theirs).or_else(|| again(&loaded))
+                difference("", &ours, &theirs).or_else(|| round_trip_difference(&loaded))
             }
             (Err(problems), "ok") => Some(problems.0[0].to_string()),
             (Ok(_), verdict) => Some(format!("loaded, but Compose rejects it: {verdict}")),
@@ -176,15 +180,15 @@ fn real_projects_load_as_compose_loads_them() {
 }
 
 /// Files that were omitted from the corpus are treated as non-empty files.
-impl Luggage for Project<'_> {
-    fn look(&self, path: &str) -> Result<Found, String> {
+impl LocalFiles for Project<'_> {
+    fn read_entry(&self, path: &str) -> Result<LocalEntry, String> {
         match fs::metadata(path) {
-            Ok(about) if about.is_dir() => Ok(Found::Folder),
-            _ => Ok(Found::File(vec![b'x'], false)),
+            Ok(about) if about.is_dir() => Ok(LocalEntry::Directory),
+            _ => Ok(LocalEntry::File(vec![b'x'], false)),
         }
     }
 
-    fn pack(&self, _: &str, _: bool) -> Result<Vec<u8>, String> {
+    fn tar_directory(&self, _: &str, _: bool) -> Result<Vec<u8>, String> {
         Ok(vec![b'x'; 1024])
     }
 }
@@ -193,7 +197,7 @@ impl Luggage for Project<'_> {
 #[test]
 fn real_projects_become_stacks_or_say_why_not() {
     let (mut stacks, mut sockets, mut reasons) = (0, 0, BTreeMap::<String, (usize, usize)>::new());
-    let accepted: Vec<Set> = sets().into_iter().filter(|set| set.verdict == "ok").collect();
+    let accepted: Vec<TestCase> = test_cases().into_iter().filter(|set| set.verdict == "ok").collect();
     for set in &accepted {
         let project = Project { root: corpus().join(&set.project), create: &set.create };
         let loaded = run(set).expect("the project should load");
@@ -209,7 +213,7 @@ fn real_projects_become_stacks_or_say_why_not() {
                 let placed = problems.0.iter().all(|problem| problem.place.is_some() && !problem.what.is_empty());
                 assert!(placed, "{}/{}: {problems}", set.project, set.name);
                 // Each reason counts once per project, regardless of the names in it.
-                let words = |problem: &cluster_compose::Problem| match problem.what.split([':', ',']).next().unwrap_or_default() {
+                let words = |problem: &cluster_compose::Diagnostic| match problem.what.split([':', ',']).next().unwrap_or_default() {
                     text if text.ends_with("has no image") => "a service has no image".to_owned(),
                     text => text.to_owned(),
                 };
@@ -234,8 +238,8 @@ fn real_projects_become_stacks_or_say_why_not() {
 
 /// Classifies how one Traefik label is handled. It is part of a route if changing its value changes
 /// the result.
-fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
-    let read = |spec: &ServiceSpec| labels::read(spec, stack, &Routing::default());
+fn label_outcome(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
+    let read = |spec: &ServiceSpec| labels::read(spec, stack, &RoutingConfig::default());
     let with =
         |value: &str| ServiceSpec { labels: spec.labels.clone().into_iter().chain([(key.into(), value.into())]).collect(), ..spec.clone() };
     let (given, key) = (read(spec), key.to_lowercase());
@@ -257,9 +261,9 @@ fn fate(key: &str, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> &'static str {
 }
 
 #[test]
-fn every_label_of_traefik_gives_a_route_or_a_sentence() {
+fn every_traefik_label_gives_a_route_or_a_diagnostic() {
     let mut fates = BTreeMap::<&str, usize>::new();
-    for set in sets().iter().filter(|set| set.verdict == "ok") {
+    for set in test_cases().iter().filter(|set| set.verdict == "ok") {
         let specs = run(set).expect("the project should load").project.services.into_iter().map(|(name, service)| {
             let labels = service.labels.into_iter().chain(service.deploy.unwrap_or_default().labels);
             ServiceSpec { name, labels: labels.filter(|(key, _)| key.starts_with("traefik.")).collect(), ..ServiceSpec::default() }
@@ -267,8 +271,11 @@ fn every_label_of_traefik_gives_a_route_or_a_sentence() {
         let specs: Vec<ServiceSpec> = specs.collect();
         let stack: Vec<&ServiceSpec> = specs.iter().collect();
         for spec in &specs {
-            labels::read(spec, &stack, &Routing::default()).problems.iter().for_each(|problem| println!("{}: {problem}", set.project));
-            spec.labels.keys().for_each(|key| *fates.entry(fate(key, spec, &stack)).or_default() += 1);
+            labels::read(spec, &stack, &RoutingConfig::default())
+                .problems
+                .iter()
+                .for_each(|problem| println!("{}: {problem}", set.project));
+            spec.labels.keys().for_each(|key| *fates.entry(label_outcome(key, spec, &stack)).or_default() += 1);
         }
     }
     fates.iter().for_each(|(fate, count)| println!("{count:5} {fate}"));

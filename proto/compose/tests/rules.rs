@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod rules {
-    mod finding;
+    mod discovery;
     mod hosts;
     mod merging;
     mod problems;
@@ -16,7 +16,7 @@ mod rules {
 
     use std::collections::BTreeMap;
 
-    use cluster_compose::{Folder, Loaded, Problems, Request, load};
+    use cluster_compose::{Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
     use serde_json::Value;
 
     /// In-memory files. Relative names are placed in `/project`.
@@ -29,24 +29,24 @@ mod rules {
         }
     }
 
-    impl Folder for Files {
+    impl FileSystem for Files {
         fn read(&self, path: &str) -> Result<Option<String>, String> {
             Ok(self.0.get(path).cloned())
         }
     }
 
     /// Returns a request for `files` in `/project`.
-    pub(crate) fn request(files: &[&str]) -> Request {
-        Request {
+    pub(crate) fn request(files: &[&str]) -> LoadRequest {
+        LoadRequest {
             folder: "/project".to_owned(),
             files: files.iter().map(|file| (*file).to_owned()).collect(),
             home: Some("/home/user".to_owned()),
-            ..Request::default()
+            ..LoadRequest::default()
         }
     }
 
     /// Loads `texts` as files, with later ones overriding earlier ones.
-    pub(crate) fn layers(texts: &[&str]) -> Result<Loaded, Problems> {
+    pub(crate) fn layers(texts: &[&str]) -> Result<LoadedProject, Diagnostics> {
         let names: Vec<String> = (1..=texts.len()).map(|number| format!("{number}.yaml")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let files: Vec<(&str, &str)> = names.iter().copied().zip(texts.iter().copied()).collect();

@@ -1,30 +1,30 @@
 //! Applies single instructions to an existing image, for `commit --change`. They change its
 //! configuration, but not its files.
 
-use crate::{Options, Problem, Recipe, Scene, Settings, Step};
+use crate::{Dockerfile, DockerfileError, ImageConfig, Options, StageState, Step};
 
 /// Applies `instructions`, one per string, and returns the resulting image configuration.
 ///
 /// # Errors
 /// Returns the first invalid instruction, with its 1-based position as the line number.
-pub fn change(settings: Settings, instructions: &[String]) -> Result<Settings, Problem> {
+pub fn apply_changes(settings: ImageConfig, instructions: &[String]) -> Result<ImageConfig, DockerfileError> {
     if let Some(line) = instructions.iter().position(|text| text.trim().is_empty() || text.contains('\n')) {
-        return Err(Problem { line: line + 1, what: "expected exactly one instruction, such as CMD [\"sh\"]".to_owned() });
+        return Err(DockerfileError { line: line + 1, what: "expected exactly one instruction, such as CMD [\"sh\"]".to_owned() });
     }
     // Do not count the `FROM` line that is prepended below.
-    let his = |problem: Problem| Problem { line: problem.line.saturating_sub(1).max(1), ..problem };
-    let recipe = Recipe::read(&format!("FROM scratch\n{}", instructions.join("\n"))).map_err(his)?;
+    let his = |problem: DockerfileError| DockerfileError { line: problem.line.saturating_sub(1).max(1), ..problem };
+    let recipe = Dockerfile::parse(&format!("FROM scratch\n{}", instructions.join("\n"))).map_err(his)?;
     if let Some(other) = recipe.stages.get(1) {
-        return Err(his(Problem { line: other.line, what: "FROM is not allowed here".to_owned() }));
+        return Err(his(DockerfileError { line: other.line, what: "FROM is not allowed here".to_owned() }));
     }
-    let mut scene = Scene::new(&recipe, &Options::default(), Some(settings))?;
+    let mut scene = StageState::new(&recipe, &Options::default(), Some(settings))?;
     for instruction in recipe.stages.iter().flat_map(|stage| &stage.instructions) {
-        let done = scene.take(instruction).map_err(his)?;
+        let done = scene.evaluate(instruction).map_err(his)?;
         if matches!(done.step, Step::Run(_) | Step::Copy(_)) {
             let what = "instructions that change files are not allowed here: use CMD, ENTRYPOINT, \
              ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME or WORKDIR"
                 .to_owned();
-            return Err(his(Problem { line: instruction.line, what }));
+            return Err(his(DockerfileError { line: instruction.line, what }));
         }
     }
     Ok(scene.settings)
@@ -34,14 +34,14 @@ pub fn change(settings: Settings, instructions: &[String]) -> Result<Settings, P
 mod tests {
     use super::*;
 
-    fn changed(instructions: &[&str]) -> Result<Settings, Problem> {
+    fn changed(instructions: &[&str]) -> Result<ImageConfig, DockerfileError> {
         let env = vec!["A=1".to_owned()];
-        let settings = Settings { env, cmd: vec!["old".to_owned()], working_dir: "/srv".to_owned(), ..Settings::default() };
-        change(settings, &instructions.iter().map(|&text| text.to_owned()).collect::<Vec<_>>())
+        let settings = ImageConfig { env, cmd: vec!["old".to_owned()], working_dir: "/srv".to_owned(), ..ImageConfig::default() };
+        apply_changes(settings, &instructions.iter().map(|&text| text.to_owned()).collect::<Vec<_>>())
     }
 
     #[test]
-    fn instructions_change_what_an_image_says_of_itself() {
+    fn instructions_change_the_image_config() {
         let all =
             ["CMD [\"new\"]", "env A=2 B=$A", "EXPOSE 80 53/udp", "LABEL a=b", "USER app", "VOLUME /data", "WORKDIR sub", "ONBUILD RUN x"];
         let found = changed(&all).unwrap();
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_none_is_refused_by_its_place() {
+    fn invalid_instructions_are_reported_by_position() {
         let line = |instructions| changed(instructions).unwrap_err().line;
         assert_eq!(line(&["USER a", "RUN x"]), 2);
         assert_eq!(line(&["USER a", "USER b", "COPY a b"]), 3);

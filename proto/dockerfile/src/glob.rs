@@ -3,7 +3,7 @@
 
 /// Returns true if `pattern` matches the whole of `text`.
 #[must_use]
-pub fn fits(pattern: &str, text: &str) -> bool {
+pub fn glob_matches(pattern: &str, text: &str) -> bool {
     matches(&pattern.chars().collect::<Vec<_>>(), &text.chars().collect::<Vec<_>>())
 }
 
@@ -13,7 +13,7 @@ pub(crate) fn matches(pattern: &[char], text: &[char]) -> bool {
         if pattern.get(at) == Some(&'*') {
             star = Some((at, place));
             at += 1;
-        } else if let Some(length) = takes(&pattern[at..], text[place]) {
+        } else if let Some(length) = match_one(&pattern[at..], text[place]) {
             (at, place) = (at + length, place + 1);
         } else if let Some((begin, taken)) = star {
             // Backtrack, and let the last `*` match one more character.
@@ -27,7 +27,7 @@ pub(crate) fn matches(pattern: &[char], text: &[char]) -> bool {
 }
 
 /// Returns the length of the pattern's first element if that element matches `character`.
-fn takes(pattern: &[char], character: char) -> Option<usize> {
+fn match_one(pattern: &[char], character: char) -> Option<usize> {
     match pattern {
         ['?', ..] => Some(1),
         ['\\', escaped, ..] => (*escaped == character).then_some(2),
@@ -48,15 +48,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stars_take_what_they_can() {
+    fn wildcards_and_classes_match() {
         assert!(
-            fits("*", "")
-                && fits("a*c?e", "abbcde")
-                && fits("*_*", "foo_bar")
-                && fits("", "")
-                && fits("[an]", "n")
-                && fits("[^a-c]?", "dx")
+            glob_matches("*", "")
+                && glob_matches("a*c?e", "abbcde")
+                && glob_matches("*_*", "foo_bar")
+                && glob_matches("", "")
+                && glob_matches("[an]", "n")
+                && glob_matches("[^a-c]?", "dx")
         );
-        assert!(!fits("a*c", "abcd") && !fits("?", "") && !fits("a", "b") && !fits("[an]", "b") && !fits("[a-c]", "d"));
+        assert!(
+            !glob_matches("a*c", "abcd")
+                && !glob_matches("?", "")
+                && !glob_matches("a", "b")
+                && !glob_matches("[an]", "b")
+                && !glob_matches("[a-c]", "d")
+        );
     }
 }

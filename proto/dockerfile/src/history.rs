@@ -1,12 +1,12 @@
 //! Formats the image history entry of each instruction. The text matches BuildKit's, because tools
 //! parse it.
 
-use crate::instruction::Transfer;
-use crate::settings::Healthcheck;
+use crate::image_config::Healthcheck;
+use crate::instruction::CopyInstruction;
 
 /// The value of a build argument is masked if its name contains one of these words, because anyone
 /// with the image can read its history.
-const PRIVATE: [&str; 5] = ["TOKEN", "PASSWORD", "PASSWD", "SECRET", "KEY"];
+const SENSITIVE_NAME_PARTS: [&str; 5] = ["TOKEN", "PASSWORD", "PASSWD", "SECRET", "KEY"];
 
 /// Formats an instruction with key-value pairs, such as `ENV A=1 B=2`.
 pub(crate) fn pairs<'a>(name: &str, pairs: impl IntoIterator<Item = &'a (String, String)>) -> String {
@@ -31,7 +31,7 @@ pub(crate) fn run(arguments: &[(String, String)], command: &[String]) -> String 
 
 fn masked<'a>(name: &str, value: &'a str) -> &'a str {
     let name = name.to_ascii_uppercase();
-    if PRIVATE.iter().any(|word| name.contains(word)) { "***" } else { value }
+    if SENSITIVE_NAME_PARTS.iter().any(|word| name.contains(word)) { "***" } else { value }
 }
 
 /// Formats an instruction with a quoted list, such as `CMD ["a" "b c"]`.
@@ -47,7 +47,13 @@ pub(crate) fn listed<'a>(name: &str, words: impl IntoIterator<Item = &'a String>
 
 /// Formats a `COPY` or `ADD` instruction. Variables in `sources` and `target` must already be
 /// expanded.
-pub(crate) fn transfer(transfer: &Transfer, owner: Option<&String>, mode: Option<&String>, sources: &[String], target: &str) -> String {
+pub(crate) fn transfer(
+    transfer: &CopyInstruction,
+    owner: Option<&String>,
+    mode: Option<&String>,
+    sources: &[String],
+    target: &str,
+) -> String {
     let mut text = if transfer.is_add { "ADD" } else { "COPY" }.to_owned();
     let parents = transfer.flags.iter().any(|(name, value)| name == "parents" && value == "true").then(String::new);
     for (flag, value) in [("--chown=", owner), ("--chmod=", mode), ("--parents", parents.as_ref())] {

@@ -1,7 +1,7 @@
 //! Parses one instruction into its flags and arguments. Variables are not expanded yet.
 
-use crate::problem::Problem;
-use crate::text::{Heredoc, Line};
+use crate::error::DockerfileError;
+use crate::lexer::{Heredoc, Line};
 use crate::words;
 
 /// A parsed instruction and its location.
@@ -32,7 +32,7 @@ pub enum Kind {
     /// `CMD`: the default command.
     Cmd(Command),
     /// `COPY` or `ADD`: copies files from the context, another stage, an image or a heredoc.
-    Copy(Transfer),
+    Copy(CopyInstruction),
     /// `ENTRYPOINT`: the program that receives the command as its arguments.
     Entrypoint(Command),
     /// `ENV`: environment variables.
@@ -74,7 +74,7 @@ pub enum Command {
 
 /// A `COPY` or `ADD` instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Transfer {
+pub struct CopyInstruction {
     /// Whether this is `ADD`, which also downloads URLs and extracts archives.
     pub is_add: bool,
     /// Flags such as `--chown=app`.
@@ -87,7 +87,7 @@ pub struct Transfer {
     pub heredocs: Vec<Heredoc>,
 }
 
-const NAMES: [&str; 18] = [
+const INSTRUCTION_NAMES: [&str; 18] = [
     "ADD",
     "ARG",
     "CMD",
@@ -109,19 +109,19 @@ const NAMES: [&str; 18] = [
 ];
 
 /// The instructions that accept flags.
-const TAKE_FLAGS: [&str; 5] = ["ADD", "COPY", "FROM", "HEALTHCHECK", "RUN"];
+const INSTRUCTIONS_WITH_FLAGS: [&str; 5] = ["ADD", "COPY", "FROM", "HEALTHCHECK", "RUN"];
 
 /// Parses a logical line as an instruction.
-pub(crate) fn read(line: Line, escape: char) -> Result<Instruction, Problem> {
+pub(crate) fn parse(line: Line, escape: char) -> Result<Instruction, DockerfileError> {
     let (name, rest) = line.text.split_once(char::is_whitespace).unwrap_or((&line.text, ""));
     let (name, mut rest) = (name.to_ascii_uppercase(), rest.trim());
-    let flags = if TAKE_FLAGS.contains(&name.as_str()) { flags(&mut rest, escape) } else { Vec::new() };
-    let kind = kind(&name, flags, rest, line.heredocs, escape).map_err(Problem::at(line.number))?;
+    let flags = if INSTRUCTIONS_WITH_FLAGS.contains(&name.as_str()) { flags(&mut rest, escape) } else { Vec::new() };
+    let kind = kind(&name, flags, rest, line.heredocs, escape).map_err(DockerfileError::at(line.number))?;
     Ok(Instruction { line: line.number, text: line.text, kind })
 }
 
 fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<Kind, String> {
-    if rest.is_empty() && NAMES.contains(&name) {
+    if rest.is_empty() && INSTRUCTION_NAMES.contains(&name) {
         return Err(format!("{name} requires at least one argument"));
     }
     let flag = |name: &str| flags.iter().find(|(flag, _)| flag == name).map(|(_, value)| value.clone());
@@ -146,12 +146,12 @@ fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Here
         "USER" => Kind::User(rest.to_owned()),
         "VOLUME" => Kind::Volume(strings(rest)?),
         "WORKDIR" => Kind::Workdir(rest.to_owned()),
-        other => return Err(unknown(other)),
+        other => return Err(unknown_instruction(other)),
     })
 }
 
-fn unknown(name: &str) -> String {
-    let nearest = NAMES.into_iter().map(|known| (strsim::damerau_levenshtein(known, name), known)).min();
+fn unknown_instruction(name: &str) -> String {
+    let nearest = INSTRUCTION_NAMES.into_iter().map(|known| (strsim::damerau_levenshtein(known, name), known)).min();
     let meant = nearest.filter(|(steps, _)| *steps <= 2).map(|(_, known)| format!(": did you mean {known}?")).unwrap_or_default();
     format!("unknown instruction {name}{meant}")
 }
@@ -247,5 +247,5 @@ fn transfer(is_add: bool, flags: Vec<(String, String)>, rest: &str, heredocs: Ve
     };
     let name = if is_add { "ADD" } else { "COPY" };
     let target = sources.pop().filter(|_| !sources.is_empty()).ok_or_else(|| format!("{name} requires a source and a destination"))?;
-    Ok(Kind::Copy(Transfer { is_add, flags, sources, target, heredocs }))
+    Ok(Kind::Copy(CopyInstruction { is_add, flags, sources, target, heredocs }))
 }

@@ -4,31 +4,31 @@
 //! configuration of base images. The builder on a node uses [`Dockerfile`] to parse a file and
 //! [`StageState`] to evaluate the instructions of one stage.
 
+mod cache_key;
 mod change;
+mod dockerfile;
+mod error;
 mod glob;
 mod history;
 mod ignore;
+mod image_config;
 mod instruction;
-mod key;
-mod loan;
+mod lexer;
 mod network;
-mod problem;
-mod recipe;
-mod scene;
-mod settings;
-mod text;
+mod run_mount;
+mod stage_state;
 mod variables;
 mod words;
 
-pub use change::change;
-pub use glob::fits;
-pub use ignore::Ignored;
-pub use instruction::{Command, Instruction, Kind, Transfer};
-pub use key::{File, Key, Listing};
-pub use loan::{Files, Lent, Loan, Owned, Secret, Sharing};
+pub use cache_key::{CacheKey, FileSetHasher, HashedFile};
+pub use change::apply_changes;
+pub use dockerfile::{Base, Dockerfile, Options, Stage, is_platform};
+pub use error::DockerfileError;
+pub use glob::glob_matches;
+pub use ignore::IgnorePatterns;
+pub use image_config::{Healthcheck, ImageConfig};
+pub use instruction::{Command, CopyInstruction, Instruction, Kind};
+pub use lexer::Heredoc;
 pub use network::Network;
-pub use problem::Problem;
-pub use recipe::{Base, Options, Recipe, Stage, is_platform};
-pub use scene::{Copy, Done, Run, Scene, Step};
-pub use settings::{Healthcheck, Settings};
-pub use text::Heredoc;
+pub use run_mount::{MountSource, Ownership, RunMount, RunMountKind, Secret, Sharing};
+pub use stage_state::{Copy, EvaluatedInstruction, Run, StageState, Step};

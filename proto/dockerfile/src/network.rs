@@ -27,7 +27,7 @@ impl FromStr for Network {
 
 /// Validates the flags of a `RUN` instruction and returns its network mode, or `usual` if it sets
 /// none.
-pub(crate) fn of(flags: &[(String, String)], usual: Network) -> Result<Network, String> {
+pub(crate) fn from_run_flags(flags: &[(String, String)], usual: Network) -> Result<Network, String> {
     let mut network = usual;
     for (flag, value) in flags {
         match (flag.as_str(), value.as_str()) {

@@ -9,14 +9,14 @@ use crate::glob;
 ///
 /// # Errors
 /// Fails on an unterminated quote or brace, or an unsupported modifier.
-pub(crate) fn replace(word: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
+pub(crate) fn expand(word: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
     let failed = |error: String| format!("cannot expand \"{word}\": {error}");
-    Reader { rest: word.chars().peekable(), escape, value }.text(None).map_err(failed)
+    Expander { rest: word.chars().peekable(), escape, value }.text(None).map_err(failed)
 }
 
 /// Expands the content of a heredoc, in which quotes are literal.
-pub(crate) fn replace_in_lines(text: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
-    let mut reader = Reader { rest: text.chars().peekable(), escape, value };
+pub(crate) fn expand_heredoc(text: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
+    let mut reader = Expander { rest: text.chars().peekable(), escape, value };
     let mut out = String::new();
     while let Some(character) = reader.rest.next() {
         match character {
@@ -28,21 +28,21 @@ pub(crate) fn replace_in_lines(text: &str, escape: char, value: &dyn Fn(&str) ->
     Ok(out)
 }
 
-struct Reader<'a> {
+struct Expander<'a> {
     rest: Peekable<Chars<'a>>,
     escape: char,
     value: &'a dyn Fn(&str) -> Option<String>,
 }
 
-impl Reader<'_> {
+impl Expander<'_> {
     /// Expands text up to and including the `end` character, or to the end of the input.
     fn text(&mut self, end: Option<char>) -> Result<String, String> {
         let mut out = String::new();
         while let Some(character) = self.rest.next() {
             match character {
                 character if Some(character) == end => return Ok(out),
-                '\'' => self.single(&mut out)?,
-                '"' => self.double(&mut out)?,
+                '\'' => self.single_quoted(&mut out)?,
+                '"' => self.double_quoted(&mut out)?,
                 '$' => out.push_str(&self.variable()?),
                 character if character == self.escape => out.extend(self.rest.next()),
                 character => out.push(character),
@@ -51,7 +51,7 @@ impl Reader<'_> {
         end.map_or(Ok(out), |end| Err(format!("missing {end}")))
     }
 
-    fn single(&mut self, out: &mut String) -> Result<(), String> {
+    fn single_quoted(&mut self, out: &mut String) -> Result<(), String> {
         for character in self.rest.by_ref() {
             match character {
                 '\'' => return Ok(()),
@@ -61,7 +61,7 @@ impl Reader<'_> {
         Err("unterminated single quote".to_owned())
     }
 
-    fn double(&mut self, out: &mut String) -> Result<(), String> {
+    fn double_quoted(&mut self, out: &mut String) -> Result<(), String> {
         while let Some(character) = self.rest.next() {
             match character {
                 '"' => return Ok(()),
@@ -110,17 +110,17 @@ impl Reader<'_> {
             Some('}') => Ok(value.unwrap_or_default()),
             Some(':') => {
                 let modifier = self.rest.next().unwrap_or(':');
-                self.otherwise(&name, value.filter(|value| !value.is_empty()), modifier)
+                self.apply_conditional(&name, value.filter(|value| !value.is_empty()), modifier)
             }
-            Some(modifier @ ('-' | '+' | '?')) => self.otherwise(&name, value, modifier),
-            Some(modifier @ ('#' | '%')) => self.cut(&value.unwrap_or_default(), modifier),
-            Some('/') => self.exchange(&value.unwrap_or_default()),
+            Some(modifier @ ('-' | '+' | '?')) => self.apply_conditional(&name, value, modifier),
+            Some(modifier @ ('#' | '%')) => self.trim_pattern(&value.unwrap_or_default(), modifier),
+            Some('/') => self.replace_pattern(&value.unwrap_or_default()),
             Some(other) => Err(format!("unsupported modifier {other} in variable expansion")),
         }
     }
 
     /// Applies the modifiers `-`, `+` and `?`, whose result depends on whether the variable is set.
-    fn otherwise(&mut self, name: &str, value: Option<String>, modifier: char) -> Result<String, String> {
+    fn apply_conditional(&mut self, name: &str, value: Option<String>, modifier: char) -> Result<String, String> {
         let word = self.text(Some('}'))?;
         match (modifier, value) {
             ('-', None) | ('+', Some(_)) => Ok(word),
@@ -134,7 +134,7 @@ impl Reader<'_> {
 
     /// Applies `#` or `%`, which remove the shortest matching prefix or suffix. `##` and `%%`
     /// remove the longest.
-    fn cut(&mut self, value: &str, side: char) -> Result<String, String> {
+    fn trim_pattern(&mut self, value: &str, side: char) -> Result<String, String> {
         let takes_most = self.rest.next_if_eq(&side).is_some();
         let (pattern, value): (Vec<char>, Vec<char>) = (self.text(Some('}'))?.chars().collect(), value.chars().collect());
         let rest = |count: usize| if side == '#' { &value[count..] } else { &value[..value.len() - count] };
@@ -144,7 +144,7 @@ impl Reader<'_> {
     }
 
     /// Applies `/pattern/replacement`, which replaces the first match. `//` replaces every match.
-    fn exchange(&mut self, value: &str) -> Result<String, String> {
+    fn replace_pattern(&mut self, value: &str) -> Result<String, String> {
         let is_each = self.rest.next_if_eq(&'/').is_some();
         let (pattern, with): (Vec<char>, String) = (self.text(Some('/'))?.chars().collect(), self.text(Some('}'))?);
         let value: Vec<char> = value.chars().collect();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn words_mean_what_a_shell_would_say() {
+    fn words_expand_as_in_a_shell() {
         for (word, meant) in [
             (r#"$A-${A}b'$A'"$A"\$A"#, "1-1b$A1$A"),
             (r#""a\"b\b"'a\b'a\\b"#, r#"a"b\ba\ba\b"#),
@@ -186,20 +186,20 @@ mod tests {
             ("${F/ba/XX} ${F//ba/XX}", "foo_XXr_baz.tar.gz foo_XXr_XXz.tar.gz"),
             ("$ a$", "$ a$"),
         ] {
-            assert_eq!(replace(word, '\\', &value).unwrap(), meant, "{word}");
+            assert_eq!(expand(word, '\\', &value).unwrap(), meant, "{word}");
         }
         for (word, why) in
             [("${A^^}", "unsupported modifier ^"), ("${A", "missing }"), ("'a", "unterminated single quote"), ("${N:?gone}", "N: gone")]
         {
-            assert!(replace(word, '\\', &value).unwrap_err().contains(why), "{word}");
+            assert!(expand(word, '\\', &value).unwrap_err().contains(why), "{word}");
         }
-        assert_eq!(replace_in_lines("v=$A \"q\" '$A' \\$A\n", '\\', &value).unwrap(), "v=1 \"q\" '1' $A\n");
+        assert_eq!(expand_heredoc("v=$A \"q\" '$A' \\$A\n", '\\', &value).unwrap(), "v=1 \"q\" '1' $A\n");
     }
 
     proptest! {
         #[test]
         fn no_word_panics(word in r#"[$\{\}A-F:/#%+*?'"\\ -]{0,24}"#) {
-            let _ = replace(&word, '\\', &value);
+            let _ = expand(&word, '\\', &value);
         }
     }
 }

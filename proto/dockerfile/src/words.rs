@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanks_count_where_nothing_holds_them() {
+    fn splits_at_unquoted_whitespace() {
         assert_eq!(split(r#" a="x y"  b=x\ y c='a\' d "#, '\\'), [r#"a="x y""#, r"b=x\ y", r"c='a\'", "d"]);
     }
 }

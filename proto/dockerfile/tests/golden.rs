@@ -6,36 +6,36 @@
 
 use std::collections::BTreeMap;
 
-use cluster_dockerfile::{Base, Options, Problem, Recipe, Scene, Settings, Step};
+use cluster_dockerfile::{Base, Dockerfile, DockerfileError, ImageConfig, Options, StageState, Step};
 use serde_json::{Value, json};
 
 /// The cases that fail only when the build accesses files, which this crate does not do.
-const OF_FILES: [&str; 6] =
+const FAIL_ONLY_WITH_FILES: [&str; 6] =
     ["user-unknown", "copy-missing", "copy-file-over-dir", "copy-chown-scratch", "ignore-explicit-copy", "run-fails"];
 
-fn base() -> Settings {
+fn base() -> ImageConfig {
     let text = json!({ "Env": ["PATH=/bin:/usr/bin", "FROMBASE=1"], "Cmd": ["/bin/sh", "-l"], "WorkingDir": "/srv" });
     serde_json::from_value(text).unwrap()
 }
 
 /// Evaluates all required stages and returns the final image's configuration and history.
-fn build(case: &Value) -> Result<(Settings, Vec<String>), Problem> {
+fn build(case: &Value) -> Result<(ImageConfig, Vec<String>), DockerfileError> {
     let arguments = case["args"].as_object().into_iter().flatten();
     let arguments: BTreeMap<_, _> = arguments.map(|(name, value)| (name.clone(), value.as_str().unwrap().to_owned())).collect();
     let target = case["target"].as_str().map(str::to_owned);
     let options = Options { arguments, target, architecture: "amd64".to_owned(), ..Options::default() };
-    let recipe = Recipe::read(case["dockerfile"].as_str().unwrap())?;
-    let mut scenes: BTreeMap<usize, (Scene, Vec<String>)> = BTreeMap::new();
-    for (place, base_of) in recipe.needed(&options)? {
+    let recipe = Dockerfile::parse(case["dockerfile"].as_str().unwrap())?;
+    let mut scenes: BTreeMap<usize, (StageState, Vec<String>)> = BTreeMap::new();
+    for (place, base_of) in recipe.required_stages(&options)? {
         let (mut scene, mut history) = match base_of {
-            Base::Scratch => (Scene::new(&recipe, &options, None)?, Vec::new()),
-            Base::Image(_) => (Scene::new(&recipe, &options, Some(base()))?, Vec::new()),
+            Base::Scratch => (StageState::new(&recipe, &options, None)?, Vec::new()),
+            Base::Image(_) => (StageState::new(&recipe, &options, Some(base()))?, Vec::new()),
             Base::Stage(other) => (scenes[&other].0.next_stage(), scenes[&other].1.clone()),
         };
         let triggers = scene.triggers()?;
         for instruction in triggers.iter().chain(&recipe.stages[place].instructions) {
-            let done = scene.take(instruction)?;
-            let end = if done.step == Step::Settings { " [empty]" } else { "" };
+            let done = scene.evaluate(instruction)?;
+            let end = if done.step == Step::ConfigOnly { " [empty]" } else { "" };
             history.extend(done.history.map(|text| text + end));
         }
         scenes.insert(place, (scene, history));
@@ -45,7 +45,7 @@ fn build(case: &Value) -> Result<(Settings, Vec<String>), Problem> {
 }
 
 #[test]
-fn images_say_of_themselves_what_those_of_docker_say() {
+fn image_config_and_history_match_buildkit() {
     let cases: Vec<Value> = include_str!("golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut wrong = Vec::new();
     for case in &cases {
@@ -63,7 +63,7 @@ fn images_say_of_themselves_what_those_of_docker_say() {
                     wrong.push(format!("{name}: history\n  {} instead of\n  {}", json!(history), case["history"]));
                 }
             }
-            (Ok(_), _) if OF_FILES.contains(&name) => {}
+            (Ok(_), _) if FAIL_ONLY_WITH_FILES.contains(&name) => {}
             (Ok(_), error) => wrong.push(format!("{name}: expected an error: {error}")),
             (Err(_), Value::String(_)) => {}
             (Err(error), _) => wrong.push(format!("{name}: {error}")),

@@ -16,7 +16,7 @@ use crate::token::{InvalidToken, parse_digest, parse_secret};
 /// The permissions of an access token. Each level includes the levels before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Access {
+pub enum AccessLevel {
     /// Can read everything except secrets, and cannot change anything.
     Read,
     /// Can change services and networks and run commands in their containers, unless those
@@ -26,13 +26,13 @@ pub enum Access {
     Operator,
 }
 
-impl Access {
+impl AccessLevel {
     /// All levels, from least to most privileged.
     pub const ALL: [Self; 3] = [Self::Read, Self::Deploy, Self::Operator];
 
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::Deploy => "deploy",
@@ -41,19 +41,19 @@ impl Access {
     }
 }
 
-impl fmt::Display for Access {
+impl fmt::Display for AccessLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.word())
+        f.pad(self.as_str())
     }
 }
 
-impl FromStr for Access {
+impl FromStr for AccessLevel {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         Self::ALL
             .into_iter()
-            .find(|access| access.word() == text)
+            .find(|access| access.as_str() == text)
             .ok_or_else(|| format!("invalid role `{text}`: use operator, deploy or read"))
     }
 }
@@ -61,9 +61,9 @@ impl FromStr for Access {
 /// The record of an access token that the managers store.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Permit {
+pub struct TokenRecord {
     /// The token's permissions.
-    pub access: Access,
+    pub access: AccessLevel,
     /// The SHA-256 hash of the token's secret.
     pub digest: [u8; 32],
     /// The expiry time, or `None` if the token never expires.
@@ -71,7 +71,7 @@ pub struct Permit {
 }
 
 /// Omits the digest, which is long and not useful in logs.
-impl fmt::Debug for Permit {
+impl fmt::Debug for TokenRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Permit({}, {:?})", self.access, self.expires)
     }
@@ -81,7 +81,7 @@ impl fmt::Debug for Permit {
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessToken {
     /// The access level, for information only. Managers enforce the level in their [`TokenRecord`].
-    pub access: Access,
+    pub access: AccessLevel,
     /// SHA-256 of the cluster's root certificate in DER form.
     pub ca_digest: [u8; 32],
     /// The 128-bit secret, known only to the token's holder.
@@ -129,7 +129,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn printing_then_parsing_is_the_identity(access in prop::sample::select(Access::ALL.to_vec()), ca_digest: [u8; 32], secret: u128) {
+        fn printing_then_parsing_is_the_identity(access in prop::sample::select(AccessLevel::ALL.to_vec()), ca_digest: [u8; 32], secret: u128) {
             let token = AccessToken { access, ca_digest, secret };
             prop_assert_eq!(token.to_string().parse(), Ok(token));
         }
@@ -145,7 +145,7 @@ mod tests {
     fn a_join_token_is_no_access_token() {
         let join = crate::JoinToken { role: crate::Role::Worker, ca_digest: [1; 32], secret: 77 };
         assert!(join.to_string().parse::<AccessToken>().is_err());
-        let access = AccessToken { access: Access::Read, ca_digest: [1; 32], secret: 77 };
+        let access = AccessToken { access: AccessLevel::Read, ca_digest: [1; 32], secret: 77 };
         assert!(access.to_string().parse::<crate::JoinToken>().is_err());
         assert_eq!(format!("{access:?}"), "AccessToken(read)");
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Delivered, DesiredState, GenericGrant, Items, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec};
+use crate::{DesiredState, GenericGrant, PublishedPort, ServiceId, SyncItem, SyncSet, TaskAddress, TaskId, TaskSpec};
 
 /// The information that a node needs to run one task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,9 +37,9 @@ pub struct TaskAssignment {
 }
 
 /// All tasks assigned to a node.
-pub type Assignments = Items<TaskAssignment>;
+pub type Assignments = SyncSet<TaskAssignment>;
 
-impl Delivered for TaskAssignment {
+impl SyncItem for TaskAssignment {
     type Key = TaskId;
 
     fn key(&self) -> TaskId {

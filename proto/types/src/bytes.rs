@@ -31,7 +31,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 
 /// Formats a size for display, such as `512 MiB` or `1.5 GiB`.
 #[must_use]
-pub fn print_bytes(bytes: u64) -> String {
+pub fn format_bytes(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut value = bytes as f64;
     let mut unit = 0;
@@ -53,6 +53,6 @@ mod tests {
         assert_eq!(parse_bytes("1.5g"), Ok(1_610_612_736));
         assert_eq!(parse_bytes("64MiB"), Ok(64 << 20));
         assert!(parse_bytes("12x").is_err() && parse_bytes("").is_err() && parse_bytes("99999999999t").is_err());
-        assert_eq!(print_bytes(1_610_612_736), "1.5 GiB");
+        assert_eq!(format_bytes(1_610_612_736), "1.5 GiB");
     }
 }

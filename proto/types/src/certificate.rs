@@ -13,26 +13,26 @@ use crate::{Payload, Timestamp};
 pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 /// The challenge token to which a host responds with its node id. The leader uses it to check that
 /// a name points to the cluster before it starts a real challenge.
-pub const OWN_TOKEN: &str = "cluster-node";
+pub const SELF_CHECK_TOKEN: &str = "cluster-node";
 
 /// The certificate state of one domain name.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Certificate {
     /// The certificate that is currently served.
-    pub issued: Option<Issued>,
+    pub issued: Option<IssuedCertificate>,
     /// The order in progress.
-    pub order: Option<Order>,
+    pub order: Option<AcmeOrder>,
     /// The backoff after failed attempts.
-    pub setback: Option<Setback>,
+    pub setback: Option<OrderBackoff>,
     /// The challenge type to try next: the last one that worked, or the other one after a failure.
-    pub proof: Proof,
+    pub proof: ChallengeType,
 }
 
 /// An issued certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate chain and private key, as PEM. They are sent to hosts that serve routes, and
     /// never to users.
     pub bundle: Payload,
@@ -64,7 +64,7 @@ pub struct Renewal {
 /// An order that an ACME server has accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct AcmeOrder {
     /// The directory URL of the ACME server.
     pub directory: String,
     /// The URL of the order.
@@ -81,7 +81,7 @@ pub struct Order {
 /// The backoff state after failed attempts to obtain a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Setback {
+pub struct OrderBackoff {
     /// The error message of the last attempt.
     pub why: String,
     /// The time of the first failed attempt.
@@ -96,7 +96,7 @@ pub struct Setback {
 
 /// The ACME challenge type that proves control of a domain name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub enum Proof {
+pub enum ChallengeType {
     /// HTTP-01: an HTTP response on port 80.
     #[default]
     Http,
@@ -106,7 +106,7 @@ pub enum Proof {
     Dns,
 }
 
-words!(Proof, "proof": Http = "http-01", TlsAlpn = "tls-alpn-01", Dns = "dns-01");
+words!(ChallengeType, "proof": Http = "http-01", TlsAlpn = "tls-alpn-01", Dns = "dns-01");
 
 /// An ACME server from which certificates are ordered.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ pub struct Issuer {
     /// The name of the ACME certificate profile.
     pub profile: Option<String>,
     /// If set, the only challenge type to try.
-    pub proof: Option<Proof>,
+    pub proof: Option<ChallengeType>,
     /// A program on the managers' hosts that creates DNS records for DNS-01 challenges.
     pub dns_program: Option<String>,
     /// Whether to order certificates even if the leader cannot confirm that the name points to the
@@ -138,7 +138,7 @@ pub struct Issuer {
 
 impl Issuer {
     /// The directory URL that is used if no issuer is configured.
-    pub const USUAL: &str = "https://acme-v02.api.letsencrypt.org/directory";
+    pub const DEFAULT_DIRECTORY: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
     /// Returns the name of the issuer's object. A cluster has at most two issuers.
     #[must_use]
@@ -156,7 +156,7 @@ impl Certificate {
 
     /// Returns the key authorization that hosts must currently serve, if any.
     #[must_use]
-    pub fn answer(&self) -> Option<&String> {
+    pub fn key_authorization(&self) -> Option<&String> {
         self.order.as_ref()?.answer.as_ref()
     }
 }

@@ -8,9 +8,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Author, BlockOwner, ContainerStatus, DesiredState, Endpoint, GenericGrant, JobStatus, ManagerSeat, NamedId, NetworkId, NodeDescription,
-    NodeId, NodeNetwork, NodeStatus, Object, ObjectKey, Payload, RequestId, ServiceId, Steer, TaskAddress, TaskId, TaskStatus, TaskVolumes,
-    Timestamp, Unplaced, UpdateStatus, Version, VolumeStep,
+    Author, BlockOwner, ContainerStatus, DesiredState, Endpoint, GenericGrant, JobStatus, NamedId, NetworkId, NodeDescription, NodeId,
+    NodeNetwork, NodeStatus, Object, ObjectKey, Payload, RaftMember, RequestId, RolloutAction, ServiceId, TaskAddress, TaskId, TaskStatus,
+    TaskVolumes, Timestamp, UnschedulableReason, UpdateStatus, Version, VolumeStep,
 };
 
 /// One entry of the Raft log.
@@ -117,7 +117,7 @@ pub enum NodeStep {
     /// Records that the node connected, disconnected or is down.
     Status(NodeStatus),
     /// Sets or clears the node's Raft membership.
-    Seat(Option<ManagerSeat>),
+    Seat(Option<RaftMember>),
     /// Sets the node's overlay number. Rejected if the node already has one or another node has
     /// this number.
     Number(u16),
@@ -146,11 +146,11 @@ pub enum ServiceStep {
     },
     /// Pauses, resumes or promotes the update to the given spec version. Rejected if the current
     /// update has another target or its state does not allow the action.
-    Steer(Version, Steer),
+    Steer(Version, RolloutAction),
     /// Sets the job status. Rejected if the run number would decrease.
     Job(JobStatus),
     /// Records why tasks cannot be scheduled, for each spec version that has pending tasks.
-    Unplaced(Vec<Unplaced>),
+    Unplaced(Vec<UnschedulableReason>),
     /// Switches the service to another version of a secret or config, as a new revision. Rejected
     /// if the service does not use that object or the version no longer exists.
     Renew {
@@ -186,7 +186,7 @@ pub enum NetworkStep {
     TakeBack(NodeId, u64),
     /// Replaces all DNS names in the blocks leased to a node. Names for other addresses are
     /// ignored.
-    Names(NodeId, crate::LentNames),
+    Names(NodeId, crate::LeasedNames),
 }
 
 /// A change to one part of a named object.

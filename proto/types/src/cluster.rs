@@ -34,7 +34,7 @@ pub struct Cluster {
     /// The managers' encryption at rest. `None` in a cluster that predates encryption, as long as
     /// it can still be downgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sealing: Option<Sealing>,
+    pub sealing: Option<EncryptionConfig>,
     /// How long a node may be unresponsive before it is marked down. If unset, the timeout depends
     /// on the cluster's size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,7 +44,7 @@ pub struct Cluster {
 /// The settings for encryption at rest. Each manager encrypts its data with its own key.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Sealing {
+pub struct EncryptionConfig {
     /// The key that encrypts the managers' own keys (autolock). If `None`, those keys are stored
     /// unencrypted next to each node's identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]

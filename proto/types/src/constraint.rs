@@ -82,7 +82,7 @@ impl FromStr for ConstraintKey {
 
     fn from_str(text: &str) -> Result<Self, InvalidConstraint> {
         let label = text.get(..12).filter(|start| start.eq_ignore_ascii_case("node.labels.")).map(|_| &text[12..]);
-        if let Some(label) = label.filter(|label| !label.is_empty() && label.chars().all(is_word)) {
+        if let Some(label) = label.filter(|label| !label.is_empty() && label.chars().all(is_allowed_char)) {
             return Ok(Self::Label(label.to_owned()));
         }
         match text.to_ascii_lowercase().as_str() {
@@ -107,14 +107,14 @@ impl FromStr for Constraint {
             _ => return Err(InvalidConstraint::Operator(text.to_owned())),
         };
         let value = value.trim();
-        if value.is_empty() || !value.chars().all(is_word) {
+        if value.is_empty() || !value.chars().all(is_allowed_char) {
             return Err(InvalidConstraint::Value(text.to_owned()));
         }
         Ok(Self { key: key.trim().parse()?, equal, value: value.to_owned() })
     }
 }
 
-fn is_word(c: char) -> bool {
+fn is_allowed_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_.:/".contains(c)
 }
 

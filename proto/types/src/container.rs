@@ -23,7 +23,7 @@ pub enum ContainerPhase {
 
 /// The current state of a container, as observed by the runtime.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Observed {
+pub struct ObservedContainer {
     /// The lifecycle phase.
     pub phase: ContainerPhase,
     /// The PID and address while the container runs, and the exit code afterwards.
@@ -49,7 +49,7 @@ pub struct Checks {
 /// The two kinds of check that a container can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Check {
+pub enum CheckKind {
     /// Tests whether the container is alive. A container that fails it is stopped.
     Health,
     /// Tests whether the container can serve traffic. A container that fails it keeps running.
@@ -59,10 +59,10 @@ pub enum Check {
 impl Checks {
     /// Returns the check of the given kind, if the container has one.
     #[must_use]
-    pub fn of(&self, check: Check) -> Option<&HealthCheck> {
+    pub fn get(&self, check: CheckKind) -> Option<&HealthCheck> {
         match check {
-            Check::Health => self.health.as_ref(),
-            Check::Readiness => self.readiness.as_ref(),
+            CheckKind::Health => self.health.as_ref(),
+            CheckKind::Readiness => self.readiness.as_ref(),
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::{DesiredState, Node, NodeStep, Service, ServiceStep, Task, TaskState,
 
 impl TaskStep {
     /// Applies the step to `task`. `at` and `index` are the timestamp and index of the log entry.
-    pub fn take_effect(&self, task: &mut Task, at: Timestamp, index: Version) {
+    pub fn apply_to(&self, task: &mut Task, at: Timestamp, index: Version) {
         let status = |state, message: &str| TaskStatus { state, at, message: message.to_owned(), ..TaskStatus::default() };
         match self {
             Self::Assign(node, addresses, generic) => {
@@ -22,9 +22,9 @@ impl TaskStep {
             Self::Explain(error) => {
                 task.status = TaskStatus { error: Some(error.clone()), ..status(TaskState::Pending, "waits for a node") };
             }
-            Self::Desire(desired) => desire(task, *desired),
-            Self::Due => desire(task, DesiredState::Running),
-            Self::Report(_, reported) => report(task, reported, at, index),
+            Self::Desire(desired) => set_desired(task, *desired),
+            Self::Due => set_desired(task, DesiredState::Running),
+            Self::Report(_, reported) => record_status(task, reported, at, index),
             Self::Orphan if task.status.state == TaskState::Orphaned => {}
             Self::Orphan => {
                 task.status.state = TaskState::Orphaned;
@@ -38,7 +38,7 @@ impl TaskStep {
     }
 }
 
-fn desire(task: &mut Task, desired: DesiredState) {
+fn set_desired(task: &mut Task, desired: DesiredState) {
     if desired > DesiredState::Ready {
         task.not_before = None;
     }
@@ -46,7 +46,7 @@ fn desire(task: &mut Task, desired: DesiredState) {
 }
 
 /// Records a reported status. The status of a task in a terminal state is not overwritten.
-fn report(task: &mut Task, status: &TaskStatus, at: Timestamp, index: Version) {
+fn record_status(task: &mut Task, status: &TaskStatus, at: Timestamp, index: Version) {
     if task.status.state.is_terminal() && task.status.state == status.state {
         return;
     }
@@ -54,14 +54,14 @@ fn report(task: &mut Task, status: &TaskStatus, at: Timestamp, index: Version) {
     if status.state == TaskState::Running && task.life.ran.is_none() {
         task.life.ran = Some(at);
     }
-    if status.state.is_terminal() && task.is_wanted() {
+    if status.state.is_terminal() && task.should_run() {
         (task.life.ended, task.life.ended_at) = (Some(at), index);
     }
 }
 
 impl NodeStep {
     /// Applies the step to `node`.
-    pub fn take_effect(&self, node: &mut Node) {
+    pub fn apply_to(&self, node: &mut Node) {
         match self {
             Self::Describe(description) => node.description = description.clone(),
             Self::Status(status) => node.status = status.clone(),
@@ -75,7 +75,7 @@ impl NodeStep {
 impl ServiceStep {
     /// Applies the step to `service`. Steps that create a revision or control an update are ignored
     /// here, because they depend on data that only the state machine has.
-    pub fn take_effect(&self, service: &mut Service) {
+    pub fn apply_to(&self, service: &mut Service) {
         match self {
             Self::Update(status) => service.update = Some(status.clone()),
             Self::Endpoint(endpoint) => service.endpoint = endpoint.clone(),

@@ -7,46 +7,46 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Cluster, Content, MountKind, Named, NamedStep, Network, NetworkStep, Node, NodeLoss, Object, ObjectKey, ServiceSpec,
+    Change, Cluster, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, Object, ObjectKey, ServiceSpec,
     ServiceStep, TaskStep,
 };
 
 /// The newest format that a binary supports, or the format that some data requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Format(pub u32);
+pub struct FormatVersion(pub u32);
 
-impl Format {
+impl FormatVersion {
     /// The features that existed before format versions were introduced.
     pub const FIRST: Self = Self(0);
     /// Named objects.
     pub const NAMED: Self = Self(1);
     /// Containers with a terminal or an open stdin.
-    pub const ATTACHED: Self = Self(2);
+    pub const TTY: Self = Self(2);
     /// Secrets, configs and dependencies.
-    pub const VALUES: Self = Self(3);
+    pub const SECRETS: Self = Self(3);
     /// Encryption at rest on managers.
-    pub const SEALED: Self = Self(4);
+    pub const ENCRYPTION: Self = Self(4);
     /// Volumes.
     pub const VOLUMES: Self = Self(5);
     /// Volumes that are seeded with files from a stack, and empty configs.
-    pub const FILLED: Self = Self(6);
+    pub const SEEDED_VOLUMES: Self = Self(6);
     /// Containers with host access, log drivers, or ports published on a specific address.
-    pub const OPTIONS: Self = Self(7);
+    pub const CONTAINER_OPTIONS: Self = Self(7);
     /// Volume migration between nodes.
-    pub const MOVES: Self = Self(8);
+    pub const VOLUME_MOVES: Self = Self(8);
     /// Sidecars that share another container's network, and services with a static address.
-    pub const NETWORKS: Self = Self(9);
+    pub const SIDECARS: Self = Self(9);
     /// Images stored in the cluster.
     pub const IMAGES: Self = Self(10);
     /// Images mirrored from external registries, and the credentials for those registries.
-    pub const ORIGINS: Self = Self(11);
+    pub const MIRRORS: Self = Self(11);
     /// Routes, their certificates, and canary analysis.
     pub const ROUTES: Self = Self(12);
     /// Address blocks that are leased to nodes.
-    pub const LOANS: Self = Self(13);
+    pub const BLOCK_LEASES: Self = Self(13);
     /// DNS names in leased address blocks.
-    pub const LENT_NAMES: Self = Self(14);
+    pub const LEASED_NAMES: Self = Self(14);
     /// The cluster's node timeout, image platforms, and registry credentials with a token server or
     /// credential helper. Nodes that support this format also transfer the data of running
     /// containers to new anonymous volumes.
@@ -64,21 +64,21 @@ impl Format {
 impl Change {
     /// Returns the format that a node must support to read this change.
     #[must_use]
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> FormatVersion {
         match self {
             Self::Create(object) | Self::Update { object, .. } => object.format(),
-            Self::Remove { key: ObjectKey::Named(_), .. } => Format::NAMED,
-            Self::Named(_, NamedStep::Move(_)) => Format::MOVES,
-            Self::Named(_, NamedStep::Place(_)) | Self::Task(_, TaskStep::Volumes(_)) => Format::VOLUMES,
+            Self::Remove { key: ObjectKey::Named(_), .. } => FormatVersion::NAMED,
+            Self::Named(_, NamedStep::Move(_)) => FormatVersion::VOLUME_MOVES,
+            Self::Named(_, NamedStep::Place(_)) | Self::Task(_, TaskStep::Volumes(_)) => FormatVersion::VOLUMES,
             // Older binaries do not send empty contents to nodes.
-            Self::Named(_, NamedStep::Write { data, .. }) if data.bytes().is_empty() => Format::FILLED,
-            Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => Format::VALUES,
-            Self::Task(_, TaskStep::Beside(_)) => Format::NETWORKS,
-            Self::Service(_, ServiceStep::Judge { .. }) => Format::ROUTES,
-            Self::Network(_, NetworkStep::Claim(_, owner)) if owner.is_lent() => Format::LOANS,
-            Self::Network(_, NetworkStep::TakeBack(..)) => Format::LOANS,
-            Self::Network(_, NetworkStep::Names(..)) => Format::LENT_NAMES,
-            Self::Remove { .. } | Self::Task(..) | Self::Node(..) | Self::Service(..) | Self::Network(..) => Format::FIRST,
+            Self::Named(_, NamedStep::Write { data, .. }) if data.bytes().is_empty() => FormatVersion::SEEDED_VOLUMES,
+            Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => FormatVersion::SECRETS,
+            Self::Task(_, TaskStep::Beside(_)) => FormatVersion::SIDECARS,
+            Self::Service(_, ServiceStep::Judge { .. }) => FormatVersion::ROUTES,
+            Self::Network(_, NetworkStep::Claim(_, owner)) if owner.is_leased() => FormatVersion::BLOCK_LEASES,
+            Self::Network(_, NetworkStep::TakeBack(..)) => FormatVersion::BLOCK_LEASES,
+            Self::Network(_, NetworkStep::Names(..)) => FormatVersion::LEASED_NAMES,
+            Self::Remove { .. } | Self::Task(..) | Self::Node(..) | Self::Service(..) | Self::Network(..) => FormatVersion::FIRST,
         }
     }
 }
@@ -86,13 +86,13 @@ impl Change {
 impl Object {
     /// Returns the format that a node must support to read this object.
     #[must_use]
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> FormatVersion {
         match self {
             Self::Named(named) => named.format(),
             Self::Service(service) => service.spec.format(),
             Self::Cluster(cluster) => cluster.format(),
             Self::Network(network) => network.format(),
-            Self::Node(_) | Self::Task(_) => Format::FIRST,
+            Self::Node(_) | Self::Task(_) => FormatVersion::FIRST,
         }
     }
 }
@@ -100,11 +100,11 @@ impl Object {
 impl Network {
     /// Returns the format that a node must support to read this network.
     #[must_use]
-    pub fn format(&self) -> Format {
-        match (self.names.is_empty(), self.loans().next()) {
-            (false, _) => Format::LENT_NAMES,
-            (true, Some(_)) => Format::LOANS,
-            (true, None) => Format::FIRST,
+    pub fn format(&self) -> FormatVersion {
+        match (self.names.is_empty(), self.leases().next()) {
+            (false, _) => FormatVersion::LEASED_NAMES,
+            (true, Some(_)) => FormatVersion::BLOCK_LEASES,
+            (true, None) => FormatVersion::FIRST,
         }
     }
 }
@@ -112,17 +112,17 @@ impl Network {
 impl Named {
     /// Returns the format that a node must support to read this object.
     #[must_use]
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> FormatVersion {
         match &self.content {
-            Content::Token(_) => Format::NAMED,
-            Content::Value(_) => Format::VALUES,
-            Content::Volume(volume) if volume.has_moved() => Format::MOVES,
-            Content::Volume(_) => Format::VOLUMES,
-            Content::Login(login) if login.helper.is_some() || login.token_server.is_some() => Format::SERVERS,
-            Content::Login(_) => Format::ORIGINS,
-            Content::Certificate(_) | Content::Issuer(_) | Content::Routing(_) => Format::ROUTES,
-            Content::Manifest(manifest) if manifest.origin.is_some() => Format::ORIGINS,
-            Content::Manifest(_) | Content::Tag(_) => Format::IMAGES,
+            NamedContent::Token(_) => FormatVersion::NAMED,
+            NamedContent::Value(_) => FormatVersion::SECRETS,
+            NamedContent::Volume(volume) if volume.has_moved() => FormatVersion::VOLUME_MOVES,
+            NamedContent::Volume(_) => FormatVersion::VOLUMES,
+            NamedContent::Login(login) if login.helper.is_some() || login.token_server.is_some() => FormatVersion::SERVERS,
+            NamedContent::Login(_) => FormatVersion::MIRRORS,
+            NamedContent::Certificate(_) | NamedContent::Issuer(_) | NamedContent::Routing(_) => FormatVersion::ROUTES,
+            NamedContent::Manifest(manifest) if manifest.origin.is_some() => FormatVersion::MIRRORS,
+            NamedContent::Manifest(_) | NamedContent::Tag(_) => FormatVersion::IMAGES,
         }
     }
 }
@@ -131,11 +131,11 @@ impl Cluster {
     /// Returns the format that a node must support to read this object. Once encryption is recorded
     /// here, an older binary cannot be a manager, so every manager can read encrypted data.
     #[must_use]
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> FormatVersion {
         match (self.node_timeout, &self.sealing) {
-            (Some(_), _) => Format::SERVERS,
-            (None, Some(_)) => Format::SEALED,
-            (None, None) => Format::FIRST,
+            (Some(_), _) => FormatVersion::SERVERS,
+            (None, Some(_)) => FormatVersion::ENCRYPTION,
+            (None, None) => FormatVersion::FIRST,
         }
     }
 }
@@ -143,19 +143,19 @@ impl Cluster {
 impl ServiceSpec {
     /// Returns the format that a node must support to read this spec and run its tasks.
     #[must_use]
-    pub fn format(&self) -> Format {
+    pub fn format(&self) -> FormatVersion {
         let container = &self.task.container;
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
-            (!self.task.placement.image_platforms.is_empty(), Format::SERVERS),
-            (!self.routes.is_empty(), Format::ROUTES),
-            (asks, Format::NETWORKS),
-            (container.has_options() || self.ports.iter().any(|port| port.address.is_some()), Format::OPTIONS),
-            (container.values.iter().any(|value| value.fills), Format::FILLED),
-            (has_volume || matches!(self.task.on_node_lost, NodeLoss::Fresh { .. }), Format::VOLUMES),
-            (!container.values.is_empty() || !self.depends_on.is_empty(), Format::VALUES),
-            (container.tty || container.interactive, Format::ATTACHED),
+            (!self.task.placement.image_platforms.is_empty(), FormatVersion::SERVERS),
+            (!self.routes.is_empty(), FormatVersion::ROUTES),
+            (asks, FormatVersion::SIDECARS),
+            (container.has_options() || self.ports.iter().any(|port| port.address.is_some()), FormatVersion::CONTAINER_OPTIONS),
+            (container.values.iter().any(|value| value.fills), FormatVersion::SEEDED_VOLUMES),
+            (has_volume || matches!(self.task.on_node_lost, NodeLossPolicy::Fresh { .. }), FormatVersion::VOLUMES),
+            (!container.values.is_empty() || !self.depends_on.is_empty(), FormatVersion::SECRETS),
+            (container.tty || container.interactive, FormatVersion::TTY),
         ];
         words.into_iter().find_map(|(uses, format)| uses.then_some(format)).unwrap_or_default()
     }
@@ -164,7 +164,7 @@ impl ServiceSpec {
 impl Node {
     /// Returns whether the node's binary can read data in `format`.
     #[must_use]
-    pub fn knows(&self, format: Format) -> bool {
+    pub fn supports(&self, format: FormatVersion) -> bool {
         self.description.format >= format
     }
 }

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_absent_comes_from_the_image_and_then_from_dockers_defaults() {
+    fn unset_fields_come_from_the_image_and_then_from_dockers_defaults() {
         let image = HealthSpec { test: HealthTest::CmdShell("true".to_owned()), retries: Some(7), ..HealthSpec::default() };
         let check = HealthSpec { interval: Some(Duration::from_secs(2)), ..HealthSpec::default() }.resolve(Some(&image)).unwrap();
         assert_eq!(check.command, ["/bin/sh", "-c", "true"]);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn none_and_nothing_are_no_check() {
+    fn a_disabled_or_missing_test_resolves_to_no_check() {
         let image = HealthSpec { test: HealthTest::Cmd(vec!["/probe".to_owned()]), ..HealthSpec::default() };
         assert_eq!(HealthSpec { test: HealthTest::None, ..HealthSpec::default() }.resolve(Some(&image)), None);
         assert_eq!(HealthSpec::default().resolve(None), None);

@@ -90,7 +90,7 @@ impl<K> Id<K> {
     /// Returns whether `text` is this id or a prefix that is at least as long as [`Id::short`]. A
     /// shorter prefix could be the name of another object.
     #[must_use]
-    pub fn is_written(self, text: &str) -> bool {
+    pub fn matches_text(self, text: &str) -> bool {
         let whole = self.to_string();
         whole.starts_with(text) && text.starts_with(&self.short())
     }
@@ -164,7 +164,7 @@ impl<K> Hash for Id<K> {
 
 impl<K> Serialize for Id<K> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if serializer.is_human_readable() { serializer.collect_str(self) } else { words(self.bits).serialize(serializer) }
+        if serializer.is_human_readable() { serializer.collect_str(self) } else { split_halves(self.bits).serialize(serializer) }
     }
 }
 
@@ -181,7 +181,7 @@ impl<'de, K> Deserialize<'de> for Id<K> {
 
 /// Splits 128 bits into the high and low halves.
 #[expect(clippy::cast_possible_truncation, reason = "the truncation is intended")]
-const fn words(bits: u128) -> (u64, u64) {
+const fn split_halves(bits: u128) -> (u64, u64) {
     ((bits >> 64) as u64, bits as u64)
 }
 
@@ -197,14 +197,14 @@ impl IdStream {
     #[must_use]
     pub fn new(seed: u64, salt: u128) -> Self {
         let mut stream = Self { state: seed };
-        let (high, low) = words(salt);
-        stream.state = stream.word() ^ high;
-        stream.state = stream.word() ^ low;
+        let (high, low) = split_halves(salt);
+        stream.state = stream.next_u64() ^ high;
+        stream.state = stream.next_u64() ^ low;
         stream
     }
 
     /// Returns the next 64 bits.
-    pub fn word(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.state;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -214,7 +214,7 @@ impl IdStream {
 
     /// Returns the next id.
     pub fn next_id<K>(&mut self) -> Id<K> {
-        Id::from_bits((u128::from(self.word()) << 64) | u128::from(self.word()))
+        Id::from_bits((u128::from(self.next_u64()) << 64) | u128::from(self.next_u64()))
     }
 }
 

@@ -13,14 +13,14 @@ pub struct Schedule {
     /// Time zone by its IANA name, such as `Europe/Zurich`.
     pub time_zone: String,
     /// The action to take if a run is due while the previous run is still active.
-    pub overlap: Overlap,
+    pub overlap: OverlapPolicy,
 }
 
 /// The action to take if a scheduled run is due while the previous run is still active. This
 /// corresponds to `concurrencyPolicy` in Kubernetes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Overlap {
+pub enum OverlapPolicy {
     /// Skips the new run.
     #[default]
     Forbid,
@@ -62,7 +62,7 @@ pub struct JobStatus {
 impl JobStatus {
     /// Returns whether a run is in progress.
     #[must_use]
-    pub fn is_on(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.iteration > 0 && self.ended.is_none()
     }
 }

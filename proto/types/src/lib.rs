@@ -5,7 +5,6 @@
 //! I/O and no async code. `cluster-api` converts these types to and from protobuf messages.
 
 pub mod access;
-pub mod ahead;
 pub mod assignment;
 #[cfg(feature = "bugs")]
 pub mod bug;
@@ -15,16 +14,15 @@ pub mod change;
 pub mod cluster;
 pub mod constraint;
 pub mod container;
-pub mod delivery;
 pub mod duration;
-pub mod edition;
 mod effect;
+pub mod endpoint_delta;
 pub mod event;
 pub mod format;
 pub mod health;
+pub mod host_access;
 pub mod id;
 pub mod image;
-pub mod isolation;
 pub mod job;
 pub mod limits;
 pub mod linux;
@@ -36,70 +34,74 @@ pub mod network_view;
 pub mod node;
 pub mod object;
 pub mod placement;
-pub mod reach;
+pub mod prefetch;
+pub mod privileges;
 pub mod rollout;
 pub mod route;
 pub mod service;
 pub mod spec;
 pub mod stack;
+pub mod state_version;
 pub mod subnet;
+pub mod sync;
 pub mod task;
 pub mod task_state;
 pub mod time;
 pub mod token;
-pub mod turnover;
 pub mod unlock;
-pub mod value;
+pub mod versioned_file;
 pub mod volume;
 
-pub use access::{Access, AccessToken, Permit};
-pub use ahead::ImageAhead;
+pub use access::{AccessLevel, AccessToken, TokenRecord};
 pub use assignment::{Assignments, SessionStamp, TaskAssignment};
 pub use certificate::{Certificate, Issuer};
 pub use change::{Change, Entry, EntryMode, NamedStep, NetworkStep, NodeStep, Rejection, ServiceStep, TaskStep};
-pub use cluster::{CaRoot, Cluster, JoinSecret, JoinSecrets, Sealing};
+pub use cluster::{CaRoot, Cluster, EncryptionConfig, JoinSecret, JoinSecrets};
 pub use constraint::Constraint;
-pub use container::{Check, Checks, ContainerPhase, Observed};
-pub use delivery::{Delivered, Delivery, Items};
-pub use edition::{Edition, KnownManagers};
+pub use container::{CheckKind, Checks, ContainerPhase, ObservedContainer};
+pub use endpoint_delta::{DeltaMismatch, EndpointDelta, ViewUpdate};
 pub use event::{Event, EventKind};
-pub use format::Format;
+pub use format::FormatVersion;
 pub use health::{HealthCheck, HealthSpec, HealthState, HealthTest, TaskHealth};
+pub use host_access::{DeviceMount, DeviceRule, HostNamespace, Isolation, Protection, SecurityOption};
 pub use id::{ClusterId, Id, IdStream, NamedId, NetworkId, NodeId, RequestId, ServiceId, TaskId};
 pub use image::{DEFAULT_REGISTRY, ImageRef, InvalidImageRef, is_digest};
-pub use isolation::{DeviceMount, DeviceRule, Guard, Isolation, SecurityOption, Shared};
-pub use job::{JobRun, JobStatus, Overlap, Schedule, SlotRanges};
+pub use job::{JobRun, JobStatus, OverlapPolicy, Schedule, SlotRanges};
 pub use logging::{LogDriver, Logging};
-pub use manifest::{Blob, Login, Manifest, REGISTRY_PORT, Tag, copies, homes, is_home};
-pub use named::{Content, Named, NamedKind};
+pub use manifest::{Blob, Manifest, REGISTRY_PORT, RegistryCredentials, Tag, is_blob_holder, rank_blob_holders, replication_factor};
+pub use named::{Named, NamedContent, NamedKind};
 pub use network::{
-    BlockOwner, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, LentNames, NamedAttachment,
-    Network, NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress, tellable_names,
+    BlockOwner, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, LeasedNames,
+    NamedAttachment, Network, NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress, publishable_names,
 };
 pub use network_view::{
-    Canary, EndpointView, NetworkView, OwnView, PeerView, Replica, RoutesView, RoutingView, ServiceNetworkView, ServiceView, ViewItem,
-    ViewItems, ViewKey,
+    Canary, EndpointView, LocalNodeView, NetworkView, PeerView, ReplicaInfo, RoutesView, RoutingView, ServiceNetworkView, ServiceView,
+    ViewItem, ViewItems, ViewKey,
 };
-pub use node::{ManagerSeat, Node, NodeDescription, NodeState, NodeStatus, Platform};
+pub use node::{Node, NodeDescription, NodeState, NodeStatus, Platform, RaftMember};
 pub use object::{Meta, Object, ObjectKey, ObjectKind, Version};
-pub use placement::{Affinity, AffinityTarget, GenericGrant, GenericNeeds, GenericPool, GenericPools, NodeLoss, Placement, Ranking};
-pub use reach::DOCKER_ACCESS_LABEL;
-pub use rollout::{Author, FailureAction, Ratio, Revision, Scaling, Steer, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
-pub use route::{Route, Routing, Scheme};
-pub use service::{Service, Unplaced};
+pub use placement::{
+    Affinity, AffinityTarget, GenericGrant, GenericPool, GenericPools, GenericRequests, NodeLossPolicy, Placement, Ranking,
+};
+pub use prefetch::ImagePrefetch;
+pub use privileges::DOCKER_ACCESS_LABEL;
+pub use rollout::{Author, FailureAction, Ratio, Revision, RolloutAction, Scaling, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
+pub use route::{Route, RoutingConfig, Scheme};
+pub use service::{Service, UnschedulableReason};
 pub use spec::{
-    Availability, Condition, ContainerSpec, Dependency, DrainSpec, HOST_GATEWAY, Limits, Mount, MountKind, NetworkMode, NodeSpec, Protocol,
-    PublishMode, PublishedPort, Reservation, RestartCondition, RestartPolicy, Role, ServiceMode, ServiceSpec, TaskSpec, Ulimit,
+    Availability, ContainerSpec, Dependency, DependencyCondition, DrainSpec, HOST_GATEWAY, Limits, Mount, MountKind, NetworkMode, NodeSpec,
+    Protocol, PublishMode, PublishedPort, Reservation, RestartCondition, RestartPolicy, Role, ServiceMode, ServiceSpec, TaskSpec, Ulimit,
 };
 pub use stack::{STACK_LABEL, stack_of};
+pub use state_version::{KnownManagers, StateVersion};
 pub use subnet::{InvalidSubnet, Subnet};
+pub use sync::{SyncItem, SyncSet, SyncUpdate};
 pub use task::{ContainerStatus, Lifetime, PortBinding, Task, TaskStatus};
 pub use task_state::{DesiredState, TaskState};
-pub use time::{Moment, Steady, Timestamp};
+pub use time::{ClockReading, MonotonicClock, Timestamp};
 pub use token::JoinToken;
-pub use turnover::{Misfit, Turnover, ViewDelivery};
 pub use unlock::UnlockKey;
-pub use value::{NodeValue, Payload, Value, ValueKey, ValueKind, ValueMount, Values};
+pub use versioned_file::{FileContent, FileKey, FileKind, FileMount, FileVersion, Payload, VersionedFile};
 pub use volume::{TaskVolumes, Volume, VolumeMount, VolumeMove, VolumeOptions, VolumeStep};
 
 /// Evaluates to whether the named bug is planted in this thread. Only simulators are built with the

@@ -41,7 +41,7 @@ pub enum LogDriver {
 }
 
 /// The options that control rotation of the local log.
-pub const KEPT: [&str; 2] = ["max-size", "max-file"];
+pub const LOCAL_LOG_OPTIONS: [&str; 2] = ["max-size", "max-file"];
 
 impl LogDriver {
     /// All drivers.
@@ -49,7 +49,7 @@ impl LogDriver {
 
     /// Returns Docker's name for the driver.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Local => "local",
             Self::JsonFile => "json-file",
@@ -63,19 +63,19 @@ impl LogDriver {
 
     /// Returns the driver with the given name.
     #[must_use]
-    pub fn named(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|driver| driver.word() == word)
+    pub fn from_name(word: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|driver| driver.as_str() == word)
     }
 
     /// Returns whether the driver sends output somewhere in addition to the local log.
     #[must_use]
-    pub fn sends(self) -> bool {
+    pub fn forwards(self) -> bool {
         !matches!(self, Self::Local | Self::JsonFile | Self::None)
     }
 
     /// Returns the name of the option that holds the destination address.
     #[must_use]
-    pub fn address(self) -> Option<&'static str> {
+    pub fn address_option(self) -> Option<&'static str> {
         match self {
             Self::Syslog => Some("syslog-address"),
             Self::Gelf => Some("gelf-address"),
@@ -98,8 +98,8 @@ impl LogDriver {
 
     /// Returns whether the driver accepts `option`.
     #[must_use]
-    pub fn knows(self, option: &str) -> bool {
-        self.options().contains(&option) || self != Self::None && KEPT.contains(&option)
+    pub fn supports_option(self, option: &str) -> bool {
+        self.options().contains(&option) || self != Self::None && LOCAL_LOG_OPTIONS.contains(&option)
     }
 }
 
@@ -128,21 +128,21 @@ pub enum Transport {
 
 /// The address to which a log driver sends output.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Receiver {
+pub struct LogDestination {
     /// The transport.
     pub transport: Transport,
     /// `HOST:PORT`, or the path of a socket.
     pub place: String,
 }
 
-impl Receiver {
-    fn at(transport: Transport, place: &str) -> Self {
+impl LogDestination {
+    fn new(transport: Transport, place: &str) -> Self {
         Self { transport, place: place.to_owned() }
     }
 
     /// Parses `udp://HOST[:PORT]`, `tcp://HOST[:PORT]` or `unix://PATH`. If `usual` gives a default
     /// transport, `HOST[:PORT]` is also accepted.
-    fn read(text: &str, usual: Option<Transport>, port: u16) -> Result<Self, String> {
+    fn parse(text: &str, usual: Option<Transport>, port: u16) -> Result<Self, String> {
         let (scheme, place) = text.split_once("://").unwrap_or(("", text));
         let transport = match (scheme, usual) {
             ("", Some(transport)) => transport,
@@ -180,36 +180,36 @@ impl Logging {
     ///
     /// # Errors
     /// Fails if the address is invalid, or is required and missing.
-    pub fn receiver(&self) -> Result<Option<Receiver>, String> {
-        let given = self.driver.address().and_then(|option| self.options.get(option)).map(String::as_str);
+    pub fn destination(&self) -> Result<Option<LogDestination>, String> {
+        let given = self.driver.address_option().and_then(|option| self.options.get(option)).map(String::as_str);
         let missing = || "has no address: set the option gelf-address, such as udp://logs.example:12201".to_owned();
         Ok(Some(match self.driver {
             LogDriver::Local | LogDriver::JsonFile | LogDriver::None => return Ok(None),
-            LogDriver::Journald => Receiver::at(Transport::Datagram, "/run/systemd/journal/socket"),
+            LogDriver::Journald => LogDestination::new(Transport::Datagram, "/run/systemd/journal/socket"),
             LogDriver::Syslog => match given {
-                Some(text) => Receiver::read(text, None, 514)?,
-                None => Receiver::at(Transport::Datagram, "/dev/log"),
+                Some(text) => LogDestination::parse(text, None, 514)?,
+                None => LogDestination::new(Transport::Datagram, "/dev/log"),
             },
-            LogDriver::Gelf => Receiver::read(given.ok_or_else(missing)?, None, 12_201)?,
-            LogDriver::Fluentd => Receiver::read(given.unwrap_or("127.0.0.1"), Some(Transport::Tcp), 24_224)?,
+            LogDriver::Gelf => LogDestination::parse(given.ok_or_else(missing)?, None, 12_201)?,
+            LogDriver::Fluentd => LogDestination::parse(given.unwrap_or("127.0.0.1"), Some(Transport::Tcp), 24_224)?,
         }))
     }
 
     /// Returns whether this is the default configuration.
     #[must_use]
-    pub fn is_usual(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
     /// Returns the maximum size of one log file, if `max-size` is set and valid.
     #[must_use]
-    pub fn file_bytes(&self) -> Option<u64> {
+    pub fn max_file_bytes(&self) -> Option<u64> {
         self.options.get("max-size").and_then(|size| parse_bytes(size).ok()).filter(|size| *size > 0)
     }
 
     /// Returns the maximum number of log files, if `max-file` is set and valid.
     #[must_use]
-    pub fn files(&self) -> Option<u64> {
+    pub fn max_files(&self) -> Option<u64> {
         self.options.get("max-file").and_then(|files| files.parse().ok()).filter(|files| *files > 0)
     }
 }
@@ -219,8 +219,8 @@ mod tests {
     use super::*;
 
     fn receiver(driver: LogDriver, address: &str) -> Result<(Transport, String), String> {
-        let options = driver.address().map(|option| (option.to_owned(), address.to_owned())).into_iter().collect();
-        Logging { driver, options }.receiver().map(|receiver| receiver.map(|receiver| (receiver.transport, receiver.place)).unwrap())
+        let options = driver.address_option().map(|option| (option.to_owned(), address.to_owned())).into_iter().collect();
+        Logging { driver, options }.destination().map(|receiver| receiver.map(|receiver| (receiver.transport, receiver.place)).unwrap())
     }
 
     #[test]
@@ -245,7 +245,7 @@ mod tests {
         {
             assert!(receiver(Syslog, wrong).is_err(), "{wrong}");
         }
-        assert!(Logging { driver: Gelf, ..Logging::default() }.receiver().is_err());
-        assert_eq!(Logging::default().receiver(), Ok(None));
+        assert!(Logging { driver: Gelf, ..Logging::default() }.destination().is_err());
+        assert_eq!(Logging::default().destination(), Ok(None));
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{DEFAULT_REGISTRY, ImageRef, NodeId, Payload};
 
 /// The host names under which every node serves the cluster's images.
-const OWN_REGISTRIES: [&str; 2] = ["localhost:", "127.0.0.1:"];
+const LOCAL_REGISTRY_HOSTS: [&str; 2] = ["localhost:", "127.0.0.1:"];
 /// The port of the nodes' registries.
 pub const REGISTRY_PORT: u16 = 4750;
 
@@ -43,7 +43,7 @@ pub struct Manifest {
 /// The cluster's credentials for an external registry. The object's name is the registry's host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Login {
+pub struct RegistryCredentials {
     /// The user name.
     pub user: String,
     /// The password. Only managers have it.
@@ -81,7 +81,7 @@ pub struct Tag {
 
 /// Returns how many nodes store each blob in a cluster of the given size.
 #[must_use]
-pub fn copies(nodes: usize) -> usize {
+pub fn replication_factor(nodes: usize) -> usize {
     if nodes < 5 { nodes.min(2) } else { 3 }
 }
 
@@ -91,7 +91,7 @@ pub fn copies(nodes: usize) -> usize {
 /// them is unavailable. The same set of nodes always gives the same order, and adding or removing a
 /// node does not reorder the others.
 #[must_use]
-pub fn homes(digest: &str, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
+pub fn rank_blob_holders(digest: &str, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
     let mut order: Vec<(u64, NodeId)> = nodes.into_iter().map(|node| (weight(digest, node), node)).collect();
     order.sort_unstable();
     order.into_iter().map(|(_, node)| node).collect()
@@ -101,10 +101,10 @@ pub fn homes(digest: &str, nodes: impl IntoIterator<Item = NodeId>) -> Vec<NodeI
 /// This is cheap even with thousands of nodes, because the search stops once enough higher-ranked
 /// nodes are found.
 #[must_use]
-pub fn is_home(digest: &str, node: NodeId, nodes: &[NodeId]) -> bool {
+pub fn is_blob_holder(digest: &str, node: NodeId, nodes: &[NodeId]) -> bool {
     let own = (weight(digest, node), node);
     let before = nodes.iter().filter(|other| (weight(digest, **other), **other) < own);
-    before.take(copies(nodes.len())).count() < copies(nodes.len())
+    before.take(replication_factor(nodes.len())).count() < replication_factor(nodes.len())
 }
 
 /// Returns the rendezvous hash of a blob and a node. The digest is already uniformly distributed,
@@ -123,9 +123,9 @@ impl ImageRef {
     /// Returns the cluster repository for this image: the path within the cluster registry, or else
     /// the image's familiar name.
     #[must_use]
-    pub fn own_repository(&self) -> String {
+    pub fn cluster_repository(&self) -> String {
         match self.repository.strip_prefix("library/") {
-            _ if self.is_own() => self.repository.clone(),
+            _ if self.is_cluster_registry() => self.repository.clone(),
             Some(name) if self.registry == DEFAULT_REGISTRY => name.to_owned(),
             _ if self.registry == DEFAULT_REGISTRY => self.repository.clone(),
             _ => format!("{}/{}", self.registry.replace(':', "_"), self.repository),
@@ -134,8 +134,8 @@ impl ImageRef {
 
     /// Returns whether the reference names the cluster registry, which runs on every node.
     #[must_use]
-    pub fn is_own(&self) -> bool {
-        OWN_REGISTRIES.iter().any(|host| self.registry.strip_prefix(host) == Some(&REGISTRY_PORT.to_string()))
+    pub fn is_cluster_registry(&self) -> bool {
+        LOCAL_REGISTRY_HOSTS.iter().any(|host| self.registry.strip_prefix(host) == Some(&REGISTRY_PORT.to_string()))
     }
 }
 
@@ -156,7 +156,7 @@ mod tests {
             ("localhost:5000/app", "localhost_5000/app"),
             ("ghcr.example/a/b", "ghcr.example/a/b"),
         ] {
-            assert_eq!(image.parse::<ImageRef>().unwrap().own_repository(), repository, "{image}");
+            assert_eq!(image.parse::<ImageRef>().unwrap().cluster_repository(), repository, "{image}");
         }
     }
 
@@ -167,11 +167,11 @@ mod tests {
             let digest = format!("sha256:{digest}");
             let nodes: Vec<NodeId> = nodes.into_iter().map(NodeId::from_bits).collect();
             let gone = nodes[gone % nodes.len()];
-            let before = homes(&digest, nodes.iter().copied());
-            let after = homes(&digest, nodes.iter().copied().filter(|node| *node != gone));
+            let before = rank_blob_holders(&digest, nodes.iter().copied());
+            let after = rank_blob_holders(&digest, nodes.iter().copied().filter(|node| *node != gone));
             prop_assert!(before.iter().filter(|node| **node != gone).eq(&after));
-            let kept = nodes.iter().filter(|node| is_home(&digest, **node, &nodes)).collect::<BTreeSet<_>>();
-            prop_assert_eq!(kept, before.iter().take(copies(nodes.len())).collect());
+            let kept = nodes.iter().filter(|node| is_blob_holder(&digest, **node, &nodes)).collect::<BTreeSet<_>>();
+            prop_assert_eq!(kept, before.iter().take(replication_factor(nodes.len())).collect());
         }
     }
 
@@ -183,7 +183,7 @@ mod tests {
         let mut had: BTreeMap<(NodeId, NodeId), u32> = BTreeMap::new();
         for content in 0..9_000_u64 {
             let digest = format!("sha256:{:016x}", content.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-            let homes = homes(&digest, nodes.iter().copied());
+            let homes = rank_blob_holders(&digest, nodes.iter().copied());
             *had.entry((homes[0], homes[1])).or_default() += 1;
         }
         // There are 90 pairs, with 100 blobs expected for each.

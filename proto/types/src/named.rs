@@ -7,7 +7,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Author, Certificate, Issuer, Login, Manifest, Meta, NamedId, Permit, Routing, Tag, ValueKind, Values, Volume};
+use crate::{
+    Author, Certificate, FileKind, Issuer, Manifest, Meta, NamedId, RegistryCredentials, RoutingConfig, Tag, TokenRecord, VersionedFile,
+    Volume,
+};
 
 /// An object that a user stores under a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,16 +27,16 @@ pub struct Named {
     /// The author and message of the last change.
     pub author: Author,
     /// The kind-specific data.
-    pub content: Content,
+    pub content: NamedContent,
 }
 
 /// The kind-specific data of a named object. The variant cannot change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Content {
+pub enum NamedContent {
     /// An access token, without its secret.
-    Token(Permit),
+    Token(TokenRecord),
     /// A secret or a config.
-    Value(Values),
+    Value(VersionedFile),
     /// The metadata of a volume.
     Volume(Volume),
     /// A manifest in a repository of the cluster.
@@ -41,13 +44,13 @@ pub enum Content {
     /// A tag in a repository of the cluster.
     Tag(Tag),
     /// The credentials for an external registry.
-    Login(Login),
+    Login(RegistryCredentials),
     /// The TLS certificate for a route's domain name.
     Certificate(Box<Certificate>),
     /// An ACME server that issues route certificates.
     Issuer(Box<Issuer>),
     /// The cluster-wide routing settings.
-    Routing(Routing),
+    Routing(RoutingConfig),
 }
 
 /// The kinds of named objects.
@@ -56,7 +59,7 @@ pub enum NamedKind {
     /// Access tokens.
     Token,
     /// Secrets or configs.
-    Value(ValueKind),
+    File(FileKind),
     /// Volumes.
     Volume,
     /// Manifests.
@@ -64,7 +67,7 @@ pub enum NamedKind {
     /// Tags.
     Tag,
     /// Credentials for external registries.
-    Login,
+    Credentials,
     /// Certificates of routes.
     Certificate,
     /// ACME servers.
@@ -73,17 +76,17 @@ pub enum NamedKind {
     Routing,
 }
 
-impl Content {
+impl NamedContent {
     /// Returns the kind of the object.
     #[must_use]
     pub fn kind(&self) -> NamedKind {
         match self {
             Self::Token(_) => NamedKind::Token,
-            Self::Value(values) => NamedKind::Value(values.kind),
+            Self::Value(values) => NamedKind::File(values.kind),
             Self::Volume(_) => NamedKind::Volume,
             Self::Manifest(_) => NamedKind::Manifest,
             Self::Tag(_) => NamedKind::Tag,
-            Self::Login(_) => NamedKind::Login,
+            Self::Login(_) => NamedKind::Credentials,
             Self::Certificate(_) => NamedKind::Certificate,
             Self::Issuer(_) => NamedKind::Issuer,
             Self::Routing(_) => NamedKind::Routing,
@@ -94,7 +97,7 @@ impl Content {
 /// Defines an accessor for each variant.
 macro_rules! only {
     ($($doc:literal $name:ident $kind:ident($type:ty);)+) => {
-        impl Content {
+        impl NamedContent {
             $(
                 #[doc = concat!($doc, ", if this object is of that kind.")]
                 #[must_use]
@@ -107,15 +110,15 @@ macro_rules! only {
 }
 
 only! {
-    "Returns the token record" permit Token(Permit);
-    "Returns the secret or config" values Value(Values);
+    "Returns the token record" permit Token(TokenRecord);
+    "Returns the secret or config" values Value(VersionedFile);
     "Returns the volume" volume Volume(Volume);
     "Returns the manifest" manifest Manifest(Manifest);
     "Returns the tag" tag Tag(Tag);
-    "Returns the registry credentials" login Login(Login);
+    "Returns the registry credentials" login Login(RegistryCredentials);
     "Returns the certificate" certificate Certificate(Certificate);
     "Returns the issuer" issuer Issuer(Issuer);
-    "Returns the routing settings" routing Routing(Routing);
+    "Returns the routing settings" routing Routing(RoutingConfig);
 }
 
 impl Named {
@@ -128,8 +131,8 @@ impl Named {
 
     /// Returns the latest version number of a secret or config, or 0 if there is none.
     #[must_use]
-    pub fn newest(&self) -> u64 {
-        self.content.values().and_then(Values::newest).map_or(0, |value| value.number)
+    pub fn latest_version(&self) -> u64 {
+        self.content.values().and_then(VersionedFile::newest).map_or(0, |value| value.number)
     }
 }
 
@@ -139,11 +142,11 @@ impl NamedKind {
     pub fn noun(self) -> &'static str {
         match self {
             Self::Token => "token",
-            Self::Value(kind) => kind.noun(),
+            Self::File(kind) => kind.noun(),
             Self::Volume => "volume",
             Self::Manifest => "manifest",
             Self::Tag => "image",
-            Self::Login => "login",
+            Self::Credentials => "login",
             Self::Certificate => "certificate",
             Self::Issuer => "issuer",
             Self::Routing => "routing",

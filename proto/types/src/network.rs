@@ -19,12 +19,12 @@ pub const DEFAULT_NETWORK: NetworkId = NetworkId::from_bits(1);
 /// The name of the default network.
 pub const DEFAULT_NETWORK_NAME: &str = "default";
 /// The maximum number of blocks of one network that a node may lease.
-const LOANS: u64 = 4;
+const MAX_LEASES_PER_NODE: u64 = 4;
 /// The maximum number of DNS names for one address in a leased block.
-const LENT_NAMES: usize = 8;
+const MAX_NAMES_PER_ADDRESS: usize = 8;
 
 /// The DNS names of standalone containers, by their address in a leased block.
-pub type LentNames = BTreeMap<Ipv4Addr, Vec<String>>;
+pub type LeasedNames = BTreeMap<Ipv4Addr, Vec<String>>;
 
 /// The user-specified configuration of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -59,7 +59,7 @@ pub struct Network {
     pub blocks: BTreeMap<u32, BlockOwner>,
     /// The DNS names in leased blocks. Each node writes the names for its own blocks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub names: LentNames,
+    pub names: LeasedNames,
 }
 
 /// The owner of an address block.
@@ -93,14 +93,14 @@ impl BlockOwner {
     /// Returns whether the block is leased, in which case the replicated state does not track its
     /// addresses.
     #[must_use]
-    pub fn is_lent(self) -> bool {
+    pub fn is_leased(self) -> bool {
         matches!(self, Self::Lent { .. })
     }
 }
 
 impl Network {
     /// Returns the block number, node and lease id of each leased block.
-    pub fn loans(&self) -> impl Iterator<Item = (u32, NodeId, u64)> {
+    pub fn leases(&self) -> impl Iterator<Item = (u32, NodeId, u64)> {
         self.blocks.iter().filter_map(|(number, owner)| match *owner {
             BlockOwner::Lent { node, loan } => Some((*number, node, loan)),
             BlockOwner::Node(_) | BlockOwner::Services => None,
@@ -110,20 +110,20 @@ impl Network {
     /// Returns how many blocks one node may lease. The limit is at most a quarter of the blocks, so
     /// that a compromised node cannot exhaust the network.
     #[must_use]
-    pub fn loan_limit(&self) -> u64 {
-        if self.spec.attachable { (self.block_count() / 4).clamp(1, LOANS) } else { 0 }
+    pub fn lease_limit(&self) -> u64 {
+        if self.spec.attachable { (self.block_count() / 4).clamp(1, MAX_LEASES_PER_NODE) } else { 0 }
     }
 
     /// Returns the number of blocks leased to `node`.
     #[must_use]
-    pub fn lent_to(&self, node: NodeId) -> u64 {
-        self.loans().filter(|(_, to, _)| *to == node).count() as u64
+    pub fn lease_count(&self, node: NodeId) -> u64 {
+        self.leases().filter(|(_, to, _)| *to == node).count() as u64
     }
 
     /// Returns the node that leases the block containing `address`.
     #[must_use]
-    pub fn borrower(&self, address: Ipv4Addr) -> Option<NodeId> {
-        self.blocks.get(&self.block_of(address)?).filter(|owner| owner.is_lent())?.node()
+    pub fn lease_holder(&self, address: Ipv4Addr) -> Option<NodeId> {
+        self.blocks.get(&self.block_of(address)?).filter(|owner| owner.is_leased())?.node()
     }
 
     /// Returns the prefix length of the blocks. A block has half of the subnet's host bits, and at
@@ -154,10 +154,10 @@ impl Network {
 
 /// Returns the container names that may be published to other hosts. The number is limited, and
 /// names with a dot are excluded so that a compromised node cannot hijack an external domain name.
-pub fn tellable_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+pub fn publishable_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let is_label =
         |name: &&String| (1..=63).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    names.into_iter().filter(is_label).take(LENT_NAMES).cloned().collect()
+    names.into_iter().filter(is_label).take(MAX_NAMES_PER_ADDRESS).cloned().collect()
 }
 
 /// Returns the prefix length of the blocks into which `subnet` is divided.
@@ -186,15 +186,15 @@ impl NetworkPool {
     /// up to 63 nodes, and its default network can span 255 nodes.
     #[must_use]
     pub fn for_new_cluster() -> Self {
-        let pool = Subnet::around(Ipv4Addr::new(10, 84, 0, 0), 14);
-        Self { pool: pool.unwrap_or_else(|| unreachable!("14 is a valid prefix length")), network_prefix: 21, ..Self::standard() }
+        let pool = Subnet::containing(Ipv4Addr::new(10, 84, 0, 0), 14);
+        Self { pool: pool.unwrap_or_else(|| unreachable!("14 is a valid prefix length")), network_prefix: 21, ..Self::large() }
     }
 
     /// Returns a pool for thousands of nodes: a quarter of 10.0.0.0/8, with 16,384 addresses per
     /// network. Older clusters also use this pool.
     #[must_use]
-    pub fn standard() -> Self {
-        let pool = Subnet::around(Ipv4Addr::new(10, 192, 0, 0), 10);
+    pub fn large() -> Self {
+        let pool = Subnet::containing(Ipv4Addr::new(10, 192, 0, 0), 10);
         Self { pool: pool.unwrap_or_else(|| unreachable!("10 is a valid prefix length")), network_prefix: 18, data_port: 4789 }
     }
 
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn the_standard_pool_has_room_for_thousands_of_hosts() {
-        let pool = NetworkPool::standard();
+        let pool = NetworkPool::large();
         assert_eq!(pool.nodes().to_string(), "10.192.0.0/16");
         let default = pool.default_network().unwrap();
         assert_eq!(default.to_string(), "10.196.0.0/14");

@@ -11,8 +11,8 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Delivered, EndpointAffinity, EndpointMode, Items, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, Routing, ServiceId,
-    Subnet,
+    EndpointAffinity, EndpointMode, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, RoutingConfig, ServiceId, Subnet,
+    SyncItem, SyncSet,
 };
 
 /// The key of an item in a view.
@@ -34,7 +34,7 @@ pub enum ViewKey {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ViewItem {
     /// The local node.
-    Own(OwnView),
+    Own(LocalNodeView),
     /// Another node that owns address blocks.
     Peer(PeerView),
     /// A network that has a task on this node.
@@ -48,7 +48,7 @@ pub enum ViewItem {
 
 /// The local node's identity in the overlay network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OwnView {
+pub struct LocalNodeView {
     /// The node's id.
     pub node: NodeId,
     /// The node's unique overlay number, starting at 1.
@@ -85,8 +85,8 @@ pub struct NetworkView {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lent: Vec<(u64, Subnet)>,
     /// The DNS names in the leased blocks of all nodes.
-    #[serde(default, skip_serializing_if = "crate::LentNames::is_empty")]
-    pub names: crate::LentNames,
+    #[serde(default, skip_serializing_if = "crate::LeasedNames::is_empty")]
+    pub names: crate::LeasedNames,
 }
 
 /// A service.
@@ -134,7 +134,7 @@ pub struct Canary {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RoutingView {
     /// The settings made by operators.
-    pub routing: Routing,
+    pub routing: RoutingConfig,
     /// The key authorizations of pending ACME challenges, by domain name.
     pub challenges: BTreeMap<String, String>,
     /// Whether routing is disabled on this node.
@@ -163,12 +163,12 @@ pub struct EndpointView {
     pub hostname: String,
     /// Details for the router. Set only for services that have routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replica: Option<Replica>,
+    pub replica: Option<ReplicaInfo>,
 }
 
 /// The information that a router needs about an endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Replica {
+pub struct ReplicaInfo {
     /// The node on which the task runs.
     pub node: NodeId,
     /// The service revision from which the task was created.
@@ -176,9 +176,9 @@ pub struct Replica {
 }
 
 /// A complete or partially received network view.
-pub type ViewItems = Items<ViewItem>;
+pub type ViewItems = SyncSet<ViewItem>;
 
-impl Delivered for ViewItem {
+impl SyncItem for ViewItem {
     type Key = ViewKey;
 
     fn key(&self) -> ViewKey {
@@ -191,9 +191,9 @@ impl Delivered for ViewItem {
         }
     }
 
-    fn join(&mut self, part: &Self) {
+    fn append_chunk(&mut self, part: &Self) {
         match (self, part) {
-            (Self::Service(whole), Self::Service(part)) => whole.join(part),
+            (Self::Service(whole), Self::Service(part)) => whole.append_chunk(part),
             (whole, part) => whole.clone_from(part),
         }
     }
@@ -203,8 +203,8 @@ impl ServiceView {
     /// Splits the service into chunks of at most `most` endpoints, because a large service does not
     /// fit in one message.
     #[must_use]
-    pub fn parts(&self, most: usize) -> Vec<Self> {
-        let rest = self.bare();
+    pub fn split(&self, most: usize) -> Vec<Self> {
+        let rest = self.without_endpoints();
         let mut parts = vec![rest.clone()];
         let mut room = most;
         for (place, network) in self.networks.iter().enumerate() {
@@ -223,14 +223,14 @@ impl ServiceView {
     }
 
     /// Returns a copy without endpoints.
-    pub(crate) fn bare(&self) -> Self {
+    pub(crate) fn without_endpoints(&self) -> Self {
         let bare = |part: &ServiceNetworkView| ServiceNetworkView { aliases: part.aliases.clone(), endpoints: Vec::new(), ..*part };
         let networks = self.networks.iter().map(bare).collect();
         Self { name: self.name.clone(), networks, ports: self.ports.clone(), routes: self.routes.clone(), ..*self }
     }
 
     /// Appends the endpoints from the next chunk of the same service.
-    fn join(&mut self, part: &Self) {
+    fn append_chunk(&mut self, part: &Self) {
         for (network, more) in self.networks.iter_mut().zip(&part.networks) {
             network.endpoints.extend(more.endpoints.iter().cloned());
         }

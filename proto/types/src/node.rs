@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Format, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, Timestamp};
+use crate::{FormatVersion, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, Timestamp};
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub struct Node {
     /// The node's liveness. Written by the dispatcher and the liveness check.
     pub status: NodeStatus,
     /// The node's Raft membership, if it is in the Raft group.
-    pub manager: Option<ManagerSeat>,
+    pub manager: Option<RaftMember>,
     /// The node's unique overlay number, starting at 1. Written once by the allocator.
     pub number: Option<u16>,
     /// The network status that the agent reports. Written by the dispatcher.
@@ -44,14 +44,14 @@ impl Node {
     /// stale and is ignored.
     #[must_use]
     pub fn network_fault(&self) -> Option<&str> {
-        self.network.trouble.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_of_router(text))
+        self.network.trouble.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_router_problem(text))
     }
 }
 
 impl NodeNetwork {
     /// Returns whether a problem in `trouble` affects only the HTTP router.
     #[must_use]
-    pub fn is_of_router(problem: &str) -> bool {
+    pub fn is_router_problem(problem: &str) -> bool {
         ["the router ", "port "].iter().any(|start| problem.starts_with(start))
     }
 }
@@ -59,7 +59,7 @@ impl NodeNetwork {
 /// A node's membership in the Raft group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct ManagerSeat {
+pub struct RaftMember {
     /// The Raft id. It is the log index at which the member was admitted, so it is never reused.
     pub raft_id: u64,
     /// The member's gRPC address.
@@ -96,8 +96,8 @@ pub struct NodeDescription {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<u16>,
     /// The newest data format that the node's binary supports.
-    #[serde(default, skip_serializing_if = "Format::is_first")]
-    pub format: Format,
+    #[serde(default, skip_serializing_if = "FormatVersion::is_first")]
+    pub format: FormatVersion,
 }
 
 /// The liveness of a node.
@@ -118,7 +118,7 @@ pub enum NodeState {
 impl NodeState {
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
             Self::Ready => "ready",
@@ -152,7 +152,7 @@ pub struct NodeStatus {
 impl NodeSpec {
     /// Returns whether the node serves HTTP routes and receives their private keys.
     #[must_use]
-    pub fn routes(&self) -> bool {
+    pub fn serves_routes(&self) -> bool {
         self.labels.get(crate::route::ROUTER_LABEL).is_none_or(|value| value != "off")
     }
 }
@@ -161,7 +161,7 @@ impl Node {
     /// Returns whether new tasks may be scheduled on the node, which requires it to be ready and
     /// active.
     #[must_use]
-    pub fn takes_tasks(&self) -> bool {
+    pub fn is_schedulable(&self) -> bool {
         self.status.state == NodeState::Ready && self.spec.availability == crate::Availability::Active
     }
 

@@ -73,7 +73,7 @@ pub enum AffinityTarget {
 }
 
 /// The weight of an affinity that does not specify one.
-const WEIGHT: u8 = 50;
+const DEFAULT_WEIGHT: u8 = 50;
 
 impl fmt::Display for Affinity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -94,7 +94,7 @@ impl FromStr for Affinity {
                 let weight = weight.parse().ok().filter(|weight| (1..=100).contains(weight));
                 (wish, weight.ok_or_else(|| format!("`{text}`: the weight must be between 1 and 100"))?)
             }
-            Some(_) | None => (text, WEIGHT),
+            Some(_) | None => (text, DEFAULT_WEIGHT),
         };
         let service = wish.trim().strip_prefix("service").map(str::trim_start);
         let named = |name: &str| match name.trim() {
@@ -125,7 +125,7 @@ pub enum GenericPool {
 pub type GenericPools = BTreeMap<String, GenericPool>;
 
 /// The number of instances of each kind that a task requests.
-pub type GenericNeeds = BTreeMap<String, u64>;
+pub type GenericRequests = BTreeMap<String, u64>;
 
 /// The instances granted to a task, by kind. Instances of a counted kind have the placeholder names
 /// `0`, `1` and so on.
@@ -134,7 +134,7 @@ pub type GenericGrant = BTreeMap<String, Vec<String>>;
 /// The policy for a service's tasks when their node is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "lowercase")]
-pub enum NodeLoss {
+pub enum NodeLossPolicy {
     /// Waits indefinitely for the node to return or be removed.
     Keep,
     /// Replaces the tasks once the node has been down for a given time.
@@ -150,7 +150,7 @@ pub enum NodeLoss {
     },
 }
 
-impl Default for NodeLoss {
+impl Default for NodeLossPolicy {
     fn default() -> Self {
         Self::Replace { after: Duration::ZERO }
     }

@@ -212,7 +212,7 @@ pub enum UpdateState {
 impl UpdateState {
     /// Returns the name shown to users, as in Docker's `UpdateStatus.State`.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Updating => "updating",
             Self::Canary => "canary",
@@ -238,7 +238,7 @@ impl UpdateState {
 
     /// Returns whether the update is waiting for a user to resume or promote it.
     #[must_use]
-    pub fn is_held(self) -> bool {
+    pub fn is_waiting_for_user(self) -> bool {
         matches!(self, Self::Paused | Self::Canary | Self::RollbackPaused)
     }
 
@@ -252,7 +252,7 @@ impl UpdateState {
 /// An action that a user takes on an update in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Steer {
+pub enum RolloutAction {
     /// Pauses the update.
     Pause,
     /// Resumes the update and ignores the failures so far.
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn the_state_is_not_said_twice() {
+    fn the_detail_does_not_repeat_the_state() {
         let of = |state, message: &str| UpdateStatus { state, message: message.to_owned(), ..UpdateStatus::default() }.detail().to_owned();
         assert_eq!(of(UpdateState::Completed, "update completed"), "");
         assert_eq!(of(UpdateState::Completed, "update completed, but 1 of 4 places do not run it"), "but 1 of 4 places do not run it");

@@ -15,14 +15,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::middleware::{Chain, Middleware, Target, addresses};
-pub use self::routing::{ROUTER_LABEL, Routing};
+pub use self::middleware::{Chain, Middleware, ServiceUrl, parse_addresses};
+pub use self::routing::{ROUTER_LABEL, RoutingConfig};
 pub use self::rule::{Matcher, Rule};
-pub use self::traffic::{Answers, RouteTraffic, TIME_BOUNDS};
+pub use self::traffic::{LATENCY_BUCKETS, ResponseStats, RouteTraffic};
 use crate::duration;
 
 /// The container port of a route that does not specify one.
-pub const USUAL_PORT: u16 = 80;
+pub const DEFAULT_TARGET_PORT: u16 = 80;
 /// The host pattern that matches every host name.
 pub const ANY_HOST: &str = "*";
 /// The default cookie name for `sticky`.
@@ -33,9 +33,9 @@ pub const EXPOSED_LABEL: &str = "cluster.exposed-port";
 /// The user and group id of router processes. Neither Debian nor systemd allocates this number.
 pub const ROUTER_USER: u32 = 60_750;
 /// The maximum size of a compiled regular expression.
-pub const PATTERN_BYTES: usize = 256 << 10;
+pub const MAX_REGEX_BYTES: usize = 256 << 10;
 /// How long a stopping replica may continue to serve requests, unless the route overrides it.
-const DRAIN: Duration = Duration::from_secs(30);
+const DEFAULT_DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A host name and path prefix that a service serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,7 +151,7 @@ impl Route {
             rule: None,
             priority: None,
             is_internal: false,
-            port: USUAL_PORT,
+            port: DEFAULT_TARGET_PORT,
             protocol: AppProtocol::Http,
             sticky: None,
             timeout: None,
@@ -178,17 +178,17 @@ impl Route {
     /// Returns the fields that determine which requests the route matches. They are unique across
     /// routes.
     #[must_use]
-    pub fn claim(&self) -> (Scheme, &str, &str, Option<&str>) {
+    pub fn match_key(&self) -> (Scheme, &str, &str, Option<&str>) {
         (self.scheme, &self.host, &self.path, self.rule.as_deref())
     }
 
     /// Returns the domain names for which the route needs certificates.
-    pub fn certified(&self) -> impl Iterator<Item = &str> {
+    pub fn certificate_names(&self) -> impl Iterator<Item = &str> {
         let needs = self.scheme == Scheme::Https && !self.is_internal;
         [&self.host].into_iter().chain(&self.certificates).map(String::as_str).filter(move |name| needs && *name != ANY_HOST)
     }
 
-    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+    fn set_option(&mut self, key: &str, value: &str) -> Result<(), String> {
         match (key, value) {
             ("port", _) => self.port = value.parse().map_err(|_| format!("`{value}` is not a valid port: use 1 to 65535"))?,
             ("protocol", _) => self.protocol = value.parse()?,
@@ -202,7 +202,7 @@ impl Route {
             ("certificate", _) => self.certificates.push(value.to_ascii_lowercase()),
             ("label", _) => self.label = Some(value.to_owned()),
             ("strip", "") => self.chain.0.push(Middleware::Strip(vec![self.path.clone()])),
-            _ => self.chain.0.push(Middleware::read(key, value)?),
+            _ => self.chain.0.push(Middleware::parse(key, value)?),
         }
         Ok(())
     }
@@ -210,7 +210,7 @@ impl Route {
     fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let seconds = |time: Duration| format!("{}s", time.as_secs_f64());
         let single = [
-            ("port", (self.port != USUAL_PORT).then(|| self.port.to_string())),
+            ("port", (self.port != DEFAULT_TARGET_PORT).then(|| self.port.to_string())),
             ("protocol", (self.protocol != AppProtocol::Http).then(|| self.protocol.word().to_owned())),
             ("rule", self.rule.clone()),
             ("priority", self.priority.map(|priority| priority.to_string())),
@@ -225,14 +225,14 @@ impl Route {
             .into_iter()
             .filter_map(|(key, value)| Some((key, value?)))
             .chain(certificates)
-            .chain(self.chain.0.iter().map(Middleware::written))
+            .chain(self.chain.0.iter().map(Middleware::to_option))
     }
 }
 
 /// Returns how long a stopping replica with these routes may continue to serve requests.
 #[must_use]
-pub fn drain_limit(routes: &[Route]) -> Duration {
-    routes.iter().filter_map(|route| route.drain).max().unwrap_or(DRAIN)
+pub fn drain_timeout(routes: &[Route]) -> Duration {
+    routes.iter().filter_map(|route| route.drain).max().unwrap_or(DEFAULT_DRAIN_TIMEOUT)
 }
 
 /// Returns the wildcard name that covers `host`.
@@ -250,7 +250,7 @@ pub fn covers(name: &str, host: &str) -> bool {
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.url())?;
-        self.options().try_for_each(|option| write!(f, ",{}", options::write(option)))
+        self.options().try_for_each(|option| write!(f, ",{}", options::format_option(option)))
     }
 }
 
@@ -266,7 +266,7 @@ impl FromStr for Route {
             return Err(format!("routes are served on ports 80 and 443; to set the container port, write {scheme}://{host},port={port}"));
         }
         let mut route = Self { path: format!("/{}", path.trim_end_matches('/')), ..Self::new(scheme.parse()?, host) };
-        options::read(rest)?.iter().try_for_each(|(key, value)| route.set(key, value))?;
+        options::parse(rest)?.iter().try_for_each(|(key, value)| route.set_option(key, value))?;
         Ok(route)
     }
 }
@@ -283,7 +283,7 @@ mod tests {
         request-header=a:,response-header=\"b: \"\"c\"\", d\",max-body=1024,compress,error-page=http://pages/{status}.html 404 500-599,use=staff";
 
     #[test]
-    fn a_route_is_written_as_it_is_read() {
+    fn a_route_round_trips_through_text() {
         for (text, same) in [
             ("http://Shop.example./", "http://shop.example"),
             ("https://shop.example/Api/, strip, port=80", "https://shop.example/Api,strip=/Api"),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_route_is_told_how_to_be_one() {
+    fn parse_errors_show_the_correct_syntax() {
         for (text, why) in [
             ("shop.example", "write https://shop.example"),
             ("ftp://shop.example", "http or https"),

@@ -38,14 +38,14 @@ pub struct Service {
     pub job: Option<JobStatus>,
     /// The reasons that tasks cannot be scheduled. Written by the scheduler.
     #[serde(default)]
-    pub unplaced: Vec<Unplaced>,
+    pub unplaced: Vec<UnschedulableReason>,
 }
 
 /// The reason that the tasks of one spec version cannot be scheduled. It is stored once for all of
 /// those tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Unplaced {
+pub struct UnschedulableReason {
     /// The spec version.
     pub spec_version: Version,
     /// A human-readable explanation.
@@ -82,7 +82,7 @@ impl Service {
 
     /// Returns whether the canaries are waiting for the result of the leader's analysis.
     #[must_use]
-    pub fn awaits_verdict(&self) -> bool {
+    pub fn awaits_canary_analysis(&self) -> bool {
         let waits =
             |update: &UpdateStatus| update.state == UpdateState::Canary && update.target == self.spec_version && update.verdict.is_none();
         self.spec.update.judge.is_some() && self.update.as_ref().is_some_and(waits)
@@ -91,23 +91,23 @@ impl Service {
     /// Returns whether the service accepts external traffic on every host, through an ingress port
     /// or a route.
     #[must_use]
-    pub fn faces_world(&self) -> bool {
+    pub fn is_exposed(&self) -> bool {
         !self.endpoint.ports.is_empty() || !self.spec.routes.is_empty()
     }
 
     /// Returns why `task` cannot be scheduled, if the reason is shared by all tasks of its spec
     /// version.
     #[must_use]
-    pub fn why_unplaced(&self, task: &Task) -> Option<&Unplaced> {
-        let waits = task.node.is_none() && task.is_wanted() && task.status.state < TaskState::Assigned;
+    pub fn unschedulable_reason(&self, task: &Task) -> Option<&UnschedulableReason> {
+        let waits = task.node.is_none() && task.should_run() && task.status.state < TaskState::Assigned;
         self.unplaced.iter().find(|unplaced| waits && unplaced.spec_version == task.spec_version)
     }
 
     /// Returns the spec version for the task that replaces `of`. While an update is waiting for a
     /// user, a replacement keeps the old task's version so that the rollout does not advance.
     #[must_use]
-    pub fn successor_version(&self, of: &Task) -> Version {
-        let is_held = self.update.as_ref().is_some_and(|update| update.state.is_held());
+    pub fn replacement_version(&self, of: &Task) -> Version {
+        let is_held = self.update.as_ref().is_some_and(|update| update.state.is_waiting_for_user());
         if is_held { of.spec_version } else { self.spec_version }
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DEFAULT_NETWORK, EndpointSpec, GenericNeeds, HealthSpec, Isolation, Logging, NetworkAttachment, NetworkId, NodeLoss, Placement, Route,
-    Schedule, Timestamp, UpdateConfig, ValueMount, VolumeMount,
+    DEFAULT_NETWORK, EndpointSpec, FileMount, GenericRequests, HealthSpec, Isolation, Logging, NetworkAttachment, NetworkId,
+    NodeLossPolicy, Placement, Route, Schedule, Timestamp, UpdateConfig, VolumeMount,
 };
 
 /// The role of a node.
@@ -28,7 +28,7 @@ pub enum Role {
 impl Role {
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Worker => "worker",
             Self::Manager => "manager",
@@ -52,7 +52,7 @@ pub enum Availability {
 impl Availability {
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Active => "active",
             Self::Pause => "pause",
@@ -131,13 +131,13 @@ pub struct Dependency {
     /// The name of the other service.
     pub service: String,
     /// The condition.
-    pub condition: Condition,
+    pub condition: DependencyCondition,
 }
 
 /// The state that a dependency must reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Condition {
+pub enum DependencyCondition {
     /// One of its tasks is running.
     #[default]
     Started,
@@ -196,7 +196,7 @@ impl ServiceMode {
 
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Replicated { .. } => "replicated",
             Self::Global => "global",
@@ -261,10 +261,10 @@ pub struct TaskSpec {
     pub force_update: u64,
     /// The generic resources that each task requires.
     #[serde(default)]
-    pub generic: GenericNeeds,
+    pub generic: GenericRequests,
     /// The policy for when the task's node is lost.
     #[serde(default)]
-    pub on_node_lost: NodeLoss,
+    pub on_node_lost: NodeLossPolicy,
 }
 
 impl TaskSpec {
@@ -347,12 +347,12 @@ pub struct ContainerSpec {
     pub interactive: bool,
     /// The secrets and configs that are mounted as files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub values: Vec<ValueMount>,
+    pub values: Vec<FileMount>,
     /// The container's exceptions to isolation from its host.
-    #[serde(default, skip_serializing_if = "Isolation::is_whole")]
+    #[serde(default, skip_serializing_if = "Isolation::is_default")]
     pub isolation: Isolation,
     /// The logging configuration.
-    #[serde(default, skip_serializing_if = "Logging::is_usual")]
+    #[serde(default, skip_serializing_if = "Logging::is_default")]
     pub logging: Logging,
     /// The DNS search domains.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -409,7 +409,7 @@ impl ContainerSpec {
     #[must_use]
     pub fn has_options(&self) -> bool {
         let names = !self.dns_search.is_empty() || !self.dns_options.is_empty() || self.domain.is_some();
-        names || !self.isolation.is_whole() || !self.logging.is_usual() || self.hosts.iter().any(|line| line.ends_with(HOST_GATEWAY))
+        names || !self.isolation.is_default() || !self.logging.is_default() || self.hosts.iter().any(|line| line.ends_with(HOST_GATEWAY))
     }
 }
 
@@ -557,7 +557,7 @@ pub enum Protocol {
 impl Protocol {
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Udp => "udp",

@@ -25,7 +25,7 @@ impl Subnet {
     /// Returns the subnet with this prefix length that contains `address`, or `None` if the length
     /// exceeds 32.
     #[must_use]
-    pub fn around(address: Ipv4Addr, prefix: u8) -> Option<Self> {
+    pub fn containing(address: Ipv4Addr, prefix: u8) -> Option<Self> {
         (prefix <= 32).then(|| Self { base: u32::from(address) & mask(prefix), prefix })
     }
 
@@ -118,16 +118,16 @@ impl FromStr for Subnet {
     type Err = InvalidSubnet;
 
     fn from_str(text: &str) -> Result<Self, InvalidSubnet> {
-        let subnet = any(text).ok_or_else(|| InvalidSubnet(text.chars().take(64).collect()))?;
+        let subnet = parse_any_size(text).ok_or_else(|| InvalidSubnet(text.chars().take(64).collect()))?;
         if (8..=29).contains(&subnet.prefix) { Ok(subnet) } else { Err(InvalidSubnet(text.to_owned())) }
     }
 }
 
 /// Parses a subnet of any size.
-fn any(text: &str) -> Option<Subnet> {
+fn parse_any_size(text: &str) -> Option<Subnet> {
     let (base, prefix) = text.split_once('/')?;
     let (base, prefix): (Ipv4Addr, u8) = (base.parse().ok()?, prefix.parse().ok()?);
-    Subnet::around(base, prefix).filter(|subnet| subnet.base() == base)
+    Subnet::containing(base, prefix).filter(|subnet| subnet.base() == base)
 }
 
 impl Serialize for Subnet {
@@ -139,10 +139,10 @@ impl Serialize for Subnet {
 impl<'de> Deserialize<'de> for Subnet {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let subnet = if deserializer.is_human_readable() {
-            any(&String::deserialize(deserializer)?)
+            parse_any_size(&String::deserialize(deserializer)?)
         } else {
             let (base, prefix) = <(u32, u8)>::deserialize(deserializer)?;
-            Self::around(Ipv4Addr::from(base), prefix).filter(|subnet| subnet.base == base)
+            Self::containing(Ipv4Addr::from(base), prefix).filter(|subnet| subnet.base == base)
         };
         subnet.ok_or_else(|| serde::de::Error::custom("not a subnet"))
     }
@@ -154,7 +154,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn what_is_no_subnet_is_refused() {
+    fn invalid_subnets_are_rejected() {
         assert_eq!("10.210.0.0/20".parse::<Subnet>().unwrap().size(), 4096);
         for wrong in ["10.0.0.1/20", "10.0.0.0", "10.0.0.0/30", "x/20", "10.0.0.0/7", "10.0.0.0/33", ""] {
             assert!(wrong.parse::<Subnet>().is_err(), "{wrong} was accepted");
@@ -164,7 +164,7 @@ mod tests {
     proptest! {
         #[test]
         fn printing_parsing_address_and_index_are_inverse(prefix in 8_u8..=29, seed: u32, index: u64) {
-            let subnet = Subnet::around(Ipv4Addr::from(seed), prefix).unwrap();
+            let subnet = Subnet::containing(Ipv4Addr::from(seed), prefix).unwrap();
             prop_assert_eq!(subnet.to_string().parse::<Subnet>(), Ok(subnet));
             prop_assert_eq!(serde_json::from_str::<Subnet>(&serde_json::to_string(&subnet).unwrap()).unwrap(), subnet);
             let index = index % (subnet.size() + 2);
@@ -176,7 +176,7 @@ mod tests {
 
         #[test]
         fn parts_lie_inside_and_do_not_meet(prefix in 8_u8..=29, seed: u32, more in 0_u8..=3, one: u64, other: u64) {
-            let subnet = Subnet::around(Ipv4Addr::from(seed), prefix).unwrap();
+            let subnet = Subnet::containing(Ipv4Addr::from(seed), prefix).unwrap();
             let parts = subnet.parts(prefix + more);
             prop_assert_eq!(parts, 1 << more);
             let (one, other) = (one % parts, other % parts);

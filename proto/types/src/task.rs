@@ -164,7 +164,7 @@ impl Task {
 
     /// Returns whether the desired state is `Ready` or `Running`.
     #[must_use]
-    pub fn is_wanted(&self) -> bool {
+    pub fn should_run(&self) -> bool {
         self.desired <= DesiredState::Running
     }
 
@@ -177,8 +177,8 @@ impl Task {
 
     /// Returns why the task cannot be scheduled, if the reason is specific to this task.
     #[must_use]
-    pub fn why_unplaced(&self) -> Option<&str> {
-        self.status.error.as_deref().filter(|_| self.is_wanted() && self.status.state < TaskState::Assigned)
+    pub fn unschedulable_reason(&self) -> Option<&str> {
+        self.status.error.as_deref().filter(|_| self.should_run() && self.status.state < TaskState::Assigned)
     }
 
     /// Returns the display name: `web.3`, or `web.<node id>` for a global service.

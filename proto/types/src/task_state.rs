@@ -67,7 +67,7 @@ impl TaskState {
 
     /// Returns the name shown to users, in lower case as in Docker. `node ps` capitalizes it.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::New => "new",
             Self::Pending => "pending",
@@ -89,7 +89,7 @@ impl TaskState {
 
 impl fmt::Display for TaskState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 
@@ -97,7 +97,7 @@ impl FromStr for TaskState {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        Self::ALL.into_iter().find(|state| state.word() == text).ok_or_else(|| format!("unknown task state `{text}`"))
+        Self::ALL.into_iter().find(|state| state.as_str() == text).ok_or_else(|| format!("unknown task state `{text}`"))
     }
 }
 
@@ -119,7 +119,7 @@ pub enum DesiredState {
 impl DesiredState {
     /// Returns the name shown to users.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "ready",
             Self::Running => "running",
@@ -131,7 +131,7 @@ impl DesiredState {
 
 impl fmt::Display for DesiredState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.word())
+        f.write_str(self.as_str())
     }
 }
 
@@ -140,12 +140,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_parsed_back_and_the_order_holds() {
+    fn states_are_ordered_and_round_trip_through_text() {
         for pair in TaskState::ALL.windows(2) {
             assert!(pair[0] < pair[1]);
         }
         for state in TaskState::ALL {
-            assert_eq!(state.word().parse(), Ok(state));
+            assert_eq!(state.as_str().parse(), Ok(state));
         }
     }
 }

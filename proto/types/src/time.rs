@@ -1,13 +1,13 @@
 //! Timestamps in milliseconds since the Unix epoch. This crate never reads a clock; the I/O layers
 //! pass the time in.
 
-mod steady;
+mod monotonic;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use steady::{Moment, Steady};
+pub use monotonic::{ClockReading, MonotonicClock};
 
 /// Milliseconds since 1970-01-01T00:00:00Z. Zero means unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -17,7 +17,7 @@ pub struct Timestamp(pub u64);
 impl Timestamp {
     /// Converts a duration since the Unix epoch, saturating on overflow.
     #[must_use]
-    pub fn of(since_1970: Duration) -> Self {
+    pub fn from_unix(since_1970: Duration) -> Self {
         Self(u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX))
     }
 

@@ -3,7 +3,7 @@
 //! The state records which node stores each volume, so that tasks that use it are scheduled there.
 //! `cluster-decide` places volumes, and the node's runtime interprets their mount options.
 
-mod moving;
+mod migration;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ContainerSpec, MountKind, NamedId, NodeId};
 
-pub use moving::{VolumeMove, VolumeStep};
+pub use migration::{VolumeMove, VolumeStep};
 
 /// The file system types whose data is not on a node's disk, but on a network share or in memory.
-const ELSEWHERE: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"];
+const NON_LOCAL_FILESYSTEMS: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"];
 
 /// Docker's label for an anonymous volume. Its value is empty.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
@@ -97,8 +97,8 @@ impl Volume {
 /// Returns whether a volume with these options stores its data on one node, which binds its tasks
 /// to that node.
 #[must_use]
-pub fn is_on_node(options: &VolumeOptions) -> bool {
-    options.get("type").is_none_or(|kind| !ELSEWHERE.contains(&kind.as_str()))
+pub fn is_node_local(options: &VolumeOptions) -> bool {
+    options.get("type").is_none_or(|kind| !NON_LOCAL_FILESYSTEMS.contains(&kind.as_str()))
 }
 
 impl ContainerSpec {
@@ -111,10 +111,10 @@ impl ContainerSpec {
     }
 
     /// Returns the writable node-local volumes, which two tasks should not use at the same time.
-    pub fn written_volumes(&self) -> impl Iterator<Item = &VolumeMount> {
+    pub fn writable_volumes(&self) -> impl Iterator<Item = &VolumeMount> {
         let writes = |mount: &&crate::Mount| !mount.read_only;
         self.mounts.iter().filter(writes).filter_map(|mount| match &mount.kind {
-            MountKind::Volume(volume) if !volume.name.is_empty() && is_on_node(&volume.options) => Some(volume),
+            MountKind::Volume(volume) if !volume.name.is_empty() && is_node_local(&volume.options) => Some(volume),
             MountKind::Volume(_) | MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
         })
     }
@@ -131,8 +131,8 @@ mod tests {
     #[test]
     fn shares_and_memory_are_on_no_node() {
         let options = |kind: &str| VolumeOptions::from([("type".to_owned(), kind.to_owned())]);
-        assert!(is_on_node(&VolumeOptions::new()) && is_on_node(&options("none")));
-        assert!(["nfs", "nfs4", "cifs", "tmpfs"].iter().all(|kind| !is_on_node(&options(kind))));
+        assert!(is_node_local(&VolumeOptions::new()) && is_node_local(&options("none")));
+        assert!(["nfs", "nfs4", "cifs", "tmpfs"].iter().all(|kind| !is_node_local(&options(kind))));
     }
 
     #[test]

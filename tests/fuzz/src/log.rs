@@ -5,26 +5,26 @@
 
 use std::fs;
 
-use cluster_raft::Seals;
+use cluster_raft::KeySet;
 use cluster_raft::disk::{Directory, Disk as _};
 use cluster_raft::log::frame;
 use cluster_raft::log::recovery::recover;
-use cluster_raft::log::segment::Label;
+use cluster_raft::log::segment::SegmentName;
 
 use crate::Target;
 
 /// The only segment.
-const SEGMENT: Label = Label { first_frame: 1, salt: 7 };
+const SEGMENT: SegmentName = SegmentName { first_frame: 1, salt: 7 };
 /// A piece with this mark is a valid frame with any body; others are written as they are.
 const FRAME: u8 = b'f';
 
 pub(crate) fn open() -> Target {
     Box::new(|input| {
         let dir = tempfile::tempdir().expect("a directory");
-        fs::write(dir.path().join(SEGMENT.name()), segment_of(input)).expect("a segment");
+        fs::write(dir.path().join(SEGMENT.file_name()), segment_of(input)).expect("a segment");
         let disk = Directory::open(dir.path()).expect("the directory");
         assert!(disk.names().is_ok());
-        let seals = Seals::default();
+        let seals = KeySet::default();
         let Ok(first) = recover(&disk, &seals) else { return };
         let again = recover(&disk, &seals).expect("what one recovery took, the next one takes");
         assert_eq!((first.next_frame, first.contents.last()), (again.next_frame, again.contents.last()));
@@ -38,7 +38,7 @@ fn segment_of(mut input: &[u8]) -> Vec<u8> {
         let (content, after) = rest.split_at(rest.len().min(usize::from(u16::from_be_bytes([*high, *low]))));
         if *mark == FRAME {
             let mut sealed = [frame::start().as_slice(), content].concat();
-            frame::seal(&mut sealed, sequence, SEGMENT.salt);
+            frame::finish(&mut sealed, sequence, SEGMENT.salt);
             sequence += 1;
             bytes.extend(sealed);
         } else {

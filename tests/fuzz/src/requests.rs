@@ -12,8 +12,8 @@ use bytes::Bytes;
 use cluster_api::Credentials;
 use cluster_api::caller::Caller;
 use cluster_api::callers::TABLE;
-use cluster_manager::{Birth, FIRST_RAFT_ID, Manager, ManagerConfig, NewCluster, TlsDial};
-use cluster_raft::{Raft, RaftConfig, Seals, Timing};
+use cluster_manager::{FIRST_RAFT_ID, FirstNode, Manager, ManagerConfig, NewCluster, TlsDial};
+use cluster_raft::{KeySet, Raft, RaftConfig, Timing};
 use cluster_types::{NetworkPool, NodeDescription, Platform, Reservation};
 use http_body_util::Full;
 use tempfile::TempDir;
@@ -58,12 +58,12 @@ impl Cluster {
             data_address: Some(Ipv4Addr::LOCALHOST),
             generic: Default::default(),
             registry: None,
-            format: cluster_types::Format::NEWEST,
+            format: cluster_types::FormatVersion::NEWEST,
         };
         let certificate_lifetime = Duration::from_secs(3600);
         let birth =
-            Birth { name: "fuzz".into(), description, address, certificate_lifetime, network: NetworkPool::standard(), sealing: None };
-        let new = NewCluster::make(birth, config.clock.as_ref()).expect("a cluster");
+            FirstNode { name: "fuzz".into(), description, address, certificate_lifetime, network: NetworkPool::large(), sealing: None };
+        let new = NewCluster::generate(birth, config.clock.as_ref()).expect("a cluster");
         let credentials = new.credentials().expect("credentials");
         let (dial, cluster_id) = (Arc::new(TlsDial { credentials: credentials.clone() }), credentials.identity().cluster);
         let raft_config = RaftConfig {
@@ -73,10 +73,10 @@ impl Cluster {
             address,
             dial,
             timing: Timing::default(),
-            seals: Seals::default(),
+            seals: KeySet::default(),
         };
         let raft = Raft::bootstrap(raft_config).await.expect("a group");
-        new.found(&raft, config.clock.as_ref()).await.expect("founded");
+        new.initialize(&raft, config.clock.as_ref()).await.expect("founded");
         Self { manager: Manager::start(config, raft, credentials.clone()), credentials, _dir: dir }
     }
 

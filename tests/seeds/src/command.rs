@@ -6,11 +6,11 @@
 use std::process::ExitCode;
 use std::time::Instant;
 
-use crate::many::many;
+use crate::many::run_seeds;
 use crate::{Config, Report, Simulator};
 
 /// A run of at least this many seeds must trigger every fault class.
-const ALL_FIRE: u64 = 50;
+const MIN_SEEDS_FOR_COVERAGE: u64 = 50;
 
 #[derive(Default)]
 struct Arguments {
@@ -32,12 +32,12 @@ impl Simulator {
             return ExitCode::from(2);
         };
         let begun = Instant::now();
-        let table = many(arguments.start..arguments.start + arguments.seeds, |seed| self.show(seed, &arguments));
+        let table = run_seeds(arguments.start..arguments.start + arguments.seeds, |seed| self.run_and_print(seed, &arguments));
         println!("{table}");
         println!("{:<24}{:>12.1}", "real seconds", begun.elapsed().as_secs_f64());
-        let silent = table.silent();
+        let silent = table.unfired_faults();
         silent.iter().for_each(|word| println!("never fired: {word}"));
-        ExitCode::from(u8::from(!table.failed.is_empty() || (arguments.seeds >= ALL_FIRE && !silent.is_empty())))
+        ExitCode::from(u8::from(!table.failed.is_empty() || (arguments.seeds >= MIN_SEEDS_FOR_COVERAGE && !silent.is_empty())))
     }
 
     fn arguments(&self, mut words: impl Iterator<Item = String>) -> Option<Arguments> {
@@ -46,7 +46,7 @@ impl Simulator {
         while let Some(word) = words.next() {
             let mut number = || words.next()?.parse::<u64>().ok();
             match word.as_str() {
-                word if !self.takes(word) => return None,
+                word if !self.accepts_option(word) => return None,
                 "--seeds" => arguments.seeds = number()?,
                 "--start" => arguments.start = number()?,
                 "--minutes" => arguments.config.seconds = number()? * 60,
@@ -63,12 +63,12 @@ impl Simulator {
 
     /// Accepts only the options in the usage message, because each simulator supports different
     /// ones.
-    fn takes(&self, word: &str) -> bool {
+    fn accepts_option(&self, word: &str) -> bool {
         self.usage.split(['[', ']', ' ']).any(|known| known == word)
     }
 
     /// Runs a seed, and immediately prints a violation or a difference between two runs.
-    fn show(&self, seed: u64, arguments: &Arguments) -> Report {
+    fn run_and_print(&self, seed: u64, arguments: &Arguments) -> Report {
         #[cfg(feature = "bugs")]
         cluster_types::bug::plant(arguments.bug);
         let live = || (self.run)(seed, arguments.config);

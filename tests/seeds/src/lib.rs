@@ -3,19 +3,19 @@
 //!
 //! Each simulator (`cluster-sim`, `cluster-sim-raft`) defines its own model, faults and invariants.
 
-mod chance;
-mod class;
+mod assertions;
 mod command;
+mod fault_class;
 #[cfg(feature = "bugs")]
 mod hunt;
 mod many;
-mod proof;
 mod report;
+mod rng;
 mod table;
 mod trace;
 
-pub use chance::Chance;
 pub use report::{Report, Violation};
+pub use rng::SeededRng;
 pub use table::Row;
 pub use trace::Trace;
 

@@ -7,7 +7,7 @@ use crate::report::Report;
 use crate::table::Table;
 
 /// Runs each seed with `live` and aggregates the reports.
-pub(crate) fn many(seeds: Range<u64>, live: impl Fn(u64) -> Report + Sync) -> Table {
+pub(crate) fn run_seeds(seeds: Range<u64>, live: impl Fn(u64) -> Report + Sync) -> Table {
     let table = Mutex::new(Table::default());
     for_each_parallel(seeds, |seed| {
         let report = live(seed);

@@ -22,7 +22,7 @@ impl Row {
 
     /// Creates a counter whose maximum across seeds is reported.
     #[must_use]
-    pub fn most(word: &'static str, number: u64) -> Self {
+    pub fn maximum(word: &'static str, number: u64) -> Self {
         Self { join: Ord::max, ..Self::sum(word, number) }
     }
 
@@ -53,8 +53,8 @@ impl Table {
     /// Adds the report of one seed.
     pub(crate) fn add(&mut self, report: Report) {
         self.seeds += 1;
-        join(&mut self.rows, &report.rows);
-        join(&mut self.faults, &report.faults);
+        merge_rows(&mut self.rows, &report.rows);
+        merge_rows(&mut self.faults, &report.faults);
         if report.violation.is_some() {
             self.failed.push(report);
             self.failed.sort_by_key(|report| report.seed);
@@ -62,12 +62,12 @@ impl Table {
     }
 
     /// Returns the fault classes that never took effect.
-    pub(crate) fn silent(&self) -> Vec<&'static str> {
+    pub(crate) fn unfired_faults(&self) -> Vec<&'static str> {
         self.faults.iter().filter(|row| row.number == 0).map(|row| row.word).collect()
     }
 }
 
-fn join(all: &mut Vec<Row>, rows: &[Row]) {
+fn merge_rows(all: &mut Vec<Row>, rows: &[Row]) {
     if all.is_empty() {
         return all.extend(rows);
     }

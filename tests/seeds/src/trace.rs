@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The number of lines that the report of a violation shows.
-const LINES: usize = 40;
+const MAX_LINES: usize = 40;
 
 /// A running hash and a buffer of recent lines.
 #[derive(Debug, Clone)]
@@ -29,16 +29,16 @@ impl Trace {
     }
 
     /// Logs a line at the virtual time `now`.
-    pub fn say(&mut self, now: Duration, text: &str) {
+    pub fn log(&mut self, now: Duration, text: &str) {
         for chunk in text.as_bytes().chunks(8) {
             self.mix(chunk.iter().fold(0, |word, byte| word << 8 | u64::from(*byte)));
         }
         let line = format!("{:>5}.{:03} {text}", now.as_secs(), now.subsec_millis());
         if self.aloud {
-            tell(&line);
+            print_line(&line);
         }
         self.lines.push_back(line);
-        if self.lines.len() > LINES {
+        if self.lines.len() > MAX_LINES {
             self.lines.pop_front();
         }
     }
@@ -56,6 +56,6 @@ impl Trace {
 }
 
 #[expect(clippy::print_stderr, reason = "the user requested this output with --trace")]
-fn tell(line: &str) {
+fn print_line(line: &str) {
     eprintln!("{line}");
 }

@@ -20,7 +20,7 @@ use cluster_types::{EventKind, ObjectKey, RequestId, Version};
 pub(crate) type Quorums = Vec<BTreeSet<u64>>;
 
 /// An entry that a manager applied, with its effects.
-pub(crate) struct Seen {
+pub(crate) struct AppliedEntry {
     pub(crate) id: LogId,
     pub(crate) request: Option<RequestId>,
     /// The new voter sets, if the entry changes the membership.
@@ -31,7 +31,7 @@ pub(crate) struct Seen {
 }
 
 /// The result of a check. The error has the invariant's name and a description.
-pub(crate) type Found = Result<(), (&'static str, String)>;
+pub(crate) type CheckResult = Result<(), (&'static str, String)>;
 
 /// The history that the invariant checks need.
 #[derive(Default)]
@@ -54,7 +54,7 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    pub(crate) fn applied(&mut self, manager: u64, seen: Seen) -> Found {
+    pub(crate) fn applied(&mut self, manager: u64, seen: AppliedEntry) -> CheckResult {
         let (id, index) = (seen.id, seen.id.index);
         let known = *self.log.entry(index).or_insert((id, seen.request));
         if known != (id, seen.request) {
@@ -67,7 +67,7 @@ impl Checks {
     }
 
     /// Records that a manager restored its state from a snapshot, or started empty.
-    pub(crate) fn restored(&mut self, manager: u64, upto: Option<LogId>, hash: u64) -> Found {
+    pub(crate) fn restored(&mut self, manager: u64, upto: Option<LogId>, hash: u64) -> CheckResult {
         self.versions.retain(|(of, _), _| *of != manager);
         let Some(id) = upto else {
             self.applied.remove(&manager);
@@ -80,7 +80,7 @@ impl Checks {
         }
     }
 
-    fn state_at(&mut self, manager: u64, index: u64, hash: u64) -> Found {
+    fn state_at(&mut self, manager: u64, index: u64, hash: u64) -> CheckResult {
         let known = *self.hashes.entry(index).or_insert(hash);
         if known == hash {
             Ok(())
@@ -89,7 +89,7 @@ impl Checks {
         }
     }
 
-    fn version(&mut self, manager: u64, key: ObjectKey, version: Version, kind: EventKind) -> Found {
+    fn version(&mut self, manager: u64, key: ObjectKey, version: Version, kind: EventKind) -> CheckResult {
         if kind == EventKind::Removed {
             self.versions.remove(&(manager, key));
             return Ok(());
@@ -102,7 +102,7 @@ impl Checks {
         }
     }
 
-    pub(crate) fn leads(&mut self, manager: u64, now: &Leadership, elected: bool) -> Found {
+    pub(crate) fn leads(&mut self, manager: u64, now: &Leadership, elected: bool) -> CheckResult {
         if elected {
             self.elected.entry(now.term).or_default().insert(manager);
         }
@@ -130,7 +130,7 @@ impl Checks {
 
     /// Checks that the vote on a starting manager's disk is not older than the last one that it
     /// granted.
-    pub(crate) fn remembers(&self, manager: u64, vote: Option<Vote>) -> Found {
+    pub(crate) fn check_stored_vote(&self, manager: u64, vote: Option<Vote>) -> CheckResult {
         match self.votes.get(&manager) {
             Some(given) if vote.is_none_or(|vote| vote < *given) => {
                 Err(("votes", format!("manager {manager} voted {given}, and remembers {vote:?}")))
@@ -150,7 +150,7 @@ impl Checks {
     }
 
     /// Checks that the entry `id`, which was acknowledged to a client, holds its request.
-    pub(crate) fn acknowledged(&mut self, id: LogId, request: RequestId) -> Found {
+    pub(crate) fn acknowledged(&mut self, id: LogId, request: RequestId) -> CheckResult {
         self.acknowledged = self.acknowledged.max(id.index);
         match self.log.get(&id.index) {
             Some((known, Some(of))) if *known == id && *of == request => Ok(()),
@@ -159,7 +159,7 @@ impl Checks {
     }
 
     /// Checks that a confirmed read sees all previously acknowledged writes.
-    pub(crate) fn read(&self, manager: u64, acknowledged_before: u64) -> Found {
+    pub(crate) fn read(&self, manager: u64, acknowledged_before: u64) -> CheckResult {
         let applied = self.index_of(manager);
         if applied >= acknowledged_before {
             return Ok(());

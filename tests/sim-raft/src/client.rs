@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_raft::Timing;
 use cluster_raft::types::Command;
-use cluster_seeds::Chance;
+use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::{Author, Change, Entry, EntryMode, Object, ObjectKey, RequestId, Service, ServiceMode, ServiceSpec, Timestamp};
 use openraft::ReadPolicy;
@@ -14,17 +14,17 @@ use openraft::errors::{ClientWriteError, RaftError};
 
 use crate::fault::Class;
 use crate::members;
-use crate::platform::{now, sleep, within};
+use crate::platform::{now, sleep, timeout};
 use crate::world::World;
 
 /// The maximum number of services.
-const SERVICES: u64 = 8;
+const MAX_SERVICES: u64 = 8;
 /// The maximum number of attempts for one request.
-const TRIES: u32 = 20;
-const HOUR: u64 = 3_600_000;
+const MAX_ATTEMPTS: u32 = 20;
+const HOUR_MS: u64 = 3_600_000;
 
 /// Sends random reads and writes until fault injection ends.
-pub(crate) async fn live(world: Arc<World>) {
+pub(crate) async fn run(world: Arc<World>) {
     loop {
         let pause = world.chance(|chance| chance.millis(1..=150));
         sleep(pause).await;
@@ -41,18 +41,18 @@ pub(crate) async fn live(world: Arc<World>) {
 
 /// Sends one write, with retries. Returns whether it was acknowledged.
 pub(crate) async fn write(world: &World) -> bool {
-    let Some((_, process)) = any(world) else { return false };
+    let Some((_, process)) = random_manager(world) else { return false };
     let view = process.publisher.view();
-    let (entry, jumped) = world.chance(|chance| wish(&view, chance));
+    let (entry, jumped) = world.chance(|chance| random_entry(&view, chance));
     if jumped {
         world.fired(Class::ClockJump);
     }
     let Ok(command) = Command::encode(&entry) else { return false };
     let mut named = None;
-    for _ in 0..TRIES {
-        match ask(world, named.take(), &command, entry.request).await {
-            Answer::Done => return true,
-            Answer::Ask(other) => named = other,
+    for _ in 0..MAX_ATTEMPTS {
+        match send_write(world, named.take(), &command, entry.request).await {
+            AttemptResult::Done => return true,
+            AttemptResult::Retry(other) => named = other,
         }
         let pause = world.chance(|chance| chance.millis(5..=200));
         sleep(pause).await;
@@ -60,52 +60,52 @@ pub(crate) async fn write(world: &World) -> bool {
     false
 }
 
-enum Answer {
+enum AttemptResult {
     Done,
     /// The client should retry, at the given manager if one is known.
-    Ask(Option<u64>),
+    Retry(Option<u64>),
 }
 
-async fn ask(world: &World, named: Option<u64>, command: &Command, request: RequestId) -> Answer {
+async fn send_write(world: &World, named: Option<u64>, command: &Command, request: RequestId) -> AttemptResult {
     let manager = named.unwrap_or_else(|| world.chance(|chance| chance.within(1..=world.managers)));
-    let Some((raft, process)) = world.running(manager) else { return Answer::Ask(None) };
-    let written = within(Timing::default().propose, raft.client_write(command.clone())).await;
+    let Some((raft, process)) = world.running(manager) else { return AttemptResult::Retry(None) };
+    let written = timeout(Timing::default().propose, raft.client_write(command.clone())).await;
     if !process.is_alive() {
-        return Answer::Ask(None);
+        return AttemptResult::Retry(None);
     }
     match written {
         Some(Ok(written)) => {
             world.acknowledged(written.log_id, request, &members::quorums(&raft));
-            Answer::Done
+            AttemptResult::Done
         }
         Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward) | ClientWriteError::LogEntryDiscarded(forward)))) => {
-            Answer::Ask(forward.leader_id)
+            AttemptResult::Retry(forward.leader_id)
         }
-        Some(Err(_)) | None => Answer::Ask(None),
+        Some(Err(_)) | None => AttemptResult::Retry(None),
     }
 }
 
 /// Performs a linearizable read, which the manager confirms with a quorum.
 async fn read(world: &World) {
-    let Some((raft, process)) = any(world) else { return };
+    let Some((raft, process)) = random_manager(world) else { return };
     let before = world.lock().checks.acknowledged;
-    let confirmed = within(Duration::from_secs(2), raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
+    let confirmed = timeout(Duration::from_secs(2), raft.ensure_linearizable(ReadPolicy::ReadIndex)).await;
     if matches!(confirmed, Some(Ok(_))) && process.is_alive() {
         let inner = &mut *world.lock();
         inner.reads += 1;
         let found = inner.checks.read(process.id, before);
-        inner.found(found);
+        inner.record(found);
     }
 }
 
-fn any(world: &World) -> Option<(crate::manager::Raft, crate::manager::Process)> {
+fn random_manager(world: &World) -> Option<(crate::manager::Raft, crate::manager::Process)> {
     let id = world.chance(|chance| chance.within(1..=world.managers));
     world.running(id)
 }
 
 /// Returns a random entry that suits the current state, and whether the client's clock jumped.
-fn wish(view: &View, chance: &mut Chance) -> (Entry, bool) {
-    let name = format!("service-{}", chance.below(SERVICES));
+fn random_entry(view: &View, chance: &mut SeededRng) -> (Entry, bool) {
+    let name = format!("service-{}", chance.below(MAX_SERVICES));
     let change = match view.service_by_name(&name) {
         None => Change::Create(Object::Service(Arc::new(Service::new(chance.id(), spec(&name, chance), Author::default())))),
         Some(service) if chance.percent(10) => Change::Remove { key: ObjectKey::Service(service.id), expect: Some(service.meta.version) },
@@ -118,12 +118,12 @@ fn wish(view: &View, chance: &mut Chance) -> (Entry, bool) {
     let jumped = chance.percent(3);
     let millis = u64::try_from(now().as_millis()).unwrap_or_default();
     // The normal time is offset by an hour, so that a jump can also go backward.
-    let at = Timestamp(millis + if jumped { chance.below(2 * HOUR) } else { HOUR });
+    let at = Timestamp(millis + if jumped { chance.below(2 * HOUR_MS) } else { HOUR_MS });
     let entry = Entry { request: chance.id(), at, mode: EntryMode::Atomic, changes: vec![change] };
     (entry, jumped)
 }
 
-fn spec(name: &str, chance: &mut Chance) -> ServiceSpec {
+fn spec(name: &str, chance: &mut SeededRng) -> ServiceSpec {
     let mut spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
     edit(&mut spec, chance);
     spec
@@ -131,7 +131,7 @@ fn spec(name: &str, chance: &mut Chance) -> ServiceSpec {
 
 /// Changes the scale or the image, or occasionally adds a large label so that log segments fill
 /// quickly.
-fn edit(spec: &mut ServiceSpec, chance: &mut Chance) {
+fn edit(spec: &mut ServiceSpec, chance: &mut SeededRng) {
     match chance.below(10) {
         0..=4 => spec.mode = ServiceMode::Replicated { replicas: chance.below(50) },
         5..=7 => spec.task.container.image = format!("web:{}", chance.below(100)),

@@ -4,20 +4,20 @@
 //! power loss may still discard them. A call that changes a directory entry also makes it durable,
 //! but a crash can occur in between. A crash can be scheduled for the middle of a future operation.
 
-mod plate;
+mod state;
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use cluster_raft::disk::{Disk, DiskFile};
-use cluster_raft::{Key, Seals};
-use cluster_seeds::Chance;
+use cluster_raft::{EncryptionKey, KeySet};
+use cluster_seeds::SeededRng;
 
-use self::plate::Plate;
+use self::state::DiskState;
 
 /// How a process crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum CrashKind {
     /// Only the process is killed.
     Kill,
     /// The machine loses power. Unsynced data is lost or torn.
@@ -27,64 +27,64 @@ pub(crate) enum End {
 /// One process's handle to a disk. Its operations fail once that process has crashed.
 #[derive(Debug, Clone)]
 pub(crate) struct SimDisk {
-    plate: Arc<Mutex<Plate>>,
+    plate: Arc<Mutex<DiskState>>,
     process: u64,
 }
 
 impl SimDisk {
-    pub(crate) fn new(chance: Chance) -> Self {
-        Self { plate: Arc::new(Mutex::new(Plate::new(chance))), process: 0 }
+    pub(crate) fn new(chance: SeededRng) -> Self {
+        Self { plate: Arc::new(Mutex::new(DiskState::new(chance))), process: 0 }
     }
 
-    fn plate(&self) -> MutexGuard<'_, Plate> {
+    fn state(&self) -> MutexGuard<'_, DiskState> {
         self.plate.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the handle for a newly started process.
     pub(crate) fn start(&self) -> Self {
-        Self { plate: self.plate.clone(), process: self.plate().process() }
+        Self { plate: self.plate.clone(), process: self.state().process() }
     }
 
     /// Returns whether the handle's process is still running.
     pub(crate) fn is_alive(&self) -> bool {
-        self.plate().process() == self.process
+        self.state().process() == self.process
     }
 
     /// Returns the encryption keys of the current process. A machine's first process has none, and
     /// every second restart adds one.
-    pub(crate) fn seals(&self) -> Seals {
-        let (seals, newest) = (Seals::default(), u8::try_from(self.plate().process().div_ceil(2)).unwrap_or(u8::MAX));
-        seals.replace((1..=newest).map(|number| Key::new(number.into(), &[number; 32])), false);
+    pub(crate) fn keys(&self) -> KeySet {
+        let (seals, newest) = (KeySet::default(), u8::try_from(self.state().process().div_ceil(2)).unwrap_or(u8::MAX));
+        seals.replace((1..=newest).map(|number| EncryptionKey::new(number.into(), &[number; 32])), false);
         seals
     }
 
     /// Crashes the current process.
-    pub(crate) fn end(&self, how: End) {
-        self.plate().end(how);
+    pub(crate) fn crash(&self, how: CrashKind) {
+        self.state().crash(how);
     }
 
     /// Schedules a crash for the middle of the `operation`-th operation from now.
-    pub(crate) fn light(&self, operation: u32, how: End) {
-        self.plate().light(operation, how);
+    pub(crate) fn schedule_crash(&self, operation: u32, how: CrashKind) {
+        self.state().schedule_crash(operation, how);
     }
 
     /// Cancels a scheduled crash.
-    pub(crate) fn put_out(&self) {
-        self.plate().put_out();
+    pub(crate) fn cancel_crash(&self) {
+        self.state().cancel_crash();
     }
 
     /// Returns a copy with only the data that is guaranteed to survive a power loss now.
     pub(crate) fn durable(&self) -> Self {
-        Self { plate: Arc::new(Mutex::new(self.plate().durable())), process: 0 }
+        Self { plate: Arc::new(Mutex::new(self.state().durable())), process: 0 }
     }
 
     /// Returns the number of bytes lost to power failures.
     pub(crate) fn lost_bytes(&self) -> u64 {
-        self.plate().lost_bytes()
+        self.state().lost_bytes()
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut Plate) -> io::Result<T>) -> io::Result<T> {
-        let mut plate = self.plate();
+    fn with<T>(&self, work: impl FnOnce(&mut DiskState) -> io::Result<T>) -> io::Result<T> {
+        let mut plate = self.state();
         if plate.process() != self.process {
             return Err(io::Error::other("the process has ended"));
         }
@@ -98,7 +98,7 @@ impl SimDisk {
 
 impl Disk for SimDisk {
     fn names(&self) -> io::Result<Vec<String>> {
-        self.with(Plate::names)
+        self.with(DiskState::names)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -106,7 +106,7 @@ impl Disk for SimDisk {
     }
 
     fn create(&self, name: &str, size: u64) -> io::Result<Box<dyn DiskFile>> {
-        self.with(|plate| plate.create(name, place(size)?)).map(|file| self.handle(file))
+        self.with(|plate| plate.create(name, to_index(size)?)).map(|file| self.handle(file))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -130,7 +130,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()> {
-        let start = place(offset)?;
+        let start = to_index(offset)?;
         self.disk.with(|plate| {
             let part = plate.bytes(self.file)?.get(start..start + bytes.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
             bytes.copy_from_slice(part);
@@ -139,7 +139,7 @@ impl DiskFile for SimFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let start = place(offset)?;
+        let start = to_index(offset)?;
         self.disk.with(|plate| plate.write(self.file, start, bytes))
     }
 
@@ -148,7 +148,7 @@ impl DiskFile for SimFile {
     }
 }
 
-fn place(offset: u64) -> io::Result<usize> {
+fn to_index(offset: u64) -> io::Result<usize> {
     usize::try_from(offset).map_err(io::Error::other)
 }
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_raft::Seals;
+use cluster_raft::KeySet;
 use cluster_raft::log::recovery::recover;
-use cluster_raft::machine::snapshots::Snapshots;
+use cluster_raft::machine::snapshot_store::SnapshotStore;
 use cluster_raft::types::LogId;
 
 use crate::disk::SimDisk;
@@ -12,12 +12,12 @@ use crate::disk::SimDisk;
 /// Returns whether the disk's durable data contains the entry, in the log or in a snapshot. The
 /// data is read with the real recovery code.
 pub(crate) fn holds(disk: &SimDisk, id: LogId) -> bool {
-    let (durable, seals) = (disk.durable(), disk.seals());
+    let (durable, seals) = (disk.durable(), disk.keys());
     let in_log = recover(&durable, &seals).is_ok_and(|log| log.contents.range(&(id.index..=id.index)).any(|entry| entry.log_id == id));
     in_log || snapshot_covers(durable, seals, id)
 }
 
-fn snapshot_covers(disk: SimDisk, seals: Seals, id: LogId) -> bool {
-    let snapshots = Snapshots::open(Arc::new(disk), seals);
+fn snapshot_covers(disk: SimDisk, seals: KeySet, id: LogId) -> bool {
+    let snapshots = SnapshotStore::open(Arc::new(disk), seals);
     snapshots.is_ok_and(|snapshots| snapshots.current().is_some_and(|(meta, _)| meta.last_log_id >= Some(id)))
 }

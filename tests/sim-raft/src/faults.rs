@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::disk::End;
+use crate::disk::CrashKind;
 use crate::fault::Class;
 use crate::platform::{sleep, spawn};
 use crate::world::World;
 use crate::{manager, members};
 
 /// Injects random faults until fault injection ends.
-pub(crate) async fn live(world: Arc<World>) {
+pub(crate) async fn run(world: Arc<World>) {
     loop {
         // Short pauses make faults overlap, and long ones let the group recover.
         let pause = world.chance(|chance| if chance.percent(50) { chance.millis(1..=300) } else { chance.millis(300..=4_000) });
@@ -18,31 +18,31 @@ pub(crate) async fn live(world: Arc<World>) {
         if world.lock().weather.is_fair {
             return;
         }
-        fault(&world);
+        inject_fault(&world);
     }
 }
 
-fn fault(world: &Arc<World>) {
+fn inject_fault(world: &Arc<World>) {
     let manager = world.chance(|chance| chance.within(1..=world.managers));
     let leader = world.leader().map(|(_, process)| world.machine_of(process.id));
     let target = if world.chance(|chance| chance.percent(40)) { leader.unwrap_or(manager) } else { manager };
     match world.chance(|chance| chance.below(20)) {
-        0..=2 => storm(world),
+        0..=2 => degrade_network(world),
         3 | 4 => cut(world, target),
         5 | 6 => partition(world, target),
-        7 | 8 => leader.into_iter().for_each(|leader| end(world, leader, Class::LeaderKill)),
-        9 => end(world, manager, Class::Kill),
-        10 | 11 => end(world, target, Class::PowerCut),
+        7 | 8 => leader.into_iter().for_each(|leader| crash(world, leader, Class::LeaderKill)),
+        9 => crash(world, manager, Class::Kill),
+        10 | 11 => crash(world, target, Class::PowerCut),
         12 => blackout(world),
-        13 | 14 => light(world, target, Class::KillInWrite),
-        15 | 16 => light(world, target, Class::PowerCutInWrite),
-        17 | 18 => slow(world, target),
+        13 | 14 => schedule_crash(world, target, Class::KillInWrite),
+        15 | 16 => schedule_crash(world, target, Class::PowerCutInWrite),
+        17 | 18 => slow_disk(world, target),
         _ => transfer(world),
     }
 }
 
 /// Undoes a fault after a random time, unless all faults have ended by then.
-fn later(world: &Arc<World>, most: u64, undo: impl FnOnce(&Arc<World>) + Send + 'static) {
+fn undo_later(world: &Arc<World>, most: u64, undo: impl FnOnce(&Arc<World>) + Send + 'static) {
     let world = world.clone();
     let span = world.chance(|chance| chance.millis(100..=most));
     spawn(async move {
@@ -53,19 +53,19 @@ fn later(world: &Arc<World>, most: u64, undo: impl FnOnce(&Arc<World>) + Send + 
     });
 }
 
-fn storm(world: &Arc<World>) {
+fn degrade_network(world: &Arc<World>) {
     let (kind, strength) = world.chance(|chance| (chance.below(3), chance.within(5..=60)));
-    world.say(&format!("storm {kind} of {strength}"));
+    world.log(&format!("storm {kind} of {strength}"));
     let weather = &mut world.lock().weather;
     match kind {
         0 => weather.loss = strength,
         1 => weather.doubled = strength,
         _ => weather.late = strength * 10,
     }
-    later_storm(world, kind);
+    restore_network_later(world, kind);
 }
 
-fn later_storm(world: &Arc<World>, kind: u64) {
+fn restore_network_later(world: &Arc<World>, kind: u64) {
     // The caller holds the world's lock, so the delay is drawn inside the task.
     let world = world.clone();
     spawn(async move {
@@ -86,7 +86,7 @@ fn cut(world: &Arc<World>, manager: u64) {
     let one = world.chance(|chance| if chance.percent(50) { chance.pick(&others).map(|other| vec![other]) } else { None });
     let hears = world.chance(|chance| chance.percent(50));
     let ways = one.unwrap_or(others).into_iter().map(|other| if hears { (other, manager) } else { (manager, other) }).collect();
-    cut_ways(world, Class::OneWayCut, ways, 5_000);
+    cut_links(world, Class::OneWayCut, ways, 5_000);
 }
 
 /// Isolates a random set of managers from the rest, in both directions.
@@ -97,53 +97,53 @@ fn partition(world: &Arc<World>, manager: u64) {
     let all = 1..=world.managers;
     let across = |from: u64, to: u64| inside.contains(&from) != inside.contains(&to);
     let ways = all.clone().flat_map(|from| all.clone().map(move |to| (from, to))).filter(|(from, to)| across(*from, *to)).collect();
-    cut_ways(world, Class::Partition, ways, 6_000);
+    cut_links(world, Class::Partition, ways, 6_000);
 }
 
 fn others(world: &World, manager: u64) -> Vec<u64> {
     (1..=world.managers).filter(|other| *other != manager).collect()
 }
 
-fn cut_ways(world: &Arc<World>, class: Class, ways: Vec<(u64, u64)>, most: u64) {
-    world.say(&format!("{}: {ways:?}", class.word()));
+fn cut_links(world: &Arc<World>, class: Class, ways: Vec<(u64, u64)>, most: u64) {
+    world.log(&format!("{}: {ways:?}", class.word()));
     world.fired(class);
     world.lock().weather.cut(&ways);
-    later(world, most, move |world| world.lock().weather.mend(&ways));
+    undo_later(world, most, move |world| world.lock().weather.restore(&ways));
 }
 
-fn end(world: &Arc<World>, manager: u64, class: Class) {
+fn crash(world: &Arc<World>, manager: u64, class: Class) {
     if world.running(manager).is_none() {
         return;
     }
     world.fired(class);
-    world.end(manager, if class == Class::PowerCut { End::PowerCut } else { End::Kill });
+    world.crash(manager, if class == Class::PowerCut { CrashKind::PowerCut } else { CrashKind::Kill });
 }
 
 fn blackout(world: &Arc<World>) {
     world.fired(Class::Blackout);
-    (1..=world.managers).for_each(|manager| world.end(manager, End::PowerCut));
+    (1..=world.managers).for_each(|manager| world.crash(manager, CrashKind::PowerCut));
 }
 
-fn light(world: &Arc<World>, manager: u64, class: Class) {
+fn schedule_crash(world: &Arc<World>, manager: u64, class: Class) {
     let operation = world.chance(|chance| u32::try_from(chance.below(8)).unwrap_or(0));
-    world.say(&format!("{} of manager {manager} at operation {operation}", class.word()));
-    world.disk(manager).light(operation, if class == Class::KillInWrite { End::Kill } else { End::PowerCut });
+    world.log(&format!("{} of manager {manager} at operation {operation}", class.word()));
+    world.disk(manager).schedule_crash(operation, if class == Class::KillInWrite { CrashKind::Kill } else { CrashKind::PowerCut });
     world.fired(class);
 }
 
-fn slow(world: &Arc<World>, manager: u64) {
+fn slow_disk(world: &Arc<World>, manager: u64) {
     let most = world.chance(|chance| chance.within(50..=1_500));
-    world.say(&format!("the disk of manager {manager} takes up to {most} ms"));
+    world.log(&format!("the disk of manager {manager} takes up to {most} ms"));
     world.fired(Class::SlowDisk);
     world.lock().weather.slow.insert(manager, most);
-    later(world, 5_000, move |world| _ = world.lock().weather.slow.remove(&manager));
+    undo_later(world, 5_000, move |world| _ = world.lock().weather.slow.remove(&manager));
 }
 
 fn transfer(world: &Arc<World>) {
     let Some((raft, leader)) = world.leader() else { return };
     let world = world.clone();
     spawn(async move {
-        if members::hand_over(&world, &raft, leader.id).await {
+        if members::transfer_leadership(&world, &raft, leader.id).await {
             world.fired(Class::Transfer);
         }
     });
@@ -151,11 +151,11 @@ fn transfer(world: &Arc<World>) {
 
 /// Restarts a crashed manager after a random delay, and checks that a running manager's Raft has
 /// not stopped.
-pub(crate) async fn keep(world: Arc<World>, id: u64) {
+pub(crate) async fn supervise(world: Arc<World>, id: u64) {
     loop {
         sleep(Duration::from_millis(10)).await;
         if let Some((raft, process)) = world.running(id) {
-            look(&world, &raft, &process);
+            check_running(&world, &raft, &process);
             continue;
         }
         let pause = world.chance(|chance| if chance.percent(50) { chance.millis(1..=100) } else { chance.millis(100..=4_000) });
@@ -167,7 +167,7 @@ pub(crate) async fn keep(world: Arc<World>, id: u64) {
     }
 }
 
-fn look(world: &World, raft: &manager::Raft, process: &manager::Process) {
+fn check_running(world: &World, raft: &manager::Raft, process: &manager::Process) {
     use openraft::async_runtime::WatchReceiver;
     let metrics = raft.metrics();
     let stopped = metrics.borrow_watched().running_state.as_ref().err().map(ToString::to_string);

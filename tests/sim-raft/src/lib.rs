@@ -14,17 +14,17 @@
 
 mod checks;
 mod client;
+mod conditions;
 mod disk;
 mod durable;
 mod fault;
 mod faults;
-mod life;
 mod machine;
 mod manager;
 mod members;
 mod network;
 mod platform;
-mod weather;
+mod simulation;
 mod world;
 
 use cluster_seeds::Simulator;
@@ -34,5 +34,5 @@ pub const SIMULATOR: Simulator = Simulator {
     name: env!("CARGO_PKG_NAME"),
     usage: "[--seeds N] [--start S] [--seconds S] [--trace] [--twice] [--bug NAME, with the feature bugs]",
     seconds: 60,
-    run: life::run,
+    run: simulation::run,
 };

@@ -4,26 +4,26 @@ use std::io;
 use std::sync::Arc;
 
 use cluster_raft::machine::snapshot::SnapshotFile;
-use cluster_raft::machine::{Builder, FileSnapshot, Machine};
-use cluster_raft::types::{LogEntry, LogId, SnapshotMeta, StoredMembership, Types};
-use cluster_raft::{Feed, Subscription};
+use cluster_raft::machine::{FileSnapshot, SnapshotBuilder, StateMachine};
+use cluster_raft::types::{LogEntry, LogId, SnapshotMeta, StoredMembership, TypeConfig};
+use cluster_raft::{StateUpdate, Subscription};
 use cluster_types::RequestId;
 use futures::{FutureExt, Stream, TryStreamExt, stream};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 
-use crate::checks::{Quorums, Seen};
+use crate::checks::{AppliedEntry, Quorums};
 use crate::manager::Process;
-use crate::platform::Sim;
+use crate::platform::SimPlatform;
 use crate::world::World;
 
 /// The state is hashed at multiples of this index, and at every index once the faults have ended. A
 /// hash costs as much as a snapshot.
-const HASHED: u64 = 8;
+const HASH_INTERVAL: u64 = 8;
 
 /// A state machine whose applied entries are checked.
-pub(crate) struct Watched {
-    pub(crate) machine: Machine<Sim>,
+pub(crate) struct ObservedMachine {
+    pub(crate) machine: StateMachine<SimPlatform>,
     pub(crate) feed: Subscription,
     pub(crate) world: Arc<World>,
     pub(crate) process: Process,
@@ -44,24 +44,24 @@ fn request(entry: &LogEntry) -> Option<RequestId> {
     }
 }
 
-impl Watched {
-    fn tell(&mut self, id: LogId, request: Option<RequestId>, quorums: Option<Quorums>) {
+impl ObservedMachine {
+    fn report_applied(&mut self, id: LogId, request: Option<RequestId>, quorums: Option<Quorums>) {
         let mut events = Vec::new();
-        while let Some(Some(Feed::Applied(applied))) = self.feed.next().now_or_never() {
+        while let Some(Some(StateUpdate::Applied(applied))) = self.feed.next().now_or_never() {
             events.extend(applied.events.iter().map(|event| (event.object.key(), event.object.meta().version, event.kind)));
         }
         // Ignore anything that a crashed process still applies.
         if self.process.is_alive() {
-            let is_hashed = id.index.is_multiple_of(HASHED) || self.world.lock().weather.is_fair;
+            let is_hashed = id.index.is_multiple_of(HASH_INTERVAL) || self.world.lock().weather.is_fair;
             let hash = is_hashed.then(|| self.machine.state().hash());
-            self.world.applied(self.process.id, Seen { id, request, quorums, hash, events });
+            self.world.applied(self.process.id, AppliedEntry { id, request, quorums, hash, events });
         }
     }
 }
 
-impl RaftStateMachine<Types<Sim>> for Watched {
+impl RaftStateMachine<TypeConfig<SimPlatform>> for ObservedMachine {
     type SnapshotData = SnapshotFile;
-    type SnapshotBuilder = Builder<Sim>;
+    type SnapshotBuilder = SnapshotBuilder<SimPlatform>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.machine.applied_state().await
@@ -69,17 +69,17 @@ impl RaftStateMachine<Types<Sim>> for Watched {
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        S: Stream<Item = io::Result<EntryResponder<Types<Sim>>>> + Unpin + OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig<SimPlatform>>>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             let (id, request, quorums) = (entry.log_id, request(&entry), quorums(&entry));
             self.machine.apply(stream::iter([Ok((entry, responder))])).await?;
-            self.tell(id, request, quorums);
+            self.report_applied(id, request, quorums);
         }
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder<Sim> {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<SimPlatform> {
         self.machine.get_snapshot_builder().await
     }
 

@@ -13,16 +13,16 @@ use openraft::{BasicNode, ChangeMembers};
 use crate::checks::Quorums;
 use crate::fault::Class;
 use crate::manager::Raft;
-use crate::platform::{sleep, within};
+use crate::platform::{sleep, timeout};
 use crate::world::World;
 
 /// The timeout of a membership change.
-const CHANGE: Duration = Duration::from_secs(10);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The minimum number of voters.
-const VOTERS: usize = 2;
+const MIN_VOTERS: usize = 2;
 
 /// Makes random membership changes until fault injection ends.
-pub(crate) async fn live(world: Arc<World>) {
+pub(crate) async fn run(world: Arc<World>) {
     loop {
         let pause = world.chance(|chance| chance.millis(100..=5_000));
         sleep(pause).await;
@@ -33,19 +33,19 @@ pub(crate) async fn live(world: Arc<World>) {
         let voters = voters(&raft);
         // As in a real cluster, a leader whose own removal is in progress first transfers
         // leadership.
-        if !staying(&raft).contains(&leader.id) {
-            hand_over(&world, &raft, leader.id).await;
+        if !target_voters(&raft).contains(&leader.id) {
+            transfer_leadership(&world, &raft, leader.id).await;
             continue;
         }
         let outside: Vec<u64> = world.ids().into_iter().filter(|id| !voters.contains(id)).collect();
         let seated = world.chance(|chance| if chance.percent(50) { chance.pick(&outside) } else { None });
         match seated {
-            Some(id) => seat(&world, &raft, id).await,
-            None if voters.len() > VOTERS => {
+            Some(id) => add_member(&world, &raft, id).await,
+            None if voters.len() > MIN_VOTERS => {
                 // As in a real cluster, a leader never removes itself.
                 let others: Vec<u64> = voters.into_iter().filter(|id| *id != leader.id).collect();
                 if let Some(id) = world.chance(|chance| chance.pick(&others)) {
-                    unseat(&world, &raft, id).await;
+                    remove_member(&world, &raft, id).await;
                 }
             }
             None => {}
@@ -65,38 +65,38 @@ pub(crate) fn quorums(raft: &Raft) -> Quorums {
 }
 
 /// Returns the voters that remain once a membership change in progress has completed.
-fn staying(raft: &Raft) -> BTreeSet<u64> {
+fn target_voters(raft: &Raft) -> BTreeSet<u64> {
     quorums(raft).pop().unwrap_or_default()
 }
 
 /// Asks another voter to become the leader, as a real manager does. Returns whether the transfer
 /// was started.
-pub(crate) async fn hand_over(world: &World, raft: &Raft, leader: u64) -> bool {
-    let heirs: Vec<u64> = staying(raft).into_iter().filter(|id| *id != leader).collect();
+pub(crate) async fn transfer_leadership(world: &World, raft: &Raft, leader: u64) -> bool {
+    let heirs: Vec<u64> = target_voters(raft).into_iter().filter(|id| *id != leader).collect();
     let Some(heir) = world.chance(|chance| chance.pick(&heirs)) else { return false };
-    world.say(&format!("manager {leader} is asked to hand the lead to {heir}"));
+    world.log(&format!("manager {leader} is asked to hand the lead to {heir}"));
     raft.trigger().transfer_leader(heir).await.is_ok()
 }
 
-async fn seat(world: &World, raft: &Raft, id: u64) {
-    world.say(&format!("manager {id} is to have a seat"));
-    let added = within(CHANGE, raft.add_learner(id, node(id), true)).await;
+async fn add_member(world: &World, raft: &Raft, id: u64) {
+    world.log(&format!("manager {id} is to have a seat"));
+    let added = timeout(CHANGE_TIMEOUT, raft.add_learner(id, node(id), true)).await;
     if !matches!(added, Some(Ok(_))) {
         return;
     }
-    let promoted = within(CHANGE, raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true)).await;
+    let promoted = timeout(CHANGE_TIMEOUT, raft.change_membership(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true)).await;
     if matches!(promoted, Some(Ok(_))) {
-        world.say(&format!("manager {id} votes"));
+        world.log(&format!("manager {id} votes"));
         world.fired(Class::Joined);
     }
 }
 
-async fn unseat(world: &World, raft: &Raft, id: u64) {
-    world.say(&format!("manager {id} is to lose its seat"));
-    let removed = within(CHANGE, raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false)).await;
+async fn remove_member(world: &World, raft: &Raft, id: u64) {
+    world.log(&format!("manager {id} is to lose its seat"));
+    let removed = timeout(CHANGE_TIMEOUT, raft.change_membership(ChangeMembers::RemoveVoters(BTreeSet::from([id])), false)).await;
     // After a timeout the manager may still be a member, so its disk must be kept.
     if matches!(removed, Some(Ok(_))) {
-        world.renew(id);
+        world.replace_machine(id);
         world.fired(Class::Removed);
     }
 }
@@ -107,6 +107,6 @@ pub(crate) fn node(id: u64) -> BasicNode {
 }
 
 /// Returns the members of a new group.
-pub(crate) fn first(managers: u64) -> BTreeMap<u64, BasicNode> {
+pub(crate) fn initial_members(managers: u64) -> BTreeMap<u64, BasicNode> {
     (1..=managers).map(|id| (id, node(id))).collect()
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster_raft::Timing;
 use cluster_raft::machine::FileSnapshot;
 use cluster_raft::machine::snapshot::SnapshotFile;
-use cluster_raft::types::{SnapshotMeta, Types, Vote};
+use cluster_raft::types::{SnapshotMeta, TypeConfig, Vote};
 use futures::future::{Either, select};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
@@ -23,14 +23,14 @@ use tokio::sync::mpsc;
 
 use crate::fault::Class;
 use crate::manager::{Process, Raft};
-use crate::platform::{Sim, sleep, spawn, within};
+use crate::platform::{SimPlatform, sleep, spawn, timeout};
 use crate::world::World;
 
 /// The timeout of a snapshot transfer. The real timeout is 30 s or more, but a real connection
 /// retransmits lost data, whereas a lost message here stays lost.
-const SNAPSHOT: Duration = Duration::from_secs(4);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(4);
 
-type CallError = RPCError<Types<Sim>>;
+type CallError = RPCError<TypeConfig<SimPlatform>>;
 
 /// Creates one manager's clients for its peers.
 pub(crate) struct Network {
@@ -38,7 +38,7 @@ pub(crate) struct Network {
     pub(crate) process: Process,
 }
 
-impl RaftNetworkFactory<Types<Sim>> for Network {
+impl RaftNetworkFactory<TypeConfig<SimPlatform>> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, _node: &BasicNode) -> Client {
@@ -67,10 +67,10 @@ impl Client {
         }
         let (sender, mut answers) = mpsc::unbounded_channel();
         for delay in self.world.send(self.process.id, self.target, &action) {
-            let journey = Journey { world: self.world.clone(), from: self.process.clone(), to: self.target };
+            let journey = InFlightCall { world: self.world.clone(), from: self.process.clone(), to: self.target };
             let (request, handle, sender) = (request.clone(), handle.clone(), sender.clone());
             spawn(async move {
-                if let Some(answer) = journey.travel(delay, request, handle).await {
+                if let Some(answer) = journey.deliver(delay, request, handle).await {
                     // An error means that the caller is no longer waiting.
                     let _ = sender.send(answer);
                 }
@@ -80,7 +80,7 @@ impl Client {
         let late = Timeout { action, id, target, timeout: deadline };
         // Keeping a sender alive makes a lost message cause a timeout instead of closing the
         // channel.
-        let answer = within(deadline, answers.recv()).await.flatten();
+        let answer = timeout(deadline, answers.recv()).await.flatten();
         drop(sender);
         match answer {
             Some(Some(answer)) if self.process.is_alive() => Ok(answer),
@@ -91,16 +91,16 @@ impl Client {
 }
 
 /// A request and its response in flight.
-struct Journey {
+struct InFlightCall {
     world: Arc<World>,
     from: Process,
     to: u64,
 }
 
-impl Journey {
+impl InFlightCall {
     /// Delivers the request and returns the response. Returns `Some(None)` if the peer is known to
     /// be down, and `None` if no response arrives.
-    async fn travel<Q, A, F, Fut>(self, delay: Duration, request: Q, handle: F) -> Option<Option<A>>
+    async fn deliver<Q, A, F, Fut>(self, delay: Duration, request: Q, handle: F) -> Option<Option<A>>
     where
         F: FnOnce(Arc<World>, Raft, Process, Q) -> Fut,
         Fut: Future<Output = Option<A>>,
@@ -116,26 +116,30 @@ impl Journey {
         if !process.is_alive() {
             return None;
         }
-        let back = self.world.answer(self.to, self.from.id)?;
+        let back = self.world.response_delay(self.to, self.from.id)?;
         sleep(back).await;
         (!self.world.is_cut(self.to, self.from.id) && self.from.is_alive()).then_some(Some(answer))
     }
 }
 
-impl RaftNetworkV2<Types<Sim>> for Client {
+impl RaftNetworkV2<TypeConfig<SimPlatform>> for Client {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types<Sim>>,
+        request: AppendEntriesRequest<TypeConfig<SimPlatform>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<Sim>>, CallError> {
+    ) -> Result<AppendEntriesResponse<TypeConfig<SimPlatform>>, CallError> {
         let deadline = option.hard_ttl().max(self.append_deadline);
         self.call(RPCTypes::AppendEntries, deadline, request, |_, raft, _, request| async move { raft.append_entries(request).await.ok() })
             .await
     }
 
-    async fn vote(&mut self, request: VoteRequest<Types<Sim>>, option: RPCOption) -> Result<VoteResponse<Types<Sim>>, CallError> {
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig<SimPlatform>>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig<SimPlatform>>, CallError> {
         self.call(RPCTypes::Vote, option.soft_ttl(), request, |world, raft, process, request| async move {
             let answer = raft.vote(request).await.ok()?;
             if answer.vote_granted {
@@ -146,7 +150,11 @@ impl RaftNetworkV2<Types<Sim>> for Client {
         .await
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest<Types<Sim>>, option: RPCOption) -> Result<VoteResponse<Types<Sim>>, CallError> {
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig<SimPlatform>>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig<SimPlatform>>, CallError> {
         self.call(RPCTypes::Vote, option.soft_ttl(), request, |_, raft, _, request| async move { raft.pre_vote(request).await.ok() }).await
     }
 
@@ -156,10 +164,10 @@ impl RaftNetworkV2<Types<Sim>> for Client {
         snapshot: FileSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<Types<Sim>>, StreamingError<Types<Sim>>> {
+    ) -> Result<SnapshotResponse<TypeConfig<SimPlatform>>, StreamingError<TypeConfig<SimPlatform>>> {
         let bytes = snapshot.snapshot.bytes().map_err(|error| Unreachable::new(&error))?;
         let request = (vote, snapshot.meta, bytes);
-        let sent = Box::pin(self.call(RPCTypes::InstallSnapshot, SNAPSHOT, request, install));
+        let sent = Box::pin(self.call(RPCTypes::InstallSnapshot, SNAPSHOT_TIMEOUT, request, install));
         match select(sent, Box::pin(cancel)).await {
             Either::Left((sent, _)) => Ok(sent?),
             Either::Right((closed, _)) => Err(closed.into()),
@@ -168,9 +176,9 @@ impl RaftNetworkV2<Types<Sim>> for Client {
 
     async fn transfer_leader(
         &mut self,
-        request: TransferLeaderRequest<Types<Sim>>,
+        request: TransferLeaderRequest<TypeConfig<SimPlatform>>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types<Sim>>, CallError> {
+    ) -> Result<TransferLeaderResponse<TypeConfig<SimPlatform>>, CallError> {
         let deadline = option.soft_ttl();
         self.call(RPCTypes::TransferLeader, deadline, request, |_, raft, _, request| async move {
             raft.handle_transfer_leader(request).await.ok()
@@ -184,15 +192,15 @@ async fn install(
     raft: Raft,
     process: Process,
     (vote, meta, bytes): (Vote, SnapshotMeta, Vec<u8>),
-) -> Option<SnapshotResponse<Types<Sim>>> {
-    let snapshot = keep(&process, &bytes).ok()?;
+) -> Option<SnapshotResponse<TypeConfig<SimPlatform>>> {
+    let snapshot = save_snapshot(&process, &bytes).ok()?;
     world.fired(Class::Snapshot);
-    world.say(&format!("manager {} received a snapshot up to {:?}", process.id, meta.last_log_id.map(|id| id.index)));
+    world.log(&format!("manager {} received a snapshot up to {:?}", process.id, meta.last_log_id.map(|id| id.index)));
     raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.ok()
 }
 
 /// Writes a received snapshot to disk, as the real gRPC service does.
-fn keep(process: &Process, bytes: &[u8]) -> io::Result<SnapshotFile> {
+fn save_snapshot(process: &Process, bytes: &[u8]) -> io::Result<SnapshotFile> {
     let (mut fresh, temporary) = process.snapshots.temporary()?;
     fresh.append(bytes)?;
     let file = SnapshotFile::finish(fresh, temporary)?;

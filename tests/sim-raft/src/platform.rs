@@ -9,21 +9,21 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::{SimInstant, SimRuntime};
 
 /// The virtual time that blocking work takes.
-const BESIDE: u64 = 5;
+const BLOCKING_WORK_MS: u64 = 5;
 
 /// The simulated implementation of [`Platform`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Sim;
+pub(crate) struct SimPlatform;
 
-impl Platform for Sim {
+impl Platform for SimPlatform {
     type Runtime = SimRuntime;
 
-    async fn beside<T, W>(work: W) -> io::Result<T>
+    async fn run_blocking<T, W>(work: W) -> io::Result<T>
     where
         T: Send + 'static,
         W: FnOnce() -> io::Result<T> + Send + 'static,
     {
-        sleep(Duration::from_millis(BESIDE)).await;
+        sleep(Duration::from_millis(BLOCKING_WORK_MS)).await;
         work()
     }
 }
@@ -39,7 +39,7 @@ pub(crate) fn spawn(task: impl Future<Output = ()> + Send + 'static) {
 }
 
 /// Returns the output of `future`, or `None` if it takes longer than `span`.
-pub(crate) async fn within<T>(span: Duration, future: impl Future<Output = T> + Send) -> Option<T> {
+pub(crate) async fn timeout<T>(span: Duration, future: impl Future<Output = T> + Send) -> Option<T> {
     SimRuntime::timeout(span, future).await.ok()
 }
 

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use cluster_raft::types::{LogId, Vote};
 use cluster_raft::{Leadership, Timing};
-use cluster_seeds::{Chance, Trace, Violation};
+use cluster_seeds::{SeededRng, Trace, Violation};
 use cluster_types::{ClusterId, RequestId};
 use openraft::network::RPCTypes;
 use openraft::{Config as Settings, SnapshotPolicy};
 
-use crate::checks::{Checks, Found, Quorums, Seen};
-use crate::disk::{End, SimDisk};
+use crate::checks::{AppliedEntry, CheckResult, Checks, Quorums};
+use crate::conditions::Conditions;
+use crate::disk::{CrashKind, SimDisk};
 use crate::fault::{Class, Fired};
 use crate::manager::{Process, Raft};
 use crate::platform::now;
-use crate::weather::Weather;
 
 /// A manager's machine.
 struct Machine {
@@ -41,9 +41,9 @@ pub(crate) struct World {
 }
 
 pub(crate) struct Inner {
-    pub(crate) chance: Chance,
+    pub(crate) chance: SeededRng,
     pub(crate) trace: Trace,
-    pub(crate) weather: Weather,
+    pub(crate) weather: Conditions,
     pub(crate) checks: Checks,
     pub(crate) fired: Fired,
     pub(crate) violation: Option<Violation>,
@@ -54,13 +54,13 @@ pub(crate) struct Inner {
 
 impl World {
     pub(crate) fn new(seed: u64, aloud: bool) -> Arc<Self> {
-        let mut chance = Chance::new(seed, 0);
+        let mut chance = SeededRng::new(seed, 0);
         let managers = if chance.percent(50) { 3 } else { 5 };
         let settings = settings(&mut chance);
         let inner = Inner {
             chance,
             trace: Trace::new(aloud),
-            weather: Weather::default(),
+            weather: Conditions::default(),
             checks: Checks::default(),
             fired: Fired::default(),
             violation: None,
@@ -79,11 +79,11 @@ impl World {
         self.settings.clone()
     }
 
-    pub(crate) fn say(&self, text: &str) {
-        self.lock().trace.say(now(), text);
+    pub(crate) fn log(&self, text: &str) {
+        self.lock().trace.log(now(), text);
     }
 
-    pub(crate) fn chance<T>(&self, draw: impl FnOnce(&mut Chance) -> T) -> T {
+    pub(crate) fn chance<T>(&self, draw: impl FnOnce(&mut SeededRng) -> T) -> T {
         draw(&mut self.lock().chance)
     }
 
@@ -92,7 +92,7 @@ impl World {
     }
 
     pub(crate) fn violated(&self, invariant: &'static str, text: String) {
-        self.lock().found(Err((invariant, text)));
+        self.lock().record(Err((invariant, text)));
     }
 
     /// Returns the delay of each copy of a message that will be delivered.
@@ -119,7 +119,7 @@ impl World {
     }
 
     /// Returns the delay of a response, or `None` if it is lost.
-    pub(crate) fn answer(&self, from: u64, to: u64) -> Option<Duration> {
+    pub(crate) fn response_delay(&self, from: u64, to: u64) -> Option<Duration> {
         let inner = &mut *self.lock();
         if inner.weather.is_cut(self.machine_of(from), self.machine_of(to)) {
             return None;
@@ -158,8 +158,8 @@ impl World {
     }
 
     /// Resets the machine of a removed manager, with an empty disk and a new Raft id.
-    pub(crate) fn renew(&self, id: u64) {
-        self.end(id, End::Kill);
+    pub(crate) fn replace_machine(&self, id: u64) {
+        self.crash(id, CrashKind::Kill);
         let mut inner = self.lock();
         let machine = inner.machine(id);
         *machine = Machine { is_starting: machine.is_starting, ..Machine::new(self.seed, id + self.managers) };
@@ -196,7 +196,7 @@ impl World {
 
     pub(crate) fn started(&self, id: u64, raft: Raft, process: Process) {
         let inner = &mut *self.lock();
-        inner.trace.say(now(), &format!("manager {id} runs"));
+        inner.trace.log(now(), &format!("manager {id} runs"));
         let machine = inner.machine(id);
         // The manager may have been removed while it was starting.
         if machine.id == id {
@@ -213,43 +213,43 @@ impl World {
         self.lock().machine(id).disk.clone()
     }
 
-    pub(crate) fn end(&self, id: u64, how: End) {
-        self.say(&format!("manager {id} ends: {how:?}"));
-        self.disk(id).end(how);
+    pub(crate) fn crash(&self, id: u64, how: CrashKind) {
+        self.log(&format!("manager {id} ends: {how:?}"));
+        self.disk(id).crash(how);
     }
 
-    pub(crate) fn applied(&self, manager: u64, seen: Seen) {
+    pub(crate) fn applied(&self, manager: u64, seen: AppliedEntry) {
         let inner = &mut *self.lock();
         inner.trace.mix(seen.id.index << 8 | manager);
         inner.trace.mix(seen.hash.unwrap_or_default());
         let found = inner.checks.applied(manager, seen);
-        inner.found(found);
+        inner.record(found);
     }
 
     pub(crate) fn restored(&self, manager: u64, upto: Option<LogId>, hash: u64) {
         let inner = &mut *self.lock();
         let found = inner.checks.restored(manager, upto, hash);
-        inner.found(found);
+        inner.record(found);
     }
 
     pub(crate) fn leads(&self, manager: u64, seen: Leadership, elected: bool) {
         let inner = &mut *self.lock();
         if elected {
             let ready = if seen.is_self_and_ready { ", ready" } else { "" };
-            inner.trace.say(now(), &format!("manager {manager} leads in term {}{ready}", seen.term));
+            inner.trace.log(now(), &format!("manager {manager} leads in term {}{ready}", seen.term));
         }
         let found = inner.checks.leads(manager, &seen, elected);
-        inner.found(found);
+        inner.record(found);
     }
 
     pub(crate) fn voted(&self, manager: u64, vote: Vote) {
         self.lock().checks.voted(manager, vote);
     }
 
-    pub(crate) fn remembers(&self, manager: u64, vote: Option<Vote>) {
+    pub(crate) fn check_stored_vote(&self, manager: u64, vote: Option<Vote>) {
         let inner = &mut *self.lock();
-        let found = inner.checks.remembers(manager, vote);
-        inner.found(found);
+        let found = inner.checks.check_stored_vote(manager, vote);
+        inner.record(found);
     }
 
     /// Checks a request that was acknowledged to a client by a manager with the given voter sets.
@@ -257,9 +257,9 @@ impl World {
         let inner = &mut *self.lock();
         inner.acknowledgements += 1;
         let found = inner.checks.acknowledged(id, request);
-        inner.found(found);
+        inner.record(found);
         if !inner.is_durable(id, voters) {
-            inner.found(Err((
+            inner.record(Err((
                 "durability",
                 format!(
                     "a client was told that its request is {id}, which is not durable on a majority of the voters: {}",
@@ -278,7 +278,7 @@ impl World {
 
 impl Machine {
     fn new(seed: u64, id: u64) -> Self {
-        Self { id, disk: SimDisk::new(Chance::new(seed, u128::from(id))), running: None, is_starting: false }
+        Self { id, disk: SimDisk::new(SeededRng::new(seed, u128::from(id))), running: None, is_starting: false }
     }
 }
 
@@ -311,11 +311,11 @@ impl Inner {
 
     /// Records a check's result. Only the first violation is kept, because later ones may be its
     /// consequences.
-    pub(crate) fn found(&mut self, found: Found) {
+    pub(crate) fn record(&mut self, found: CheckResult) {
         if let Err((invariant, text)) = found
             && self.violation.is_none()
         {
-            self.trace.say(now(), &text);
+            self.trace.log(now(), &text);
             self.violation = Some(Violation { invariant, text });
         }
     }
@@ -327,7 +327,7 @@ impl Inner {
 
 /// Returns the production settings, except that snapshots are frequent enough for a short run to
 /// have many.
-fn settings(chance: &mut Chance) -> Arc<Settings> {
+fn settings(chance: &mut SeededRng) -> Arc<Settings> {
     let entries = chance.within(20..=150);
     let product = Timing::default().settings(&ClusterId::from_bits(1)).unwrap_or_default();
     Arc::new(Settings {

@@ -2,30 +2,30 @@
 //! same idempotency key, so the request is applied only once.
 
 mod data;
+mod operation;
 mod spec;
 mod stack;
-mod wish;
 
 use std::sync::Arc;
 
 use cluster_types::RequestId;
 
-pub(crate) use self::spec::wish as random_wish;
-pub(crate) use self::stack::RELEASE;
-pub(crate) use self::wish::{ImageDeed, ValueDeed, Wish};
+pub(crate) use self::operation::{FileAction, ImageAction, Operation};
+pub(crate) use self::spec::random_operation as random_wish;
+pub(crate) use self::stack::RELEASE_LABEL;
 use crate::context::Context;
 use crate::event::Event;
 
 /// How long a client waits for a reply.
-const PATIENCE: u64 = 3_500;
+const REQUEST_TIMEOUT_MS: u64 = 3_500;
 /// The number of attempts after which a client gives up while faults are being injected.
-const TRIES: u32 = 12;
+const MAX_ATTEMPTS: u32 = 12;
 
 /// An operation with its idempotency key.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) key: RequestId,
-    pub(crate) wish: Wish,
+    pub(crate) wish: Operation,
 }
 
 /// Identifies the client and the attempt that a request came from.
@@ -37,7 +37,7 @@ pub(crate) struct Origin {
 
 /// A manager's reply to a client.
 #[derive(Debug, Clone)]
-pub(crate) enum Answer {
+pub(crate) enum Reply {
     /// The request was applied by the entry at this index.
     Done(u64),
     /// The volumes were moved by the entry with this index and key.
@@ -69,99 +69,99 @@ impl Client {
     }
 
     /// Returns whether a request is outstanding.
-    pub(crate) fn waits(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.asks.is_some()
     }
 
     /// Handles the client's timer by starting the next operation or retrying the current one.
-    pub(crate) fn act(&mut self, attempt: u64, context: &mut Context, wish: impl FnOnce(&mut Context) -> Option<Wish>) {
+    pub(crate) fn on_timer(&mut self, attempt: u64, context: &mut Context, wish: impl FnOnce(&mut Context) -> Option<Operation>) {
         if attempt != self.attempt {
             return;
         }
         if let Some(manager) = self.hangs_on {
-            context.soon(0..=3, Event::HangUp { manager, client: self.index, attempt });
+            context.after_random(0..=3, Event::HangUp { manager, client: self.index, attempt });
             self.asks = None;
-            return self.rest(50..=2_000, context);
+            return self.pause(50..=2_000, context);
         }
         if self.asks.is_none() {
             if self.is_idle {
-                return self.rest(1_000..=2_000, context);
+                return self.pause(1_000..=2_000, context);
             }
-            let Some(wish) = wish(context) else { return self.rest(200..=2_000, context) };
+            let Some(wish) = wish(context) else { return self.pause(200..=2_000, context) };
             let key = context.chance.id();
-            context.say(&format!("client {} wants {wish}", self.index));
+            context.log(&format!("client {} wants {wish}", self.index));
             self.asks = Some((Arc::new(Request { key, wish }), 0));
         }
-        self.ask(context);
+        self.send_request(context);
     }
 
     /// Sends the given operation instead of a random one.
-    pub(crate) fn want(&mut self, wish: Wish, context: &mut Context) {
+    pub(crate) fn submit(&mut self, wish: Operation, context: &mut Context) {
         self.asks = Some((Arc::new(Request { key: context.chance.id(), wish }), 0));
-        self.ask(context);
+        self.send_request(context);
     }
 
-    fn ask(&mut self, context: &mut Context) {
+    fn send_request(&mut self, context: &mut Context) {
         self.attempt += 1;
         let Some((request, tries)) = &mut self.asks else { return };
         *tries += 1;
-        if *tries > TRIES && !context.weather.is_fair {
+        if *tries > MAX_ATTEMPTS && !context.weather.is_fair {
             self.asks = None;
-            return self.rest(100..=2_000, context);
+            return self.pause(100..=2_000, context);
         }
-        let is_move = matches!(request.wish, Wish::MoveVolumes(..));
+        let is_move = matches!(request.wish, Operation::MoveVolumes(..));
         let manager = self.named.take().unwrap_or_else(|| context.chance.index(self.managers));
         self.hangs_on = Some(manager).filter(|_| is_move);
         let (client, attempt, request) = (self.index, self.attempt, Arc::clone(request));
-        context.soon(0..=3, Event::Request { manager, client, attempt, request });
-        let patience = if is_move { patience_for_move(context) } else { PATIENCE };
+        context.after_random(0..=3, Event::Request { manager, client, attempt, request });
+        let patience = if is_move { move_timeout(context) } else { REQUEST_TIMEOUT_MS };
         context.after(patience, Event::Client { client, attempt });
     }
 
-    pub(crate) fn hear(&mut self, attempt: u64, answer: Answer, context: &mut Context) {
+    pub(crate) fn on_reply(&mut self, attempt: u64, answer: Reply, context: &mut Context) {
         if attempt != self.attempt {
             return;
         }
         let Some((request, _)) = &self.asks else { return };
         match answer {
-            Answer::Done(index) => {
+            Reply::Done(index) => {
                 context.watch.acknowledged(index, request.key);
-                let next = request.wish.next();
+                let next = request.wish.follow_up();
                 self.asks = None;
                 match next {
-                    Some(wish) => self.want(wish, context),
-                    None => self.rest(50..=4_000, context),
+                    Some(wish) => self.submit(wish, context),
+                    None => self.pause(50..=4_000, context),
                 }
             }
-            Answer::Moved(entry) => {
+            Reply::Moved(entry) => {
                 if let Some((index, key)) = entry {
                     context.watch.acknowledged(index, key);
                 }
                 self.asks = None;
-                self.rest(50..=4_000, context);
+                self.pause(50..=4_000, context);
             }
-            Answer::Refused(reason) => {
-                context.say(&format!("client {} is refused: {reason}", self.index));
+            Reply::Refused(reason) => {
+                context.log(&format!("client {} is refused: {reason}", self.index));
                 context.watch.refused(&request.wish, &reason);
                 self.asks = None;
-                self.rest(50..=2_000, context);
+                self.pause(50..=2_000, context);
             }
-            Answer::NotLeading(leader) => {
+            Reply::NotLeading(leader) => {
                 self.named = leader;
-                self.rest(20..=300, context);
+                self.pause(20..=300, context);
             }
-            Answer::Unknown => self.rest(20..=300, context),
+            Reply::Unknown => self.pause(20..=300, context),
         }
     }
 
-    fn rest(&mut self, millis: std::ops::RangeInclusive<u64>, context: &mut Context) {
+    fn pause(&mut self, millis: std::ops::RangeInclusive<u64>, context: &mut Context) {
         self.attempt += 1;
         self.hangs_on = None;
-        context.soon(millis, Event::Client { client: self.index, attempt: self.attempt });
+        context.after_random(millis, Event::Client { client: self.index, attempt: self.attempt });
     }
 }
 
 /// Returns how long a client waits for a volume move. Short times simulate interrupted commands.
-fn patience_for_move(context: &mut Context) -> u64 {
+fn move_timeout(context: &mut Context) -> u64 {
     if context.weather.is_fair || context.chance.percent(70) { 60_000 } else { context.chance.within(100..=8_000) }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_types::{Moment, Steady, Timestamp};
+use cluster_types::{ClockReading, MonotonicClock, Timestamp};
 
 /// The start time of every simulation. It is long after 1970, so that clocks can be set back.
 const EPOCH: u64 = 1_700_000_000_000;
@@ -20,28 +20,28 @@ impl WallClock {
         Timestamp((EPOCH + now).saturating_add_signed(self.offset))
     }
 
-    fn moment(self, now: u64) -> Moment {
-        Moment { running: Duration::from_millis(now), wall: Duration::from_millis(self.now(now).0) }
+    fn reading(self, now: u64) -> ClockReading {
+        ClockReading { running: Duration::from_millis(now), wall: Duration::from_millis(self.now(now).0) }
     }
 }
 
 /// A process's clock: the real monotonic clock implementation, driven by simulated time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SlewedClock(Steady);
+pub(crate) struct SlewedClock(MonotonicClock);
 
 impl SlewedClock {
     /// Creates the clock of a process that starts now.
     pub(crate) fn new(now: u64, wall: WallClock) -> Self {
-        Self(Steady::begin(wall.moment(now)))
+        Self(MonotonicClock::new(wall.reading(now)))
     }
 
     /// Advances the clock to a later timestamp received from another node.
-    pub(crate) fn reach(&mut self, at: Timestamp, now: u64, wall: WallClock) {
-        self.0.reach(at, wall.moment(now));
+    pub(crate) fn advance_to(&mut self, at: Timestamp, now: u64, wall: WallClock) {
+        self.0.advance_to(at, wall.reading(now));
     }
 
     pub(crate) fn read(&mut self, now: u64, wall: WallClock) -> Timestamp {
-        self.0.read(wall.moment(now))
+        self.0.read(wall.reading(now))
     }
 }
 

@@ -3,26 +3,26 @@
 
 use std::time::Duration;
 
-use cluster_seeds::{Chance, Trace};
+use cluster_seeds::{SeededRng, Trace};
 
-use crate::errand::Errands;
 use crate::event::Event;
-use crate::fault::{Class, Fired, Weather};
-use crate::invariants::Watch;
+use crate::fault::{Class, Fired, NetworkConditions};
+use crate::invariants::Checker;
 use crate::link::Links;
 use crate::queue::Queue;
+use crate::relay::Relays;
 
 /// The shared state of a simulation.
 pub(crate) struct Context {
     /// The virtual time, in milliseconds since the start.
     pub(crate) now: u64,
-    pub(crate) chance: Chance,
+    pub(crate) chance: SeededRng,
     pub(crate) queue: Queue,
     pub(crate) links: Links,
-    pub(crate) errands: Errands,
+    pub(crate) errands: Relays,
     pub(crate) trace: Trace,
-    pub(crate) weather: Weather,
-    pub(crate) watch: Watch,
+    pub(crate) weather: NetworkConditions,
+    pub(crate) watch: Checker,
     /// The number of times that each fault class has taken effect.
     pub(crate) fired: Fired,
 }
@@ -34,13 +34,13 @@ impl Context {
     }
 
     /// Schedules `event` after a random delay in the given range.
-    pub(crate) fn soon(&mut self, millis: std::ops::RangeInclusive<u64>, event: Event) {
+    pub(crate) fn after_random(&mut self, millis: std::ops::RangeInclusive<u64>, event: Event) {
         let millis = self.chance.within(millis);
         self.after(millis, event);
     }
 
-    pub(crate) fn say(&mut self, text: &str) {
-        self.trace.say(Duration::from_millis(self.now), text);
+    pub(crate) fn log(&mut self, text: &str) {
+        self.trace.log(Duration::from_millis(self.now), text);
     }
 
     /// Records that a fault took effect.

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use cluster_task::{Action, Outcome};
-use cluster_types::{Check, RequestId, TaskId};
+use cluster_types::{CheckKind, RequestId, TaskId};
 
-use crate::client::{Answer, Request};
-use crate::errand::{Errand, Word};
-use crate::fault::Ending;
-use crate::link::{Down, Up};
+use crate::client::{Reply, Request};
+use crate::fault::Repair;
+use crate::link::{AgentMessage, ManagerMessage};
 use crate::manager::RaftMessage;
+use crate::relay::{RelayId, RelayMessage};
 
 /// The id of an agent's session, unique within a simulation.
-pub(crate) type Stream = u64;
+pub(crate) type SessionId = u64;
 
 /// One step of a simulation. `life` is the generation of a process; events for an earlier
 /// generation are dropped.
@@ -28,13 +28,13 @@ pub(crate) enum Event {
     /// The leader proposes the pending status reports.
     Flush { manager: usize, life: u64, lead: u64 },
     /// A session compares the state with what it has sent.
-    Look { manager: usize, life: u64, stream: Stream },
+    SyncSession { manager: usize, life: u64, stream: SessionId },
     /// A manager restarts.
     ManagerStart { manager: usize, life: u64 },
     /// A manager's message in a session arrives.
-    Down { stream: Stream, message: Arc<Down> },
+    Down { stream: SessionId, message: Arc<ManagerMessage> },
     /// An agent's message in a session arrives.
-    Up { stream: Stream, message: Up },
+    Up { stream: SessionId, message: AgentMessage },
     /// An agent looks at its timers.
     AgentTick { host: usize, life: u64 },
     /// An agent checks its timers.
@@ -46,27 +46,27 @@ pub(crate) enum Event {
     /// The runtime performs an action. The agent that requested it may have exited by then.
     Finished { host: usize, life: u64, task: TaskId, acted: Option<(Action, Outcome)> },
     /// The agent receives the result of an action or of inspecting a container.
-    Probed { host: usize, life: u64, task: TaskId, check: Check },
+    Probed { host: usize, life: u64, task: TaskId, check: CheckKind },
     /// A container's probe finishes.
     Exit { host: usize, boot: u64, task: TaskId, started: u64, code: i32 },
     /// A container exits, unless it has been restarted since the event was scheduled.
-    Notice { host: usize, life: u64, task: TaskId },
+    ContainerChanged { host: usize, life: u64, task: TaskId },
     /// The agent is notified that a container changed.
-    Viewed { host: usize, life: u64 },
+    ViewApplied { host: usize, life: u64 },
     /// The host's network has applied a network view.
     Report { host: usize, life: u64 },
     /// The agent sends its pending status reports.
     AgentStart { host: usize, life: u64, boots: bool },
     /// An agent restarts. `boots` is set if its machine rebooted.
-    Errand { errand: Errand, to_node: bool, word: Word, since: u64 },
+    Relay { errand: RelayId, to_node: bool, word: RelayMessage, since: u64 },
     /// A relay message arrives that was first sent at `since`.
-    ErrandBreaks { errand: Errand },
+    RelayTimeout { errand: RelayId },
     /// Both ends of a relay connection time out.
-    Copied { host: usize, life: u64, errand: Errand },
+    Copied { host: usize, life: u64, errand: RelayId },
     /// A host has finished reading or writing a volume's directory.
     Move { manager: usize, life: u64, lead: u64, id: RequestId },
     /// The leader checks the progress of a volume move.
-    Tidy { manager: usize, life: u64, lead: u64 },
+    Cleanup { manager: usize, life: u64, lead: u64 },
     /// The leader cleans up after volume moves.
     HangUp { manager: usize, client: usize, attempt: u64 },
     /// A client stops waiting for a volume move.
@@ -74,9 +74,9 @@ pub(crate) enum Event {
     /// A client's timer fires, for its next operation or for a timeout.
     Request { manager: usize, client: usize, attempt: u64, request: Arc<Request> },
     /// Its answer arrives.
-    Answer { client: usize, attempt: u64, answer: Answer },
+    Reply { client: usize, attempt: u64, answer: Reply },
     /// The reply arrives at the client.
     Fault,
     /// The next fault is injected.
-    Ends { ending: Ending },
+    FaultEnds { ending: Repair },
 }

@@ -46,11 +46,11 @@ cluster_seeds::classes! {
 
 /// The action that ends a fault.
 #[derive(Debug, Clone)]
-pub(crate) enum Ending {
+pub(crate) enum Repair {
     /// Restores these network links.
-    Mend(Vec<(usize, usize)>),
+    RestoreLinks(Vec<(usize, usize)>),
     /// Ends a network fault.
-    Clear(Storm),
+    Clear(NetworkFault),
     Disk(usize),
     Agent(usize),
     Registry(usize),
@@ -58,7 +58,7 @@ pub(crate) enum Ending {
 
 /// One kind of network fault, affecting some or all machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Storm {
+pub(crate) struct NetworkFault {
     pub(crate) class: Class,
     /// The machine whose traffic is affected, or `None` for all machines.
     pub(crate) around: Option<usize>,
@@ -66,14 +66,14 @@ pub(crate) struct Storm {
 
 /// The active network faults.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Weather {
-    pub(crate) storms: BTreeSet<Storm>,
+pub(crate) struct NetworkConditions {
+    pub(crate) storms: BTreeSet<NetworkFault>,
     /// Whether fault injection has ended.
     pub(crate) is_fair: bool,
 }
 
-impl Weather {
-    pub(crate) fn hits(&self, class: Class, from: usize, to: usize) -> bool {
+impl NetworkConditions {
+    pub(crate) fn affects(&self, class: Class, from: usize, to: usize) -> bool {
         from != to && self.storms.iter().any(|storm| storm.class == class && storm.around.is_none_or(|it| it == from || it == to))
     }
 }

@@ -5,12 +5,12 @@
 //! can be killed between any two steps, and the machine can lose power.
 
 mod agent;
-mod errands;
-mod ledger;
+mod relay;
 mod reports;
 mod round;
 mod runtime;
 mod session;
+mod task_store;
 mod volumes;
 mod worker;
 
@@ -19,9 +19,9 @@ use std::collections::BTreeSet;
 use cluster_types::{NodeDescription, NodeId, TaskId, ViewItems};
 
 pub(crate) use self::agent::Agent;
-pub(crate) use self::ledger::Known;
-use self::ledger::Ledger;
 pub(crate) use self::runtime::Runtime;
+pub(crate) use self::task_store::StoredTask;
+use self::task_store::TaskStore;
 use self::volumes::Volumes;
 use crate::clock::{SlewedClock, WallClock};
 use crate::context::Context;
@@ -41,7 +41,7 @@ pub(crate) struct Host {
     pub(crate) boot: u64,
     /// The generation of the agent process.
     pub(crate) life: u64,
-    pub(crate) ledger: Ledger,
+    pub(crate) ledger: TaskStore,
     pub(crate) runtime: Runtime,
     pub(crate) volumes: Volumes,
     /// The network view that is applied to the kernel.
@@ -64,7 +64,7 @@ impl Host {
             wall: WallClock::default(),
             boot: 1,
             life: 0,
-            ledger: Ledger::default(),
+            ledger: TaskStore::default(),
             runtime: Runtime::default(),
             volumes: Volumes::default(),
             view: ViewItems::new(),
@@ -77,7 +77,7 @@ impl Host {
     /// Starts the agent, which adopts the tasks in the task store and the runtime's containers.
     pub(crate) fn start(&mut self, context: &mut Context) {
         self.life += 1;
-        let mut agent = Agent::new(context.chance.word(), SlewedClock::new(context.now, self.wall), self.ledger.fence());
+        let mut agent = Agent::new(context.chance.next_u64(), SlewedClock::new(context.now, self.wall), self.ledger.fence());
         let present: BTreeSet<TaskId> = self.runtime.tasks().collect();
         let contents = self.ledger.read();
         for task in present.iter().filter(|task| self.runtime.starts(**task) > 0) {
@@ -85,8 +85,8 @@ impl Host {
         }
         agent.adopt(contents, present, self.boot);
         self.agent = Some(agent);
-        context.say(&format!("agent {} starts", self.index));
-        context.soon(0..=50, Event::AgentTick { host: self.index, life: self.life });
+        context.log(&format!("agent {} starts", self.index));
+        context.after_random(0..=50, Event::AgentTick { host: self.index, life: self.life });
         self.wake_worker(context);
     }
 
@@ -95,10 +95,10 @@ impl Host {
         let Some(agent) = self.agent.take() else { return };
         self.life += 1;
         if let Some(stream) = agent.stream() {
-            context.say_up(stream, crate::link::Up::Closed);
+            context.send_to_manager(stream, crate::link::AgentMessage::Closed);
         }
         let (index, life) = (self.index, self.life);
-        context.end_errands(|ends| ends.host.0 == index && ends.host == (index, life), true, false);
+        context.end_relays(|ends| ends.host.0 == index && ends.host == (index, life), true, false);
         // A prefix of the records that it was writing may have reached the kernel.
         if let Some(round) = agent.round {
             let written = context.chance.index(round.records.len() + 1);
@@ -117,7 +117,7 @@ impl Host {
         self.boot += 1;
         self.is_on = false;
         let (index, life) = (self.index, self.life);
-        context.end_errands(|ends| ends.host.0 == index && ends.host == (index, life), true, true);
+        context.end_relays(|ends| ends.host.0 == index && ends.host == (index, life), true, true);
         self.ledger.lose_power(&mut context.chance);
         let ended = self.runtime.lose_power(&mut context.chance);
         ended.into_iter().for_each(|task| context.watch.stopped(self.index, task));
@@ -125,7 +125,7 @@ impl Host {
     }
 
     /// Returns a random duration for an operation, including any injected slowness.
-    fn takes(&self, millis: std::ops::RangeInclusive<u64>, context: &mut Context) -> u64 {
+    fn operation_delay(&self, millis: std::ops::RangeInclusive<u64>, context: &mut Context) -> u64 {
         let usual = context.chance.within(millis);
         if self.slowness > 0 {
             context.fired(crate::fault::Class::SlowAgent);

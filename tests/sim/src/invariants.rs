@@ -4,36 +4,36 @@
 
 mod acknowledged;
 mod addresses;
-mod ahead;
 mod allocator;
 mod bounds;
 mod capacity;
+pub(crate) mod convergence;
 mod delays;
 mod dependencies;
 mod drains;
 mod events;
 mod fences;
 mod forward;
-pub(crate) mod healed;
 mod images;
 mod jobs;
 mod nodes;
 mod plans;
+mod prefetch;
 mod removals;
 mod replicas;
 mod runs;
 mod saved;
+pub(crate) mod secrets;
 mod sidecars;
 mod slots;
 mod stacks;
 mod time;
+mod update_failures;
 mod updates;
-pub(crate) mod values;
-mod verdicts;
 mod versions;
 mod volumes;
 
-pub(crate) use self::bounds::QUEUE;
+pub(crate) use self::bounds::MAX_QUEUE_LENGTH;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,18 +43,18 @@ use cluster_decide::stack;
 use cluster_seeds::Violation;
 use cluster_state::{Applied, State, View};
 use cluster_task::Fence;
-use cluster_types::{Delivery, ImageAhead, NamedId, NodeId, NodeValue, RequestId, SessionStamp, TaskAssignment, TaskId, Timestamp};
+use cluster_types::{FileContent, ImagePrefetch, NamedId, NodeId, RequestId, SessionStamp, SyncUpdate, TaskAssignment, TaskId, Timestamp};
 
-use crate::client::Wish;
+use crate::client::Operation;
 use crate::clock::WallClock;
-use crate::errand::Errand;
-use crate::event::Stream;
-use crate::host::{Host, Known};
-use crate::manager::Logged;
+use crate::event::SessionId;
+use crate::host::{Host, StoredTask};
+use crate::manager::LogEntry;
+use crate::relay::RelayId;
 
 /// The history that the invariant checks need.
 #[derive(Default)]
-pub(crate) struct Watch {
+pub(crate) struct Checker {
     pub(crate) violation: Option<Violation>,
     /// The number of planning passes that leaders have run.
     pub(crate) passes: u64,
@@ -75,22 +75,22 @@ pub(crate) struct Watch {
     runs: runs::Runs,
     fences: fences::Fences,
     drains: drains::Drains,
-    values: values::Values,
+    values: secrets::UnneededFiles,
     volumes: volumes::Volumes,
     stacks: stacks::Stacks,
 }
 
 /// The result of a check. The error describes the violation.
-type Found = Result<(), String>;
+type CheckResult = Result<(), String>;
 
-impl Watch {
+impl Checker {
     pub(crate) fn fail(&mut self, invariant: &'static str, text: impl Into<String>) {
         if self.violation.is_none() {
             self.violation = Some(Violation { invariant, text: text.into() });
         }
     }
 
-    fn judge(&mut self, invariant: &'static str, found: Found) {
+    fn record(&mut self, invariant: &'static str, found: CheckResult) {
         if let Err(text) = found {
             self.fail(invariant, text);
         }
@@ -105,7 +105,7 @@ impl Watch {
     /// Records that a manager was elected.
     pub(crate) fn elected(&mut self, manager: usize, term: u64) {
         let found = self.acknowledged.elected(manager, term);
-        self.judge("durability", found);
+        self.record("durability", found);
     }
 
     /// Records that a manager's wall clock was changed.
@@ -116,7 +116,7 @@ impl Watch {
     /// Records that an elected manager is ready, at `time` on its clock.
     pub(crate) fn began_to_lead(&mut self, time: Timestamp, now: u64) {
         let found = self.time.begins(time, now);
-        self.judge("time", found);
+        self.record("time", found);
     }
 
     /// Records that a manager truncated its log from index `from`.
@@ -129,17 +129,17 @@ impl Watch {
     /// Records that a manager installed a snapshot.
     pub(crate) fn installed(&mut self, index: u64, state: &State) {
         let found = self.replicas.compare(index, state);
-        self.judge("replicas", found);
+        self.record("replicas", found);
     }
 
     /// Records that a manager applied the entry at `index`.
-    pub(crate) fn applied(&mut self, manager: usize, index: u64, logged: &Logged, applied: Option<&Applied>, state: &State) {
+    pub(crate) fn applied(&mut self, manager: usize, index: u64, logged: &LogEntry, applied: Option<&Applied>, state: &State) {
         let request = logged.entry.as_ref().map(|entry| entry.request);
         let first = self.acknowledged.applied(manager, index, logged.term, request);
         let found = first.as_ref().map_or_else(|text| Err(text.clone()), |_| Ok(()));
-        self.judge("durability", found);
+        self.record("durability", found);
         let found = self.replicas.sample(index, state);
-        self.judge("replicas", found);
+        self.record("replicas", found);
         if first != Ok(true) {
             return;
         }
@@ -148,50 +148,50 @@ impl Watch {
         self.entries += 1;
         let view = state.view();
         let found = self.time.follow(entry);
-        self.judge("time", found);
+        self.record("time", found);
         let found = self.versions.follow(entry, applied);
-        self.judge("versions", found);
+        self.record("versions", found);
         let found = self.events.follow(applied);
-        self.judge("events", found);
+        self.record("events", found);
         let found = self.stacks.follow(entry, applied, &view, &self.events);
-        self.judge("atomicity", found);
+        self.record("atomicity", found);
         for event in &applied.events {
             let found = self.volumes.follow(event, &view);
-            self.judge("volumes", found);
-            self.judge("task states", forward::follow(event));
-            self.judge("assignment", nodes::follow(event));
-            self.judge("removed", removals::follow(event, &view));
+            self.record("volumes", found);
+            self.record("task states", forward::follow(event));
+            self.record("assignment", nodes::follow(event));
+            self.record("removed", removals::follow(event, &view));
         }
-        self.judge("sidecars", sidecars::follow(applied, &view));
-        self.judge("images", images::follow(applied, &view));
+        self.record("sidecars", sidecars::follow(applied, &view));
+        self.record("images", images::follow(applied, &view));
         let found = self.slots.follow(applied, &view);
-        self.judge("slots", found);
+        self.record("slots", found);
         let found = self.addresses.follow(applied, &view);
-        self.judge("addresses", found);
-        self.judge("capacity", capacity::follow(applied, &view));
+        self.record("addresses", found);
+        self.record("capacity", capacity::follow(applied, &view));
         let found = self.updates.follow(applied, &view, self.plans.seen(logged.term));
-        self.judge("updates", found);
+        self.record("updates", found);
     }
 
     /// Checks the plan that a leader computed from `view`.
     pub(crate) fn decided(&mut self, view: &View, plan: &Plan, now: Timestamp) {
-        self.judge("failures", verdicts::judge(view, plan));
-        self.judge("delays", delays::judge(view, plan, now));
-        self.judge("jobs", jobs::judge(view, plan, now));
-        let found = dependencies::judge(view, plan, |task| self.runs.has_run(task));
-        self.judge("dependencies", found);
+        self.record("failures", update_failures::check_plan(view, plan));
+        self.record("delays", delays::check_plan(view, plan, now));
+        self.record("jobs", jobs::check_plan(view, plan, now));
+        let found = dependencies::check_plan(view, plan, |task| self.runs.has_run(task));
+        self.record("dependencies", found);
     }
 
     /// Records that a client was told that the entry at `index` applied its request.
     pub(crate) fn acknowledged(&mut self, index: u64, key: RequestId) {
         let found = self.acknowledged.acknowledged(index, key);
-        self.judge("durability", found);
+        self.record("durability", found);
     }
 
     /// Records that a client's request was rejected. A rollback must not be rejected as a no-op,
     /// because its target was chosen from the latest state.
-    pub(crate) fn refused(&mut self, wish: &Wish, reason: &str) {
-        if matches!(wish, Wish::RollBack(_)) && reason.contains("already") {
+    pub(crate) fn refused(&mut self, wish: &Operation, reason: &str) {
+        if matches!(wish, Operation::RollBack(_)) && reason.contains("already") {
             self.fail("rollback", format!("{wish} has no effect: {reason}"));
         }
     }
@@ -199,38 +199,38 @@ impl Watch {
     /// Records that a leader planned from the state at `seen`, and proposed entries up to `last`.
     pub(crate) fn proposed(&mut self, term: u64, seen: u64, last: u64) {
         let found = self.plans.proposed(term, seen, last);
-        self.judge("plans", found);
+        self.record("plans", found);
     }
 
     /// Records that a leader sent assignments to a node.
-    pub(crate) fn assigned(&mut self, node: NodeId, delivery: &Delivery<TaskAssignment>, view: &View, at: (Timestamp, Duration)) {
-        self.drains.told(node, delivery, view, at);
+    pub(crate) fn assigned(&mut self, node: NodeId, delivery: &SyncUpdate<TaskAssignment>, view: &View, at: (Timestamp, Duration)) {
+        self.drains.sent(node, delivery, view, at);
     }
 
     /// Checks the secrets and configs that a leader sends to a node.
-    pub(crate) fn given(&mut self, node: NodeId, delivery: &Delivery<NodeValue>, view: &View) {
-        self.judge("secrets", values::given(node, delivery, view));
+    pub(crate) fn sent_files(&mut self, node: NodeId, delivery: &SyncUpdate<FileContent>, view: &View) {
+        self.record("secrets", secrets::check_sent(node, delivery, view));
     }
 
     /// Checks the image prefetches that a leader sends to a node.
-    pub(crate) fn told_ahead(&mut self, node: NodeId, delivery: &Delivery<ImageAhead>, view: &View) {
-        self.judge("prefetch", ahead::told(node, delivery, view));
+    pub(crate) fn sent_prefetches(&mut self, node: NodeId, delivery: &SyncUpdate<ImagePrefetch>, view: &View) {
+        self.record("prefetch", prefetch::check_sent(node, delivery, view));
     }
 
     /// Records the secrets and configs that a host holds but does not need, according to the leader
     /// of its session.
-    pub(crate) fn holds_idle(&mut self, now: u64, host: usize, session: Option<Stream>, idle: &[Arc<NodeValue>]) {
-        let found = self.values.look(now, host, session, idle);
-        self.judge("secrets", found);
+    pub(crate) fn holds_unneeded_files(&mut self, now: u64, host: usize, session: Option<SessionId>, idle: &[Arc<FileContent>]) {
+        let found = self.values.check_host(now, host, session, idle);
+        self.record("secrets", found);
     }
 
     /// Records that a leader proposed a stack deployment.
-    pub(crate) fn deploys(&mut self, request: RequestId, wish: &stack::Wish) {
+    pub(crate) fn deploys(&mut self, request: RequestId, wish: &stack::StackSpec) {
         self.stacks.proposed(request, wish);
     }
 
     /// Records that a node was asked to delete a volume for a client.
-    pub(crate) fn asked_to_delete(&mut self, errand: Errand, volume: NamedId) {
+    pub(crate) fn asked_to_delete(&mut self, errand: RelayId, volume: NamedId) {
         self.volumes.asked(errand, volume);
     }
 
@@ -246,33 +246,33 @@ impl Watch {
 
     /// Records that a host deleted a volume's directory, with the relay request that asked for it,
     /// if any.
-    pub(crate) fn deleted(&mut self, host: usize, name: &str, errand: Option<Errand>) {
+    pub(crate) fn deleted(&mut self, host: usize, name: &str, errand: Option<RelayId>) {
         let found = self.volumes.deleted(host, name, errand);
-        self.judge("volumes", found);
+        self.record("volumes", found);
     }
 
     /// Records that a container wrote to a volume.
     pub(crate) fn written(&mut self, (host, node): (usize, NodeId), task: TaskId, name: &str, data: u64) {
         let volume = self.events.volume(task, name).filter(|_| self.events.has_node(node));
         let found = self.volumes.written(host, volume.as_deref(), name, data);
-        self.judge("volumes", found);
+        self.record("volumes", found);
     }
 
     /// Checks that, once the cluster has settled, each volume's data is only on the node that the
     /// state records.
-    pub(crate) fn volumes_rest(&self, hosts: &[Host], view: &View) -> Found {
-        self.volumes.look(hosts, view)
+    pub(crate) fn check_volumes_settled(&self, hosts: &[Host], view: &View) -> CheckResult {
+        self.volumes.check_settled(hosts, view)
     }
 
     /// Records that a container mounted a volume, possibly while another container was using it.
     pub(crate) fn opened(&mut self, host: (usize, NodeId), tasks: (TaskId, Option<TaskId>), name: &str, data: u64) {
         let Some(volume) = self.events.volume(tasks.0, name) else { return };
         let found = self.volumes.opened(host, tasks, &volume, data);
-        self.judge("volumes", found);
+        self.record("volumes", found);
     }
 
     /// Returns the tasks that a leader has just told to stop, which must no longer receive traffic.
-    pub(crate) fn take_drained(&mut self) -> Vec<drains::Told> {
+    pub(crate) fn take_drained(&mut self) -> Vec<drains::StoppingTask> {
         self.drains.take()
     }
 
@@ -282,30 +282,30 @@ impl Watch {
     }
 
     /// Records that an agent accepted assignments with this stamp.
-    pub(crate) fn obeyed(&mut self, host: usize, stamp: SessionStamp) {
-        let found = self.fences.obeyed(host, stamp);
-        self.judge("fencing", found);
+    pub(crate) fn accepted_stamp(&mut self, host: usize, stamp: SessionStamp) {
+        let found = self.fences.check_stamp(host, stamp);
+        self.record("fencing", found);
     }
 
     /// Records that an agent accepted the assignment of a task.
     pub(crate) fn accepted(&mut self, host: usize, node: NodeId, assignment: &TaskAssignment) {
         let found = self.events.belongs(node, assignment.task);
-        self.judge("assignment", found.map_err(|text| format!("host {host}: {text}")));
+        self.record("assignment", found.map_err(|text| format!("host {host}: {text}")));
     }
 
     /// Records that a container was started for the `starts`th time.
     pub(crate) fn started(&mut self, host: usize, node: NodeId, assignment: &TaskAssignment, starts: u64) {
         let found = self.runs.started(host, assignment, starts);
-        self.judge("once", found);
+        self.record("once", found);
         let is_member = self.events.has_node(node);
         let found = self.runs.takes_addresses(host, assignment, is_member);
-        self.judge("addresses", found);
+        self.record("addresses", found);
     }
 
     /// Checks the saved state of a task whose container was started. Called when the container
     /// starts, and at each agent restart.
-    pub(crate) fn found_saved(&mut self, host: usize, task: TaskId, known: Option<&Known>) {
-        self.judge("saved", saved::found(host, task, known));
+    pub(crate) fn found_saved(&mut self, host: usize, task: TaskId, known: Option<&StoredTask>) {
+        self.record("saved", saved::check(host, task, known));
     }
 
     /// Records that a container stopped.
@@ -327,9 +327,9 @@ impl Watch {
 
     /// Runs the checks that scan the whole state.
     pub(crate) fn check(&mut self, state: &State, leader_rests: bool) {
-        self.judge("indexes", allocator::check(state));
+        self.record("indexes", allocator::check(state));
         let found = self.events.check(&state.view());
-        self.judge("events", found);
-        self.judge("bounds", bounds::check(&state.view(), leader_rests));
+        self.record("events", found);
+        self.record("bounds", bounds::check(&state.view(), leader_rests));
     }
 }

@@ -3,43 +3,43 @@
 //! This mirrors the I/O layer that `cluster-manager` puts around the pure planning code. It runs
 //! one step at a time, and leadership can end between any two steps.
 
+mod cleanup;
 mod control;
 mod decide;
-mod errands;
 mod moves;
+mod relay;
 mod reports;
 mod routes;
 mod session;
 mod sessions;
-mod tidy;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_decide::Dirty;
-use cluster_decide::ahead::Ahead;
 use cluster_decide::network_view::Fabric;
+use cluster_decide::prefetch::PrefetchPlan;
 use cluster_state::Applied;
-use cluster_types::{Content, Event as Changed, NodeId, Object, Rejection, RequestId, Timestamp, Version};
+use cluster_types::{Event as Changed, NamedContent, NodeId, Object, Rejection, RequestId, Timestamp, Version};
 
+use self::cleanup::Cleanup;
 use self::control::Removal;
-pub(crate) use self::control::{needs, resolved, value_changes};
-use self::decide::Deciding;
-use self::errands::Called;
+pub(crate) use self::control::{resolved, true_blobs, value_changes};
+use self::decide::LoopState;
 use self::moves::Move;
+use self::relay::PendingRelay;
 use self::reports::Reports;
 use self::session::Session;
 use self::sessions::NodeSessions;
-use self::tidy::Tidy;
-use crate::client::{Answer, Origin, Request};
+use crate::client::{Origin, Reply, Request};
 use crate::context::Context;
-use crate::errand::Errand;
-use crate::event::Stream;
-use crate::manager::{Manager, PROPOSAL};
+use crate::event::SessionId;
+use crate::manager::{Manager, PROPOSAL_TIMEOUT_MS};
+use crate::relay::RelayId;
 
 /// A gap between ticks that is longer than this indicates a stall. The real leader uses the same
 /// value.
-const LATE: u64 = 800;
+const STALL_THRESHOLD_MS: u64 = 800;
 
 /// The leader's in-memory state, which lasts for one term.
 pub(crate) struct Leader {
@@ -49,7 +49,7 @@ pub(crate) struct Leader {
     pub(crate) incarnation: u64,
     /// The start of the current period without a stall, and the time of the last tick.
     listening: (Timestamp, Timestamp),
-    deciding: Deciding,
+    deciding: LoopState,
     /// The virtual time at which the leader loop next wakes.
     wake: Option<u64>,
     /// The events that the leader loop has not processed yet.
@@ -59,21 +59,21 @@ pub(crate) struct Leader {
     noted_index: Version,
     fabric: Option<(Fabric, Version)>,
     /// The images that nodes should prefetch. Computed on first use.
-    ahead: Option<Ahead>,
+    ahead: Option<PrefetchPlan>,
     reports: Reports,
     nodes: BTreeMap<NodeId, NodeSessions>,
-    sessions: BTreeMap<Stream, Session>,
+    sessions: BTreeMap<SessionId, Session>,
     /// The sessions that are delaying the stop of tasks, with the view version that all nodes had
     /// applied at the last check.
-    holding: BTreeMap<Stream, Version>,
+    holding: BTreeMap<SessionId, Version>,
     waiters: BTreeMap<u64, Waiter>,
     /// The relay requests in progress.
-    called: BTreeMap<Errand, Called>,
+    called: BTreeMap<RelayId, PendingRelay>,
     /// The volume removals in progress, by client.
     removals: BTreeMap<usize, Removal>,
     /// The volume moves in progress.
     moves: BTreeMap<RequestId, Move>,
-    tidy: Tidy,
+    tidy: Cleanup,
     /// The log index of the current or most recent deployment.
     deploys: Option<u64>,
 }
@@ -81,18 +81,18 @@ pub(crate) struct Leader {
 /// A party that is waiting for an entry to be applied.
 struct Waiter {
     since: u64,
-    who: Waits,
+    who: WaiterKind,
 }
 
-enum Waits {
+enum WaiterKind {
     Decider,
     Reports,
     Client(Origin),
     /// A volume move, with the entry's idempotency key.
     Move(RequestId, RequestId),
-    Tidy,
+    Cleanup,
     /// A client whose deployment is planned once the entry is applied.
-    Turn(Origin, Arc<Request>),
+    QueuedDeploy(Origin, Arc<Request>),
 }
 
 impl Leader {
@@ -102,7 +102,7 @@ impl Leader {
             term,
             incarnation,
             listening: (since, since),
-            deciding: Deciding::Rests(Dirty::all()),
+            deciding: LoopState::Idle(Dirty::all()),
             wake: None,
             feed: Vec::new(),
             noted: Vec::new(),
@@ -117,7 +117,7 @@ impl Leader {
             called: BTreeMap::new(),
             removals: BTreeMap::new(),
             moves: BTreeMap::new(),
-            tidy: Tidy::default(),
+            tidy: Cleanup::default(),
             deploys: None,
         }
     }
@@ -126,23 +126,23 @@ impl Leader {
     /// stall.
     fn listening_since(&mut self, now: Timestamp) -> Timestamp {
         let (since, last) = self.listening;
-        let stalled = now.0.saturating_sub(last.0) > LATE;
+        let stalled = now.0.saturating_sub(last.0) > STALL_THRESHOLD_MS;
         self.listening = (if stalled { now } else { since }, now.max(last));
         self.listening.0
     }
 
     /// Returns the number of queued items, for the check on queue sizes.
-    pub(crate) fn waiting(&self) -> usize {
+    pub(crate) fn queue_len(&self) -> usize {
         self.feed.len() + self.noted.len() + self.waiters.len() + self.reports.len()
     }
 
     /// Returns whether no work is in progress.
-    pub(crate) fn rests(&self) -> bool {
-        let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.tidy.rests();
+    pub(crate) fn is_idle(&self) -> bool {
+        let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.tidy.is_idle();
         !has_callers
             && self.waiters.is_empty()
             && self.feed.is_empty()
-            && matches!(self.deciding, Deciding::Rests(_))
+            && matches!(self.deciding, LoopState::Idle(_))
             && self.reports.len() == 0
     }
 }
@@ -154,17 +154,17 @@ impl Manager {
         let Some(leader) = &mut self.leader else { return };
         leader.listening_since(now);
         let late: Vec<u64> =
-            leader.waiters.iter().filter(|(_, waiter)| context.now > waiter.since + PROPOSAL).map(|(index, _)| *index).collect();
+            leader.waiters.iter().filter(|(_, waiter)| context.now > waiter.since + PROPOSAL_TIMEOUT_MS).map(|(index, _)| *index).collect();
         for index in late {
             self.proposal_failed(index, context);
         }
-        self.end_silent_sessions(context);
-        self.end_late_errands(context);
+        self.end_idle_sessions(context);
+        self.time_out_relays(context);
         self.watch_decider(context);
     }
 
     /// Handles an entry that was applied while this manager is the leader.
-    pub(crate) fn lead_on(&mut self, index: u64, applied: Applied, context: &mut Context) {
+    pub(crate) fn on_applied(&mut self, index: u64, applied: Applied, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         leader.feed.extend(applied.events.iter().cloned());
         leader.noted_index = applied.index;
@@ -177,18 +177,18 @@ impl Manager {
         }
         self.route(&applied, context);
         if applied.events.iter().any(is_volume) {
-            self.wake_tidy(context);
+            self.wake_cleanup(context);
         }
         match waiter.map(|waiter| waiter.who) {
-            Some(Waits::Decider) => self.proposed(index, true, context),
-            Some(Waits::Reports) => self.flushed(index, true, context),
-            Some(Waits::Client(origin)) => self.reply(origin, outcome(index, &applied.outcomes), context),
-            Some(Waits::Move(id, entry)) => {
-                let step = refusal(&applied.outcomes).map_or(Ok((index, entry)), Err);
+            Some(WaiterKind::Decider) => self.proposed(index, true, context),
+            Some(WaiterKind::Reports) => self.flushed(index, true, context),
+            Some(WaiterKind::Client(origin)) => self.reply(origin, outcome(index, &applied.outcomes), context),
+            Some(WaiterKind::Move(id, entry)) => {
+                let step = rejection_reason(&applied.outcomes).map_or(Ok((index, entry)), Err);
                 self.stepped(id, step, context);
             }
-            Some(Waits::Tidy) => self.end_chore(true, context),
-            Some(Waits::Turn(origin, request)) => self.deploy(origin, &request, context),
+            Some(WaiterKind::Cleanup) => self.end_cleanup_action(true, context),
+            Some(WaiterKind::QueuedDeploy(origin, request)) => self.deploy(origin, &request, context),
             None => {}
         }
     }
@@ -196,23 +196,23 @@ impl Manager {
     fn proposal_failed(&mut self, index: u64, context: &mut Context) {
         let Some(waiter) = self.leader.as_mut().and_then(|leader| leader.waiters.remove(&index)) else { return };
         match waiter.who {
-            Waits::Decider => self.proposed(index, false, context),
-            Waits::Reports => self.flushed(index, false, context),
-            Waits::Client(origin) | Waits::Turn(origin, _) => self.reply(origin, Answer::Unknown, context),
-            Waits::Move(id, _) => self.stepped(id, Err("it is not known whether the managers have it".to_owned()), context),
-            Waits::Tidy => self.end_chore(false, context),
+            WaiterKind::Decider => self.proposed(index, false, context),
+            WaiterKind::Reports => self.flushed(index, false, context),
+            WaiterKind::Client(origin) | WaiterKind::QueuedDeploy(origin, _) => self.reply(origin, Reply::Unknown, context),
+            WaiterKind::Move(id, _) => self.stepped(id, Err("it is not known whether the managers have it".to_owned()), context),
+            WaiterKind::Cleanup => self.end_cleanup_action(false, context),
         }
     }
 
     /// Sends the result of a request to its client.
-    fn reply(&mut self, origin: Origin, what: Answer, context: &mut Context) {
+    fn reply(&mut self, origin: Origin, what: Reply, context: &mut Context) {
         if let Some(leader) = &mut self.leader {
             leader.removals.remove(&origin.client);
         }
-        answer(origin, what, context);
+        send_reply(origin, what, context);
     }
 
-    fn wait_for(&mut self, index: u64, who: Waits, context: &Context) {
+    fn wait_for(&mut self, index: u64, who: WaiterKind, context: &Context) {
         if let Some(leader) = &mut self.leader {
             leader.waiters.insert(index, Waiter { since: context.now, who });
         }
@@ -221,35 +221,35 @@ impl Manager {
     /// Ends leadership. Sessions are closed, and waiting clients are told that the outcome is
     /// unknown.
     pub(crate) fn end_lead(&mut self, context: &mut Context) {
-        self.dismiss_all(|_| true, context);
+        self.close_relays(|_| true, context);
         let Some(leader) = self.leader.take() else { return };
         for waiter in leader.waiters.into_values() {
-            if let Waits::Client(origin) | Waits::Turn(origin, _) = waiter.who {
-                answer(origin, Answer::Unknown, context);
+            if let WaiterKind::Client(origin) | WaiterKind::QueuedDeploy(origin, _) = waiter.who {
+                send_reply(origin, Reply::Unknown, context);
             }
         }
-        leader.moves.into_values().for_each(|job| answer(job.origin, Answer::Unknown, context));
+        leader.moves.into_values().for_each(|job| send_reply(job.origin, Reply::Unknown, context));
         for (stream, session) in leader.sessions {
-            context.say_down(stream, session.stamp, crate::link::DownItem::NotLeading(None));
+            context.send_to_agent(stream, session.stamp, crate::link::ManagerItem::NotLeading(None));
         }
     }
 }
 
-fn outcome(index: u64, outcomes: &[Result<(), Rejection>]) -> Answer {
-    refusal(outcomes).map_or(Answer::Done(index), Answer::Refused)
+fn outcome(index: u64, outcomes: &[Result<(), Rejection>]) -> Reply {
+    rejection_reason(outcomes).map_or(Reply::Done(index), Reply::Refused)
 }
 
 /// Returns the reason that an entry was rejected, if it was.
-fn refusal(outcomes: &[Result<(), Rejection>]) -> Option<String> {
+fn rejection_reason(outcomes: &[Result<(), Rejection>]) -> Option<String> {
     let refused = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
     refused.min_by_key(|rejection| **rejection == Rejection::Aborted).map(ToString::to_string)
 }
 
 fn is_volume(event: &Changed) -> bool {
-    matches!(&event.object, Object::Named(named) if matches!(named.content, Content::Volume(_)))
+    matches!(&event.object, Object::Named(named) if matches!(named.content, NamedContent::Volume(_)))
 }
 
-fn answer(origin: Origin, answer: Answer, context: &mut Context) {
+fn send_reply(origin: Origin, answer: Reply, context: &mut Context) {
     let millis = context.chance.within(0..=3);
-    context.after(millis, crate::event::Event::Answer { client: origin.client, attempt: origin.attempt, answer });
+    context.after(millis, crate::event::Event::Reply { client: origin.client, attempt: origin.attempt, answer });
 }

@@ -17,7 +17,6 @@ use cluster_seeds::Simulator;
 mod client;
 mod clock;
 mod context;
-mod errand;
 mod event;
 mod fault;
 mod host;
@@ -26,6 +25,7 @@ mod leader;
 mod link;
 mod manager;
 mod queue;
+mod relay;
 mod script;
 mod world;
 
@@ -36,5 +36,5 @@ pub const SIMULATOR: Simulator = Simulator {
     name: env!("CARGO_PKG_NAME"),
     usage: "[--seeds N] [--start S] [--minutes M] [--trace] [--bug NAME, with the feature bugs]",
     seconds: 8 * 60,
-    run: |seed, config| world::World::new(seed, config).live(),
+    run: |seed, config| world::World::new(seed, config).run(),
 };

@@ -13,31 +13,31 @@ mod replicate;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_seeds::Chance;
+use cluster_seeds::SeededRng;
 use cluster_state::State;
 use cluster_types::{Entry, Timestamp};
 
 use self::log::Log;
-pub(crate) use self::log::Logged;
+pub(crate) use self::log::LogEntry;
 use crate::clock::{SlewedClock, WallClock};
 use crate::context::Context;
 use crate::event::Event;
 use crate::leader::Leader;
 
 /// The interval between timer checks.
-const TICK: u64 = 75;
+const TICK_INTERVAL_MS: u64 = 75;
 /// The leader's heartbeat interval, as in the real implementation.
-const HEARTBEAT: u64 = 150;
+const HEARTBEAT_INTERVAL_MS: u64 = 150;
 /// The election timeout, as in the real implementation.
-const ELECTION: std::ops::RangeInclusive<u64> = 400..=800;
+const ELECTION_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 400..=800;
 /// The timeout of a proposal, as in the real implementation.
-pub(crate) const PROPOSAL: u64 = 2_000;
+pub(crate) const PROPOSAL_TIMEOUT_MS: u64 = 2_000;
 
 /// A message between managers.
 #[derive(Debug, Clone)]
 pub(crate) enum RaftMessage {
     /// Requests a vote.
-    Ask {
+    RequestVote {
         term: u64,
         last: u64,
         last_term: u64,
@@ -51,7 +51,7 @@ pub(crate) enum RaftMessage {
         term: u64,
         previous: u64,
         previous_term: u64,
-        entries: Vec<Arc<Logged>>,
+        entries: Vec<Arc<LogEntry>>,
         commit: u64,
     },
     /// The response to an append. If `is_match` is set, the follower's disk matches the leader's
@@ -73,7 +73,7 @@ pub(crate) enum RaftMessage {
 impl RaftMessage {
     fn term(&self) -> u64 {
         match self {
-            Self::Ask { term, .. }
+            Self::RequestVote { term, .. }
             | Self::Vote { term, .. }
             | Self::Append { term, .. }
             | Self::Appended { term, .. }
@@ -191,13 +191,13 @@ impl Manager {
         self.applied = self.disk.log.base();
         self.commit = self.applied;
         self.verified = self.applied;
-        self.wait_for_leader(context);
-        context.after(self.id as u64 * 7 % TICK, Event::ManagerTick { manager: self.id, life: self.life });
-        context.say(&format!("manager {} starts: term {}, log {}..{}", self.id, self.disk.term, self.applied, self.disk.log.last()));
+        self.reset_election_timer(context);
+        context.after(self.id as u64 * 7 % TICK_INTERVAL_MS, Event::ManagerTick { manager: self.id, life: self.life });
+        context.log(&format!("manager {} starts: term {}, log {}..{}", self.id, self.disk.term, self.applied, self.disk.log.last()));
     }
 
     /// Simulates a power loss. Returns whether unsynced entries were lost.
-    pub(crate) fn crash(&mut self, chance: &mut Chance) -> bool {
+    pub(crate) fn crash(&mut self, chance: &mut SeededRng) -> bool {
         self.is_up = false;
         self.life += 1;
         self.leader = None;
@@ -216,47 +216,47 @@ impl Manager {
     }
 
     pub(crate) fn tick(&mut self, context: &mut Context) {
-        context.after(TICK, Event::ManagerTick { manager: self.id, life: self.life });
+        context.after(TICK_INTERVAL_MS, Event::ManagerTick { manager: self.id, life: self.life });
         self.now(context);
         match &self.role {
             Role::Leader { .. } => {
                 if context.now >= self.beat_at {
-                    self.beat_at = context.now + HEARTBEAT;
-                    self.beat(context);
+                    self.beat_at = context.now + HEARTBEAT_INTERVAL_MS;
+                    self.send_heartbeats(context);
                 }
                 self.lead_tick(context);
             }
-            Role::Follower | Role::Candidate { .. } if context.now >= self.stand_at => self.stand(context),
+            Role::Follower | Role::Candidate { .. } if context.now >= self.stand_at => self.start_election(context),
             Role::Follower | Role::Candidate { .. } => {}
         }
     }
 
     /// Handles a message from another manager.
-    pub(crate) fn hear(&mut self, from: usize, message: RaftMessage, context: &mut Context) {
+    pub(crate) fn on_raft_message(&mut self, from: usize, message: RaftMessage, context: &mut Context) {
         let term = message.term();
         context.trace.mix(term << 8 | from as u64);
         if term > self.disk.term {
-            self.adopt(term, context);
+            self.advance_term(term, context);
         }
         match message {
-            RaftMessage::Ask { term, last, last_term } => self.asked(from, term, (last_term, last), context),
+            RaftMessage::RequestVote { term, last, last_term } => self.on_vote_request(from, term, (last_term, last), context),
             RaftMessage::Vote { term, is_granted } => {
                 if term == self.disk.term && is_granted {
                     self.elected_by(from, context);
                 }
             }
             RaftMessage::Append { term, previous, previous_term, entries, commit } => {
-                if self.follows(from, term, context) {
+                if self.accept_leader(from, term, context) {
                     self.append_after((previous, previous_term), &entries, commit, from, context);
                 }
             }
             RaftMessage::Appended { term, is_match, matched } => {
                 if term == self.disk.term {
-                    self.answered(from, is_match, matched, context);
+                    self.on_append_response(from, is_match, matched, context);
                 }
             }
             RaftMessage::Install { term, index, index_term, snapshot } => {
-                if self.follows(from, term, context) {
+                if self.accept_leader(from, term, context) {
                     self.install(from, (index, index_term), &snapshot, context);
                 }
             }
@@ -266,7 +266,7 @@ impl Manager {
     /// Appends an entry and returns its index, or returns `None` if this manager is not the leader.
     pub(crate) fn propose(&mut self, entry: Entry, context: &mut Context) -> Option<u64> {
         let Role::Leader { .. } = self.role else { return None };
-        let index = self.disk.log.append(Arc::new(Logged { term: self.disk.term, entry: Some(entry) }));
+        let index = self.disk.log.append(Arc::new(LogEntry { term: self.disk.term, entry: Some(entry) }));
         self.sync(context);
         self.replicate(context);
         Some(index)
@@ -283,7 +283,7 @@ impl Manager {
     pub(crate) fn synced(&mut self, epoch: u64, upto: u64, context: &mut Context) {
         self.disk.log.note_synced(epoch, upto);
         match (&self.role, self.leads) {
-            (Role::Leader { .. }, _) => self.advance(context),
+            (Role::Leader { .. }, _) => self.advance_commit(context),
             (Role::Follower, Some(leader)) => self.acknowledge(leader, context),
             (Role::Follower | Role::Candidate { .. }, _) => {}
         }
@@ -292,10 +292,10 @@ impl Manager {
     /// Steps down without notifying the other managers.
     pub(crate) fn step_down(&mut self, context: &mut Context) {
         if let Role::Leader { .. } = self.role {
-            context.say(&format!("manager {} steps down in term {}", self.id, self.disk.term));
+            context.log(&format!("manager {} steps down in term {}", self.id, self.disk.term));
             self.become_follower(context);
             // Let the other managers start an election first.
-            self.stand_at += ELECTION.end();
+            self.stand_at += ELECTION_TIMEOUT_MS.end();
         }
     }
 

@@ -9,11 +9,11 @@ use crate::event::Event;
 /// A priority queue of scheduled events.
 #[derive(Default)]
 pub(crate) struct Queue {
-    heap: BinaryHeap<Due>,
+    heap: BinaryHeap<ScheduledEvent>,
     count: u64,
 }
 
-struct Due {
+struct ScheduledEvent {
     at: u64,
     number: u64,
     event: Event,
@@ -22,7 +22,7 @@ struct Due {
 impl Queue {
     pub(crate) fn push(&mut self, at: u64, event: Event) {
         self.count += 1;
-        self.heap.push(Due { at, number: self.count, event });
+        self.heap.push(ScheduledEvent { at, number: self.count, event });
     }
 
     pub(crate) fn pop(&mut self) -> Option<(u64, Event)> {
@@ -35,18 +35,18 @@ impl Queue {
     }
 }
 
-impl PartialEq for Due {
+impl PartialEq for ScheduledEvent {
     fn eq(&self, other: &Self) -> bool {
         self.number == other.number
     }
 }
-impl Eq for Due {}
-impl PartialOrd for Due {
+impl Eq for ScheduledEvent {}
+impl PartialOrd for ScheduledEvent {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
-impl Ord for Due {
+impl Ord for ScheduledEvent {
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }

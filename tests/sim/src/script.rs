@@ -10,14 +10,14 @@
 
 mod agents;
 mod command;
-mod obey;
+mod execute;
 mod options;
-mod picture;
+mod scripted_cluster;
 mod stack;
-mod stage;
+mod summary;
 
 use self::command::Command;
-use self::stage::Stage;
+use self::scripted_cluster::ScriptedCluster;
 
 /// Runs a script, and returns it with each command's actual outcome. The result equals the input if
 /// all recorded outcomes are still correct.
@@ -26,13 +26,13 @@ use self::stage::Stage;
 ///
 /// Fails if a line is not a valid command, or the cluster never settles.
 pub fn play(script: &str) -> Result<String, String> {
-    let mut stage = Stage::new();
+    let mut stage = ScriptedCluster::new();
     let mut lines: Vec<String> = Vec::new();
     let mut is_outcome = false;
     for (number, line) in (1..).zip(script.lines()) {
         if let Some(words) = line.strip_prefix("> ") {
             lines.push(line.to_owned());
-            let outcome = words.parse::<Command>().and_then(|command| obey::obey(&mut stage, command));
+            let outcome = words.parse::<Command>().and_then(|command| execute::execute(&mut stage, command));
             lines.extend(outcome.map_err(|error| format!("line {number}: {error}"))?);
             is_outcome = true;
         } else if line.trim().is_empty() || line.starts_with('#') {

@@ -1,11 +1,11 @@
 //! The simulated world of one seed, with its machines, managers and clients, and the main event
 //! loop.
 
-mod beginning;
-mod errands;
 mod faults;
-mod healing;
 mod machines;
+mod recovery;
+mod relay;
+mod setup;
 
 use cluster_seeds::{Report, Row};
 use cluster_types::{NodeId, TaskId};
@@ -15,13 +15,13 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::fault::Class;
 use crate::host::Host;
-use crate::invariants::values::needs;
+use crate::invariants::secrets::needs;
 use crate::manager::Manager;
 
 /// The number of steps between full checks.
 const CHECK_EVERY: u64 = 5_000;
 /// The virtual time within which the cluster must converge after the faults stop.
-const HEALS_WITHIN: u64 = 240_000;
+const CONVERGENCE_TIMEOUT_MS: u64 = 240_000;
 
 /// The complete state of one simulation.
 pub(crate) struct World {
@@ -39,11 +39,11 @@ pub(crate) struct World {
 
 impl World {
     /// Runs the simulation to its end or to the first violation.
-    pub(crate) fn live(mut self) -> Report {
+    pub(crate) fn run(mut self) -> Report {
         let end = self.seconds * 1_000;
         while self.context.now < end && self.step() {}
         if self.context.watch.violation.is_none() {
-            self.heal();
+            self.converge();
         }
         let Self { seed, steps, context: Context { now, trace, fired, watch, .. }, healed_in, .. } = self;
         Report {
@@ -54,7 +54,7 @@ impl World {
                 Row::sum("virtual minutes", now).per(60_000),
                 Row::sum("steps", steps),
                 Row::sum("entries", watch.entries),
-                Row::most("longest recovery, s", healed_in).per(1_000),
+                Row::maximum("longest recovery, s", healed_in).per(1_000),
             ],
             faults: Row::faults(Class::WORDS, &fired),
             violation: watch.violation,
@@ -68,31 +68,31 @@ impl World {
         self.context.now = at;
         self.steps += 1;
         self.context.trace.mix(at);
-        self.happen(event);
-        self.look();
+        self.dispatch(event);
+        self.check_step();
         self.context.watch.violation.is_none()
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Raft { .. }
             | Event::ManagerTick { .. }
             | Event::Synced { .. }
             | Event::Decide { .. }
             | Event::Flush { .. }
-            | Event::Look { .. }
+            | Event::SyncSession { .. }
             | Event::ManagerStart { .. }
             | Event::Up { .. }
             | Event::Move { .. }
-            | Event::Tidy { .. }
+            | Event::Cleanup { .. }
             | Event::HangUp { .. }
             | Event::Request { .. } => self.manager_step(event),
-            Event::Errand { errand, to_node, word, since } => self.errand_step((errand, to_node), word, since),
-            Event::ErrandBreaks { errand } => self.break_errand(errand),
-            Event::Client { client, attempt } => self.think(client, attempt),
-            Event::Answer { client, attempt, answer } => self.clients[client].hear(attempt, answer, &mut self.context),
-            Event::Fault => self.fault(),
-            Event::Ends { ending } => self.end_fault(ending),
+            Event::Relay { errand, to_node, word, since } => self.relay_step((errand, to_node), word, since),
+            Event::RelayTimeout { errand } => self.time_out_relay(errand),
+            Event::Client { client, attempt } => self.client_step(client, attempt),
+            Event::Reply { client, attempt, answer } => self.clients[client].on_reply(attempt, answer, &mut self.context),
+            Event::Fault => self.inject_fault(),
+            Event::FaultEnds { ending } => self.end_fault(ending),
             other => self.host_step(other),
         }
     }
@@ -101,7 +101,7 @@ impl World {
         let context = &mut self.context;
         let alive = |managers: &[Manager], id: usize, life: u64| managers[id].is_up && managers[id].life == life;
         match event {
-            Event::Raft { from, to, message } if self.managers[to].is_up => self.managers[to].hear(from, message, context),
+            Event::Raft { from, to, message } if self.managers[to].is_up => self.managers[to].on_raft_message(from, message, context),
             Event::ManagerTick { manager, life } if alive(&self.managers, manager, life) => self.managers[manager].tick(context),
             Event::Synced { manager, life, epoch, upto } if alive(&self.managers, manager, life) => {
                 self.managers[manager].synced(epoch, upto, context);
@@ -109,19 +109,23 @@ impl World {
             Event::Decide { manager, life, lead } if alive(&self.managers, manager, life) => self.managers[manager].decide(lead, context),
             Event::Flush { manager, life, lead } if alive(&self.managers, manager, life) => self.managers[manager].flush(lead, context),
             Event::Move { manager, life, lead, id } if alive(&self.managers, manager, life) => {
-                self.managers[manager].look_at_move(lead, id, context);
+                self.managers[manager].poll_move(lead, id, context);
             }
-            Event::Tidy { manager, life, lead } if alive(&self.managers, manager, life) => self.managers[manager].tidy(lead, context),
+            Event::Cleanup { manager, life, lead } if alive(&self.managers, manager, life) => {
+                self.managers[manager].run_cleanup(lead, context)
+            }
             Event::HangUp { manager, client, attempt } if self.managers[manager].is_up => {
                 self.managers[manager].hang_up(client, attempt, context);
             }
-            Event::Look { manager, life, stream } if alive(&self.managers, manager, life) => self.managers[manager].look(stream, context),
+            Event::SyncSession { manager, life, stream } if alive(&self.managers, manager, life) => {
+                self.managers[manager].sync_session(stream, context)
+            }
             Event::ManagerStart { manager, life } if !self.managers[manager].is_up && self.managers[manager].life == life => {
                 self.managers[manager].start(context);
             }
             Event::Up { stream, message } => {
                 if let Some(ends) = context.links.ends(stream).filter(|ends| self.managers[ends.manager].is_up) {
-                    self.managers[ends.manager].hear_agent(stream, message, context);
+                    self.managers[ends.manager].on_agent_message(stream, message, context);
                 }
             }
             Event::Request { manager, client, attempt, request } if self.managers[manager].is_up => {
@@ -137,7 +141,7 @@ impl World {
         match event {
             Event::Down { stream, message } => {
                 if let Some(ends) = context.links.ends(stream) {
-                    self.hosts[ends.host].hear(stream, &message, context);
+                    self.hosts[ends.host].on_message(stream, &message, context);
                 }
             }
             Event::AgentTick { host, life } if alive(&self.hosts, host, life) => self.hosts[host].tick(context),
@@ -147,9 +151,11 @@ impl World {
                 self.hosts[host].finished(task, acted, context)
             }
             Event::Probed { host, life, task, check } if alive(&self.hosts, host, life) => self.hosts[host].probed(task, check, context),
-            Event::Notice { host, life, task } if alive(&self.hosts, host, life) => self.hosts[host].notice(task, context),
+            Event::ContainerChanged { host, life, task } if alive(&self.hosts, host, life) => {
+                self.hosts[host].on_container_changed(task, context)
+            }
             Event::Copied { host, life, errand } if alive(&self.hosts, host, life) => self.hosts[host].copied(errand, context),
-            Event::Viewed { host, life } if alive(&self.hosts, host, life) => self.hosts[host].viewed(context),
+            Event::ViewApplied { host, life } if alive(&self.hosts, host, life) => self.hosts[host].apply_view(context),
             Event::Report { host, life } if alive(&self.hosts, host, life) => self.hosts[host].report(context),
             Event::Effect { host, boot, life, task, action } if self.hosts[host].boot == boot => {
                 self.hosts[host].effect(task, action, life, context);
@@ -164,9 +170,9 @@ impl World {
         }
     }
 
-    fn think(&mut self, client: usize, attempt: u64) {
+    fn client_step(&mut self, client: usize, attempt: u64) {
         let view = self.newest().state.view();
-        self.clients[client].act(attempt, &mut self.context, |context| random_wish(&view, &mut context.chance));
+        self.clients[client].on_timer(attempt, &mut self.context, |context| random_wish(&view, &mut context.chance));
     }
 
     /// Returns the manager with the newest state.
@@ -175,13 +181,13 @@ impl World {
     }
 
     /// Runs the checks that need the whole world, if the last step may have affected them.
-    fn look(&mut self) {
+    fn check_step(&mut self) {
         if let Some((index, term)) = self.context.watch.committed.take() {
-            self.look_at_quorum(index, term);
-            self.look_for_removed();
+            self.check_quorum(index, term);
+            self.track_removed_hosts();
         }
         for told in self.context.watch.take_drained() {
-            self.look_at_senders(told.task, &told.addresses, &told.senders);
+            self.check_senders(told.task, &told.addresses, &told.senders);
         }
         if self.steps.is_multiple_of(CHECK_EVERY) {
             self.check_all(false);
@@ -189,7 +195,7 @@ impl World {
     }
 
     /// Checks that a committed entry is on the disks of a majority.
-    fn look_at_quorum(&mut self, index: u64, term: u64) {
+    fn check_quorum(&mut self, index: u64, term: u64) {
         let has = |manager: &&Manager| {
             let log = &manager.disk.log;
             log.base() >= index || (log.synced() >= index && log.term_at(index) == Some(term))
@@ -202,9 +208,9 @@ impl World {
     }
 
     /// Checks that no node still sends traffic to a task that was told to stop.
-    fn look_at_senders(&mut self, task: TaskId, addresses: &[std::net::Ipv4Addr], senders: &[NodeId]) {
+    fn check_senders(&mut self, task: TaskId, addresses: &[std::net::Ipv4Addr], senders: &[NodeId]) {
         for host in self.hosts.iter().filter(|host| senders.contains(&host.node)) {
-            if addresses.iter().any(|address| healing::shows(&host.view, *address)) {
+            if addresses.iter().any(|address| recovery::has_endpoint(&host.view, *address)) {
                 let text = format!("task {} was told to stop while host {} still sends it traffic", task.short(), host.index);
                 return self.context.watch.fail("drained", text);
             }
@@ -215,18 +221,18 @@ impl World {
     pub(crate) fn check_all(&mut self, rests: bool) {
         let newest = self.newest().state.clone();
         self.context.watch.check(&newest, rests);
-        self.look_at_values();
-        let waiting = self.managers.iter().filter_map(|manager| manager.leader.as_ref()).map(crate::leader::Leader::waiting).max();
-        let reporting = self.hosts.iter().filter_map(|host| host.agent.as_ref()).map(crate::host::Agent::waiting).max();
+        self.check_files();
+        let waiting = self.managers.iter().filter_map(|manager| manager.leader.as_ref()).map(crate::leader::Leader::queue_len).max();
+        let reporting = self.hosts.iter().filter_map(|host| host.agent.as_ref()).map(crate::host::Agent::queue_len).max();
         let most = waiting.max(reporting).unwrap_or(0);
-        if most > crate::invariants::QUEUE {
+        if most > crate::invariants::MAX_QUEUE_LENGTH {
             self.context.watch.fail("bounds", format!("{most} items are queued in one process"));
         }
     }
 
     /// Checks for unneeded secrets and configs on the hosts that have a session with an up-to-date
     /// leader.
-    fn look_at_values(&mut self) {
+    fn check_files(&mut self) {
         let newest = self.newest();
         let Some(leader) = self.managers.iter().find(|manager| manager.leader.is_some() && manager.applied == newest.applied) else {
             return;
@@ -236,14 +242,14 @@ impl World {
             let Some(agent) = &host.agent else { continue };
             let is_led = |stream: &u64| self.context.links.ends(*stream).is_some_and(|ends| ends.manager == leader.id);
             let session = agent.stream().filter(|stream| agent.is_in_session() && is_led(stream));
-            let idle: Vec<_> = agent.values().values().filter(|value| !needs(&view, host.node, &value.key)).cloned().collect();
-            self.context.watch.holds_idle(self.context.now, host.index, session, &idle);
+            let idle: Vec<_> = agent.files().values().filter(|value| !needs(&view, host.node, &value.key)).cloned().collect();
+            self.context.watch.holds_unneeded_files(self.context.now, host.index, session, &idle);
         }
     }
 
     /// Detects hosts whose nodes were removed, and schedules them to rejoin. Their containers no
     /// longer belong to the cluster.
-    fn look_for_removed(&mut self) {
+    fn track_removed_hosts(&mut self) {
         let view = self.newest().state.view();
         let gone: Vec<usize> =
             self.hosts.iter().filter(|host| host.is_member && view.node(host.node).is_none()).map(|host| host.index).collect();

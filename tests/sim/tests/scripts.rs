@@ -25,7 +25,7 @@ fn difference(expected: &str, found: &str) -> String {
 }
 
 #[test]
-fn every_script_goes_as_it_is_told() {
+fn every_script_has_its_recorded_outcome() {
     let is_update = std::env::var_os("CLUSTER_UPDATE_SCRIPTS").is_some_and(|value| value == "1");
     let mut wrong = Vec::new();
     assert!(!scripts().is_empty(), "there are no scripts");

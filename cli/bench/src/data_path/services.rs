@@ -5,31 +5,31 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkPool, NetworkView, NodeId,
-    OwnView, Protocol, PublishMode, PublishedPort, ServiceId, ServiceNetworkView, ServiceView, Subnet, ViewItem, ViewItems, ViewKey,
+    DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, EndpointAffinity, EndpointMode, EndpointView, LocalNodeView, NetworkPool, NetworkView, NodeId,
+    Protocol, PublishMode, PublishedPort, ServiceId, ServiceNetworkView, ServiceView, Subnet, SyncItem as _, ViewItem, ViewItems, ViewKey,
 };
 
-use super::Plan;
+use super::BenchConfig;
 
 /// The number of backend containers.
-pub(super) const BACKENDS: u32 = 8;
+pub(super) const BACKEND_COUNT: u32 = 8;
 /// The port on which the backends listen.
-pub(super) const TARGET: u16 = 80;
+pub(super) const TARGET_PORT: u16 = 80;
 /// The published port of the first service.
-pub(super) const PUBLISHED: u16 = 8080;
+pub(super) const PUBLISHED_PORT: u16 = 8080;
 /// The first of the ports that are published one by one during the benchmark.
-const FURTHER: u16 = 20_000;
+const FIRST_EXTRA_PORT: u16 = 20_000;
 /// The offset of the containers' addresses in the subnet, well above the VIPs.
-const CONTAINERS: u32 = 0x3_0000;
+const CONTAINER_ADDRESS_OFFSET: u32 = 0x3_0000;
 
 /// Returns the subnet of the default network.
 pub(super) fn subnet() -> Subnet {
-    NetworkPool::standard().default_network().unwrap_or_else(|| NetworkPool::standard().pool)
+    NetworkPool::large().default_network().unwrap_or_else(|| NetworkPool::large().pool)
 }
 
 /// Returns the address of a container. The backends are numbered from 0, followed by the client.
 pub(super) fn container(number: u32) -> Ipv4Addr {
-    address(CONTAINERS + 1 + number)
+    address(CONTAINER_ADDRESS_OFFSET + 1 + number)
 }
 
 /// Returns the VIP of a service.
@@ -42,8 +42,8 @@ fn address(number: u32) -> Ipv4Addr {
 }
 
 /// Returns a view without services.
-pub(super) fn bare() -> ViewItems {
-    let own = ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() });
+pub(super) fn empty_view() -> ViewItems {
+    let own = ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() });
     let network = NetworkView {
         id: DEFAULT_NETWORK,
         name: DEFAULT_NETWORK_NAME.to_owned(),
@@ -56,8 +56,8 @@ pub(super) fn bare() -> ViewItems {
 }
 
 /// Returns a view with all services.
-pub(super) fn view(plan: Plan) -> ViewItems {
-    let mut view = bare();
+pub(super) fn view(plan: BenchConfig) -> ViewItems {
+    let mut view = empty_view();
     for number in 0..plan.services {
         put(&mut view, service(number, plan));
     }
@@ -65,7 +65,7 @@ pub(super) fn view(plan: Plan) -> ViewItems {
 }
 
 /// Replaces one endpoint of one service with another backend.
-pub(super) fn change_endpoint(view: &mut ViewItems, plan: Plan, number: u16) {
+pub(super) fn change_endpoint(view: &mut ViewItems, plan: BenchConfig, number: u16) {
     change(view, plan, number, |service| {
         if let Some(first) = service.networks.first_mut().and_then(|network| network.endpoints.first_mut()) {
             *first = backend(u32::from(number), plan.endpoints);
@@ -74,11 +74,11 @@ pub(super) fn change_endpoint(view: &mut ViewItems, plan: Plan, number: u16) {
 }
 
 /// Adds a published port to one service.
-pub(super) fn publish_one_more(view: &mut ViewItems, plan: Plan, number: u16) {
-    change(view, plan, number, |service| service.ports.push(port(FURTHER + number)));
+pub(super) fn publish_one_more(view: &mut ViewItems, plan: BenchConfig, number: u16) {
+    change(view, plan, number, |service| service.ports.push(port(FIRST_EXTRA_PORT + number)));
 }
 
-fn change(view: &mut ViewItems, plan: Plan, number: u16, how: impl FnOnce(&mut ServiceView)) {
+fn change(view: &mut ViewItems, plan: BenchConfig, number: u16, how: impl FnOnce(&mut ServiceView)) {
     // The changed services are spread out so that different parts of the maps and lists are
     // exercised.
     let service = u32::from(number) * 7919 % plan.services.max(1);
@@ -94,7 +94,7 @@ fn put(view: &mut ViewItems, service: ServiceView) {
     view.insert(item.key(), Arc::new(item));
 }
 
-fn service(number: u32, plan: Plan) -> ServiceView {
+fn service(number: u32, plan: BenchConfig) -> ServiceView {
     let endpoints = (0..plan.endpoints).map(|at| backend(number, at)).collect();
     ServiceView {
         id: id(number),
@@ -102,14 +102,14 @@ fn service(number: u32, plan: Plan) -> ServiceView {
         mode: EndpointMode::Vip,
         affinity: EndpointAffinity::None,
         networks: vec![ServiceNetworkView { network: DEFAULT_NETWORK, vip: Some(vip(number)), aliases: Vec::new(), endpoints }],
-        ports: if number == 0 { vec![port(PUBLISHED)] } else { Vec::new() },
+        ports: if number == 0 { vec![port(PUBLISHED_PORT)] } else { Vec::new() },
         routes: None,
     }
 }
 
 /// Returns the endpoint at index `at` of a service.
 fn backend(service: u32, at: usize) -> EndpointView {
-    let number = service.wrapping_add(u32::try_from(at).unwrap_or_default()) % BACKENDS;
+    let number = service.wrapping_add(u32::try_from(at).unwrap_or_default()) % BACKEND_COUNT;
     EndpointView { address: container(number), hostname: format!("service-{service}.{}", at + 1), replica: None }
 }
 
@@ -118,5 +118,5 @@ fn id(service: u32) -> ServiceId {
 }
 
 fn port(published: u16) -> PublishedPort {
-    PublishedPort { target: TARGET, published, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None }
+    PublishedPort { target: TARGET_PORT, published, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None }
 }

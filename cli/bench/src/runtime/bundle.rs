@@ -13,7 +13,7 @@ pub(super) struct Bundle {
 
 impl Bundle {
     /// Creates the bundle for one benchmark worker.
-    pub(super) async fn make(bench: &StartBench, dir: &Path, worker: u32) -> Result<Self, String> {
+    pub(super) async fn create(bench: &StartBench, dir: &Path, worker: u32) -> Result<Self, String> {
         let (config, dir) = (embedded::config(bench, worker), dir.join(worker.to_string()));
         let layers = bench.runtime.write_bundle(&config, &format!("other-{worker}"), &dir).await.map_err(|error| error.to_string())?;
         let lower: Vec<String> = layers.iter().rev().map(|layer| layer.display().to_string()).collect();

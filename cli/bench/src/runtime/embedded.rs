@@ -7,30 +7,30 @@ use std::time::Instant;
 use cluster_types::{ContainerPhase, ContainerSpec, NetworkMode, ServiceId, TaskId, TaskSpec};
 use futures::future::try_join_all;
 
-use super::{StartBench, StartFigures, figures, machine_cpu};
+use super::{StartBench, StartBenchResult, figures, host_cpu_time};
 use cluster_runtime::{ContainerConfig, Runtime, RuntimeError};
 
-pub(super) async fn measure(bench: &StartBench) -> Result<StartFigures, RuntimeError> {
+pub(super) async fn measure(bench: &StartBench) -> Result<StartBenchResult, RuntimeError> {
     // Warm up: the first container also starts the shim.
-    one(bench, 1).await?;
+    run_container(bench, 1).await?;
     let (next, last) = (AtomicU32::new(2), bench.containers + 2);
-    let (begun, cpu) = (Instant::now(), machine_cpu());
+    let (begun, cpu) = (Instant::now(), host_cpu_time());
     let worker = async || {
         loop {
             let number = next.fetch_add(1, Ordering::Relaxed);
             if number >= last {
                 return Ok::<(), RuntimeError>(());
             }
-            one(bench, number).await?;
+            run_container(bench, number).await?;
         }
     };
     try_join_all((0..bench.parallel).map(|_| worker())).await?;
-    let (wall, cpu) = (begun.elapsed(), machine_cpu().saturating_sub(cpu));
+    let (wall, cpu) = (begun.elapsed(), host_cpu_time().saturating_sub(cpu));
     Ok(figures(bench, "cluster", wall, cpu))
 }
 
 /// Prepares, starts, waits for and removes one container.
-async fn one(bench: &StartBench, number: u32) -> Result<(), RuntimeError> {
+async fn run_container(bench: &StartBench, number: u32) -> Result<(), RuntimeError> {
     let config = config(bench, number);
     let mut events = bench.runtime.events();
     bench.runtime.prepare(&config).await?;

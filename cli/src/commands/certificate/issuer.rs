@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
-use cluster_types::certificate::Proof;
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
+use cluster_types::certificate::ChallengeType;
 
-use super::read;
+use super::read_pem;
 use crate::print;
 use crate::render::output::ListFlags;
 
 /// Short names for well-known ACME directory URLs.
-const KNOWN: [(&str, &str); 3] = [
-    ("letsencrypt", cluster_types::Issuer::USUAL),
+const WELL_KNOWN_DIRECTORIES: [(&str, &str); 3] = [
+    ("letsencrypt", cluster_types::Issuer::DEFAULT_DIRECTORY),
     ("letsencrypt-staging", "https://acme-staging-v02.api.letsencrypt.org/directory"),
     ("zerossl", "https://acme.zerossl.com/v2/DV90"),
 ];
@@ -74,7 +74,7 @@ pub(crate) struct Set {
     profile: Option<String>,
     /// Use only this challenge type: http-01, tls-alpn-01 or dns-01
     #[arg(long, value_name = "CHALLENGE")]
-    proof: Option<Proof>,
+    proof: Option<ChallengeType>,
     /// DNS-01 hook, required for wildcard certificates. It must exist on every manager, and is
     /// called as PROGRAM present|cleanup RECORD VALUE
     #[arg(long, value_name = "PROGRAM")]
@@ -89,12 +89,14 @@ impl Issuer {
         match self {
             Self::Ls(list) => {
                 list.filters(&[])?;
-                list.show(&client.showing().read(client.control().list_issuers(pb::ListIssuersRequest {})).await?.issuers)
+                list.show(&client.allow_stale().read(client.control().list_issuers(pb::ListIssuersRequest {})).await?.issuers)
             }
             Self::Set(set) => set.run(client).await,
             Self::Rm { name } => {
-                answer(client.control().remove_issuer(pb::RemoveNamedRequest { reference: name.clone(), request_id: request_id() }))
-                    .await?;
+                call_with_timeout(
+                    client.control().remove_issuer(pb::RemoveNamedRequest { reference: name.clone(), request_id: request_id() }),
+                )
+                .await?;
                 print::data(&format!("{name}\n"))
             }
         }
@@ -103,23 +105,28 @@ impl Issuer {
 
 impl Set {
     async fn run(self, client: &Client) -> Result<(), Failure> {
-        let directory = KNOWN.iter().find(|(name, _)| *name == self.directory).map_or(self.directory.as_str(), |(_, url)| url);
+        let directory =
+            WELL_KNOWN_DIRECTORIES.iter().find(|(name, _)| *name == self.directory).map_or(self.directory.as_str(), |(_, url)| url);
         let issuer = pb::Issuer {
             directory: directory.to_owned(),
             is_fallback: self.fallback,
             email: self.email,
-            roots: self.ca_file.as_deref().map(read).transpose()?,
+            roots: self.ca_file.as_deref().map(read_pem).transpose()?,
             binding_id: self.eab_id,
             profile: self.profile,
             proof: self.proof.map(|proof| proof.word().to_owned()),
             dns_program: self.dns_program,
             skips_check: self.no_check,
         };
-        let binding_key = self.eab_key_file.as_deref().map(read).transpose()?.unwrap_or_default().into();
-        let set = answer(client.control().set_issuer(pb::SetIssuerRequest { request_id: request_id(), issuer: Some(issuer), binding_key }))
-            .await?;
-        set.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
-        print::words(&format!(
+        let binding_key = self.eab_key_file.as_deref().map(read_pem).transpose()?.unwrap_or_default().into();
+        let set = call_with_timeout(client.control().set_issuer(pb::SetIssuerRequest {
+            request_id: request_id(),
+            issuer: Some(issuer),
+            binding_key,
+        }))
+        .await?;
+        set.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
+        print::status(&format!(
             "ok  certificates will be ordered from {directory}{}",
             if self.fallback { " when the primary issuer fails" } else { "" }
         ));

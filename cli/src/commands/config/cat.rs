@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Config, Failure, ValueView};
+use cluster_client::{Client, Config, Failure, VersionedFileView};
 
 use crate::print;
 
@@ -16,14 +16,14 @@ pub(crate) struct Cat {
 impl Cat {
     /// Prints the content unchanged.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let (reference, number) = version(&self.config);
-        print::bytes(&read(&client.showing(), reference, number).await?.data)
+        let (reference, number) = split_version(&self.config);
+        print::bytes(&read(&client.allow_stale(), reference, number).await?.data)
     }
 }
 
 /// Splits `nginx@3` into the name and the version. Without a suffix, returns version 0, which
 /// selects the latest.
-pub(super) fn version(text: &str) -> (&str, u64) {
+pub(super) fn split_version(text: &str) -> (&str, u64) {
     text.rsplit_once('@').and_then(|(name, number)| Some((name, number.parse().ok()?))).unwrap_or((text, 0))
 }
 
@@ -31,7 +31,7 @@ pub(super) fn version(text: &str) -> (&str, u64) {
 pub(super) async fn read(client: &Client, reference: &str, number: u64) -> Result<pb::ReadConfigResponse, Failure> {
     let request = pb::ReadConfigRequest { reference: reference.to_owned(), number };
     match client.read(client.control().read_config(request)).await {
-        Err(failure) => Err(client.suggest::<ValueView<Config>>(reference, failure).await),
+        Err(failure) => Err(client.suggest::<VersionedFileView<Config>>(reference, failure).await),
         read => read,
     }
 }

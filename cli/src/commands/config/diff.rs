@@ -6,8 +6,8 @@ use clap::Args;
 use cluster_client::{Client, Failure};
 use similar::TextDiff;
 
-use super::cat::{read, version};
-use crate::commands::value::content;
+use super::cat::{read, split_version};
+use crate::commands::versioned_file::read_content;
 use crate::print;
 
 /// Arguments of `cluster config diff`.
@@ -22,12 +22,12 @@ pub(crate) struct Diff {
 impl Diff {
     /// Prints a unified diff from the old content to the new, or nothing if they are equal.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
-        let (reference, number) = version(&self.config);
+        let client = &client.allow_stale();
+        let (reference, number) = split_version(&self.config);
         let found = read(client, reference, number).await?;
         let label = |number: u64| format!("{reference}@{number}");
         let (old, new) = match self.file {
-            Some(file) => ((label(found.number), found.data), (file.display().to_string(), content(&file)?)),
+            Some(file) => ((label(found.number), found.data), (file.display().to_string(), read_content(&file)?)),
             None if found.number <= 1 => {
                 return Err(Failure::usage(format!("{} is the first version; specify a file to compare it with", label(found.number))));
             }

@@ -35,7 +35,7 @@ pub(crate) struct Create {
 impl Create {
     /// Saves the context. A manager address requires a token; other addresses must not have one.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let token = self.token_file.as_deref().map(token).transpose()?;
+        let token = self.token_file.as_deref().map(read_token).transpose()?;
         match (&self.host, &token) {
             (Host::Manager(address), None) => {
                 let failure = Failure::usage(format!("connecting to the manager at {address} requires an access token"));
@@ -47,8 +47,8 @@ impl Create {
             }
             _ => {}
         }
-        Contexts::own()?.create(&self.name, &Context { host: self.host, token })?;
-        print::words(&format!(
+        Contexts::for_current_user()?.create(&self.name, &Context { host: self.host, token })?;
+        print::status(&format!(
             "ok  context created. To switch to it: cluster context use {0}\n    For a single command: cluster --context {0} COMMAND",
             self.name
         ));
@@ -56,7 +56,7 @@ impl Create {
     }
 }
 
-fn token(file: &Path) -> Result<AccessToken, Failure> {
+fn read_token(file: &Path) -> Result<AccessToken, Failure> {
     let mut text = String::new();
     let read = if file == Path::new("-") {
         std::io::stdin().read_to_string(&mut text)

@@ -16,11 +16,11 @@ use cluster_client::{Exit, Failure, Host, suggest};
 use cluster_docker_api::listeners::Clients;
 use cluster_host::config::DEFAULT_DATA_DIR;
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::contexts::{Contexts, DEFAULT};
 use crate::print;
 use crate::render::output::ListFlags;
-use crate::target::Said;
+use crate::target::TargetSelection;
 
 /// Subcommands of `cluster context docker`.
 #[derive(Debug, Subcommand)]
@@ -44,55 +44,55 @@ pub(crate) struct Revoke {
 }
 
 /// The host that the command applies to, and the local daemon's data directory.
-struct Place<'a> {
+struct TargetHost<'a> {
     host: Host,
     data_dir: &'a Path,
 }
 
 impl Docker {
-    pub(super) fn run(self, said: &Said, identity: Option<&Path>) -> Result<(), Failure> {
+    pub(super) fn run(self, said: &TargetSelection, identity: Option<&Path>) -> Result<(), Failure> {
         let host = match (said, said.context()?.filter(|name| name != DEFAULT)) {
-            (Said::Host(host), _) => host.clone(),
-            (_, Some(name)) => Contexts::own()?.get(&name)?.host,
+            (TargetSelection::Host(host), _) => host.clone(),
+            (_, Some(name)) => Contexts::for_current_user()?.get(&name)?.host,
             (_, None) => Host::default(),
         };
-        let place = Place { host, data_dir: identity.unwrap_or(Path::new(DEFAULT_DATA_DIR)) };
+        let place = TargetHost { host, data_dir: identity.unwrap_or(Path::new(DEFAULT_DATA_DIR)) };
         match self {
             Self::Create(create) => create.run(&place),
             Self::Ls(list) => ls(&list, &place),
             Self::Revoke(Revoke { names }) => {
-                let mut each = Each::default();
+                let mut each = BatchResults::default();
                 for name in names {
-                    if each.note(revoke(&name, &place)).is_some() {
+                    if each.record(revoke(&name, &place)).is_some() {
                         print::data(&format!("{name}\n"))?;
                     }
                 }
-                each.end()
+                each.finish()
             }
         }
     }
 }
 
-fn ls(list: &ListFlags, place: &Place<'_>) -> Result<(), Failure> {
-    let (mut clients, filters) = (place.clients(Clients::all)?, list.filters(&["name"])?);
+fn ls(list: &ListFlags, place: &TargetHost<'_>) -> Result<(), Failure> {
+    let (mut clients, filters) = (place.with_clients(Clients::all)?, list.filters(&["name"])?);
     clients.retain(|client| filters.values().all(|values| values.iter().any(|value| client.name.starts_with(value))));
     clients.sort_by(|one, other| one.name.cmp(&other.name));
     list.show(&clients)
 }
 
-fn revoke(name: &str, place: &Place<'_>) -> Result<(), Failure> {
-    if place.clients(|clients| clients.revoke(name))? {
+fn revoke(name: &str, place: &TargetHost<'_>) -> Result<(), Failure> {
+    if place.with_clients(|clients| clients.revoke(name))? {
         return Ok(());
     }
     let failure = Failure::new(code::NOT_FOUND, format!("certificate `{name}` not found on this host")).exit(Exit::NotFound);
-    let names = place.clients(Clients::all)?.into_iter().map(|client| client.name).collect();
-    Err(suggest::name(failure, name, names, "list the certificates: cluster context docker ls"))
+    let names = place.with_clients(Clients::all)?.into_iter().map(|client| client.name).collect();
+    Err(suggest::with_suggestions(failure, name, names, "list the certificates: cluster context docker ls"))
 }
 
-impl Place<'_> {
+impl TargetHost<'_> {
     /// Calls `work` with this host's list of client certificates. Fails if the target host is
     /// remote.
-    fn clients<T>(&self, work: impl FnOnce(&Clients) -> io::Result<T>) -> Result<T, Failure> {
+    fn with_clients<T>(&self, work: impl FnOnce(&Clients) -> io::Result<T>) -> Result<T, Failure> {
         if !matches!(self.host, Host::Socket(_)) {
             return Err(Failure::usage(format!(
                 "client certificates can only be managed on their own host, but this command is directed at {}",

@@ -17,7 +17,7 @@ pub(crate) struct Ls {
 impl Ls {
     /// Prints the contexts, sorted by name. The row of an unreadable context shows the error.
     pub(crate) fn run(self, used: Option<&str>) -> Result<(), Failure> {
-        let (contexts, filters) = (Contexts::own()?, self.list.filters(&["name"])?);
+        let (contexts, filters) = (Contexts::for_current_user()?, self.list.filters(&["name"])?);
         let mut names = contexts.names()?;
         names.retain(|name| filters.values().all(|values| values.iter().any(|value| name.starts_with(value))));
         let rows = names.into_iter().map(|name| ContextRow { context: contexts.get(&name), used: used == Some(&name), name });

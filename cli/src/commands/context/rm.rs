@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_client::Failure;
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::contexts::Contexts;
 use crate::print;
 
@@ -21,12 +21,12 @@ pub(crate) struct Rm {
 impl Rm {
     /// Removes each context and prints the names of those removed.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        let (contexts, mut each) = (Contexts::own()?, Each::default());
+        let (contexts, mut each) = (Contexts::for_current_user()?, BatchResults::default());
         for name in self.names {
-            if each.note(contexts.remove(&name, self.force)).is_some() {
+            if each.record(contexts.remove(&name, self.force)).is_some() {
                 print::data(&format!("{name}\n"))?;
             }
         }
-        each.end()
+        each.finish()
     }
 }

@@ -1,8 +1,8 @@
 //! `cluster image build`: builds an image from a directory, on the local daemon or on another node.
 
 mod context;
+mod progress;
 mod secret;
-mod show;
 mod stdin;
 
 use std::path::{Path, PathBuf};
@@ -19,13 +19,13 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::publish;
 use crate::print;
-pub(crate) use show::{Progress, Show};
+pub(crate) use progress::{Progress, ProgressPrinter};
 
 /// The number of messages that can be queued for the daemon.
-const WAITING: usize = 4;
+const MAX_QUEUED_MESSAGES: usize = 4;
 
 /// The environment variable that sets the timestamps in an image.
-const EPOCH: &str = "SOURCE_DATE_EPOCH";
+const SOURCE_DATE_EPOCH: &str = "SOURCE_DATE_EPOCH";
 
 /// Arguments of `cluster image build`.
 #[derive(Debug, Args)]
@@ -57,8 +57,8 @@ pub(crate) struct Build {
     #[arg(long = "build-arg", value_name = "NAME[=VALUE]")]
     arguments: Vec<String>,
     /// Expose a secret to RUN --mount=type=secret; it is not stored in the image
-    #[arg(long = "secret", value_name = "id=NAME,src=FILE|env=NAME", value_parser = secret::Given::parse)]
-    secrets: Vec<secret::Given>,
+    #[arg(long = "secret", value_name = "id=NAME,src=FILE|env=NAME", value_parser = secret::BuildSecret::parse)]
+    secrets: Vec<secret::BuildSecret>,
     /// Network mode for RUN instructions: default and host use the host's network, none disables
     /// networking
     #[arg(long, value_name = "MODE", default_value = "default")]
@@ -98,7 +98,7 @@ pub(crate) struct Build {
 
 /// A build request and the local paths of its files.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Plan {
+pub(crate) struct BuildInput {
     pub(crate) folder: PathBuf,
     /// The path of the Dockerfile, which may have its own `.dockerignore` next to it.
     pub(crate) file: PathBuf,
@@ -109,7 +109,7 @@ pub(crate) struct Plan {
 impl Build {
     /// Builds the image and prints its ID to stdout.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let input = if self.folder.as_os_str() == "-" { Some(stdin::folder()?) } else { None };
+        let input = if self.folder.as_os_str() == "-" { Some(stdin::read_context()?) } else { None };
         let folder = input.as_ref().map_or(self.folder.as_path(), |folder| folder.path());
         let file = match &self.file {
             Some(file) if input.is_some() => folder.join(file),
@@ -117,15 +117,15 @@ impl Build {
             None => folder.join("Dockerfile"),
         };
         self.platform.iter().try_for_each(|platform| check_platform(platform))?;
-        let mut order = self.order()?;
-        let mut show = Show::new(self.progress, self.quiet);
+        let mut order = self.build_request()?;
+        let mut show = ProgressPrinter::new(self.progress, self.quiet);
         let image = match &self.node {
-            None => build(client.local()?, Plan { folder: folder.to_owned(), file, order }, &mut show).await?,
+            None => build(client.local()?, BuildInput { folder: folder.to_owned(), file, order }, &mut show).await?,
             Some(node) => {
                 order.offered = std::mem::take(&mut order.names);
                 let names = order.offered.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<Vec<_>, _>>();
                 let names = names.map_err(|error| Failure::usage(error.to_string()))?;
-                let image = build(client.daemon_of(node).await?, Plan { folder: folder.to_owned(), file, order }, &mut show).await?;
+                let image = build(client.daemon_of(node).await?, BuildInput { folder: folder.to_owned(), file, order }, &mut show).await?;
                 for name in &names {
                     publish(client, name, &image.digest).await?;
                 }
@@ -135,10 +135,10 @@ impl Build {
         if let Some(file) = &self.iidfile {
             std::fs::write(file, &image.id).map_err(|error| Failure::usage(format!("cannot write {}: {error}", file.display())))?;
         }
-        show.image(&image)
+        show.print_result(&image)
     }
 
-    fn order(&self) -> Result<pb::BuildOrder, Failure> {
+    fn build_request(&self) -> Result<pb::BuildOrder, Failure> {
         let argument = |text: &String| match text.split_once('=') {
             Some((name, value)) => Some((name.to_owned(), value.to_owned())),
             None => std::env::var(text).ok().map(|value| (text.clone(), value)),
@@ -150,7 +150,7 @@ impl Build {
             memory: self.memory.unwrap_or_default(),
             labels: self.labels.iter().cloned().collect(),
             target: self.target.clone().unwrap_or_default(),
-            secrets: self.secrets.iter().map(secret::Given::read).collect::<Result<_, _>>()?,
+            secrets: self.secrets.iter().map(secret::BuildSecret::read).collect::<Result<_, _>>()?,
             network: self.network.clone(),
             no_cache: self.no_cache,
             pull: self.pull,
@@ -161,15 +161,15 @@ impl Build {
 
 /// Runs a build on a daemon, uploads the context when the daemon requests it, and displays the
 /// progress.
-pub(crate) async fn build(mut daemon: LocalClient<Connection>, plan: Plan, show: &mut Show) -> Result<pb::Image, Failure> {
-    let Plan { folder, file, mut order } = plan;
+pub(crate) async fn build(mut daemon: LocalClient<Connection>, plan: BuildInput, show: &mut ProgressPrinter) -> Result<pb::Image, Failure> {
+    let BuildInput { folder, file, mut order } = plan;
     // With a fixed timestamp, the same files produce the same digest, as in BuildKit.
-    if let Ok(time) = std::env::var(EPOCH) {
-        order.arguments.entry(EPOCH.to_owned()).or_insert(time);
+    if let Ok(time) = std::env::var(SOURCE_DATE_EPOCH) {
+        order.arguments.entry(SOURCE_DATE_EPOCH.to_owned()).or_insert(time);
     }
-    let order = context::complete(order, &folder, &file)?;
+    let order = context::complete_request(order, &folder, &file)?;
     let ignored = order.ignored.clone();
-    let (sender, pieces) = mpsc::channel(WAITING);
+    let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
     let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
     let mut said = daemon.build_image(ReceiverStream::new(pieces)).await.map_err(Failure::from)?.into_inner();
     let (mut sender, mut kept) = (Some(sender), None);
@@ -209,13 +209,13 @@ pub(crate) fn check_platform(platform: &str) -> Result<(), Failure> {
     Err(Failure::usage(what).fix(format!("build the image on a {platform} host")))
 }
 
-fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+fn unreadable_dockerfile(path: &Path, error: &std::io::Error) -> Failure {
     Failure::usage(format!("cannot read {}: {error}", path.display())).fix("specify the Dockerfile: cluster image build -f FILE DIR")
 }
 
-impl Show {
+impl ProgressPrinter {
     /// Clears the progress display and prints the image ID.
-    fn image(&self, image: &pb::Image) -> Result<(), Failure> {
+    fn print_result(&self, image: &pb::Image) -> Result<(), Failure> {
         self.close();
         match self.is_json() {
             true => print::data(&format!("{}\n", serde_json::json!({ "image": image.id, "names": image.names }))),

@@ -2,13 +2,13 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 use cluster_types::Timestamp;
 use serde_json::Value;
 
 use crate::render::age;
 use crate::render::output::ListFlags;
-use crate::render::row::StepRow;
+use crate::render::row::ImageHistoryRow;
 
 /// Arguments of `cluster image history`.
 #[derive(Debug, Args)]
@@ -23,21 +23,21 @@ pub(crate) struct History {
 impl History {
     /// Prints the history.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let found = answer(client.local()?.inspect_image(pb::InspectImageRequest { reference: self.reference })).await?;
+        let found = call_with_timeout(client.local()?.inspect_image(pb::InspectImageRequest { reference: self.reference })).await?;
         self.list.show(&steps(&found, age::now()))
     }
 }
 
 /// Returns one row per history entry. Only the newest has the image ID, and entries without a layer
 /// have size 0.
-fn steps(found: &pb::InspectImageResponse, now: Timestamp) -> Vec<StepRow> {
+fn steps(found: &pb::InspectImageResponse, now: Timestamp) -> Vec<ImageHistoryRow> {
     let config: Value = serde_json::from_slice(&found.config).unwrap_or_default();
     let mut sizes = found.layers.iter().rev();
     let mut steps = Vec::new();
     // Match entries to layers from the end, because the history may omit the base layers.
     for step in config["history"].as_array().into_iter().flatten().rev() {
         let size = if step["empty_layer"] == true { 0 } else { sizes.next().copied().unwrap_or_default() };
-        steps.push(StepRow::new(step, size, now));
+        steps.push(ImageHistoryRow::new(step, size, now));
     }
     if let Some(newest) = steps.first_mut() {
         newest.image = found.image.as_ref().map(|image| image.id.clone()).unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::render::age;
 use crate::render::row::ImageRow;
 
 /// The size of one chunk.
-const PIECE: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 
 /// Arguments of `cluster image import`.
 #[derive(Debug, Args)]
@@ -80,8 +80,8 @@ async fn send(
     sender: mpsc::Sender<pb::ImportImageRequest>,
 ) -> std::io::Result<()> {
     loop {
-        let mut piece = Vec::with_capacity(PIECE);
-        while piece.len() < PIECE && (&mut archive).take((PIECE - piece.len()) as u64).read_buf(&mut piece).await? > 0 {}
+        let mut piece = Vec::with_capacity(CHUNK_BYTES);
+        while piece.len() < CHUNK_BYTES && (&mut archive).take((CHUNK_BYTES - piece.len()) as u64).read_buf(&mut piece).await? > 0 {}
         if piece.is_empty() {
             return Ok(());
         }

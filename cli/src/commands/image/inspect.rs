@@ -2,12 +2,12 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 use cluster_types::ImageRef;
 use serde_json::{Value, json};
 
 use crate::print;
-use crate::render::template::{Shape, shape};
+use crate::render::template::{OutputFormat, parse_format};
 
 /// Arguments of `cluster image inspect`.
 #[derive(Debug, Args)]
@@ -17,8 +17,8 @@ pub(crate) struct Inspect {
     images: Vec<String>,
     /// Output format: json (one object per line) or a template such as '{{.Config.Cmd}}' [default:
     /// indented JSON array]
-    #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
-    format: Shape,
+    #[arg(short, long, value_parser = parse_format, default_value = "table", hide_default_value = true)]
+    format: OutputFormat,
 }
 
 impl Inspect {
@@ -26,14 +26,14 @@ impl Inspect {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut images = Vec::with_capacity(self.images.len());
         for reference in self.images {
-            images.push(object(&answer(client.local()?.inspect_image(pb::InspectImageRequest { reference })).await?));
+            images.push(image_json(&call_with_timeout(client.local()?.inspect_image(pb::InspectImageRequest { reference })).await?));
         }
         print::data(&self.format.print(&images))
     }
 }
 
 /// Returns the fields of `docker image inspect` that apply to the image.
-fn object(found: &pb::InspectImageResponse) -> Value {
+fn image_json(found: &pb::InspectImageResponse) -> Value {
     let config: Value = serde_json::from_slice(&found.config).unwrap_or_default();
     let image = found.image.clone().unwrap_or_default();
     let names = image.names.iter().filter_map(|name| name.parse::<ImageRef>().ok());

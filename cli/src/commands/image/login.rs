@@ -7,7 +7,7 @@ use crate::terminal;
 
 /// Credentials for an external registry.
 #[derive(Debug, Args)]
-pub(super) struct Login {
+pub(super) struct CredentialFlags {
     /// Registry username; the password comes from --password-stdin or CLUSTER_REGISTRY_PASSWORD
     #[arg(short, long, env = "CLUSTER_REGISTRY_USER")]
     user: Option<String>,
@@ -16,13 +16,13 @@ pub(super) struct Login {
     password_stdin: bool,
 }
 
-impl Login {
+impl CredentialFlags {
     /// Returns `user:password`, or an empty string if no user was given. There is no password flag,
     /// because other users on the host can read the command line.
     pub(super) fn read(&self) -> Result<String, Failure> {
         let Some(user) = &self.user else { return Ok(String::new()) };
         let password = if self.password_stdin {
-            terminal::piped()?
+            terminal::read_stdin()?
         } else {
             std::env::var("CLUSTER_REGISTRY_PASSWORD").map_err(|_| {
                 Failure::usage("no registry password was provided").fix("use --password-stdin or set CLUSTER_REGISTRY_PASSWORD")

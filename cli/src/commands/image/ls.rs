@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 
 use crate::print;
 use crate::render::age;
@@ -22,15 +22,15 @@ impl Ls {
         let filters = self.list.filters(&["reference"])?;
         let (images, kept) = match client.local() {
             Ok(mut local) => {
-                let found = answer(local.list_images(pb::ListImagesRequest {})).await?;
+                let found = call_with_timeout(local.list_images(pb::ListImagesRequest {})).await?;
                 if !found.trouble.is_empty() {
-                    print::words(&format!("warning: only this host's images are shown: {}", found.trouble));
+                    print::status(&format!("warning: only this host's images are shown: {}", found.trouble));
                 }
                 (found.images, found.kept)
             }
             // A client that is connected to a manager port has no local daemon, so list only the
             // cluster images.
-            Err(_) => (Vec::new(), client.showing().read(client.images().show_images(pb::ShowImagesRequest {})).await?.images),
+            Err(_) => (Vec::new(), client.allow_stale().read(client.images().show_images(pb::ShowImagesRequest {})).await?.images),
         };
         let mut rows = ImageRow::merged(images, kept, age::now());
         rows.retain(|row| filters.values().all(|values| values.iter().any(|value| row.name().starts_with(value))));

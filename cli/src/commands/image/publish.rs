@@ -1,13 +1,13 @@
 //! Publishes an image that was built or committed on another node under a name.
 
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 use cluster_types::ImageRef;
 
 /// Points `name` at the image with `digest`. The node has already stored the content in the
 /// cluster, but only users may set tags.
 pub(crate) async fn publish(client: &Client, name: &ImageRef, digest: &str) -> Result<(), Failure> {
-    let repository = name.own_repository();
+    let repository = name.cluster_repository();
     let request = pb::FindImageRequest { repository: repository.clone(), digest: digest.to_owned(), ..Default::default() };
     let found = client.read(client.images().find_image(request)).await?.manifest;
     let Some(pb::Named { content: Some(pb::named::Content::Manifest(manifest)), .. }) = found else {
@@ -15,5 +15,5 @@ pub(crate) async fn publish(client: &Client, name: &ImageRef, digest: &str) -> R
     };
     let tags = name.tag.clone().into_iter().collect();
     let request = pb::PublishImageRequest { repository, tags, digest: digest.to_owned(), manifest: Some(manifest), ..Default::default() };
-    answer(client.images().publish_image(request)).await.map(drop)
+    call_with_timeout(client.images().publish_image(request)).await.map(drop)
 }

@@ -5,11 +5,11 @@ use std::io::IsTerminal;
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::{Client, Exit, Failure};
-use cluster_types::bytes::print_bytes;
+use cluster_types::bytes::format_bytes;
 use futures::StreamExt;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 
-use super::login::Login;
+use super::login::CredentialFlags;
 use crate::print;
 
 /// Arguments of `cluster image pull`.
@@ -19,7 +19,7 @@ pub(crate) struct Pull {
     #[arg(value_name = "IMAGE")]
     reference: String,
     #[command(flatten)]
-    login: Login,
+    login: CredentialFlags,
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
@@ -36,11 +36,11 @@ impl Pull {
             let message = message?;
             bar.set_length(message.total);
             bar.set_position(message.done);
-            bar.set_message(format!("{} of {}", print_bytes(message.done), print_bytes(message.total)));
+            bar.set_message(format!("{} of {}", format_bytes(message.done), format_bytes(message.total)));
             if let Some(image) = message.image {
                 bar.finish_and_clear();
                 if !self.quiet {
-                    print::words(&format!("ok  pulled {} ({})", self.reference, print_bytes(image.size)));
+                    print::status(&format!("ok  pulled {} ({})", self.reference, format_bytes(image.size)));
                 }
                 return print::data(&format!("{}\n", image.digest));
             }

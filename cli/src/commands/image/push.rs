@@ -5,12 +5,12 @@ use std::io::IsTerminal;
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::push_image_progress::Stage;
-use cluster_client::{Client, Exit, Failure, outcome};
-use cluster_types::bytes::print_bytes;
+use cluster_client::{Client, Exit, Failure, call_without_timeout};
+use cluster_types::bytes::format_bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tonic::{Code, Streaming};
 
-use super::login::Login;
+use super::login::CredentialFlags;
 use crate::print;
 
 /// Arguments of `cluster image push`.
@@ -21,7 +21,7 @@ pub(crate) struct Push {
     #[arg(value_name = "IMAGE")]
     reference: String,
     #[command(flatten)]
-    login: Login,
+    login: CredentialFlags,
     /// Print only the digest
     #[arg(short, long)]
     quiet: bool,
@@ -33,11 +33,11 @@ impl Push {
         let request = pb::PushImageRequest { reference: self.reference.clone(), credentials: self.login.read()? };
         let digest = match client.local()?.stream_push_image(request.clone()).await {
             // Older daemons do not report progress.
-            Err(status) if status.code() == Code::Unimplemented => outcome(client.local()?.push_image(request)).await?.digest,
+            Err(status) if status.code() == Code::Unimplemented => call_without_timeout(client.local()?.push_image(request)).await?.digest,
             response => self.follow(response?.into_inner()).await?,
         };
         if !self.quiet {
-            print::words(&format!("ok  pushed {}", self.reference));
+            print::status(&format!("ok  pushed {}", self.reference));
         }
         print::data(&format!("{digest}\n"))
     }
@@ -58,7 +58,7 @@ impl Push {
                 Stage::Uploaded | Stage::Present => continue,
             };
             let id: String = message.digest.trim_start_matches("sha256:").chars().take(12).collect();
-            bar.set_message(format!("{verb} {id}: {} of {}", print_bytes(message.done), print_bytes(message.total)));
+            bar.set_message(format!("{verb} {id}: {} of {}", format_bytes(message.done), format_bytes(message.total)));
         }
         Err(Failure::new("E0503", "the daemon closed the push stream without a result").exit(Exit::Unavailable))
     }

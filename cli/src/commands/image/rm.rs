@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, outcome};
+use cluster_client::{Client, Failure, call_without_timeout};
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
 
 /// Arguments of `cluster image rm`.
@@ -18,12 +18,12 @@ pub(crate) struct Rm {
 impl Rm {
     /// Removes each image in turn and prints the removed names.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let mut each = Each::default();
+        let mut each = BatchResults::default();
         for reference in self.images {
-            let gone = outcome(client.local()?.remove_image(pb::RemoveImageRequest { reference })).await;
-            let names = each.note(gone).into_iter().flat_map(|gone| gone.removed);
+            let gone = call_without_timeout(client.local()?.remove_image(pb::RemoveImageRequest { reference })).await;
+            let names = each.record(gone).into_iter().flat_map(|gone| gone.removed);
             print::data(&names.map(|name| format!("{name}\n")).collect::<String>())?;
         }
-        each.end()
+        each.finish()
     }
 }

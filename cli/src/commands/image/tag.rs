@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer};
+use cluster_client::{Client, Failure, call_with_timeout};
 
 /// Arguments of `cluster image tag`.
 #[derive(Debug, Args)]
@@ -18,6 +18,6 @@ pub(crate) struct Tag {
 impl Tag {
     /// Tags the image on this host and in the cluster.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        answer(client.local()?.tag_image(pb::TagImageRequest { reference: self.reference, name: self.name })).await.map(drop)
+        call_with_timeout(client.local()?.tag_image(pb::TagImageRequest { reference: self.reference, name: self.name })).await.map(drop)
     }
 }

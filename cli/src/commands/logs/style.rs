@@ -6,7 +6,7 @@ use cluster_api::pb;
 use cluster_client::Failure;
 
 use crate::print;
-use crate::render::plain::plain;
+use crate::render::sanitize::sanitize;
 
 /// Options for the prefix of each line.
 #[derive(Debug, Clone, Copy)]
@@ -20,35 +20,35 @@ pub(super) struct Style {
 
 /// The task whose last line is incomplete and continues in its next chunk, if any.
 #[derive(Debug, Default)]
-pub(super) struct Open(Option<String>);
+pub(super) struct PartialLine(Option<String>);
 
 impl Style {
     /// Writes a line to stdout or stderr, matching the container's stream.
-    pub(super) fn write(self, line: &pb::LogLine, open: &mut Open) -> Result<(), Failure> {
+    pub(super) fn write(self, line: &pb::LogLine, open: &mut PartialLine) -> Result<(), Failure> {
         if line.stderr {
             let mut stderr = std::io::stderr().lock();
             let terminal = stderr.is_terminal();
-            stderr.write_all(&self.bytes(line, open, terminal)).map_err(print::broken)
+            stderr.write_all(&self.bytes(line, open, terminal)).map_err(print::stdout_failure)
         } else {
             let mut stdout = std::io::stdout().lock();
             let terminal = stdout.is_terminal();
-            stdout.write_all(&self.bytes(line, open, terminal)).and_then(|()| stdout.flush()).map_err(print::broken)
+            stdout.write_all(&self.bytes(line, open, terminal)).and_then(|()| stdout.flush()).map_err(print::stdout_failure)
         }
     }
 
     /// Formats a line. The continuation of a partial line gets no prefix. A line from another task
     /// terminates the partial line.
-    fn bytes(self, line: &pb::LogLine, open: &mut Open, terminal: bool) -> Vec<u8> {
+    fn bytes(self, line: &pb::LogLine, open: &mut PartialLine, terminal: bool) -> Vec<u8> {
         let mut bytes = match open.0.take() {
             Some(task) if task == line.task => Vec::new(),
-            Some(_) => format!("\n{}", self.front(line)).into_bytes(),
-            None => self.front(line).into_bytes(),
+            Some(_) => format!("\n{}", self.prefix(line)).into_bytes(),
+            None => self.prefix(line).into_bytes(),
         };
         open.0 = line.partial.then(|| line.task.clone());
         if terminal {
             // Containers with a TTY end their lines with CRLF.
             let text = line.text.strip_suffix(b"\r").unwrap_or(&line.text);
-            bytes.extend_from_slice(plain(&String::from_utf8_lossy(text)).as_bytes());
+            bytes.extend_from_slice(sanitize(&String::from_utf8_lossy(text)).as_bytes());
         } else {
             bytes.extend_from_slice(&line.text);
         }
@@ -58,17 +58,17 @@ impl Style {
         bytes
     }
 
-    fn front(self, line: &pb::LogLine) -> String {
-        let at = if self.timestamps { format!("{} ", moment(line.at_ns)) } else { String::new() };
+    fn prefix(self, line: &pb::LogLine) -> String {
+        let at = if self.timestamps { format!("{} ", format_timestamp(line.at_ns)) } else { String::new() };
         let shown = if self.no_trunc { line.task.len() } else { 12 };
         let id = (self.ids && line.shares_name).then(|| format!(".{}", line.task.chars().take(shown).collect::<String>()));
         let id = id.unwrap_or_default();
-        if self.raw { at } else { format!("{at}{}{id}@{} | ", plain(&line.task_name), plain(&line.node_hostname)) }
+        if self.raw { at } else { format!("{at}{}{id}@{} | ", sanitize(&line.task_name), sanitize(&line.node_hostname)) }
     }
 }
 
 /// Formats a timestamp as RFC 3339 with nine fractional digits, so that lines stay aligned.
-fn moment(at_ns: u64) -> String {
+fn format_timestamp(at_ns: u64) -> String {
     let moment = jiff::Timestamp::from_nanosecond(i128::from(at_ns)).unwrap_or_default();
     format!("{moment:.9}")
 }
@@ -93,7 +93,7 @@ mod tests {
     fn shown(style: Style, terminal: bool) -> String {
         let cut = pb::LogLine { task: "0123456789abcdefghijklmno".into(), shares_name: true, ..line("cut", false) };
         let lines = [line("GET \u{1b}[2J/\r", false), line("a long ", true), line("line", false), line("open", true), cut];
-        let mut open = Open::default();
+        let mut open = PartialLine::default();
         let bytes = lines.iter().flat_map(|line| style.bytes(line, &mut open, terminal)).collect();
         String::from_utf8(bytes).unwrap()
     }

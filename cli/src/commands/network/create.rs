@@ -3,11 +3,11 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Failure, NetworkView, answer, request_id};
+use cluster_client::{Client, Failure, NetworkView, call_with_timeout, request_id};
 use cluster_types::{NetworkSpec, Subnet};
 
 use crate::print;
-use crate::spec::refused::{OfNetworks, Refused};
+use crate::spec::unsupported::{NetworkFlagSet, UnsupportedFlags};
 
 /// Arguments of `cluster network create`.
 #[derive(Debug, Args)]
@@ -23,7 +23,7 @@ pub(crate) struct Create {
     #[arg(value_name = "NETWORK")]
     name: String,
     /// Network driver; only overlay, which spans all nodes, is supported
-    #[arg(short, long, value_name = "DRIVER", value_parser = driver, default_value = "overlay")]
+    #[arg(short, long, value_name = "DRIVER", value_parser = parse_driver, default_value = "overlay")]
     driver: String,
     /// Subnet in CIDR notation, such as 10.210.0.0/20 [default: allocated from the cluster's
     /// address pool]
@@ -39,11 +39,11 @@ pub(crate) struct Create {
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
     #[command(flatten)]
-    refused: Refused<OfNetworks>,
+    refused: UnsupportedFlags<NetworkFlagSet>,
 }
 
 /// Parses `--driver`.
-fn driver(text: &str) -> Result<String, String> {
+fn parse_driver(text: &str) -> Result<String, String> {
     match text {
         "overlay" => Ok(text.to_owned()),
         "bridge" | "host" | "ipvlan" | "macvlan" | "none" => Err(format!("the driver `{text}` is not supported: use overlay")),
@@ -67,7 +67,7 @@ impl Create {
             internal: self.internal.unwrap_or_default(),
         };
         let request = pb::CreateNetworkRequest { spec: Some((&spec).into()), request_id: request_id() };
-        let made = answer(client.control().create_network(request)).await?.network;
+        let made = call_with_timeout(client.control().create_network(request)).await?.network;
         let made = NetworkView::try_from(made.ok_or_else(|| cluster_api::FieldError::new("network", "is missing"))?)?;
         print::data(&format!("{}\n", made.network.id))
     }
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_docker_has_beyond_ours_is_refused_by_name() {
+    fn unsupported_docker_options_are_rejected_by_name() {
         assert_eq!(
             refusal(&["-d", "overlay", "--subnet", "10.210.0.0/20", "--attachable", "--internal=false", "--label", "a=b", "back"]),
             None

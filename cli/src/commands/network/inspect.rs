@@ -4,7 +4,7 @@ use clap::Args;
 use cluster_client::{Client, Failure, NetworkView, NodeView};
 
 use crate::print;
-use crate::render::template::{Shape, shape};
+use crate::render::template::{OutputFormat, parse_format};
 
 /// Arguments of `cluster network inspect`.
 #[derive(Debug, Args)]
@@ -14,14 +14,14 @@ pub(crate) struct Inspect {
     networks: Vec<String>,
     /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
     /// indented JSON array]
-    #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
-    format: Shape,
+    #[arg(short, long, value_parser = parse_format, default_value = "table", hide_default_value = true)]
+    format: OutputFormat,
 }
 
 impl Inspect {
     /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let mut networks = Vec::with_capacity(self.networks.len());
         for reference in &self.networks {
             networks.push(client.one::<NetworkView>(reference).await?);

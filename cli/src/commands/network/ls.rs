@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_client::{Client, Failure, NETWORK_DRIVER, NETWORK_SCOPE, NetworkView};
 
-use crate::commands::service::ls::labelled;
+use crate::commands::service::ls::has_label;
 use crate::render::output::ListFlags;
 
 /// Arguments of `cluster network ls`.
@@ -19,7 +19,7 @@ const FILTERS: &[&str] = &["driver", "id", "label", "name", "scope"];
 impl Ls {
     /// Prints the networks, sorted by name.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let mut networks = client.all::<NetworkView>().await?;
         networks.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
@@ -33,7 +33,7 @@ fn matches(view: &NetworkView, key: &str, value: &str) -> bool {
     match key {
         "driver" => value == NETWORK_DRIVER,
         "id" => view.network.id.to_string().starts_with(value),
-        "label" => labelled(&view.network.spec.labels, value),
+        "label" => has_label(&view.network.spec.labels, value),
         "name" => view.name().contains(value),
         "scope" => value == NETWORK_SCOPE,
         _ => false,
@@ -46,7 +46,7 @@ mod tests {
     use crate::render::tests::network;
 
     #[test]
-    fn filters_look_at_what_they_name() {
+    fn each_filter_matches_its_field() {
         let view = network("back");
         let id = view.network.id.to_string();
         for (key, yes, no) in [

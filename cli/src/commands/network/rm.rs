@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, NetworkView, answer, request_id};
+use cluster_client::{Client, Failure, NetworkView, call_with_timeout, request_id};
 
-use crate::commands::each::remove_each;
+use crate::commands::batch::remove_each;
 
 /// Arguments of `cluster network rm`.
 #[derive(Debug, Args)]
@@ -19,7 +19,9 @@ impl Rm {
     /// use it.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
-            answer(client.control().remove_network(pb::RemoveNetworkRequest { reference, request_id: request_id() })).await.map(drop)
+            call_with_timeout(client.control().remove_network(pb::RemoveNetworkRequest { reference, request_id: request_id() }))
+                .await
+                .map(drop)
         };
         remove_each::<NetworkView>(client, self.networks, remove).await
     }

@@ -7,22 +7,22 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Destination, Exit, Failure, NodeView, answer};
+use cluster_client::{Client, Destination, Exit, Failure, NodeView, call_with_timeout};
 use cluster_types::{NodeState, Role};
 use futures::future::join_all;
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
-use crate::render::age::took;
-use crate::render::paint::Paint;
-use crate::render::plain::plain;
-use crate::setup::{Access, Machine, Machines};
-use cluster_client::setup::{Ask, Part, Standing};
+use crate::render::age::format_elapsed;
+use crate::render::color::Colors;
+use crate::render::sanitize::sanitize;
+use crate::setup::{Machine, Machines, SshFlags};
+use cluster_client::setup::{HostState, SetupRequest, SetupRole};
 
 /// The timeout for a new node to become ready.
-const READY: Duration = Duration::from_secs(300);
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The interval between readiness checks.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Arguments of `cluster node add`.
 #[derive(Debug, Args)]
@@ -51,14 +51,14 @@ pub(crate) struct Add {
     #[arg(long, value_name = "ADDRESS|INTERFACE")]
     advertise_addr: Option<String>,
     #[command(flatten)]
-    access: Access,
+    access: SshFlags,
 }
 
 impl Add {
     /// Adds the hosts and prints their node IDs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let part = self.part(client).await?;
-        let machines = Machines::reach(&self.machines, &self.access).await?;
+        let part = self.join_parameters(client).await?;
+        let machines = Machines::connect(&self.machines, &self.access).await?;
         let ready = machines.check(&part).await?;
         let (members, new): (Vec<_>, Vec<_>) = ready.into_iter().partition(|machine| machine.is_member);
         let mut added = join_all(new.into_iter().map(|machine| self.add(client, &part, machine))).await;
@@ -67,17 +67,17 @@ impl Add {
         for machine in members {
             added.push(self.add(client, &part, machine).await);
         }
-        let mut each = Each::default();
+        let mut each = BatchResults::default();
         for node in added {
-            if let Some(node) = each.note(node) {
+            if let Some(node) = each.record(node) {
                 print::data(&format!("{node}\n"))?;
             }
         }
-        each.end()
+        each.finish()
     }
 
     /// Fetches the join token and the other parameters that the hosts need to join.
-    async fn part(&self, client: &Client) -> Result<Part, Failure> {
+    async fn join_parameters(&self, client: &Client) -> Result<SetupRole, Failure> {
         let advertise = self.advertise_addr.clone().unwrap_or_default();
         if self.machines.len() > 1 && (advertise.parse::<IpAddr>().is_ok() || advertise.parse::<SocketAddr>().is_ok()) {
             let failure = Failure::usage(format!("{} hosts cannot share the address {advertise}", self.machines.len()));
@@ -85,29 +85,29 @@ impl Add {
         }
         let role = if self.manager { pb::Role::ManagerNode } else { pb::Role::WorkerNode };
         let request = pb::GetJoinTokenRequest { role: role.into(), ..Default::default() };
-        let found = answer(client.control().get_join_token(request)).await?;
+        let found = call_with_timeout(client.control().get_join_token(request)).await?;
         let cluster = client.read(client.control().get_cluster(pb::GetClusterRequest {})).await?;
         let data_port = cluster.network.unwrap_or_default().data_port;
         let address = found.addresses.into_iter().next().ok_or_else(|| Failure::new("E0501", "no manager has reported its address"))?;
-        Ok(Part::Further { cluster: cluster.id, token: found.token, address, advertise, data_port })
+        Ok(SetupRole::Further { cluster: cluster.id, token: found.token, address, advertise, data_port })
     }
 
     /// Joins one checked host and waits until it is ready. The host rolls back its changes unless
     /// it receives the final confirmation.
-    async fn add(&self, client: &Client, part: &Part, mut machine: Machine) -> Result<String, Failure> {
+    async fn add(&self, client: &Client, part: &SetupRole, mut machine: Machine) -> Result<String, Failure> {
         let begun = Instant::now();
         let added = async {
-            let standing = machine.ask(&Ask::Enter(part.clone(), machine.link.via())).await?;
-            let is_changed = self.settle(client, &standing).await?;
-            machine.ask(&Ask::Keep).await?;
+            let standing = machine.request(&SetupRequest::Enter(part.clone(), machine.link.via())).await?;
+            let is_changed = self.configure_and_wait(client, &standing).await?;
+            machine.request(&SetupRequest::Keep).await?;
             Ok((standing, is_changed))
         };
         match added.await {
             Ok((standing, is_changed)) => {
                 let role = if self.manager { "a manager" } else { "a node" };
                 let how = if standing.was_member && !is_changed { "is already" } else { "is now" };
-                let line = format!("{} {how} {role} of the cluster ({})", standing.hostname, took(begun.elapsed()));
-                print::raw_words(&format!("{}  {}", Paint::stderr().good("ok"), plain(&line)));
+                let line = format!("{} {how} {role} of the cluster ({})", standing.hostname, format_elapsed(begun.elapsed()));
+                print::raw_status(&format!("{}  {}", Colors::stderr().success("ok"), sanitize(&line)));
                 Ok(standing.node)
             }
             Err(failure) => Err(machine.abandon(failure).await),
@@ -116,23 +116,24 @@ impl Add {
 
     /// Applies the role and labels, then waits until the node is ready. Returns true if the node
     /// had to be updated.
-    async fn settle(&self, client: &Client, standing: &Standing) -> Result<bool, Failure> {
+    async fn configure_and_wait(&self, client: &Client, standing: &HostState) -> Result<bool, Failure> {
         let spec = client.one::<NodeView>(&standing.node).await?.node.spec;
         let is_changed =
             (self.manager && spec.role != Role::Manager) || self.label.iter().any(|(key, value)| spec.labels.get(key) != Some(value));
         if is_changed {
             let role = self.manager.then(|| pb::Role::ManagerNode.into());
             let request = pb::UpdateNodeRequest { role, labels_set: self.label.iter().cloned().collect(), ..Default::default() };
-            super::update::send(client, &standing.node, request).await?;
+            super::update::send_update(client, &standing.node, request).await?;
         }
         let begun = Instant::now();
         let is_ready = |view: &NodeView| view.node.status.state == NodeState::Ready && (!self.manager || view.reachable);
         while !client.one::<NodeView>(&standing.node).await.is_ok_and(|view| is_ready(&view)) {
-            if begun.elapsed() > READY {
-                let failure = Failure::new("E0504", format!("the node did not become ready within {}", took(READY))).exit(Exit::Timeout);
+            if begun.elapsed() > READY_TIMEOUT {
+                let failure = Failure::new("E0504", format!("the node did not become ready within {}", format_elapsed(READY_TIMEOUT)))
+                    .exit(Exit::Timeout);
                 return Err(failure.fix("on that host, check `cluster status` and `journalctl -u cluster`"));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(is_changed)
     }

@@ -10,18 +10,18 @@ use cluster_client::{Client, Exit, Failure, NodeView, TaskView};
 use cluster_types::ServiceId;
 use tokio::time::Instant;
 
-use super::update::send;
+use super::update::send_update;
 use crate::print;
 use crate::render::age;
-use crate::watch::drain::Drain;
-use crate::watch::progress::Verdict;
+use crate::watch::drain::DrainProgress;
+use crate::watch::progress::WaitOutcome;
 use crate::watch::screen::Screen;
-use crate::watch::{Changes, LOOK_AGAIN};
+use crate::watch::{ChangeWatcher, POLL_INTERVAL};
 
 /// How long to wait if neither `--timeout` nor `--deadline` is given.
-const PATIENCE: Duration = Duration::from_secs(300);
+const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Extra time to wait after the deadline, for the remaining tasks to stop.
-const STOPPING: Duration = Duration::from_secs(60);
+const STOP_MARGIN: Duration = Duration::from_secs(60);
 
 /// Arguments of `cluster node drain`.
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ impl DrainNode {
             drain: Some(pb::DrainSpec { max_unavailable: self.max_unavailable, deadline_ms: deadline }),
             ..Default::default()
         };
-        send(client, &node.node.id.to_string(), request).await?;
+        send_update(client, &node.node.id.to_string(), request).await?;
         if self.detach.unwrap_or(false) {
             return print::data(&format!("{}\n", self.node));
         }
@@ -85,16 +85,16 @@ impl DrainNode {
     async fn follow(&self, client: &Client, node: &NodeView, screen: &Screen) -> Result<(), Failure> {
         let hostname = &node.node.description.hostname;
         let (started, report) = (Instant::now(), screen.report(hostname));
-        let patience = self.timeout.unwrap_or_else(|| self.deadline.map_or(PATIENCE, |deadline| deadline + STOPPING));
+        let patience = self.timeout.unwrap_or_else(|| self.deadline.map_or(DEFAULT_WAIT_TIMEOUT, |deadline| deadline + STOP_MARGIN));
         let end = (!patience.is_zero()).then(|| started + patience);
-        let (mut drain, mut services) = (Drain::new(node.node.id, hostname), BTreeSet::new());
-        let mut changes = Changes::new(client.clone(), String::new());
+        let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname), BTreeSet::new());
+        let mut changes = ChangeWatcher::new(client.clone(), String::new());
         loop {
-            match tasks(client, node, &mut services).await {
+            match affected_tasks(client, node, &mut services).await {
                 Ok((tasks, stuck)) => {
-                    let step = drain.look(&tasks, &stuck, started.elapsed());
+                    let step = drain.observe(&tasks, &stuck, started.elapsed());
                     report.step(&step);
-                    if let Verdict::Ended(end, next) = &step.verdict {
+                    if let WaitOutcome::Finished(end, next) = &step.verdict {
                         report.done(end, next.as_deref());
                         return Ok(());
                     }
@@ -107,9 +107,9 @@ impl DrainNode {
             }
             if end.is_some_and(|end| Instant::now() >= end) {
                 report.close();
-                return Err(drain.late(started.elapsed()));
+                return Err(drain.timeout_failure(started.elapsed()));
             }
-            let next = Instant::now() + LOOK_AGAIN;
+            let next = Instant::now() + POLL_INTERVAL;
             changes.next(end.map_or(next, |end| end.min(next))).await;
         }
     }
@@ -117,7 +117,7 @@ impl DrainNode {
 
 /// Returns the tasks of all services that have or had tasks on the node, and the reason for each
 /// task that cannot move.
-async fn tasks(
+async fn affected_tasks(
     client: &Client,
     node: &NodeView,
     services: &mut BTreeSet<ServiceId>,

@@ -4,7 +4,7 @@ use clap::Args;
 use cluster_client::{Client, Failure, NodeView};
 
 use crate::print;
-use crate::render::template::{Shape, shape};
+use crate::render::template::{OutputFormat, parse_format};
 use crate::render::{age, pretty};
 
 /// Arguments of `cluster node inspect`.
@@ -15,8 +15,8 @@ pub(crate) struct Inspect {
     nodes: Vec<String>,
     /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
     /// indented JSON array]
-    #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
-    format: Shape,
+    #[arg(short, long, value_parser = parse_format, default_value = "table", hide_default_value = true)]
+    format: OutputFormat,
     /// Print a human-readable summary instead of JSON
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
@@ -25,7 +25,7 @@ pub(crate) struct Inspect {
 impl Inspect {
     /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let mut nodes = Vec::with_capacity(self.nodes.len());
         for reference in &self.nodes {
             nodes.push(super::resolve(client, reference).await?);

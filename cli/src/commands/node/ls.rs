@@ -22,9 +22,9 @@ const FILTERS: &[&str] = &["id", "name", "label", "node.label", "role", "availab
 impl Ls {
     /// Prints the nodes, sorted by hostname.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
-        let (nodes, own) = futures::join!(client.all::<NodeView>(), client.own_node());
+        let (nodes, own) = futures::join!(client.all::<NodeView>(), client.local_node_id());
         let mut nodes = nodes?;
         let managers = || nodes.iter().filter(|view| view.node.manager.is_some());
         let warning = quorum::warning(managers().count(), managers().filter(|view| view.reachable).count());
@@ -36,7 +36,7 @@ impl Ls {
         self.list.show(&nodes)?;
         // Print warnings after the table, where they are most likely to be seen.
         for warning in warning.into_iter().chain(fault_warnings(&nodes)) {
-            print::words(&format!("warning: {warning}"));
+            print::status(&format!("warning: {warning}"));
         }
         Ok(())
     }
@@ -45,11 +45,11 @@ impl Ls {
 /// Returns a warning for each node with a network failure. Nodes beyond the first ten are only
 /// counted.
 pub(crate) fn fault_warnings(nodes: &[NodeView]) -> Vec<String> {
-    const NAMED: usize = 10;
+    const MAX_LISTED_NODES: usize = 10;
     let line = |view: &NodeView| Some(format!("{0}: {1}. For the fix, run: cluster doctor {0}", view.name(), view.node.network_fault()?));
     let mut lines: Vec<String> = nodes.iter().filter_map(line).collect();
-    if lines.len() > NAMED {
-        let rest = lines.split_off(NAMED).len();
+    if lines.len() > MAX_LISTED_NODES {
+        let rest = lines.split_off(MAX_LISTED_NODES).len();
         lines.push(format!("additional nodes with network failures: {rest}"));
     }
     lines
@@ -60,7 +60,7 @@ fn matches(view: &NodeView, key: &str, value: &str) -> bool {
     match key {
         "id" => node.id.to_string().starts_with(value),
         "name" => node.description.hostname.starts_with(value),
-        "label" | "node.label" => super::super::service::ls::labelled(&node.spec.labels, value),
+        "label" | "node.label" => super::super::service::ls::has_label(&node.spec.labels, value),
         "role" => value == if node.spec.role == Role::Manager { "manager" } else { "worker" },
         "availability" => value == node_availability(node.spec.availability),
         "status" => value == node_state(node.status.state),

@@ -20,7 +20,7 @@ pub(crate) struct Ps {
 impl Ps {
     /// Prints the tasks of the given nodes.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let own = ["self".to_owned()];
         let references = if self.nodes.is_empty() { &own } else { self.nodes.as_slice() };
         let mut tasks = Vec::new();

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, NodeView, answer, request_id};
+use cluster_client::{Client, Failure, NodeView, call_with_timeout, request_id};
 
-use crate::commands::each::remove_each;
+use crate::commands::batch::remove_each;
 
 /// Arguments of `cluster node rm`.
 #[derive(Debug, Args)]
@@ -28,9 +28,13 @@ impl Rm {
     /// Removes each object in turn, continuing after failures.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
-            answer(client.control().remove_node(pb::RemoveNodeRequest { reference, force: self.force, request_id: request_id() }))
-                .await
-                .map(drop)
+            call_with_timeout(client.control().remove_node(pb::RemoveNodeRequest {
+                reference,
+                force: self.force,
+                request_id: request_id(),
+            }))
+            .await
+            .map(drop)
         };
         remove_each::<NodeView>(client, self.nodes, remove).await
     }

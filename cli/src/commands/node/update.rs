@@ -3,11 +3,11 @@
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Failure, NodeView, answer, request_id};
+use cluster_client::{Client, Failure, NodeView, call_with_timeout, request_id};
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
-use crate::spec::gone::take_keys;
+use crate::spec::removals::remove_keys;
 
 /// Arguments of `cluster node update`.
 #[derive(Debug, Args)]
@@ -94,7 +94,7 @@ impl Update {
             labels_removed: self.label_rm,
             ..Default::default()
         };
-        send(client, &self.node, request).await?;
+        send_update(client, &self.node, request).await?;
         print::data(&format!("{}\n", self.node))
     }
 }
@@ -105,7 +105,7 @@ impl Update {
         if self.label_rm.is_empty() {
             return Ok(());
         }
-        take_keys(&mut super::resolve(client, &self.node).await?.node.spec.labels, "label-rm", &self.label_rm)
+        remove_keys(&mut super::resolve(client, &self.node).await?.node.spec.labels, "label-rm", &self.label_rm)
     }
 }
 
@@ -124,21 +124,21 @@ impl Demote {
 }
 
 async fn set_roles(client: &Client, nodes: &[String], role: pb::Role, word: &str) -> Result<(), Failure> {
-    let mut each = Each::default();
+    let mut each = BatchResults::default();
     for node in nodes {
         let request = pb::UpdateNodeRequest { role: Some(role.into()), ..Default::default() };
-        if each.note(send(client, node, request).await).is_some() {
-            print::words(&format!("ok  {node} is becoming a {word}"));
+        if each.record(send_update(client, node, request).await).is_some() {
+            print::status(&format!("ok  {node} is becoming a {word}"));
         }
     }
-    warn_even(client).await;
-    each.end()
+    warn_if_even_manager_count(client).await;
+    each.finish()
 }
 
-pub(super) async fn send(client: &Client, reference: &str, request: pb::UpdateNodeRequest) -> Result<(), Failure> {
+pub(super) async fn send_update(client: &Client, reference: &str, request: pb::UpdateNodeRequest) -> Result<(), Failure> {
     let node = if reference == "self" { super::resolve(client, reference).await?.node.id.to_string() } else { reference.to_owned() };
     let request = pb::UpdateNodeRequest { reference: node, request_id: request_id(), ..request };
-    match answer(client.control().update_node(request)).await {
+    match call_with_timeout(client.control().update_node(request)).await {
         Ok(_) => Ok(()),
         Err(failure) => Err(client.suggest::<NodeView>(reference, failure).await),
     }
@@ -146,11 +146,11 @@ pub(super) async fn send(client: &Client, reference: &str, request: pb::UpdateNo
 
 /// Prints a note if the number of managers is even, because that tolerates no more failures than
 /// one manager fewer.
-async fn warn_even(client: &Client) {
+async fn warn_if_even_manager_count(client: &Client) {
     let Ok(nodes) = client.all::<NodeView>().await else { return };
     let managers = nodes.iter().filter(|view| view.node.is_manager()).count();
     if managers > 0 && managers.is_multiple_of(2) {
-        print::words(&format!(
+        print::status(&format!(
             "note: {managers} managers tolerate the loss of {}, the same as a cluster of {}; an odd number is recommended",
             (managers - 1) / 2,
             managers - 1

@@ -19,7 +19,7 @@ impl Ls {
     /// Prints the logins, sorted by registry. The managers never return passwords.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let filters = self.list.filters(&["name"])?;
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let (mut rows, mut page_token) = (Vec::new(), String::new());
         loop {
             let page = client.read(client.images().list_logins(pb::ListNamedRequest { page_token, ..Default::default() })).await?;

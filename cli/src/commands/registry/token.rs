@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 
 use crate::print;
 
@@ -34,8 +34,8 @@ impl Token {
         let access = if self.read_only { pb::Access::Read } else { pb::Access::Deploy }.into();
         let name = self.name.unwrap_or_else(|| format!("registry-{}", jiff::Timestamp::now().as_second()));
         let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id() };
-        let made = answer(client.control().create_token(request)).await?;
-        print::words("This password is shown only once. Use it with any username: docker login -u me --password-stdin HOST:4750");
+        let made = call_with_timeout(client.control().create_token(request)).await?;
+        print::status("This password is shown only once. Use it with any username: docker login -u me --password-stdin HOST:4750");
         print::data(&format!("{}\n", made.text))
     }
 }

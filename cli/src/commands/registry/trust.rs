@@ -13,7 +13,7 @@ use crate::print;
 
 /// The certificate directories of Docker, Podman and containerd. Each has one subdirectory per
 /// registry.
-const FOLDERS: [(&str, &str); 3] = [
+const CERT_DIRS: [(&str, &str); 3] = [
     ("docker", "/etc/docker/certs.d"),
     ("podman, buildah and skopeo", "/etc/containers/certs.d"),
     ("containerd", "/etc/containerd/certs.d"),
@@ -42,12 +42,12 @@ impl Trust {
         let registries =
             if self.registries.is_empty() { found.keepers.into_iter().map(|keeper| keeper.address).collect() } else { self.registries };
         if self.write {
-            return registries.iter().try_for_each(|registry| write(registry, &found.root_pem));
+            return registries.iter().try_for_each(|registry| install_certificate(registry, &found.root_pem));
         }
-        for (who, folder) in FOLDERS {
-            print::words(&format!("{who}: {folder}/HOST:PORT/ca.crt"));
+        for (who, folder) in CERT_DIRS {
+            print::status(&format!("{who}: {folder}/HOST:PORT/ca.crt"));
         }
-        print::words(&format!(
+        print::status(&format!(
             "Save the certificate at these paths for each registry ({}), or run: cluster registry trust --write",
             registries.join(", ")
         ));
@@ -55,27 +55,27 @@ impl Trust {
     }
 }
 
-fn write(registry: &str, certificate: &str) -> Result<(), Failure> {
+fn install_certificate(registry: &str, certificate: &str) -> Result<(), Failure> {
     if registry.is_empty() || registry.contains('/') || registry.starts_with('.') {
         return Err(Failure::usage(format!("invalid registry `{registry}`: expected HOST:PORT")));
     }
-    for (who, folder) in FOLDERS {
+    for (who, folder) in CERT_DIRS {
         let folder = PathBuf::from(folder).join(registry);
-        let mut written = keep(&folder, "ca.crt", certificate);
+        let mut written = write_file(&folder, "ca.crt", certificate);
         if who == "containerd" {
             let hosts =
                 format!("server = \"https://{registry}\"\n\n[host.\"https://{registry}\"]\n  ca = \"{}/ca.crt\"\n", folder.display());
-            written = written.and_then(|()| keep(&folder, "hosts.toml", &hosts));
+            written = written.and_then(|()| write_file(&folder, "hosts.toml", &hosts));
         }
         written.map_err(|error| {
             Failure::usage(format!("cannot write {}: {error}", folder.display())).fix("run it as root: sudo cluster registry trust --write")
         })?;
     }
-    print::words(&format!("ok  Docker, Podman and containerd on this host now trust {registry}"));
+    print::status(&format!("ok  Docker, Podman and containerd on this host now trust {registry}"));
     Ok(())
 }
 
-fn keep(folder: &Path, name: &str, text: &str) -> io::Result<()> {
+fn write_file(folder: &Path, name: &str, text: &str) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     fs::write(folder.join(name), text)
 }

@@ -1,7 +1,7 @@
 //! `cluster route ls`: lists the routes of all services.
 
 use clap::Args;
-use cluster_client::{CertificateView, Client, Failure, Look, ServiceView};
+use cluster_client::{CertificateView, Client, Failure, ServiceView, UsagePoller};
 
 use crate::live;
 use crate::render::output::ListFlags;
@@ -27,16 +27,16 @@ const FILTERS: &[&str] = &["host", "service"];
 impl Ls {
     /// Prints the routes, sorted by host and path.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let (services, certificates) = (client.all::<ServiceView>().await?, client.all::<CertificateView>().await?);
-        let picture = Look::at_routes(client, Vec::new()).await;
+        let picture = UsagePoller::sample_routes(client, Vec::new()).await;
         let routes = services.iter().flat_map(|service| service.spec().routes.iter().map(move |route| (service, route)));
-        let mut rows: Vec<RouteRow<'_>> = routes.map(|(service, route)| RouteRow::of(service, route, &certificates, &picture)).collect();
+        let mut rows: Vec<RouteRow<'_>> = routes.map(|(service, route)| RouteRow::new(service, route, &certificates, &picture)).collect();
         rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| matches(row, key, value))));
-        rows.sort_by_key(|row| (&row.route.host, row.route.claim()));
+        rows.sort_by_key(|row| (&row.route.host, row.route.match_key()));
         self.list.show(&rows)?;
-        live::warn(&picture);
+        live::print_warnings(&picture);
         Ok(())
     }
 }

@@ -3,9 +3,9 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_types::route::Chain;
-use cluster_types::route::addresses;
+use cluster_types::route::parse_addresses;
 
 use crate::print;
 use crate::render::table::table;
@@ -57,20 +57,20 @@ pub(crate) struct Settings {
 
 impl Define {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let (mut routing, version) = get(client).await?;
+        let (mut routing, version) = get_routing(client).await?;
         routing.chains.insert(self.name.clone(), self.chain.to_string());
-        set(client, routing, version).await?;
+        set_routing(client, routing, version).await?;
         print::data(&format!("{}\n", self.name))
     }
 }
 
 impl Forget {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let (mut routing, version) = get(client).await?;
+        let (mut routing, version) = get_routing(client).await?;
         let unknown =
             || Failure::usage(format!("option set `{}` not found", self.name)).fix("list the option sets: cluster route settings");
         routing.chains.remove(&self.name).ok_or_else(unknown)?;
-        set(client, routing, version).await?;
+        set_routing(client, routing, version).await?;
         print::data(&format!("{}\n", self.name))
     }
 }
@@ -78,17 +78,17 @@ impl Forget {
 impl Settings {
     /// Applies any changes and prints the resulting settings.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let (before, version) = get(client).await?;
+        let (before, version) = get_routing(client).await?;
         let mut routing = before.clone();
         if let Some(mut trusted) = self.trust {
             trusted.retain(|word| word != "none");
-            routing.trusted = addresses(&trusted).map_err(Failure::usage)?.iter().map(ToString::to_string).collect();
+            routing.trusted = parse_addresses(&trusted).map_err(Failure::usage)?.iter().map(ToString::to_string).collect();
         }
         routing.proxy_protocol = self.proxy_protocol.unwrap_or(routing.proxy_protocol && !routing.trusted.is_empty());
         routing.entry_points.extend(self.entry_point);
         routing.entry_points.retain(|_, scheme| !scheme.is_empty());
         if routing != before {
-            set(client, routing.clone(), version).await?;
+            set_routing(client, routing.clone(), version).await?;
         }
         let trusted = if routing.trusted.is_empty() { "none".to_owned() } else { routing.trusted.join(",") };
         let mut rows = vec![vec!["trust".to_owned(), trusted], vec!["proxy-protocol".to_owned(), routing.proxy_protocol.to_string()]];
@@ -99,11 +99,13 @@ impl Settings {
     }
 }
 
-async fn get(client: &Client) -> Result<(pb::Routing, u64), Failure> {
+async fn get_routing(client: &Client) -> Result<(pb::Routing, u64), Failure> {
     let got = client.read(client.control().get_routing(pb::GetRoutingRequest {})).await?;
     Ok((got.routing.unwrap_or_default(), got.version))
 }
 
-async fn set(client: &Client, routing: pb::Routing, expect: u64) -> Result<(), Failure> {
-    answer(client.control().set_routing(pb::SetRoutingRequest { request_id: request_id(), routing: Some(routing), expect })).await.map(drop)
+async fn set_routing(client: &Client, routing: pb::Routing, expect: u64) -> Result<(), Failure> {
+    call_with_timeout(client.control().set_routing(pb::SetRoutingRequest { request_id: request_id(), routing: Some(routing), expect }))
+        .await
+        .map(drop)
 }

@@ -2,14 +2,14 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, answered, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id, service_from_response};
 
+use super::message::MessageFlag;
 use super::networks::look_up;
-use super::note::Note;
 use super::preview::{DryRun, preview};
 use crate::print;
 use crate::spec::create::CreateFlags;
-use crate::watch::progress::Goal;
+use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
 
 /// Arguments of `cluster service create`.
@@ -31,7 +31,7 @@ pub(crate) struct Create {
     #[command(flatten)]
     spec: CreateFlags,
     #[command(flatten)]
-    note: Note,
+    note: MessageFlag,
     #[command(flatten)]
     dry: DryRun,
     #[command(flatten)]
@@ -55,14 +55,14 @@ impl Create {
         }
         let resolve = resolve.into();
         let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id, message: self.note.message, resolve };
-        let made = answer(client.control().create_service(request)).await?;
-        made.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
-        let made = answered(made.service)?;
+        let made = call_with_timeout(client.control().create_service(request)).await?;
+        made.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
+        let made = service_from_response(made.service)?;
         print::data(&format!("{}\n", made.service.id))?;
         if self.wait.detached() {
             return Ok(());
         }
-        let goal = Goal { name: made.name().to_owned(), version: made.service.spec_version, ..Goal::default() };
+        let goal = WaitGoal { name: made.name().to_owned(), version: made.service.spec_version, ..WaitGoal::default() };
         wait(client, vec![goal], &self.wait).await
     }
 }

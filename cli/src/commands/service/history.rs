@@ -20,7 +20,7 @@ pub(crate) struct History {
 impl History {
     /// Prints the revisions, newest first.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         self.list.filters(&[])?;
         let view = client.one::<ServiceView>(&self.service).await?;
         self.list.show(&RevisionRow::rows(&view, age::now()))

@@ -6,7 +6,7 @@ use cluster_client::{Client, Exit, Failure, ServiceView};
 use serde_json::Value;
 
 use crate::print;
-use crate::render::template::{Shape, shape};
+use crate::render::template::{OutputFormat, parse_format};
 use crate::render::{age, pretty};
 
 /// Arguments of `cluster service inspect`.
@@ -17,8 +17,8 @@ pub(crate) struct Inspect {
     references: Vec<String>,
     /// Output format: json (one object per line) or a template such as '{{.Spec.Name}}' [default:
     /// indented JSON array]
-    #[arg(short, long, value_parser = shape, default_value = "table", hide_default_value = true)]
-    format: Shape,
+    #[arg(short, long, value_parser = parse_format, default_value = "table", hide_default_value = true)]
+    format: OutputFormat,
     /// Print a human-readable summary instead of JSON (services only)
     #[arg(long, conflicts_with = "format")]
     pretty: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Inspect {
 impl Inspect {
     /// Prints the details of all objects. Prints nothing if any lookup fails.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         if self.pretty {
             return self.pretty(client).await;
         }

@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_client::{Client, Failure};
 
-use crate::commands::logs::Shown;
+use crate::commands::logs::LogOptions;
 
 /// Arguments of `cluster service logs`.
 #[derive(Debug, Args)]
@@ -19,7 +19,7 @@ pub(crate) struct Logs {
     #[arg(value_name = "SERVICE")]
     reference: String,
     #[command(flatten)]
-    shown: Shown,
+    shown: LogOptions,
 }
 
 impl Logs {

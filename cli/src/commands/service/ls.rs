@@ -28,7 +28,7 @@ const FILTERS: &[&str] = &["id", "name", "label", "mode"];
 impl Ls {
     /// Prints the services, sorted by name.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let mut services = client.all::<ServiceView>().await?;
         services.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
@@ -42,14 +42,14 @@ fn matches(view: &ServiceView, key: &str, value: &str) -> bool {
     match key {
         "id" => view.service.id.to_string().starts_with(value),
         "name" => view.name().starts_with(value),
-        "label" => labelled(&view.spec().labels, value),
-        "mode" => value == view.spec().mode.word(),
+        "label" => has_label(&view.spec().labels, value),
+        "mode" => value == view.spec().mode.as_str(),
         _ => false,
     }
 }
 
 /// Returns true if the labels match a filter of the form `KEY` (any value) or `KEY=VALUE`.
-pub(crate) fn labelled(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
+pub(crate) fn has_label(labels: &BTreeMap<String, String>, wanted: &str) -> bool {
     let (key, value) = wanted.split_once('=').map_or((wanted, None), |(key, value)| (key, Some(value)));
     labels.get(key).is_some_and(|found| value.is_none_or(|value| value == found))
 }

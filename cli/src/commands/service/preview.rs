@@ -23,7 +23,7 @@ pub(crate) struct DryRun {
 
 /// The dry-run and version-check flags of the commands that change an existing service.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Checked {
+pub(crate) struct CheckedUpdateFlags {
     #[command(flatten)]
     pub(crate) dry: DryRun,
     /// Apply the change only if the service is still at this version, as printed by --dry-run

@@ -4,7 +4,7 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::{Client, Failure, ServiceView, TaskView};
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::print;
 use crate::render::age;
 use crate::render::output::ListFlags;
@@ -33,19 +33,19 @@ const FILTERS: &[&str] = &["id", "name", "node", "desired-state", "current-state
 impl Ps {
     /// Prints the tasks of the given services.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
-        let (mut each, mut tasks, mut warnings) = (Each::default(), Vec::new(), Vec::new());
+        let client = &client.allow_stale();
+        let (mut each, mut tasks, mut warnings) = (BatchResults::default(), Vec::new(), Vec::new());
         for reference in &self.services {
-            let Some(view) = each.note(client.one::<ServiceView>(reference).await) else { continue };
-            warnings.extend(view.troubles().map(|trouble| service_warning(view.name(), trouble)));
+            let Some(view) = each.record(client.one::<ServiceView>(reference).await) else { continue };
+            warnings.extend(view.warnings().map(|trouble| service_warning(view.name(), trouble)));
             let service = view.service.id.to_string();
             tasks.extend(client.tasks(pb::ListTasksRequest { service, ..Default::default() }).await?);
         }
-        if each.has_done() {
+        if each.any_succeeded() {
             print_tasks(tasks, &self.list)?;
         }
-        warnings.iter().for_each(|warning| print::words(warning));
-        each.end()
+        warnings.iter().for_each(|warning| print::status(warning));
+        each.finish()
     }
 }
 
@@ -61,8 +61,8 @@ fn matches(view: &TaskView, key: &str, value: &str) -> bool {
         "id" => view.task.id.to_string().starts_with(value),
         "name" => view.name().starts_with(value),
         "node" => view.node_hostname == value || view.task.node.is_some_and(|node| node.to_string().starts_with(value)),
-        "desired-state" => view.task.desired.word() == value,
-        "current-state" => view.task.status.state.word() == value,
+        "desired-state" => view.task.desired.as_str() == value,
+        "current-state" => view.task.status.state.as_str() == value,
         _ => false,
     }
 }

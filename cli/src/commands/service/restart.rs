@@ -5,9 +5,9 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::{Client, Failure};
 
-use super::note::Note;
-use super::update::{How, change};
-use crate::commands::each::Each;
+use super::message::MessageFlag;
+use super::update::{UpdateOptions, update_spec};
+use crate::commands::batch::BatchResults;
 use crate::spec::edit::forced;
 use crate::watch::{WaitFlags, wait_for_each};
 
@@ -18,7 +18,7 @@ pub(crate) struct Restart {
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
     #[command(flatten)]
-    note: Note,
+    note: MessageFlag,
     #[command(flatten)]
     wait: WaitFlags,
 }
@@ -26,10 +26,10 @@ pub(crate) struct Restart {
 impl Restart {
     /// Submits all updates, then waits concurrently for the accepted ones.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let how = How { message: &self.note.message, check: None, resolve: pb::Resolve::Changed };
-        let (mut each, mut goals) = (Each::default(), Vec::with_capacity(self.services.len()));
+        let how = UpdateOptions { message: &self.note.message, check: None, resolve: pb::Resolve::Changed };
+        let (mut each, mut goals) = (BatchResults::default(), Vec::with_capacity(self.services.len()));
         for reference in &self.services {
-            goals.extend(each.note(change(client, reference, how, |old| Ok(forced(old))).await));
+            goals.extend(each.record(update_spec(client, reference, how, |old| Ok(forced(old))).await));
         }
         wait_for_each(client, goals, each, &self.wait).await
     }

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView, answer, request_id};
+use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id};
 
-use crate::commands::each::remove_each;
+use crate::commands::batch::remove_each;
 
 /// Arguments of `cluster service rm`.
 #[derive(Debug, Args)]
@@ -18,7 +18,9 @@ impl Rm {
     /// Removes each object in turn, continuing after failures.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
-            answer(client.control().remove_service(pb::RemoveServiceRequest { reference, request_id: request_id() })).await.map(drop)
+            call_with_timeout(client.control().remove_service(pb::RemoveServiceRequest { reference, request_id: request_id() }))
+                .await
+                .map(drop)
         };
         remove_each::<ServiceView>(client, self.services, remove).await
     }

@@ -2,11 +2,11 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView, answer, answered, request_id};
+use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
 
-use super::note::Note;
+use super::message::MessageFlag;
 use crate::print;
-use crate::watch::progress::Goal;
+use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
 
 /// Arguments of `cluster service rollback`.
@@ -26,7 +26,7 @@ pub(crate) struct Rollback {
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     to: Option<u64>,
     #[command(flatten)]
-    note: Note,
+    note: MessageFlag,
     #[command(flatten)]
     wait: WaitFlags,
 }
@@ -47,21 +47,27 @@ pub(super) async fn roll_back(
     flags: &WaitFlags,
 ) -> Result<(), Failure> {
     let service = client.one::<ServiceView>(reference).await?;
-    let ended = client.ended(&service).await?;
+    let ended = client.ended_task_ids(&service).await?;
     let reference = service.service.id.to_string();
     let request = pb::RollBackServiceRequest { reference, to: to.unwrap_or(0), message, request_id: request_id() };
-    let changed = answered(answer(client.control().roll_back_service(request)).await?.service)?;
+    let changed = service_from_response(call_with_timeout(client.control().roll_back_service(request)).await?.service)?;
     let (old, new) = (service.service.history.last(), changed.service.history.last());
     if let (Some(old), Some(new)) = (old, new) {
         let restores = new.restores.map(|number| format!(" (restores revision {number})")).unwrap_or_default();
-        print::words(&format!("{}  revision {} -> {}{restores}", changed.name(), old.number, new.number));
+        print::status(&format!("{}  revision {} -> {}{restores}", changed.name(), old.number, new.number));
     }
     if flags.detached() {
         return Ok(());
     }
     let version = changed.service.spec_version;
     let rolled = changed.spec().task != service.spec().task || changed.spec().ports != service.spec().ports;
-    let goal =
-        Goal { name: changed.name().to_owned(), version, floor: rolled.then_some(version), ended, rollback: true, ..Goal::default() };
+    let goal = WaitGoal {
+        name: changed.name().to_owned(),
+        version,
+        floor: rolled.then_some(version),
+        ended,
+        rollback: true,
+        ..WaitGoal::default()
+    };
     wait(client, vec![goal], flags).await
 }

@@ -5,10 +5,10 @@ use cluster_api::pb;
 use cluster_client::{Client, Failure, ServiceView};
 use cluster_types::{ServiceMode, ServiceSpec};
 
-use super::note::Note;
-use super::preview::{Checked, preview};
-use super::update::{How, change};
-use crate::commands::each::Each;
+use super::message::MessageFlag;
+use super::preview::{CheckedUpdateFlags, preview};
+use super::update::{UpdateOptions, update_spec};
+use crate::commands::batch::BatchResults;
 use crate::print;
 use crate::spec::edit::scaled;
 use crate::watch::{WaitFlags, wait_for_each};
@@ -24,18 +24,18 @@ Examples:
   cluster service scale --dry-run web=20")]
 pub(crate) struct Scale {
     /// Services and their new replica counts, such as web=5
-    #[arg(required = true, value_name = "SERVICE=REPLICAS", value_parser = target)]
+    #[arg(required = true, value_name = "SERVICE=REPLICAS", value_parser = parse_target)]
     targets: Vec<(String, u64)>,
     #[command(flatten)]
-    note: Note,
+    note: MessageFlag,
     #[command(flatten)]
-    checked: Checked,
+    checked: CheckedUpdateFlags,
     #[command(flatten)]
     wait: WaitFlags,
 }
 
 /// Parses `SERVICE=REPLICAS`.
-fn target(text: &str) -> Result<(String, u64), String> {
+fn parse_target(text: &str) -> Result<(String, u64), String> {
     let wrong = || format!("expected SERVICE=REPLICAS, such as web=5, got `{text}`");
     let (service, replicas) = text.rsplit_once('=').filter(|(service, _)| !service.is_empty()).ok_or_else(wrong)?;
     Ok((service.to_owned(), replicas.parse().map_err(|_| wrong())?))
@@ -50,14 +50,14 @@ impl Scale {
         if self.checked.dry.dry_run {
             return self.preview(client).await;
         }
-        let how = How { message: &self.note.message, check: self.checked.check_version, resolve: pb::Resolve::Changed };
-        let (mut each, mut goals) = (Each::default(), Vec::with_capacity(self.targets.len()));
+        let how = UpdateOptions { message: &self.note.message, check: self.checked.check_version, resolve: pb::Resolve::Changed };
+        let (mut each, mut goals) = (BatchResults::default(), Vec::with_capacity(self.targets.len()));
         for (reference, replicas) in &self.targets {
-            let goal = change(client, reference, how, |old| {
-                print::words(&format!("{}  {} -> {replicas} replicas", old.name, count(old)));
+            let goal = update_spec(client, reference, how, |old| {
+                print::status(&format!("{}  {} -> {replicas} replicas", old.name, replica_count(old)));
                 Ok(ServiceSpec { mode: scaled(old, *replicas)?, ..old.clone() })
             });
-            goals.extend(each.note(goal.await));
+            goals.extend(each.record(goal.await));
         }
         wait_for_each(client, goals, each, &self.wait).await
     }
@@ -74,10 +74,10 @@ impl Scale {
     }
 }
 
-fn count(spec: &ServiceSpec) -> String {
+fn replica_count(spec: &ServiceSpec) -> String {
     match spec.mode {
         ServiceMode::Replicated { replicas } => replicas.to_string(),
         ServiceMode::ReplicatedJob { total, .. } => total.to_string(),
-        mode @ (ServiceMode::Global | ServiceMode::GlobalJob) => mode.word().to_owned(),
+        mode @ (ServiceMode::Global | ServiceMode::GlobalJob) => mode.as_str().to_owned(),
     }
 }

@@ -8,13 +8,13 @@ use cluster_client::{Client, Failure};
 use cluster_compose::stack::{Stack, StackBuild};
 use cluster_types::ImageRef;
 
-use crate::commands::image::build::{Plan, Progress, Show, build as build_image, check_platform};
+use crate::commands::image::build::{BuildInput, Progress, ProgressPrinter, build as build_image, check_platform};
 use crate::print;
 
 /// Builds the images in turn, running identical builds only once. Pins each service to the digest
 /// of the built manifest, by which the cluster's registry identifies the image.
 pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
-    let mut show = Show::new(Progress::Auto, false);
+    let mut show = ProgressPrinter::new(Progress::Auto, false);
     let mut done: Vec<(String, StackBuild, String)> = Vec::new();
     for service in &mut stack.services {
         let Some(build) = service.build.take() else { continue };
@@ -24,8 +24,8 @@ pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Fail
         let digest = match done.iter().find(|(other, how, _)| other == name && *how == build) {
             Some((.., digest)) => digest.clone(),
             None => {
-                print::words(&format!("building {name}"));
-                let built = build_image(client.local()?, plan(build.clone(), name)?, &mut show).await?;
+                print::status(&format!("building {name}"));
+                let built = build_image(client.local()?, build_input(build.clone(), name)?, &mut show).await?;
                 show.close();
                 done.push((name.clone(), build, built.digest.clone()));
                 built.digest
@@ -36,7 +36,7 @@ pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Fail
     Ok(())
 }
 
-fn plan(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<Plan, Failure> {
+fn build_input(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<BuildInput, Failure> {
     let fits = |platform: &String| check_platform(platform);
     if let Some(platform) = build.platforms.first().filter(|_| build.platforms.iter().all(|platform| fits(platform).is_err())) {
         fits(platform)?;
@@ -53,5 +53,5 @@ fn plan(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<Plan, F
         secrets: secrets.into_iter().collect(),
         ..pb::BuildOrder::default()
     };
-    Ok(Plan { file: folder.join(&build.dockerfile), folder, order })
+    Ok(BuildInput { file: folder.join(&build.dockerfile), folder, order })
 }

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Config, Exit, Failure, Secret, ServiceView, ValueNoun, ValueView, VolumeView, answer, request_id};
-use cluster_compose::stack::{Stack, StackService, StackValue};
-use cluster_types::{STACK_LABEL, ValueKind, stack_of};
+use cluster_client::{
+    Client, Config, Exit, Failure, Secret, ServiceView, VersionedFileResource, VersionedFileView, VolumeView, call_with_timeout, request_id,
+};
+use cluster_compose::stack::{Stack, StackFile, StackService};
+use cluster_types::{FileKind, STACK_LABEL, stack_of};
 
-use super::files::Files;
+use super::files::ComposeFiles;
 use super::health::{Changed, await_healthy};
 use super::resolve::ResolveImage;
-use super::{build, sweep, table};
+use super::{build, prune, table};
 use crate::render::stack as render;
 use crate::watch::WaitFlags;
 use crate::{print, terminal};
@@ -31,14 +33,14 @@ Examples:
   cluster deploy -p staging --env-file staging.env")]
 pub(crate) struct Deploy {
     #[command(flatten)]
-    files: Files,
+    files: ComposeFiles,
     #[command(flatten)]
-    how: How,
+    how: DeployOptions,
 }
 
 /// The flags that `deploy` and `stack deploy` share.
 #[derive(Debug, Args)]
-pub(crate) struct How {
+pub(crate) struct DeployOptions {
     /// Keep services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     no_prune: bool,
@@ -66,15 +68,15 @@ impl Deploy {
 
 /// Builds the images, shows the plan, asks for confirmation on a terminal, applies the plan and
 /// waits for the services.
-pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Result<(), Failure> {
+pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &DeployOptions) -> Result<(), Failure> {
     if how.no_build {
         stack.services.iter_mut().for_each(|service| service.build = None);
     }
     build::build(client, &mut stack).await?;
     let stack = &stack;
-    let values = changed(client, stack).await?;
+    let values = changed_secrets_and_configs(client, stack).await?;
     let planned = plan(client, stack, &values, how.no_prune, how.resolve).await?;
-    print::words(render::plan(&stack.name, &planned).trim_end());
+    print::status(render::plan(&stack.name, &planned).trim_end());
     planned.warnings.iter().for_each(|warning| warn(warning));
     let changed = if planned.steps.is_empty() { Changed::new() } else { apply(client, stack, &values, &planned, how).await? };
     if !how.wait.detached() {
@@ -82,7 +84,7 @@ pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Resu
     }
     // Obsolete objects can only be removed after the tasks that use them have stopped.
     if !how.no_prune && (planned.steps.is_empty() || !how.wait.detached()) {
-        sweep::sweep(client, stack).await?;
+        prune::prune(client, stack).await?;
     }
     if planned.steps.is_empty() || how.wait.detached() { Ok(()) } else { table::services(client, &stack.name).await }
 }
@@ -91,22 +93,22 @@ pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &How) -> Resu
 async fn apply(
     client: &Client,
     stack: &Stack,
-    values: &[(&StackValue, bool)],
+    values: &[(&StackFile, bool)],
     planned: &pb::DeployStackResponse,
-    how: &How,
+    how: &DeployOptions,
 ) -> Result<Changed, Failure> {
-    if !how.yes && terminal::is_input() && !terminal::agrees(client, "Continue?")? {
+    if !how.yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
         return Err(Failure::usage("deploy canceled").exit(Exit::Error).note("Nothing was changed."));
     }
     let mut ended = Changed::new();
     for view in client.all::<ServiceView>().await?.iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name)) {
-        ended.insert(view.name().to_owned(), client.ended(view).await?);
+        ended.insert(view.name().to_owned(), client.ended_task_ids(view).await?);
     }
     for (value, is_there) in values {
-        write(client, &stack.name, value, *is_there, &how.message).await?;
+        write_secret_or_config(client, &stack.name, value, *is_there, &how.message).await?;
     }
     let request = pb::DeployStackRequest { seen: planned.index, message: how.message.clone(), ..request(stack, how.no_prune, how.resolve) };
-    let done = answer(client.control().deploy_stack(request)).await?;
+    let done = call_with_timeout(client.control().deploy_stack(request)).await?;
     done.warnings.iter().filter(|warning| !planned.warnings.contains(warning)).for_each(|warning| warn(warning));
     // Include the planned steps, because the response to a retried request contains no steps.
     let steps = planned.steps.iter().chain(&done.steps).filter(|step| step.noun == "service");
@@ -114,20 +116,20 @@ async fn apply(
 }
 
 fn warn(warning: &str) {
-    print::words(&format!("warning: {warning}"));
+    print::status(&format!("warning: {warning}"));
 }
 
 /// Requests the plan, as if the changed secrets and configs had already been written.
 pub(crate) async fn plan(
     client: &Client,
     stack: &Stack,
-    values: &[(&StackValue, bool)],
+    values: &[(&StackFile, bool)],
     keep_others: bool,
     resolve: ResolveImage,
 ) -> Result<pb::DeployStackResponse, Failure> {
     let values = values.iter().map(|(value, _)| pb::StackValue { kind: pb::ValueKind::from(value.kind).into(), name: value.name.clone() });
     let request = pb::DeployStackRequest { plan_only: true, values: values.collect(), ..request(stack, keep_others, resolve) };
-    answer(client.control().deploy_stack(request)).await
+    call_with_timeout(client.control().deploy_stack(request)).await
 }
 
 fn request(stack: &Stack, keep_others: bool, resolve: ResolveImage) -> pb::DeployStackRequest {
@@ -153,14 +155,14 @@ fn service(service: &StackService) -> pb::StackService {
 
 /// Returns the secrets and configs that are new or whose content has changed, each with whether it
 /// already exists.
-pub(crate) async fn changed<'s>(client: &Client, stack: &'s Stack) -> Result<Vec<(&'s StackValue, bool)>, Failure> {
+pub(crate) async fn changed_secrets_and_configs<'s>(client: &Client, stack: &'s Stack) -> Result<Vec<(&'s StackFile, bool)>, Failure> {
     let known = [names::<Secret>(client).await?, names::<Config>(client).await?].concat();
     let volumes: BTreeSet<String> = client.all::<VolumeView>().await?.into_iter().map(|view| view.named.name).collect();
     let (mut changed, mut kept) = (Vec::new(), BTreeSet::new());
     for value in &stack.values {
         let is_there = known.contains(&(value.kind, value.name.clone()));
         let ask = pb::WriteValueRequest { plan_only: true, ..write_request(value, "") };
-        if is_there && !answer(client.control().write_value(ask)).await?.is_new {
+        if is_there && !call_with_timeout(client.control().write_value(ask)).await?.is_new {
             continue;
         }
         let volume = value.volume.as_ref().filter(|volume| volumes.contains(*volume));
@@ -170,7 +172,7 @@ pub(crate) async fn changed<'s>(client: &Client, stack: &'s Stack) -> Result<Vec
         }
     }
     for volume in kept {
-        print::words(&format!(
+        print::status(&format!(
             "note: volume {volume} already exists and keeps its data; to reinitialize it from \
              the local files, remove it first: cluster volume rm {volume}"
         ));
@@ -178,11 +180,11 @@ pub(crate) async fn changed<'s>(client: &Client, stack: &'s Stack) -> Result<Vec
     Ok(changed)
 }
 
-async fn names<K: ValueNoun>(client: &Client) -> Result<Vec<(ValueKind, String)>, Failure> {
-    Ok(client.all::<ValueView<K>>().await?.into_iter().map(|view| (K::KIND, view.named.name)).collect())
+async fn names<K: VersionedFileResource>(client: &Client) -> Result<Vec<(FileKind, String)>, Failure> {
+    Ok(client.all::<VersionedFileView<K>>().await?.into_iter().map(|view| (K::KIND, view.named.name)).collect())
 }
 
-fn write_request(value: &StackValue, message: &str) -> pb::WriteValueRequest {
+fn write_request(value: &StackFile, message: &str) -> pb::WriteValueRequest {
     pb::WriteValueRequest {
         kind: pb::ValueKind::from(value.kind).into(),
         reference: value.name.clone(),
@@ -196,9 +198,9 @@ fn write_request(value: &StackValue, message: &str) -> pb::WriteValueRequest {
 
 /// Creates a secret or config, or writes a new version. Services switch to the new version in the
 /// deploy step.
-async fn write(client: &Client, stack: &str, value: &StackValue, is_there: bool, message: &str) -> Result<(), Failure> {
+async fn write_secret_or_config(client: &Client, stack: &str, value: &StackFile, is_there: bool, message: &str) -> Result<(), Failure> {
     if is_there {
-        return answer(client.control().write_value(write_request(value, message))).await.map(drop);
+        return call_with_timeout(client.control().write_value(write_request(value, message))).await.map(drop);
     }
     let mut labels = value.labels.clone();
     labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
@@ -210,5 +212,5 @@ async fn write(client: &Client, stack: &str, value: &StackValue, is_there: bool,
         is_template: value.is_template,
         request_id: request_id(),
     };
-    answer(client.control().create_value(request)).await.map(drop)
+    call_with_timeout(client.control().create_value(request)).await.map(drop)
 }

@@ -4,14 +4,14 @@ use std::io::{self, Read as _, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use cluster_archive::pack_folder;
-use cluster_compose::Folder;
-use cluster_compose::stack::{Found, Luggage, MOST_BYTES};
+use cluster_archive::pack_directory;
+use cluster_compose::FileSystem;
+use cluster_compose::stack::{LocalEntry, LocalFiles, MAX_UPLOAD_BYTES};
 
 /// The local file system.
-pub(super) struct Disk;
+pub(super) struct LocalDisk;
 
-impl Folder for Disk {
+impl FileSystem for LocalDisk {
     fn read(&self, path: &str) -> Result<Option<String>, String> {
         if path == "-" {
             let mut text = String::new();
@@ -25,38 +25,38 @@ impl Folder for Disk {
     }
 }
 
-impl Luggage for Disk {
-    fn look(&self, path: &str) -> Result<Found, String> {
-        let look = || -> io::Result<Found> {
+impl LocalFiles for LocalDisk {
+    fn read_entry(&self, path: &str) -> Result<LocalEntry, String> {
+        let look = || -> io::Result<LocalEntry> {
             let about = std::fs::metadata(path)?;
             match about.file_type() {
-                kind if kind.is_dir() => Ok(Found::Folder),
-                kind if kind.is_file() => Ok(Found::File(std::fs::read(path)?, about.permissions().mode() & 0o100 != 0)),
+                kind if kind.is_dir() => Ok(LocalEntry::Directory),
+                kind if kind.is_file() => Ok(LocalEntry::File(std::fs::read(path)?, about.permissions().mode() & 0o100 != 0)),
                 // Reading a pipe could block forever.
                 _ => Err(io::Error::other("not a regular file or directory")),
             }
         };
         match look() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Found::Nothing),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(LocalEntry::Missing),
             found => found.map_err(|error| error.to_string()),
         }
     }
 
-    fn pack(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
-        let mut tar = Bounded(Vec::new());
-        match pack_folder(Path::new(folder), is_plain, &mut tar) {
-            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(format!("it is larger than {} MiB", MOST_BYTES >> 20)),
+    fn tar_directory(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
+        let mut tar = BoundedBuffer(Vec::new());
+        match pack_directory(Path::new(folder), is_plain, &mut tar) {
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(format!("it is larger than {} MiB", MAX_UPLOAD_BYTES >> 20)),
             packed => packed.map(|()| tar.0).map_err(|error| error.to_string()),
         }
     }
 }
 
 /// A buffer with a size limit, because a directory can be arbitrarily large.
-struct Bounded(Vec<u8>);
+struct BoundedBuffer(Vec<u8>);
 
-impl Write for Bounded {
+impl Write for BoundedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > MOST_BYTES {
+        if self.0.len() + bytes.len() > MAX_UPLOAD_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         self.0.write(bytes)

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Exit, Failure, Noun as _, VolumeView, answer, request_id};
+use cluster_client::{Client, Exit, Failure, Resource as _, VolumeView, call_with_timeout, request_id};
 use cluster_compose::stack::Stack;
 use cluster_types::stack_of;
 
-use super::files::Files;
-use super::sweep::{insist, sweep};
+use super::files::ComposeFiles;
+use super::prune::{prune, retry_while_in_use};
 use crate::render::stack as render;
 use crate::{print, terminal};
 
@@ -22,7 +22,7 @@ Examples:
   cluster down -p staging --volumes")]
 pub(crate) struct Down {
     #[command(flatten)]
-    files: Files,
+    files: ComposeFiles,
     /// Also remove the stack's volumes and their data
     #[arg(short, long)]
     volumes: bool,
@@ -36,7 +36,7 @@ impl Down {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let name = self.files.load()?.project.name;
         remove(client, name.clone(), self.yes).await?;
-        volumes(client, &name, self.volumes).await
+        remove_or_list_volumes(client, &name, self.volumes).await
     }
 }
 
@@ -44,29 +44,29 @@ impl Down {
 /// gone.
 pub(crate) async fn remove(client: &Client, name: String, yes: bool) -> Result<(), Failure> {
     let request = |plan_only| pb::DeployStackRequest { name: name.clone(), plan_only, request_id: request_id(), ..Default::default() };
-    let planned = answer(client.control().deploy_stack(request(true))).await?;
-    print::words(render::plan(&name, &planned).trim_end());
-    if !yes && !planned.steps.is_empty() && terminal::is_input() && !terminal::agrees(client, "Continue?")? {
+    let planned = call_with_timeout(client.control().deploy_stack(request(true))).await?;
+    print::status(render::plan(&name, &planned).trim_end());
+    if !yes && !planned.steps.is_empty() && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
         return Err(Failure::usage("removal canceled").exit(Exit::Error).note("Nothing was changed."));
     }
-    answer(client.control().deploy_stack(request(false))).await?;
-    sweep(client, &Stack { name, ..Stack::default() }).await
+    call_with_timeout(client.control().deploy_stack(request(false))).await?;
+    prune(client, &Stack { name, ..Stack::default() }).await
 }
 
 /// Removes the stack's volumes if `with_data` is true. Otherwise, lists the volumes that were kept.
-async fn volumes(client: &Client, stack: &str, with_data: bool) -> Result<(), Failure> {
+async fn remove_or_list_volumes(client: &Client, stack: &str, with_data: bool) -> Result<(), Failure> {
     for view in client.all::<VolumeView>().await?.iter().filter(|view| stack_of(&view.named.labels) == Some(stack)) {
         let name = view.name();
         if !with_data {
-            print::words(&format!("kept volume {name}; to delete its data: cluster volume rm {name}"));
+            print::status(&format!("kept volume {name}; to delete its data: cluster volume rm {name}"));
             continue;
         }
         let remove = async || {
             let request = pb::RemoveVolumeRequest { reference: view.named.id.to_string(), only_forget: false, request_id: request_id() };
-            answer(client.control().remove_volume(request)).await.map(drop)
+            call_with_timeout(client.control().remove_volume(request)).await.map(drop)
         };
-        insist(remove).await?;
-        print::words(&format!("removed volume {name}"));
+        retry_while_in_use(remove).await?;
+        print::status(&format!("removed volume {name}"));
     }
     Ok(())
 }

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use clap::Args;
 use cluster_client::Failure;
 use cluster_compose::stack::{Stack, stack};
-use cluster_compose::{Loaded, Problem, Problems, Request, load};
+use cluster_compose::{Diagnostic, Diagnostics, LoadRequest, LoadedProject, load};
 
-use super::disk::Disk;
+use super::disk::LocalDisk;
 use crate::print;
 
 /// The Compose files to load, and the options for loading them.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct Files {
+pub(crate) struct ComposeFiles {
     /// Path to a Compose file, or - for standard input. Later files override earlier ones [default:
     /// search the current directory and its parents]
     #[arg(short, long, value_name = "FILE")]
@@ -31,18 +31,18 @@ pub(crate) struct Files {
     project_directory: Option<String>,
 }
 
-impl Files {
+impl ComposeFiles {
     /// Creates the selection for `stack deploy` and `stack config`, which require explicit files.
-    pub(crate) fn of(file: Vec<String>, name: Option<String>) -> Self {
+    pub(crate) fn new(file: Vec<String>, name: Option<String>) -> Self {
         Self { file, project_name: name, ..Self::default() }
     }
 
     /// Loads the files and prints any warnings to stderr.
-    pub(crate) fn load(self) -> Result<Loaded, Failure> {
+    pub(crate) fn load(self) -> Result<LoadedProject, Failure> {
         let folder = std::env::current_dir()?.to_string_lossy().into_owned();
         let variables: BTreeMap<String, String> =
             std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?))).collect();
-        let request = Request {
+        let request = LoadRequest {
             folder,
             files: self.file,
             project_directory: self.project_directory,
@@ -51,9 +51,9 @@ impl Files {
             profiles: self.profile,
             home: variables.get("HOME").cloned(),
             variables,
-            ..Request::default()
+            ..LoadRequest::default()
         };
-        let loaded = load(&request, &Disk).map_err(|problems| failure(&problems))?;
+        let loaded = load(&request, &LocalDisk).map_err(|problems| failure(&problems))?;
         loaded.warnings.iter().for_each(warn);
         Ok(loaded)
     }
@@ -61,22 +61,22 @@ impl Files {
     /// Loads the files and converts them to a stack.
     pub(crate) fn stack(self) -> Result<Stack, Failure> {
         let loaded = self.load()?;
-        let stack = stack(&loaded, &Disk).map_err(|problems| failure(&problems))?;
+        let stack = stack(&loaded, &LocalDisk).map_err(|problems| failure(&problems))?;
         stack.notes.iter().for_each(note);
         Ok(stack)
     }
 }
 
-fn warn(problem: &Problem) {
-    print::words(&format!("warning: {problem}"));
+fn warn(problem: &Diagnostic) {
+    print::status(&format!("warning: {problem}"));
 }
 
 /// Prints a note on a single line, because notes are informational and there can be many.
-fn note(problem: &Problem) {
+fn note(problem: &Diagnostic) {
     let place = problem.place.as_ref().map(|place| format!(" ({}:{})", place.source.name, place.line)).unwrap_or_default();
-    print::words(&format!("note: {}{place}", problem.what));
+    print::status(&format!("note: {}{place}", problem.what));
 }
 
-fn failure(problems: &Problems) -> Failure {
+fn failure(problems: &Diagnostics) -> Failure {
     Failure::new("E0201", problems.to_string()).exit(cluster_client::Exit::Usage).note("Nothing was changed.")
 }

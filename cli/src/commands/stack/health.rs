@@ -9,7 +9,7 @@ use cluster_compose::stack::Stack;
 use cluster_types::{TaskId, Timestamp};
 
 use crate::render::age;
-use crate::watch::progress::Goal;
+use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
 
 /// How long the replacement for a failed task must run before it counts as healthy.
@@ -29,7 +29,7 @@ pub(super) async fn await_healthy(client: &Client, stack: &Stack, changed: Chang
     let is_cut_off = |view: &ServiceView| view.has_failing_node() && stack.services.iter().any(|service| service.spec.name == view.name());
     let Some(view) = client.all::<ServiceView>().await?.into_iter().find(is_cut_off) else { return Ok(()) };
     let failure = Failure::new("E0301", format!("{} is deployed, but has tasks on a node with a network failure", view.name()));
-    Err(view.troubles().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
+    Err(view.warnings().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
 }
 
 async fn await_tasks(client: &Client, stack: &Stack, changed: Changed, flags: &WaitFlags) -> Result<(), Failure> {
@@ -45,7 +45,7 @@ async fn await_tasks(client: &Client, stack: &Stack, changed: Changed, flags: &W
     if second.is_empty() { Ok(()) } else { wait(client, second, flags).await }
 }
 
-async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<Vec<Goal>, Failure> {
+async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<Vec<WaitGoal>, Failure> {
     let mut goals = Vec::new();
     let mut views: BTreeMap<String, ServiceView> =
         client.all::<ServiceView>().await?.into_iter().map(|view| (view.name().to_owned(), view)).collect();
@@ -56,7 +56,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
         };
         let version = view.service.spec_version;
         if let Some(ended) = changed.remove(&name) {
-            goals.push(Goal { name, version, floor: Some(version), ended, ..Goal::default() });
+            goals.push(WaitGoal { name, version, floor: Some(version), ended, ..WaitGoal::default() });
             continue;
         }
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
@@ -67,7 +67,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
             let update = view.service.update.as_ref();
             let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
             let settle = if is_on_probation { PROBATION } else { Duration::ZERO };
-            goals.push(Goal { name, version, floor, rollback, settle, ..Goal::default() });
+            goals.push(WaitGoal { name, version, floor, rollback, settle, ..WaitGoal::default() });
         }
     }
     Ok(goals)
@@ -80,12 +80,13 @@ fn is_healthy(view: &ServiceView) -> bool {
         let (completed, wanted) = view.completions;
         return view.spec().schedule.is_some() || completed >= wanted && view.service.job.as_ref().is_some_and(|job| job.ended.is_some());
     }
-    let is_rolled_out = view.service.update.as_ref().is_none_or(|update| update.state.is_completed() || view.updated >= view.goal());
-    is_rolled_out && view.running >= view.goal()
+    let is_rolled_out =
+        view.service.update.as_ref().is_none_or(|update| update.state.is_completed() || view.updated >= view.desired_tasks());
+    is_rolled_out && view.running >= view.desired_tasks()
 }
 
 /// Returns true if a task replaces a failed one and has not run for long. In a crash loop, each
 /// task runs briefly.
 fn is_on_probation(view: &TaskView, now: Timestamp) -> bool {
-    view.task.is_wanted() && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
+    view.task.should_run() && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
 }

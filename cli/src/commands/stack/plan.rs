@@ -3,8 +3,8 @@
 use clap::Args;
 use cluster_client::{Client, Failure};
 
-use super::deploy::{changed, plan};
-use super::files::Files;
+use super::deploy::{changed_secrets_and_configs, plan};
+use super::files::ComposeFiles;
 use super::resolve::ResolveImage;
 use crate::print;
 use crate::render::stack as render;
@@ -20,7 +20,7 @@ Examples:
   cluster plan -f compose.yaml -f compose.prod.yaml")]
 pub(crate) struct Plan {
     #[command(flatten)]
-    files: Files,
+    files: ComposeFiles,
     /// Keep services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     no_prune: bool,
@@ -32,11 +32,11 @@ impl Plan {
     /// Prints the plan without changing anything.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let stack = self.files.stack()?;
-        let values = changed(client, &stack).await?;
+        let values = changed_secrets_and_configs(client, &stack).await?;
         let planned = plan(client, &stack, &values, self.no_prune, self.resolve).await?;
-        planned.warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
+        planned.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
         for service in stack.services.iter().filter(|service| service.build.is_some()) {
-            print::words(&format!("note: {} would be built first; this plan assumes that its image does not change", service.key));
+            print::status(&format!("note: {} would be built first; this plan assumes that its image does not change", service.key));
         }
         print::data(&render::plan(&stack.name, &planned))
     }

@@ -3,14 +3,14 @@
 use clap::{Args, ValueEnum};
 use cluster_client::Failure;
 
-use super::files::Files;
+use super::files::ComposeFiles;
 use crate::print;
 
 /// Arguments of `cluster config` without a subcommand.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Print {
     #[command(flatten)]
-    files: Files,
+    files: ComposeFiles,
     /// Output format
     #[arg(long, value_name = "FORMAT", default_value = "yaml", hide_default_value = true)]
     format: Format,
@@ -28,7 +28,7 @@ enum Format {
 
 impl Print {
     /// Creates the command for the given files, with the default format.
-    pub(crate) fn of(files: Files) -> Self {
+    pub(crate) fn new(files: ComposeFiles) -> Self {
         Self { files, ..Self::default() }
     }
 

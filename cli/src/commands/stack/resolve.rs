@@ -9,11 +9,11 @@ pub(crate) struct ResolveImage {
     /// When to query registries to resolve tags to digests; `changed` resolves only the images that
     /// changed in the Compose file
     #[arg(long, value_enum, value_name = "WHEN", default_value = "always")]
-    resolve_image: When,
+    resolve_image: ResolvePolicy,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum When {
+enum ResolvePolicy {
     Always,
     Changed,
     Never,
@@ -23,9 +23,9 @@ impl ResolveImage {
     /// Returns the protobuf value for the request.
     pub(super) fn mode(self) -> Resolve {
         match self.resolve_image {
-            When::Always => Resolve::Always,
-            When::Changed => Resolve::Changed,
-            When::Never => Resolve::Never,
+            ResolvePolicy::Always => Resolve::Always,
+            ResolvePolicy::Changed => Resolve::Changed,
+            ResolvePolicy::Never => Resolve::Never,
         }
     }
 }

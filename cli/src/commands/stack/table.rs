@@ -12,7 +12,7 @@ pub(crate) async fn services(client: &Client, stack: &str) -> Result<(), Failure
 }
 
 pub(super) async fn show(client: &Client, stack: &str, list: &ListFlags) -> Result<(), Failure> {
-    let mut services = client.showing().all::<ServiceView>().await?;
+    let mut services = client.allow_stale().all::<ServiceView>().await?;
     services.retain(|view| stack_of(&view.spec().labels) == Some(stack));
     services.sort_by(|one, other| one.name().cmp(other.name()));
     list.show(&services.into_iter().map(ServiceRow).collect::<Vec<_>>())

@@ -4,13 +4,13 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::answer::What as Answer;
 use cluster_api::pb::errand::What;
-use cluster_client::{Call, Client, Failure, NodeView, answer};
+use cluster_client::{Client, Failure, NodeView, RelayStream, call_with_timeout};
 use futures::future::join_all;
 
-use crate::commands::each::Each;
+use crate::commands::batch::BatchResults;
 use crate::render::output::ListFlags;
-use crate::render::row::{HoldingRow, PartRow};
-use crate::render::template::{Shape, shape};
+use crate::render::row::{DiskItemRow, DiskSummaryRow};
+use crate::render::template::{OutputFormat, parse_format};
 
 /// Arguments of `cluster system df`.
 #[derive(Debug, Args)]
@@ -25,35 +25,35 @@ pub(crate) struct Df {
     #[arg(short, long)]
     verbose: bool,
     /// Output format: table, json, or a template such as '{{.Size}}'
-    #[arg(long, value_parser = shape, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
-    format: Shape,
+    #[arg(long, value_parser = parse_format, default_value = "table", hide_default_value = true, env = "CLUSTER_FORMAT")]
+    format: OutputFormat,
 }
 
 /// A node's hostname and disk usage. The hostname is empty if only the local host is shown.
-type Host = (String, pb::DiskUsage);
+type NodeDiskUsage = (String, pb::DiskUsage);
 
 impl Df {
     /// Prints the disk usage. An unreachable node does not prevent the others from being shown.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let mut each = Each::default();
+        let mut each = BatchResults::default();
         let hosts = match client.local() {
             Ok(mut local) if self.nodes.is_empty() && !self.all => {
-                let usage = answer(local.get_disk_usage(pb::GetDiskUsageRequest {})).await?.usage;
+                let usage = call_with_timeout(local.get_disk_usage(pb::GetDiskUsageRequest {})).await?.usage;
                 vec![(String::new(), usage.unwrap_or_default())]
             }
             _ => {
                 let nodes = self.nodes(client).await?;
-                let answers = join_all(nodes.iter().map(|node| ask(client, node))).await;
-                answers.into_iter().filter_map(|answer| each.note(answer)).collect()
+                let answers = join_all(nodes.iter().map(|node| fetch_usage(client, node))).await;
+                answers.into_iter().filter_map(|answer| each.record(answer)).collect()
             }
         };
         let list = ListFlags { format: self.format, ..ListFlags::default() };
         if self.verbose {
-            list.show(&rows(&hosts, |host, part| part.things.iter().map(|thing| HoldingRow::new(host, part, thing)).collect()))?;
+            list.show(&rows(&hosts, |host, part| part.things.iter().map(|thing| DiskItemRow::new(host, part, thing)).collect()))?;
         } else {
-            list.show(&rows(&hosts, |host, part| vec![PartRow::new(host, part)]))?;
+            list.show(&rows(&hosts, |host, part| vec![DiskSummaryRow::new(host, part)]))?;
         }
-        each.end()
+        each.finish()
     }
 
     async fn nodes(&self, client: &Client) -> Result<Vec<String>, Failure> {
@@ -66,13 +66,13 @@ impl Df {
     }
 }
 
-async fn ask(client: &Client, node: &str) -> Result<Host, Failure> {
-    match Call::ask(client, node, What::ShowDisk(pb::ShowDisk {})).await? {
+async fn fetch_usage(client: &Client, node: &str) -> Result<NodeDiskUsage, Failure> {
+    match RelayStream::query(client, node, What::ShowDisk(pb::ShowDisk {})).await? {
         (reached, Answer::Disk(usage)) => Ok((reached.node_hostname, usage)),
         _ => Err(Failure::new("E0901", format!("unexpected response from {node}"))),
     }
 }
 
-fn rows<R>(hosts: &[Host], of: impl Fn(&str, &pb::DiskPart) -> Vec<R>) -> Vec<R> {
+fn rows<R>(hosts: &[NodeDiskUsage], of: impl Fn(&str, &pb::DiskPart) -> Vec<R>) -> Vec<R> {
     hosts.iter().flat_map(|(host, usage)| usage.parts.iter().flat_map(|part| of(host, part)).collect::<Vec<_>>()).collect()
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
-use cluster_types::Access;
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
+use cluster_types::AccessLevel;
 
 use crate::print;
 
@@ -24,7 +24,7 @@ pub(crate) struct Create {
     /// Role of the token: read (read-only), deploy (manage services, networks and their containers)
     /// or operator (full access)
     #[arg(long)]
-    role: Access,
+    role: AccessLevel,
     /// Lifetime of the token, such as 12h or 90d [default: until removed]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     ttl: Option<Duration>,
@@ -36,8 +36,8 @@ impl Create {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let (name, access) = (self.name, pb::Access::from(self.role).into());
         let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id() };
-        let made = answer(client.control().create_token(request)).await?;
-        print::words(
+        let made = call_with_timeout(client.control().create_token(request)).await?;
+        print::status(
             "This token is shown only once. To use it, run this on the client: \
              cluster context create NAME --host MANAGER --token-file -",
         );

@@ -18,7 +18,7 @@ const FILTERS: &[&str] = &["id", "name", "role"];
 impl Ls {
     /// Prints the tokens, including expired ones, sorted by name.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let mut tokens = client.all::<TokenView>().await?;
         tokens.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
@@ -30,7 +30,7 @@ fn matches(view: &TokenView, key: &str, value: &str) -> bool {
     match key {
         "id" => view.named.id.to_string().starts_with(value),
         "name" => view.name().contains(value),
-        "role" => view.permit.access.word() == value,
+        "role" => view.permit.access.as_str() == value,
         _ => false,
     }
 }

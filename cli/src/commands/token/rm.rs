@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, TokenView, answer, request_id};
+use cluster_client::{Client, Failure, TokenView, call_with_timeout, request_id};
 
-use crate::commands::each::remove_each;
+use crate::commands::batch::remove_each;
 
 /// Arguments of `cluster token rm`.
 #[derive(Debug, Args)]
@@ -18,7 +18,7 @@ impl Rm {
     /// Removes each object in turn, continuing after failures.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
-            answer(client.control().remove_token(pb::RemoveNamedRequest { reference, request_id: request_id() })).await.map(drop)
+            call_with_timeout(client.control().remove_token(pb::RemoveNamedRequest { reference, request_id: request_id() })).await.map(drop)
         };
         remove_each::<TokenView>(client, self.tokens, remove).await
     }

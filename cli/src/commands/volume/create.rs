@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 
 use crate::print;
 use crate::spec::mount::driver;
@@ -44,7 +44,7 @@ impl Create {
             node: self.node.unwrap_or_default(),
             request_id: request_id(),
         };
-        let made = answer(client.control().create_volume(request)).await?;
+        let made = call_with_timeout(client.control().create_volume(request)).await?;
         print::data(&format!("{}\n", made.volume.unwrap_or_default().name))
     }
 }

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{Call, Client, Failure, Heard, VolumeView};
+use cluster_client::{Client, Failure, RelayMessage, RelayStream, VolumeView};
 
-use super::on;
+use super::qualified_name;
 use crate::print;
 
 /// Arguments of `cluster volume export`.
@@ -39,22 +39,22 @@ impl Export {
             let fix = format!("write it to a file: cluster volume export -o {0}.tar {0}", self.volume);
             return Err(Failure::usage("refusing to write a tar archive to a terminal").fix(fix));
         }
-        let reference = on(&self.volume, self.node.as_deref());
+        let reference = qualified_name(&self.volume, self.node.as_deref());
         let view = client.one::<VolumeView>(&reference).await?;
         if !view.users.is_empty() {
             let users = view.users.join(", ");
-            print::words(&format!(
+            print::status(&format!(
                 "warning: the volume is in use by {users}, so the copy may be \
                  inconsistent; stop all writers first for a consistent copy"
             ));
         }
-        let mut call = Call::open(client, &reference, What::ExportVolume(pb::ExportVolume::default())).await?;
-        call.speaker().end().await;
-        let Some(file) = self.output else { return pass_on(&mut call, print::bytes).await };
+        let mut call = RelayStream::open(client, &reference, What::ExportVolume(pb::ExportVolume::default())).await?;
+        call.sender().close_input().await;
+        let Some(file) = self.output else { return forward_output(&mut call, print::bytes).await };
         let failed = |error: io::Error| Failure::new("E0902", format!("cannot write {}: {error}", file.display()));
-        let partial = partial(&file);
+        let partial = temporary_path(&file);
         let mut out = File::create(&partial).map_err(failed)?;
-        let written = pass_on(&mut call, |bytes| out.write_all(bytes).map_err(failed)).await;
+        let written = forward_output(&mut call, |bytes| out.write_all(bytes).map_err(failed)).await;
         let written = written.and_then(|()| out.sync_all().and_then(|()| fs::rename(&partial, &file)).map_err(failed));
         // The temporary name is no longer needed, whether or not the write succeeded.
         let _ = fs::remove_file(&partial);
@@ -64,18 +64,20 @@ impl Export {
 
 /// Returns the temporary path that is written first and then renamed to `file`, so that `file` is
 /// never incomplete.
-fn partial(file: &Path) -> PathBuf {
+fn temporary_path(file: &Path) -> PathBuf {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     file.with_file_name(format!(".{name}.{}", std::process::id()))
 }
 
-async fn pass_on(call: &mut Call, mut take: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {
+async fn forward_output(call: &mut RelayStream, mut take: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {
     loop {
         match call.next().await? {
-            Heard::Output(bytes) => take(&bytes)?,
-            Heard::Exited(0) => return Ok(()),
-            Heard::Exited(code) => return Err(Failure::new("E0420", format!("the export failed on the node with exit code {code}"))),
-            Heard::Errors(_) | Heard::OutputEnds => {}
+            RelayMessage::Stdout(bytes) => take(&bytes)?,
+            RelayMessage::Exited(0) => return Ok(()),
+            RelayMessage::Exited(code) => {
+                return Err(Failure::new("E0420", format!("the export failed on the node with exit code {code}")));
+            }
+            RelayMessage::Stderr(_) | RelayMessage::OutputClosed => {}
         }
     }
 }

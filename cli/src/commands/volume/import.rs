@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{CHUNK, Call, Client, Exit, Failure, Heard, VolumeView, answer, request_id};
+use cluster_client::{Client, Exit, Failure, MAX_CHUNK_BYTES, RelayMessage, RelayStream, VolumeView, call_with_timeout, request_id};
 use flate2::read::MultiGzDecoder;
 use tokio::task::spawn_blocking;
 
-use super::on;
+use super::qualified_name;
 use super::rm::remove;
-use crate::commands::cp::pipe::Outgoing;
+use crate::commands::cp::pipe::ChunkWriter;
 use crate::{print, terminal};
 
 /// The magic bytes at the start of a gzip file.
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Arguments of `cluster volume import`.
 #[derive(Debug, Args)]
@@ -47,10 +47,10 @@ impl Import {
     /// Imports the archive, creating the volume if needed, and reports which node has the data.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let tar = open(&self.file)?;
-        let reference = on(&self.volume, self.node.as_deref());
+        let reference = qualified_name(&self.volume, self.node.as_deref());
         let made = match client.one::<VolumeView>(&reference).await {
             Ok(view) => {
-                self.may_take(client, view).await?;
+                self.check_overwrite(client, view).await?;
                 None
             }
             Err(failure) if failure.exit == Exit::NotFound => Some(self.create(client).await?),
@@ -63,14 +63,14 @@ impl Import {
             let _ = remove(client, made, false).await;
         }
         let host = taken?;
-        print::words(&format!("ok  imported the data into {} on {host}", self.volume));
+        print::status(&format!("ok  imported the data into {} on {host}", self.volume));
         Ok(())
     }
 
     /// Fails before anything is uploaded if the volume has data and `--replace` was not given.
-    async fn may_take(&self, client: &Client, view: VolumeView) -> Result<(), Failure> {
+    async fn check_overwrite(&self, client: &Client, view: VolumeView) -> Result<(), Failure> {
         let mut views = [view];
-        VolumeView::measure(client, &mut views).await?;
+        VolumeView::fetch_sizes(client, &mut views).await?;
         if self.replace || views[0].size.as_ref().is_none_or(|usage| usage.size == 0) {
             return Ok(());
         }
@@ -82,24 +82,24 @@ impl Import {
     async fn create(&self, client: &Client) -> Result<String, Failure> {
         let (name, node) = (self.volume.clone(), self.node.clone().unwrap_or_default());
         let request = pb::CreateVolumeRequest { name, node, request_id: request_id(), ..Default::default() };
-        let made = answer(client.control().create_volume(request)).await?;
+        let made = call_with_timeout(client.control().create_volume(request)).await?;
         Ok(made.volume.unwrap_or_default().id)
     }
 
     /// Uploads the archive and returns the hostname of the node that received it.
     async fn send(&self, client: &Client, reference: &str, mut tar: Box<dyn Read + Send>) -> Result<String, Failure> {
         let what = What::ImportVolume(pb::ImportVolume { replace: self.replace, ..Default::default() });
-        let mut call = Call::open(client, reference, what).await?;
-        let (out, host) = (Outgoing::new(call.speaker()), call.reached.node_hostname.clone());
+        let mut call = RelayStream::open(client, reference, what).await?;
+        let (out, host) = (ChunkWriter::new(call.sender()), call.reached.node_hostname.clone());
         let mut sent = spawn_blocking(move || {
-            let mut out = BufWriter::with_capacity(CHUNK, out);
+            let mut out = BufWriter::with_capacity(MAX_CHUNK_BYTES, out);
             io::copy(&mut tar, &mut out).and_then(|_| out.flush())?;
-            out.get_mut().end();
+            out.get_mut().close();
             Ok::<_, io::Error>(())
         });
         let ended = async {
             loop {
-                if let Heard::Exited(_) = call.next().await? {
+                if let RelayMessage::Exited(_) = call.next().await? {
                     return Ok::<_, Failure>(());
                 }
             }
@@ -129,7 +129,7 @@ fn unreadable(file: &Path) -> impl Fn(io::Error) -> Failure {
 
 fn open(file: &Path) -> Result<Box<dyn Read + Send>, Failure> {
     let from: Box<dyn Read + Send> = if file == Path::new("-") {
-        if terminal::is_input() {
+        if terminal::stdin_is_terminal() {
             return Err(Failure::usage("expected a tar archive on standard input")
                 .fix("specify a file, or pipe an archive: tar c . | cluster volume import NAME"));
         }
@@ -137,7 +137,7 @@ fn open(file: &Path) -> Result<Box<dyn Read + Send>, Failure> {
     } else {
         Box::new(File::open(file).map_err(unreadable(file))?)
     };
-    let mut from = BufReader::with_capacity(CHUNK, from);
+    let mut from = BufReader::with_capacity(MAX_CHUNK_BYTES, from);
     let begins = from.fill_buf().map_err(unreadable(file))?;
-    Ok(if begins.starts_with(&GZIP) { Box::new(MultiGzDecoder::new(from)) } else { Box::new(from) })
+    Ok(if begins.starts_with(&GZIP_MAGIC) { Box::new(MultiGzDecoder::new(from)) } else { Box::new(from) })
 }

@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};
 
-use crate::commands::service::ls::labelled;
+use crate::commands::service::ls::has_label;
 use crate::print;
 use crate::render::output::ListFlags;
 
@@ -20,13 +20,13 @@ const FILTERS: &[&str] = &["dangling", "driver", "id", "label", "name", "node"];
 impl Ls {
     /// Prints the volumes, sorted by name. Their sizes are fetched from the nodes.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.showing();
+        let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let mut volumes = client.all::<VolumeView>().await?;
         volumes.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
-        let warnings = VolumeView::measure(client, &mut volumes).await?;
+        let warnings = VolumeView::fetch_sizes(client, &mut volumes).await?;
         self.list.show(&volumes)?;
-        warnings.iter().for_each(|warning| print::words(&format!("warning: {warning}")));
+        warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
         Ok(())
     }
 }
@@ -36,7 +36,7 @@ fn matches(view: &VolumeView, key: &str, value: &str) -> bool {
         "dangling" => view.users.is_empty() == matches!(value, "true" | "1"),
         "driver" => value == "local",
         "id" => view.named.id.to_string().starts_with(value),
-        "label" => labelled(&view.named.labels, value),
+        "label" => has_label(&view.named.labels, value),
         "name" => view.named.name.contains(value),
         "node" => view.node_hostname == value,
         _ => false,

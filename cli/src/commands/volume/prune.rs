@@ -5,7 +5,7 @@ use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};
 
 use super::rm::remove;
-use crate::commands::each::remove_each;
+use crate::commands::batch::remove_each;
 use crate::{print, terminal};
 
 /// Arguments of `cluster volume prune`.
@@ -22,22 +22,22 @@ impl Prune {
         let mut unused = client.all::<VolumeView>().await?;
         unused.retain(|view| view.users.is_empty() && view.services.is_empty());
         if unused.is_empty() {
-            print::words("No volumes to prune: each one is in use or belongs to a service.");
+            print::status("No volumes to prune: each one is in use or belongs to a service.");
             return Ok(());
         }
         let names: Vec<String> = unused.iter().map(VolumeView::reference).collect();
-        if !self.yes && !agreed(client, &names)? {
+        if !self.yes && !confirm(client, &names)? {
             return Ok(());
         }
         remove_each::<VolumeView>(client, names, async |reference| remove(client, reference, false).await).await
     }
 }
 
-fn agreed(client: &Client, names: &[String]) -> Result<bool, Failure> {
-    if !terminal::is_input() {
+fn confirm(client: &Client, names: &[String]) -> Result<bool, Failure> {
+    if !terminal::stdin_is_terminal() {
         let names = names.join(" ");
         return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal")
             .fix(format!("to remove {names}, run: cluster volume prune --yes")));
     }
-    terminal::agrees(client, &format!("This will delete the data of {}. Continue?", names.join(", ")))
+    terminal::confirm(client, &format!("This will delete the data of {}. Continue?", names.join(", ")))
 }

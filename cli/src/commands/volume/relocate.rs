@@ -8,12 +8,12 @@ use cluster_client::{Client, Exit, Failure, VolumeView};
 use tokio::time::Instant;
 
 use crate::print;
-use crate::watch::progress::Step;
+use crate::watch::progress::ProgressUpdate;
 use crate::watch::screen::Screen;
 
 /// How long to poll for the outcome of a move after its progress stream has broken.
-const OUTCOME: Duration = Duration::from_secs(30);
-const PAUSE: Duration = Duration::from_millis(300);
+const OUTCOME_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Arguments of `cluster volume move`.
 #[derive(Debug, Args)]
@@ -52,7 +52,7 @@ impl Move {
         screen.close();
         outcome?;
         if !self.quiet {
-            print::words(&format!("ok  moved {names} to {}; the affected tasks are starting there", self.to));
+            print::status(&format!("ok  moved {names} to {}; the affected tasks are starting there", self.to));
         }
         Ok(())
     }
@@ -68,7 +68,7 @@ impl Move {
                 Err(status) if Failure::from(status.clone()).exit != Exit::Unavailable => return Err(status.into()),
                 // The leader may have failed or changed. The cluster state records how the move
                 // ended.
-                broken => return self.outcome(client, broken.err().map(Failure::from)).await,
+                broken => return self.poll_outcome(client, broken.err().map(Failure::from)).await,
             };
             if message.is_done {
                 return Ok(());
@@ -77,15 +77,15 @@ impl Move {
             last.clone_from(&message.now);
             let mib = |bytes: u64| bytes >> 20;
             let (running, goal) = (mib(message.copied), mib(message.size.max(message.copied)));
-            let mut step = Step::of(running, goal, "MiB", &message.now);
+            let mut step = ProgressUpdate::from_count(running, goal, "MiB", &message.now);
             step.lines = lines;
             report.step(&step);
         }
     }
 
     /// Polls the cluster state for the outcome of a move whose progress stream broke.
-    async fn outcome(&self, client: &Client, why: Option<Failure>) -> Result<(), Failure> {
-        let until = Instant::now() + OUTCOME;
+    async fn poll_outcome(&self, client: &Client, why: Option<Failure>) -> Result<(), Failure> {
+        let until = Instant::now() + OUTCOME_TIMEOUT;
         let why = why.unwrap_or_else(|| Failure::new("E0503", "lost the connection to the managers").exit(Exit::Unavailable));
         while Instant::now() < until {
             let mut moved = 0;
@@ -103,7 +103,7 @@ impl Move {
             if moved == self.volumes.len() {
                 return Ok(());
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Err(why.fix("check the volumes' locations: cluster volume ls"))
     }

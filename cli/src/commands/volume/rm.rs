@@ -2,9 +2,9 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, VolumeView, answer, request_id};
+use cluster_client::{Client, Failure, VolumeView, call_with_timeout, request_id};
 
-use crate::commands::each::remove_each;
+use crate::commands::batch::remove_each;
 
 /// Arguments of `cluster volume rm`.
 #[derive(Debug, Args)]
@@ -27,5 +27,7 @@ impl Rm {
 
 /// Removes a volume and its data, or only its record if `only_forget` is true.
 pub(super) async fn remove(client: &Client, reference: String, only_forget: bool) -> Result<(), Failure> {
-    answer(client.control().remove_volume(pb::RemoveVolumeRequest { reference, only_forget, request_id: request_id() })).await.map(drop)
+    call_with_timeout(client.control().remove_volume(pb::RemoveVolumeRequest { reference, only_forget, request_id: request_id() }))
+        .await
+        .map(drop)
 }

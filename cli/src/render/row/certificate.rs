@@ -18,9 +18,9 @@ pub(super) fn state(certificate: &Certificate) -> &'static str {
     }
 }
 
-pub(super) fn when(at: Timestamp) -> String {
+pub(super) fn relative_time(at: Timestamp) -> String {
     let now = age::now();
-    if at <= now { age::ago(at, now) } else { format!("in {}", age::words(at.since(now))) }
+    if at <= now { age::ago(at, now) } else { format!("in {}", age::humanize(at.since(now))) }
 }
 
 impl Row for CertificateView {
@@ -33,8 +33,8 @@ impl Row for CertificateView {
 
     fn cells(&self, _: bool) -> Vec<String> {
         let issued = self.certificate.issued.as_ref().map(|issued| {
-            let renewed = issued.renewal.as_ref().map_or_else(|| "by import".to_owned(), |renewal| when(renewal.at));
-            [issued.signer.clone(), when(issued.until), renewed, issued.names.get(1..).unwrap_or_default().join(", ")]
+            let renewed = issued.renewal.as_ref().map_or_else(|| "by import".to_owned(), |renewal| relative_time(renewal.at));
+            [issued.signer.clone(), relative_time(issued.until), renewed, issued.names.get(1..).unwrap_or_default().join(", ")]
         });
         [self.id(), state(&self.certificate).to_owned()].into_iter().chain(issued.unwrap_or_default()).collect()
     }
@@ -56,8 +56,12 @@ impl Row for CertificateView {
         })
     }
 
-    fn below(&self, _: bool) -> Vec<String> {
-        self.certificate.setback.iter().map(|setback| format!("  {} (next attempt {})", setback.why, when(setback.retry_at))).collect()
+    fn detail_lines(&self, _: bool) -> Vec<String> {
+        self.certificate
+            .setback
+            .iter()
+            .map(|setback| format!("  {} (next attempt {})", setback.why, relative_time(setback.retry_at)))
+            .collect()
     }
 }
 

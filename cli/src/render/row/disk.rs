@@ -2,14 +2,14 @@
 
 use cluster_api::pb;
 use cluster_types::ImageRef;
-use cluster_types::bytes::print_bytes;
+use cluster_types::bytes::format_bytes;
 use serde_json::{Value, json};
 
-use super::{Row, short};
+use super::{Row, short_id};
 
 /// The disk usage of one category on a host.
 #[derive(Debug, Clone)]
-pub(crate) struct PartRow {
+pub(crate) struct DiskSummaryRow {
     host: String,
     name: String,
     total: usize,
@@ -18,7 +18,7 @@ pub(crate) struct PartRow {
     reclaimable: u64,
 }
 
-impl PartRow {
+impl DiskSummaryRow {
     pub(crate) fn new(host: &str, part: &pb::DiskPart) -> Self {
         let active = part.things.iter().filter(|thing| thing.active).count();
         let (name, total, size) = (part.name.clone(), part.things.len(), part.size);
@@ -27,7 +27,7 @@ impl PartRow {
 
     /// Formats the reclaimable size, with its percentage unless the total is zero.
     fn reclaimable(&self) -> String {
-        let bytes = print_bytes(self.reclaimable);
+        let bytes = format_bytes(self.reclaimable);
         match self.reclaimable.saturating_mul(100).checked_div(self.size) {
             Some(share) => format!("{bytes} ({share}%)"),
             None => bytes,
@@ -35,7 +35,7 @@ impl PartRow {
     }
 }
 
-impl Row for PartRow {
+impl Row for DiskSummaryRow {
     const HEADINGS: &'static [&'static str] = &["NODE", "TYPE", "TOTAL", "ACTIVE", "SIZE", "RECLAIMABLE"];
     const OPTIONAL: &'static [&'static str] = &["NODE"];
 
@@ -45,7 +45,7 @@ impl Row for PartRow {
 
     fn cells(&self, _no_trunc: bool) -> Vec<String> {
         let (total, active) = (self.total.to_string(), self.active.to_string());
-        vec![self.host.clone(), self.name.clone(), total, active, print_bytes(self.size), self.reclaimable()]
+        vec![self.host.clone(), self.name.clone(), total, active, format_bytes(self.size), self.reclaimable()]
     }
 
     /// The Docker client prints these numbers as strings.
@@ -55,7 +55,7 @@ impl Row for PartRow {
             "Type": self.name,
             "TotalCount": self.total.to_string(),
             "Active": self.active.to_string(),
-            "Size": print_bytes(self.size),
+            "Size": format_bytes(self.size),
             "Reclaimable": self.reclaimable(),
         })
     }
@@ -63,13 +63,13 @@ impl Row for PartRow {
 
 /// The disk usage of one item on a host.
 #[derive(Debug, Clone)]
-pub(crate) struct HoldingRow {
+pub(crate) struct DiskItemRow {
     host: String,
     kind: String,
     thing: pb::DiskThing,
 }
 
-impl HoldingRow {
+impl DiskItemRow {
     pub(crate) fn new(host: &str, part: &pb::DiskPart, thing: &pb::DiskThing) -> Self {
         Self { host: host.to_owned(), kind: part.name.clone(), thing: thing.clone() }
     }
@@ -84,7 +84,7 @@ impl HoldingRow {
     }
 }
 
-impl Row for HoldingRow {
+impl Row for DiskItemRow {
     const HEADINGS: &'static [&'static str] = &["NODE", "TYPE", "ID", "NAME", "SIZE", "ACTIVE"];
     const OPTIONAL: &'static [&'static str] = &["NODE"];
     const ELASTIC: &'static str = "NAME";
@@ -96,7 +96,7 @@ impl Row for HoldingRow {
     fn cells(&self, no_trunc: bool) -> Vec<String> {
         let id = if no_trunc { &self.thing.id } else { self.thing.id.trim_start_matches("sha256:") };
         let active = if self.thing.active { "yes" } else { "" }.to_owned();
-        vec![self.host.clone(), self.kind.clone(), short(id, no_trunc), self.name(), print_bytes(self.thing.size), active]
+        vec![self.host.clone(), self.kind.clone(), short_id(id, no_trunc), self.name(), format_bytes(self.thing.size), active]
     }
 
     fn json(&self) -> Value {
@@ -105,7 +105,7 @@ impl Row for HoldingRow {
             "Type": self.kind,
             "ID": self.thing.id,
             "Name": self.name(),
-            "Size": print_bytes(self.thing.size),
+            "Size": format_bytes(self.thing.size),
             "Active": self.thing.active,
         })
     }
@@ -124,13 +124,13 @@ mod tests {
         let part = pb::DiskPart { name: "Images".to_owned(), size: 3072, reclaimable: 1024, things };
         let list = ListFlags::default();
         assert_eq!(
-            list.text(&[PartRow::new("", &part)], None),
+            list.text(&[DiskSummaryRow::new("", &part)], None),
             "TYPE     TOTAL   ACTIVE   SIZE    RECLAIMABLE\nImages   2       1        3 KiB   1 KiB (33%)\n"
         );
-        assert!(list.text(&[PartRow::new("w1", &part)], None).starts_with("NODE   TYPE"));
-        let rows: Vec<HoldingRow> = part.things.iter().map(|thing| HoldingRow::new("", &part, thing)).collect();
+        assert!(list.text(&[DiskSummaryRow::new("w1", &part)], None).starts_with("NODE   TYPE"));
+        let rows: Vec<DiskItemRow> = part.things.iter().map(|thing| DiskItemRow::new("", &part, thing)).collect();
         assert!(list.text(&rows, None).contains("Images   aaaaaaaaaaaa   web:1,shop/web:2   2 KiB   yes\n"));
         let empty = pb::DiskPart { name: "Containers".to_owned(), ..pb::DiskPart::default() };
-        assert_eq!(PartRow::new("", &empty).json()["Reclaimable"], "0 B");
+        assert_eq!(DiskSummaryRow::new("", &empty).json()["Reclaimable"], "0 B");
     }
 }

@@ -17,7 +17,7 @@ impl Row for Client {
 
     fn cells(&self, _: bool) -> Vec<String> {
         let now = age::now();
-        let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::words(end.since(now))) };
+        let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::humanize(end.since(now))) };
         let ends = self.expires.map_or_else(|| "when revoked".to_owned(), ends);
         vec![self.name.clone(), self.host.clone(), access(self).to_owned(), age::ago(self.created, now), ends]
     }

@@ -2,7 +2,7 @@
 
 use cluster_api::pb;
 use cluster_client::rfc3339;
-use cluster_types::bytes::print_bytes;
+use cluster_types::bytes::format_bytes;
 use cluster_types::{ImageRef, REGISTRY_PORT, Timestamp};
 use serde_json::{Value, json};
 
@@ -10,7 +10,7 @@ use super::Row;
 use crate::render::age;
 
 /// Docker's placeholder for a missing repository or tag.
-const NONE: &str = "<none>";
+const UNNAMED: &str = "<none>";
 
 /// An image under one of its names.
 #[derive(Debug, Clone)]
@@ -41,12 +41,12 @@ impl ImageRow {
         let mut rows = Self::rows(images, now);
         for kept in kept {
             let name = if kept.loose { format!("localhost:{REGISTRY_PORT}/{}", kept.name) } else { kept.name.clone() };
-            let (repository, tag) = split(&name);
+            let (repository, tag) = split_reference(&name);
             let (hosts, services) = (kept.nodes, kept.services);
             // An image pulled for a service has no local tag, so it is identified by its digest.
             let is_it = |row: &mut Self| {
                 row.digest == kept.digest
-                    && (row.name() == name || row.name() == kept.name || (row.tag == NONE && row.repository == repository))
+                    && (row.name() == name || row.name() == kept.name || (row.tag == UNNAMED && row.repository == repository))
             };
             let here = rows.extract_if(.., is_it).next();
             let (created, size) = here.map_or((Timestamp(kept.pushed_ms), kept.size), |row| (row.created, row.size));
@@ -68,11 +68,11 @@ impl ImageRow {
             services: Vec::new(),
             now,
         };
-        let none = || NONE.to_owned();
+        let none = || UNNAMED.to_owned();
         if image.names.is_empty() {
             return vec![row((none(), none()))];
         }
-        image.names.iter().map(|name| row(split(name))).collect()
+        image.names.iter().map(|name| row(split_reference(name))).collect()
     }
 
     /// Returns the name used in messages, such as `web:1.9`.
@@ -82,12 +82,12 @@ impl ImageRow {
 }
 
 /// Splits an image name into its short repository name and its tag.
-fn split(name: &str) -> (String, String) {
+fn split_reference(name: &str) -> (String, String) {
     let familiar = name.parse::<ImageRef>().map_or_else(|_| name.to_owned(), |name| name.familiar());
     let named = familiar.split('@').next().unwrap_or(&familiar);
     match named.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {
         Some((repository, tag)) => (repository.to_owned(), tag.to_owned()),
-        None => (named.to_owned(), NONE.to_owned()),
+        None => (named.to_owned(), UNNAMED.to_owned()),
     }
 }
 
@@ -101,7 +101,7 @@ impl Row for ImageRow {
 
     fn cells(&self, no_trunc: bool) -> Vec<String> {
         let id = if no_trunc { self.id.clone() } else { self.id.trim_start_matches("sha256:").chars().take(12).collect() };
-        let (created, size) = (age::ago(self.created, self.now), print_bytes(self.size));
+        let (created, size) = (age::ago(self.created, self.now), format_bytes(self.size));
         vec![self.repository.clone(), self.tag.clone(), id, created, size, self.hosts.join(","), self.services.join(",")]
     }
 
@@ -113,7 +113,7 @@ impl Row for ImageRow {
             "Digest": self.digest,
             "CreatedAt": rfc3339(self.created),
             "CreatedSince": age::ago(self.created, self.now),
-            "Size": print_bytes(self.size),
+            "Size": format_bytes(self.size),
             "Hosts": self.hosts,
             "Services": self.services,
         })

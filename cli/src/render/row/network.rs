@@ -3,7 +3,7 @@
 use cluster_client::{NETWORK_DRIVER as DRIVER, NETWORK_SCOPE as SCOPE, NetworkView, rfc3339};
 use serde_json::{Value, json};
 
-use super::{Row, short};
+use super::{Row, short_id};
 
 impl Row for NetworkView {
     const HEADINGS: &'static [&'static str] = &["NETWORK ID", "NAME", "DRIVER", "SCOPE", "SUBNET"];
@@ -13,7 +13,7 @@ impl Row for NetworkView {
     }
 
     fn cells(&self, no_trunc: bool) -> Vec<String> {
-        vec![short(&self.id(), no_trunc), self.name().to_owned(), DRIVER.to_owned(), SCOPE.to_owned(), self.network.subnet.to_string()]
+        vec![short_id(&self.id(), no_trunc), self.name().to_owned(), DRIVER.to_owned(), SCOPE.to_owned(), self.network.subnet.to_string()]
     }
 
     /// The Docker client prints booleans and labels as strings.

@@ -4,7 +4,7 @@ use cluster_client::NodeView;
 use cluster_types::{Availability, GenericPool, GenericPools, NodeState};
 use serde_json::{Value, json};
 
-use super::{Row, capital, short};
+use super::{Row, capitalize, short_id};
 
 /// Returns the display name of a node state.
 pub(crate) fn state(state: NodeState) -> &'static str {
@@ -46,10 +46,10 @@ impl Row for NodeView {
     fn cells(&self, no_trunc: bool) -> Vec<String> {
         let mark = if self.is_self { " *" } else { "" };
         vec![
-            format!("{}{mark}", short(&self.id(), no_trunc)),
+            format!("{}{mark}", short_id(&self.id(), no_trunc)),
             self.node.description.hostname.clone(),
-            capital(state(self.node.status.state)),
-            capital(availability(self.node.spec.availability)),
+            capitalize(state(self.node.status.state)),
+            capitalize(availability(self.node.spec.availability)),
             self.manager_status().to_owned(),
             self.node.description.version.clone(),
             generic(&self.node.description.generic),
@@ -61,8 +61,8 @@ impl Row for NodeView {
         let mut object = json!({
             "ID": self.id(),
             "Hostname": self.node.description.hostname,
-            "Status": capital(state(self.node.status.state)),
-            "Availability": capital(availability(self.node.spec.availability)),
+            "Status": capitalize(state(self.node.status.state)),
+            "Availability": capitalize(availability(self.node.spec.availability)),
             "ManagerStatus": self.manager_status(),
             "EngineVersion": self.node.description.version,
             "Generic": generic(&self.node.description.generic),

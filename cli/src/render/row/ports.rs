@@ -9,20 +9,20 @@ use cluster_types::PublishedPort;
 /// A port that is not allocated yet is shown as `80/tcp`. A port bound to one host address shows
 /// that address instead of `*`.
 pub(crate) fn ports(ports: &[PublishedPort]) -> String {
-    let parts = |port: &PublishedPort| (port.address, port.protocol.word(), port.published, port.target);
+    let parts = |port: &PublishedPort| (port.address, port.protocol.as_str(), port.published, port.target);
     let sorted: BTreeSet<_> = ports.iter().map(parts).collect();
-    let mut runs: Vec<Run> = Vec::new();
+    let mut runs: Vec<PortRange> = Vec::new();
     for (address, protocol, published, target) in sorted {
         match runs.last_mut() {
-            Some(run) if run.address == address && run.goes_on_with(protocol, published, target) => run.more += 1,
-            _ => runs.push(Run { address, protocol, published, target, more: 0 }),
+            Some(run) if run.address == address && run.is_followed_by(protocol, published, target) => run.more += 1,
+            _ => runs.push(PortRange { address, protocol, published, target, more: 0 }),
         }
     }
-    runs.iter().map(Run::text).collect::<Vec<_>>().join(",")
+    runs.iter().map(PortRange::text).collect::<Vec<_>>().join(",")
 }
 
 /// A range of ports whose published and target numbers are both consecutive.
-struct Run {
+struct PortRange {
     address: Option<Ipv4Addr>,
     protocol: &'static str,
     published: u16,
@@ -31,8 +31,8 @@ struct Run {
     more: u16,
 }
 
-impl Run {
-    fn goes_on_with(&self, protocol: &str, published: u16, target: u16) -> bool {
+impl PortRange {
+    fn is_followed_by(&self, protocol: &str, published: u16, target: u16) -> bool {
         let after = |first: u16| first.checked_add(self.more).and_then(|last| last.checked_add(1));
         protocol == self.protocol && self.published != 0 && after(self.published) == Some(published) && after(self.target) == Some(target)
     }

@@ -1,37 +1,37 @@
 //! Rows of `route ls` and `top routes`.
 
-use cluster_client::{CertificateView, Picture, RouteKey, RouteLoad, ServiceView};
-use cluster_types::route::{Answers, covers};
+use cluster_client::{CertificateView, RouteKey, RouteLoad, ServiceView, UsageSample};
+use cluster_types::route::{ResponseStats, covers};
 use cluster_types::{Certificate, Route};
 use serde_json::{Value, json};
 
 use super::Row;
-use super::certificate::{state, when};
+use super::certificate::{relative_time, state};
 
 /// A route of a service.
 pub(crate) struct RouteRow<'a> {
     pub(crate) route: &'a Route,
     pub(crate) service: &'a ServiceView,
     certificate: Option<&'a Certificate>,
-    answers: Answers,
+    answers: ResponseStats,
 }
 
 impl<'a> RouteRow<'a> {
-    pub(crate) fn of(service: &'a ServiceView, route: &'a Route, certificates: &'a [CertificateView], picture: &Picture) -> Self {
+    pub(crate) fn new(service: &'a ServiceView, route: &'a Route, certificates: &'a [CertificateView], picture: &UsageSample) -> Self {
         let its = |host| certificates.iter().filter(move |view| covers(view.name(), host) || view.certificate.covers(host));
         let certificate =
-            route.certified().take(1).flat_map(its).map(|view| &view.certificate).max_by_key(|it| Some(it.issued.as_ref()?.until));
+            route.certificate_names().take(1).flat_map(its).map(|view| &view.certificate).max_by_key(|it| Some(it.issued.as_ref()?.until));
         let key = |revision| (service.name().to_owned(), route.name(), revision);
-        let answers = picture.routes.range(key(0)..=key(u64::MAX)).fold(Answers::default(), |sum, (_, load)| sum.and(&load.all));
+        let answers = picture.routes.range(key(0)..=key(u64::MAX)).fold(ResponseStats::default(), |sum, (_, load)| sum.merged(&load.all));
         Self { route, service, certificate, answers }
     }
 
     fn replicas(&self) -> String {
-        format!("{}/{}", self.service.running, self.service.goal())
+        format!("{}/{}", self.service.running, self.service.desired_tasks())
     }
 
     fn state(&self) -> &'static str {
-        self.route.certified().next().map_or("", |_| self.certificate.map_or("ordered", state))
+        self.route.certificate_names().next().map_or("", |_| self.certificate.map_or("ordered", state))
     }
 }
 
@@ -45,7 +45,7 @@ impl Row for RouteRow<'_> {
 
     fn cells(&self, _: bool) -> Vec<String> {
         let issued = self.certificate.and_then(|certificate| certificate.issued.as_ref()).filter(|_| self.state() == "valid");
-        let certificate = issued.map_or_else(|| self.state().to_owned(), |issued| format!("expires {}", when(issued.until)));
+        let certificate = issued.map_or_else(|| self.state().to_owned(), |issued| format!("expires {}", relative_time(issued.until)));
         let [port, requests, errors] =
             [self.route.port.into(), self.answers.count(), self.answers.errors()].map(|number| number.to_string());
         vec![self.id(), self.service.name().to_owned(), port, self.replicas(), certificate, requests, errors]
@@ -58,7 +58,7 @@ impl Row for RouteRow<'_> {
         })
     }
 
-    fn below(&self, _: bool) -> Vec<String> {
+    fn detail_lines(&self, _: bool) -> Vec<String> {
         self.certificate.iter().filter_map(|certificate| Some(format!("  {}", certificate.setback.as_ref()?.why))).collect()
     }
 }

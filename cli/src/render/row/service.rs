@@ -5,7 +5,7 @@ use cluster_types::image::without_pin;
 use cluster_types::{ServiceMode, UpdateState};
 use serde_json::{Value, json};
 
-use super::{Row, ports, short};
+use super::{Row, ports, short_id};
 
 /// A service in a list.
 #[derive(Debug, Clone)]
@@ -19,7 +19,7 @@ pub(crate) fn warning(name: &str, trouble: &str) -> String {
 /// Returns the service's state, including the progress of a running update.
 pub(crate) fn state(view: &ServiceView) -> String {
     let places = view.service.update.as_ref().map(|update| update.places).filter(|places| *places > 0);
-    let all = places.unwrap_or_else(|| view.goal());
+    let all = places.unwrap_or_else(|| view.desired_tasks());
     let done = view.updated.min(all);
     match view.service.update.as_ref().map(|update| update.state) {
         _ if view.spec().mode.is_job() => job(view).to_owned(),
@@ -28,7 +28,7 @@ pub(crate) fn state(view: &ServiceView) -> String {
         Some(UpdateState::Canary) => "canary".to_owned(),
         Some(UpdateState::Paused) => "paused".to_owned(),
         Some(UpdateState::RollbackPaused) => "rollback paused".to_owned(),
-        _ if view.running < view.goal() || view.has_failing_node() => "degraded".to_owned(),
+        _ if view.running < view.desired_tasks() || view.has_failing_node() => "degraded".to_owned(),
         Some(UpdateState::RollbackCompleted) => "rolled back".to_owned(),
         Some(UpdateState::Completed) | None => "ok".to_owned(),
     }
@@ -39,7 +39,7 @@ fn job(view: &ServiceView) -> &'static str {
     let (completed, wanted) = view.completions;
     let failed = job.iteration > 0 && completed < wanted;
     match (job.ended.is_some(), job.next.is_some()) {
-        _ if job.is_on() => "running",
+        _ if job.is_running() => "running",
         (true, true) if failed => "failed, scheduled",
         (true, false) if failed => "failed",
         (_, true) => "scheduled",
@@ -54,7 +54,7 @@ impl ServiceRow {
         let running = self.0.running;
         let (completed, wanted) = self.0.completions;
         match self.0.spec().mode {
-            ServiceMode::Replicated { .. } | ServiceMode::Global => format!("{running}/{}", self.0.goal()),
+            ServiceMode::Replicated { .. } | ServiceMode::Global => format!("{running}/{}", self.0.desired_tasks()),
             ServiceMode::ReplicatedJob { max_concurrent, .. } => format!("{running}/{max_concurrent} ({completed}/{wanted} completed)"),
             ServiceMode::GlobalJob => format!("{running}/{wanted} ({completed}/{wanted} completed)"),
         }
@@ -73,9 +73,9 @@ impl Row for ServiceRow {
         let most = spec.task.placement.max_per_node;
         let most = if most == 0 { String::new() } else { format!(" (max {most} per node)") };
         vec![
-            short(&self.id(), no_trunc),
+            short_id(&self.id(), no_trunc),
             spec.name.clone(),
-            spec.mode.word().to_owned(),
+            spec.mode.as_str().to_owned(),
             format!("{}{most}", self.replicas()),
             state(&self.0),
             without_pin(&spec.task.container.image).to_owned(),
@@ -88,7 +88,7 @@ impl Row for ServiceRow {
         json!({
             "ID": self.id(),
             "Name": spec.name,
-            "Mode": spec.mode.word(),
+            "Mode": spec.mode.as_str(),
             "Replicas": self.replicas(),
             "State": state(&self.0),
             "Image": without_pin(&spec.task.container.image),

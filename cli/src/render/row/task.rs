@@ -7,7 +7,7 @@ use cluster_types::image::without_pin;
 use cluster_types::{HealthState, TaskState, Timestamp};
 use serde_json::{Value, json};
 
-use super::{Row, capital, ports, short};
+use super::{Row, capitalize, ports, short_id};
 use crate::render::age;
 
 /// A task in a list.
@@ -22,10 +22,10 @@ pub(crate) struct TaskRow {
 impl TaskRow {
     /// Returns the rows for `views`, sorted by service and slot, newest first.
     pub(crate) fn rows(mut views: Vec<TaskView>, now: Timestamp) -> Vec<Self> {
-        views.sort_by_cached_key(|view| (place(view), Reverse((view.task.meta.created, view.task.id))));
+        views.sort_by_cached_key(|view| (slot_key(view), Reverse((view.task.meta.created, view.task.id))));
         let mut rows: Vec<Self> = Vec::with_capacity(views.len());
         for view in views {
-            let old = rows.last().is_some_and(|above| place(&above.view) == place(&view));
+            let old = rows.last().is_some_and(|above| slot_key(&above.view) == slot_key(&view));
             rows.push(Self { view, old, now });
         }
         rows
@@ -35,7 +35,7 @@ impl TaskRow {
     fn current(&self) -> String {
         let status = &self.view.task.status;
         let health = self.health().map(|word| format!(" ({word})")).unwrap_or_default();
-        let state = format!("{} {}", capital(status.state.word()), age::ago(status.at, self.now).to_lowercase());
+        let state = format!("{} {}", capitalize(status.state.as_str()), age::ago(status.at, self.now).to_lowercase());
         format!("{}{health}", state.trim_end())
     }
 
@@ -58,7 +58,7 @@ impl TaskRow {
 }
 
 /// Returns the key that groups tasks: the slot, or the node for a global service.
-fn place(view: &TaskView) -> (String, u64, String) {
+fn slot_key(view: &TaskView) -> (String, u64, String) {
     let node = if view.task.slot == 0 { view.task.node.map(|node| node.to_string()).unwrap_or_default() } else { String::new() };
     (view.service_name.clone(), view.task.slot, node)
 }
@@ -87,11 +87,11 @@ impl Row for TaskRow {
 
     fn cells(&self, no_trunc: bool) -> Vec<String> {
         vec![
-            short(&self.id(), no_trunc),
+            short_id(&self.id(), no_trunc),
             format!("{}{}", if self.old { r" \_ " } else { "" }, self.view.name()),
             without_pin(&self.view.image).to_owned(),
             self.view.node_hostname.clone(),
-            capital(self.view.task.desired.word()),
+            capitalize(self.view.task.desired.as_str()),
             self.current(),
             self.error().lines().collect::<Vec<_>>().join("; "),
             ports(&self.view.open_ports()),
@@ -100,7 +100,7 @@ impl Row for TaskRow {
 
     /// Returns the task's last output before it failed. Older tasks of a slot show it only with
     /// `--no-trunc`.
-    fn below(&self, no_trunc: bool) -> Vec<String> {
+    fn detail_lines(&self, no_trunc: bool) -> Vec<String> {
         let status = &self.view.task.status;
         let shown = no_trunc || !self.old;
         let probe = status.health.as_ref().filter(|health| health.state == HealthState::Unhealthy).map(|health| health.output.as_str());
@@ -118,7 +118,7 @@ impl Row for TaskRow {
             "Name": self.view.name(),
             "Image": without_pin(&self.view.image),
             "Node": self.view.node_hostname,
-            "DesiredState": capital(self.view.task.desired.word()),
+            "DesiredState": capitalize(self.view.task.desired.as_str()),
             "CurrentState": self.current(),
             "Error": self.error(),
             "Ports": ports(&self.view.open_ports()),

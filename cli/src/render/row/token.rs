@@ -4,7 +4,7 @@ use cluster_client::{TokenView, rfc3339};
 use cluster_types::Timestamp;
 use serde_json::{Value, json};
 
-use super::{Row, short};
+use super::{Row, short_id};
 use crate::render::age;
 
 impl Row for TokenView {
@@ -16,10 +16,10 @@ impl Row for TokenView {
 
     fn cells(&self, no_trunc: bool) -> Vec<String> {
         let now = age::now();
-        let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::words(end.since(now))) };
+        let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::humanize(end.since(now))) };
         let ends = self.permit.expires.map_or_else(|| "when removed".to_owned(), ends);
         let created = age::ago(self.named.meta.created, now);
-        vec![short(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends]
+        vec![short_id(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends]
     }
 
     fn json(&self) -> Value {

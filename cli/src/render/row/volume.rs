@@ -1,7 +1,7 @@
 //! Rows of `volume ls`.
 
 use cluster_client::{VolumeView, rfc3339};
-use cluster_types::bytes::print_bytes;
+use cluster_types::bytes::format_bytes;
 use serde_json::{Value, json};
 
 use super::Row;
@@ -16,7 +16,7 @@ impl Row for VolumeView {
     }
 
     fn cells(&self, _no_trunc: bool) -> Vec<String> {
-        let size = self.size.as_ref().map(|usage| format!("{}{}", if usage.is_partial { ">" } else { "" }, print_bytes(usage.size)));
+        let size = self.size.as_ref().map(|usage| format!("{}{}", if usage.is_partial { ">" } else { "" }, format_bytes(usage.size)));
         let place = match (&self.volume.node, self.volume.options.get("device")) {
             (Some(_), _) if !self.moves_to.is_empty() => format!("{} -> {}", self.node_hostname, self.moves_to),
             (Some(_), _) if !self.node_hostname.is_empty() => self.node_hostname.clone(),

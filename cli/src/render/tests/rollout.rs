@@ -6,18 +6,18 @@ use std::time::Duration;
 use cluster_api::pb;
 use cluster_client::ServiceView;
 use cluster_types::{
-    Author, Availability, DrainSpec, FailureAction, GenericPool, HealthSpec, HealthState, HealthTest, JobRun, JobStatus, NodeLoss,
-    NodeState, Overlap, Platform, Ranking, Ratio, Reservation, Revision, Scaling, Schedule, ServiceMode, TaskHealth, TaskState, Timestamp,
-    UpdateState, UpdateStatus, Version,
+    Author, Availability, DrainSpec, FailureAction, GenericPool, HealthSpec, HealthState, HealthTest, JobRun, JobStatus, NodeLossPolicy,
+    NodeState, OverlapPolicy, Platform, Ranking, Ratio, Reservation, Revision, Scaling, Schedule, ServiceMode, TaskHealth, TaskState,
+    Timestamp, UpdateState, UpdateStatus, Version,
 };
 
 use super::{NOW, ago, flags, node, service, task};
 use crate::render::row::{RevisionRow, Row, ServiceRow, TaskRow};
-use crate::render::template::Shape;
+use crate::render::template::OutputFormat;
 use crate::render::{pretty, preview, why};
 
 /// Returns a service with an update, a history, and health and placement settings.
-fn rich(update: UpdateState) -> ServiceView {
+fn detailed_service(update: UpdateState) -> ServiceView {
     let mut view = service("web", ServiceMode::Replicated { replicas: 5 }, 5);
     let spec = Arc::make_mut(&mut view.service.spec);
     spec.task.container.health =
@@ -29,7 +29,7 @@ fn rich(update: UpdateState) -> ServiceView {
     spec.task.placement.affinities = vec!["service!=db".parse().unwrap()];
     spec.task.placement.platforms = vec![Platform { os: "linux".into(), arch: "amd64".into() }];
     spec.task.placement.ranking = Ranking::Binpack;
-    spec.task.on_node_lost = NodeLoss::Replace { after: Duration::from_secs(300) };
+    spec.task.on_node_lost = NodeLossPolicy::Replace { after: Duration::from_secs(300) };
     spec.task.generic = [("gpu".to_owned(), 2)].into();
     spec.task.reservation = Reservation { nano_cpus: 500_000_000, memory: 64 << 20 };
     spec.update.failure_action = FailureAction::Rollback;
@@ -71,7 +71,7 @@ fn a_service_has_a_word_for_how_its_update_is() {
         UpdateState::RollbackPaused,
         UpdateState::RollbackCompleted,
     ];
-    let row = |state| ServiceRow(ServiceView { updated: 2, ..rich(state) });
+    let row = |state| ServiceRow(ServiceView { updated: 2, ..detailed_service(state) });
     let words = states.map(|state| row(state).json()["State"].as_str().unwrap().to_owned());
     assert_eq!(words, ["updating 2/5", "canary", "paused", "ok", "rolling back 2/5", "rollback paused", "rolled back"]);
 }
@@ -107,25 +107,25 @@ fn a_job_that_never_ran_shows_what_it_is_to_complete() {
 
 #[test]
 fn the_history_of_a_service_has_the_images_that_the_leader_filled_in() {
-    let mut message = pb::Service::from(&rich(UpdateState::RollbackCompleted).service);
+    let mut message = pb::Service::from(&detailed_service(UpdateState::RollbackCompleted).service);
     for (revision, image) in message.history.iter_mut().zip(["shop/web:1.8", "shop/web:1.9", "shop/web:1.8"]) {
         revision.image = image.to_owned();
     }
     let author = Author { by: "operator".into(), message: "sale".into() };
     message.history[1].scaled = Some((&Scaling { tasks: 8, at: ago(300), author }).into());
     let rows = RevisionRow::rows(&ServiceView::try_from(message).unwrap(), NOW);
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&rows, None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&rows, None), @"
     REVISION   WHEN                 BY         IMAGE          RESTORES   MESSAGE
     3 *        About a minute ago   rollout    shop/web:1.8   1          web.1 on n1 failed: exit code 1
     2          10 minutes ago       operator   shop/web:1.9              newer libraries; scaled to 8 by operator, 5 minutes ago: sale
     1          2 hours ago          operator   shop/web:1.8
     ");
-    insta::assert_snapshot!(flags(Shape::Json, false).text(&rows[..1], None), @r#"{"By":"rollout","CreatedAt":"2025-11-24T16:00:40Z","Current":true,"Image":"shop/web:1.8","Message":"web.1 on n1 failed: exit code 1","Restores":1,"Revision":3,"Scaled":null,"SpecVersion":7}"#);
+    insta::assert_snapshot!(flags(OutputFormat::Json, false).text(&rows[..1], None), @r#"{"By":"rollout","CreatedAt":"2025-11-24T16:00:40Z","Current":true,"Image":"shop/web:1.8","Message":"web.1 on n1 failed: exit code 1","Restores":1,"Revision":3,"Scaled":null,"SpecVersion":7}"#);
 }
 
 #[test]
 fn a_service_in_lines_for_people() {
-    insta::assert_snapshot!(pretty::service(&rich(UpdateState::Paused), NOW), @"
+    insta::assert_snapshot!(pretty::service(&detailed_service(UpdateState::Paused), NOW), @"
     name         web
     id           314dzessmqqc5lby3bhzxcxtf
     label        team=shop
@@ -154,7 +154,7 @@ fn a_service_in_lines_for_people() {
                  2, 10 minutes ago, by operator: newer libraries
                  1, 2 hours ago, by operator
     ");
-    insta::assert_snapshot!(pretty::rollout(&rich(UpdateState::RollbackCompleted), NOW), @"
+    insta::assert_snapshot!(pretty::rollout(&detailed_service(UpdateState::RollbackCompleted), NOW), @"
     name         web
     state        rolled back
     mode         replicated, 5/5 running
@@ -171,7 +171,7 @@ fn a_service_in_lines_for_people() {
 fn a_job_in_lines_for_people() {
     let mut job = service("report", ServiceMode::ReplicatedJob { max_concurrent: 1, total: 2 }, 0);
     let spec = Arc::make_mut(&mut job.service.spec);
-    spec.schedule = Some(Schedule { cron: "0 3 * * *".into(), time_zone: "Europe/Zurich".into(), overlap: Overlap::Forbid });
+    spec.schedule = Some(Schedule { cron: "0 3 * * *".into(), time_zone: "Europe/Zurich".into(), overlap: OverlapPolicy::Forbid });
     let run = |iteration, outcome: &str| JobRun {
         iteration,
         started: ago(9_000),
@@ -208,7 +208,7 @@ fn a_job_in_lines_for_people() {
 
 #[test]
 fn inspect_of_a_service_has_its_update_its_history_and_its_checks() {
-    let mut object = rich(UpdateState::Paused).inspect();
+    let mut object = detailed_service(UpdateState::Paused).inspect();
     insta::assert_snapshot!(object["Spec"]["TaskTemplate"]["Placement"].to_string(), @r#"{"Affinities":["service != db:50"],"Constraints":["node.role == worker"],"Platforms":[{"Architecture":"amd64","OS":"linux"}],"Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.zone"}}],"Ranking":"binpack"}"#);
     insta::assert_snapshot!(object["Spec"]["TaskTemplate"]["ContainerSpec"]["Healthcheck"].to_string(), @r#"{"Retries":5,"Test":["CMD-SHELL","curl -f localhost"]}"#);
     insta::assert_snapshot!(object["Spec"]["TaskTemplate"]["Resources"].to_string(), @r#"{"Reservations":{"GenericResources":[{"DiscreteResourceSpec":{"Kind":"gpu","Value":2}}],"MemoryBytes":67108864,"NanoCPUs":500000000}}"#);
@@ -237,7 +237,7 @@ fn the_health_of_a_task_is_shown_and_what_it_printed_before_it_failed() {
         ],
         NOW,
     );
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&rows, None), @r"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&rows, None), @r"
     ID             NAME        IMAGE          NODE   DESIRED STATE   CURRENT STATE                       ERROR         PORTS
     51vbb0nzpwjw   web.1       shop/web:1.9   n1     Running         Running 5 seconds ago (healthy)
     51vbb0nzpwjw   web.2       shop/web:1.9   n1     Running         Running 5 seconds ago (unhealthy)
@@ -347,7 +347,7 @@ fn generic_resources_of_nodes_have_a_column_where_there_are_any() {
     let object = view.inspect();
     insta::assert_snapshot!(object["Description"]["Resources"].to_string(), @r#"{"GenericResources":[{"NamedResourceSpec":{"Kind":"gpu","Value":"/dev/dri0"}},{"NamedResourceSpec":{"Kind":"gpu","Value":"/dev/dri1"}},{"DiscreteResourceSpec":{"Kind":"ssd","Value":3}}],"MemoryBytes":4294967296,"NanoCPUs":2000000000}"#);
     insta::assert_snapshot!(object["Spec"]["Drain"].to_string(), @r#"{"Deadline":"2025-11-24T16:01:40Z","MaxUnavailable":2}"#);
-    insta::assert_snapshot!(flags(Shape::Table, false).text(&[view, node(3, "w3", false, NodeState::Ready)], None), @"
+    insta::assert_snapshot!(flags(OutputFormat::Table, false).text(&[view, node(3, "w3", false, NodeState::Ready)], None), @"
     ID               HOSTNAME   STATUS   AVAILABILITY   MANAGER STATUS   VERSION   GENERIC
     25xzpakkg8t3 *   n1         Ready    Drain          Leader           0.1.0     gpu=2,ssd=3
     25xzpakkg8t3     w3         Ready    Active                          0.1.0

@@ -12,24 +12,24 @@ use std::sync::Arc;
 
 use cluster_types::{BlockOwner, Change, Endpoint, EndpointMode, NetworkId, Service, ServiceStep, TaskAddress, limits};
 
-use super::pools::{Lack, Pools};
-use super::ports::Ports;
+use super::pools::{AddressError, Pools};
+use super::ports::PortAllocator;
 use crate::draft::Draft;
 
 /// Reconciles the endpoint of each service that changed or has a pending allocation.
-pub(super) fn settle(draft: &mut Draft<'_>, pools: &mut Pools) {
-    let mut ports = Ports::default();
+pub(super) fn reconcile(draft: &mut Draft<'_>, pools: &mut Pools) {
+    let mut ports = PortAllocator::default();
     let mut services: Vec<Arc<Service>> = draft.endpoints_due().into_iter().filter_map(|id| draft.service(id)).collect();
     services.sort_by_key(|service| !service.spec.task.networks.iter().any(|attachment| attachment.address.is_some()));
     for service in services {
         let id = service.id;
         let mut lacks = Vec::new();
         let vips = vips(draft, pools, &service, &mut lacks);
-        let ports = ports.give(draft, &service, &mut lacks);
+        let ports = ports.allocate(draft, &service, &mut lacks);
         if !lacks.is_empty() {
-            draft.lack(id);
+            draft.mark_allocation_pending(id);
         }
-        let endpoint = Endpoint { vips, ports, error: in_words(&lacks) };
+        let endpoint = Endpoint { vips, ports, error: join_errors(&lacks) };
         if endpoint != service.endpoint {
             draft.push(Change::Service(id, ServiceStep::Endpoint(endpoint)));
         }
@@ -51,7 +51,13 @@ fn vips(draft: &Draft<'_>, pools: &mut Pools, service: &Service, lacks: &mut Vec
     vips
 }
 
-fn vip(draft: &Draft<'_>, pools: &mut Pools, service: &Service, network: NetworkId, lacks: &mut Vec<String>) -> Result<Ipv4Addr, Lack> {
+fn vip(
+    draft: &Draft<'_>,
+    pools: &mut Pools,
+    service: &Service,
+    network: NetworkId,
+    lacks: &mut Vec<String>,
+) -> Result<Ipv4Addr, AddressError> {
     let kept = service.endpoint.vips.get(&network).filter(|_| draft.view.network(network).is_some()).copied();
     let wish = service.spec.task.networks.iter().find(|attachment| attachment.network == network).and_then(|attachment| attachment.address);
     if let Some(address) = wish.filter(|_| kept != wish) {
@@ -64,13 +70,13 @@ fn vip(draft: &Draft<'_>, pools: &mut Pools, service: &Service, network: Network
         Some(address) => Ok(address),
         None => {
             let given = pools.take(draft.view, iter::once(network), BlockOwner::Services, service.id.bits())?;
-            given.first().map(|has| has.address).ok_or(Lack::Gone(network))
+            given.first().map(|has| has.address).ok_or(AddressError::NetworkGone(network))
         }
     }
 }
 
-fn in_words(lacks: &[String]) -> Option<String> {
+fn join_errors(lacks: &[String]) -> Option<String> {
     let mut text = lacks.join("; ");
-    text.truncate(text.floor_char_boundary(limits::ERROR_BYTES));
+    text.truncate(text.floor_char_boundary(limits::MAX_ERROR_BYTES));
     (!text.is_empty()).then_some(text)
 }

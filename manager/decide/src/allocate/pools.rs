@@ -17,7 +17,7 @@ use cluster_types::{BlockOwner, Change, Network, NetworkId, NetworkStep, TaskAdd
 
 /// The number of owners whose blocks are found by separate scans before all owners are indexed at
 /// once.
-const WALKS: usize = 4;
+const MAX_SINGLE_OWNER_SCANS: usize = 4;
 
 /// The networks that a pass has loaded, and the block changes that it needs, in order. These
 /// changes must precede any change that uses the blocks.
@@ -29,11 +29,11 @@ pub(crate) struct Pools {
 
 /// The reason why an address could not be allocated.
 #[derive(Debug, Clone)]
-pub(crate) enum Lack {
+pub(crate) enum AddressError {
     /// The network no longer exists.
-    Gone(NetworkId),
+    NetworkGone(NetworkId),
     /// All blocks are in use, and the requester's own blocks are full.
-    Spent(Arc<Network>),
+    Exhausted(Arc<Network>),
     /// The requested address is in use, or is in a block that a node uses for its tasks.
     Taken(Arc<Network>, Ipv4Addr),
 }
@@ -55,7 +55,7 @@ struct Pool {
 }
 
 /// A free address and its position in its block.
-struct Choice {
+struct FreeAddress {
     address: TaskAddress,
     block: u32,
     bit: u64,
@@ -72,8 +72,8 @@ impl Pools {
         networks: impl IntoIterator<Item = NetworkId>,
         owner: BlockOwner,
         seed: u128,
-    ) -> Result<Vec<TaskAddress>, Lack> {
-        let mut choices: Vec<Choice> = Vec::new();
+    ) -> Result<Vec<TaskAddress>, AddressError> {
+        let mut choices: Vec<FreeAddress> = Vec::new();
         for network in networks {
             if choices.iter().all(|choice| choice.address.network != network) {
                 choices.push(self.pool(view, network)?.choose(view, owner, seed)?);
@@ -84,27 +84,27 @@ impl Pools {
     }
 
     /// Allocates a specific address for a service.
-    pub(crate) fn take_exactly(&mut self, view: &View, wish: TaskAddress) -> Result<TaskAddress, Lack> {
+    pub(crate) fn take_exactly(&mut self, view: &View, wish: TaskAddress) -> Result<TaskAddress, AddressError> {
         let pool = self.pool(view, wish.network)?;
-        let choice = pool.exactly(view, wish.address).ok_or_else(|| Lack::Taken(Arc::clone(&pool.network), wish.address))?;
+        let choice = pool.choose_exact(view, wish.address).ok_or_else(|| AddressError::Taken(Arc::clone(&pool.network), wish.address))?;
         self.commit(&choice, BlockOwner::Services);
         Ok(choice.address)
     }
 
     /// Claims a block for an owner that has none.
-    pub(crate) fn take_block(&mut self, view: &View, network: NetworkId, owner: BlockOwner) -> Result<(), Lack> {
+    pub(crate) fn take_block(&mut self, view: &View, network: NetworkId, owner: BlockOwner) -> Result<(), AddressError> {
         self.take(view, [network], owner, 0).map(drop)
     }
 
     /// Returns the error that an allocation for this owner would fail with, without allocating.
-    pub(crate) fn lack(&mut self, view: &View, networks: &[NetworkId], owner: BlockOwner) -> Option<Lack> {
+    pub(crate) fn allocation_error(&mut self, view: &View, networks: &[NetworkId], owner: BlockOwner) -> Option<AddressError> {
         let choose = |network: &NetworkId| self.pool(view, *network)?.choose(view, owner, 0).map(drop);
         networks.iter().map(choose).find_map(Result::err)
     }
 
     /// Returns an error for the first network that does not exist.
-    pub(crate) fn missing(view: &View, networks: &[NetworkId]) -> Option<Lack> {
-        networks.iter().find(|network| view.network(**network).is_none()).map(|network| Lack::Gone(*network))
+    pub(crate) fn missing_network(view: &View, networks: &[NetworkId]) -> Option<AddressError> {
+        networks.iter().find(|network| view.network(**network).is_none()).map(|network| AddressError::NetworkGone(*network))
     }
 
     /// Releases an unused block.
@@ -120,14 +120,14 @@ impl Pools {
         std::mem::take(&mut self.changes)
     }
 
-    fn pool(&mut self, view: &View, id: NetworkId) -> Result<&mut Pool, Lack> {
+    fn pool(&mut self, view: &View, id: NetworkId) -> Result<&mut Pool, AddressError> {
         match self.networks.entry(id) {
             Entry::Occupied(pool) => Ok(pool.into_mut()),
-            Entry::Vacant(place) => Ok(place.insert(Pool::new(view.network(id).ok_or(Lack::Gone(id))?))),
+            Entry::Vacant(place) => Ok(place.insert(Pool::new(view.network(id).ok_or(AddressError::NetworkGone(id))?))),
         }
     }
 
-    fn commit(&mut self, choice: &Choice, owner: BlockOwner) {
+    fn commit(&mut self, choice: &FreeAddress, owner: BlockOwner) {
         let (id, block) = (choice.address.network, choice.block);
         let Some(pool) = self.networks.get_mut(&id) else { return };
         if !choice.is_claimed {
@@ -163,7 +163,7 @@ impl Pool {
     /// that, one scan indexes all owners.
     fn owned(&mut self, owner: BlockOwner) -> &mut Vec<u32> {
         if !self.knows_all && !self.owned.contains_key(&owner) {
-            self.knows_all = self.owned.len() >= WALKS;
+            self.knows_all = self.owned.len() >= MAX_SINGLE_OWNER_SCANS;
             let mut found: BTreeMap<BlockOwner, Vec<u32>> = BTreeMap::new();
             for (block, has) in self.blocks().filter(|(_, has)| self.knows_all || *has == owner) {
                 found.entry(has).or_default().push(block);
@@ -175,37 +175,37 @@ impl Pool {
     }
 
     /// Finds a free address in one of the owner's blocks, or in a block that the owner must claim.
-    fn choose(&mut self, view: &View, owner: BlockOwner, seed: u128) -> Result<Choice, Lack> {
+    fn choose(&mut self, view: &View, owner: BlockOwner, seed: u128) -> Result<FreeAddress, AddressError> {
         let own = self.owned(owner).len();
-        let start = part(seed >> 64, own);
+        let start = start_index(seed >> 64, own);
         for turn in 0..own {
             let block = self.owned(owner)[(start + turn) % own];
             if let Some(choice) = self.free_address(view, block, seed, true) {
                 return Ok(choice);
             }
         }
-        let block = self.spare(view, owner);
+        let block = self.spare_block(view, owner);
         let choice = block.and_then(|block| self.free_address(view, block, seed, false));
-        choice.ok_or_else(|| Lack::Spent(Arc::clone(&self.network)))
+        choice.ok_or_else(|| AddressError::Exhausted(Arc::clone(&self.network)))
     }
 
     /// Returns the address that a service requested, if it is free and no other owner uses its
     /// block.
-    fn exactly(&mut self, view: &View, address: Ipv4Addr) -> Option<Choice> {
+    fn choose_exact(&mut self, view: &View, address: Ipv4Addr) -> Option<FreeAddress> {
         let number = self.network.block_of(address)?;
         let bit = 1 << self.network.block(number)?.index(address)?;
         let (used, is_claimed) = (self.used(view, number), self.owner(number) == Some(BlockOwner::Services));
-        let is_free = if is_claimed { used & bit == 0 } else { used == 0 && !self.owner(number).is_some_and(BlockOwner::is_lent) };
-        is_free.then_some(Choice { address: TaskAddress { network: self.network.id, address }, block: number, bit, is_claimed })
+        let is_free = if is_claimed { used & bit == 0 } else { used == 0 && !self.owner(number).is_some_and(BlockOwner::is_leased) };
+        is_free.then_some(FreeAddress { address: TaskAddress { network: self.network.id, address }, block: number, bit, is_claimed })
     }
 
-    fn free_address(&mut self, view: &View, number: u32, seed: u128, is_claimed: bool) -> Option<Choice> {
+    fn free_address(&mut self, view: &View, number: u32, seed: u128, is_claimed: bool) -> Option<FreeAddress> {
         let block = self.network.block(number)?;
         let (used, size) = (self.used(view, number), block.size());
-        let start = part(seed, usize::try_from(size).unwrap_or(1)) as u64;
+        let start = start_index(seed, usize::try_from(size).unwrap_or(1)) as u64;
         let index = (0..size).map(|turn| (start + turn) % size).find(|index| used & (1 << index) == 0)?;
         let address = TaskAddress { network: self.network.id, address: block.address(index)? };
-        Some(Choice { address, block: number, bit: 1 << index, is_claimed })
+        Some(FreeAddress { address, block: number, bit: 1 << index, is_claimed })
     }
 
     /// Returns the bitmap of a block's used addresses. A block has at most 64 addresses.
@@ -223,16 +223,16 @@ impl Pool {
     /// Finds an unowned block, or else an unused block to reclaim: first from a removed node, then
     /// from an owner with other blocks, then from any owner. Leased blocks are never reclaimed,
     /// because the managers cannot tell whether they are in use.
-    fn spare(&mut self, view: &View, asker: BlockOwner) -> Option<u32> {
+    fn spare_block(&mut self, view: &View, asker: BlockOwner) -> Option<u32> {
         if let Some(block) = self.unowned(asker) {
             return Some(block);
         }
         if self.is_spent {
             return None;
         }
-        let mut owned: Vec<(u32, BlockOwner)> = self.blocks().filter(|(_, owner)| *owner != asker && !owner.is_lent()).collect();
+        let mut owned: Vec<(u32, BlockOwner)> = self.blocks().filter(|(_, owner)| *owner != asker && !owner.is_leased()).collect();
         owned.retain(|(block, _)| self.used(view, *block) == 0);
-        let idle = owned.into_iter().min_by_key(|(block, owner)| (self.worth(view, *owner), *block));
+        let idle = owned.into_iter().min_by_key(|(block, owner)| (self.reclaim_cost(view, *owner), *block));
         self.is_spent = idle.is_none();
         idle.map(|(block, _)| block)
     }
@@ -251,7 +251,7 @@ impl Pool {
     }
 
     /// Returns the cost to an owner of losing an unused block.
-    fn worth(&mut self, view: &View, owner: BlockOwner) -> u8 {
+    fn reclaim_cost(&mut self, view: &View, owner: BlockOwner) -> u8 {
         let is_gone = matches!(owner, BlockOwner::Node(node) if view.node(node).is_none());
         if is_gone { 0 } else { 2 - u8::from(self.owned(owner).len() > 1) }
     }
@@ -273,18 +273,18 @@ impl Pool {
 }
 
 /// Returns the index below `count` at which a search starts.
-fn part(seed: u128, count: usize) -> usize {
+fn start_index(seed: u128, count: usize) -> usize {
     usize::try_from(seed % u128::try_from(count.max(1)).unwrap_or(1)).unwrap_or(0)
 }
 
-impl fmt::Display for Lack {
+impl fmt::Display for AddressError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gone(network) => write!(f, "network {network} no longer exists"),
+            Self::NetworkGone(network) => write!(f, "network {network} no longer exists"),
             Self::Taken(network, address) => {
                 write!(f, "address {address} in network {} is already in use or reserved for a node's tasks", network.spec.name)
             }
-            Self::Spent(network) => {
+            Self::Exhausted(network) => {
                 let (name, subnet, blocks) = (&network.spec.name, network.subnet, network.block_count());
                 let size = subnet.size() / blocks.max(1);
                 write!(f, "network {name} ({subnet}) has no free address: all {blocks} blocks of {size} addresses are in use")

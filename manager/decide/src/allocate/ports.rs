@@ -9,13 +9,13 @@ use cluster_types::{Protocol, PublishMode, PublishedPort, Service, ServiceId, bu
 use crate::draft::Draft;
 
 /// The range of automatically assigned ports, as in Swarm.
-const AUTOMATIC: RangeInclusive<u16> = 30_000..=32_767;
+const DYNAMIC_PORT_RANGE: RangeInclusive<u16> = 30_000..=32_767;
 
 type Port = (u16, Protocol);
 
 /// The port allocations of one pass.
 #[derive(Default)]
-pub(super) struct Ports {
+pub(super) struct PortAllocator {
     /// The ports allocated so far, with the names of their services.
     given: BTreeMap<Port, String>,
     /// The ports that services publish in host mode, which are never assigned automatically.
@@ -23,51 +23,64 @@ pub(super) struct Ports {
     on_hosts: Option<BTreeSet<Port>>,
 }
 
-impl Ports {
+impl PortAllocator {
     /// Allocates a service's ports and returns them in spec order. Requested ports are allocated
     /// first, then earlier automatic ports are reused.
-    pub(super) fn give(&mut self, draft: &Draft<'_>, service: &Service, lacks: &mut Vec<String>) -> Vec<PublishedPort> {
+    pub(super) fn allocate(&mut self, draft: &Draft<'_>, service: &Service, lacks: &mut Vec<String>) -> Vec<PublishedPort> {
         let wanted: Vec<&PublishedPort> = service.spec.ports.iter().filter(|port| is_ingress(port)).collect();
         let mut given = vec![None; wanted.len()];
         for (given, port) in given.iter_mut().zip(&wanted).filter(|(_, port)| port.published != 0) {
-            *given = self.asked(draft, service, port, lacks);
+            *given = self.allocate_requested(draft, service, port, lacks);
         }
         for (given, port) in given.iter_mut().zip(&wanted).filter(|(_, port)| port.published == 0) {
-            *given = self.kept(service, port);
+            *given = self.reuse_dynamic(service, port);
         }
         for (given, port) in given.iter_mut().zip(&wanted).filter(|(given, port)| given.is_none() && port.published == 0) {
-            *given = self.chosen(draft, service, port, lacks);
+            *given = self.allocate_dynamic(draft, service, port, lacks);
         }
         given.into_iter().flatten().collect()
     }
 
-    fn asked(&mut self, draft: &Draft<'_>, service: &Service, port: &PublishedPort, lacks: &mut Vec<String>) -> Option<PublishedPort> {
+    fn allocate_requested(
+        &mut self,
+        draft: &Draft<'_>,
+        service: &Service,
+        port: &PublishedPort,
+        lacks: &mut Vec<String>,
+    ) -> Option<PublishedPort> {
         match self.holder(draft, service.id, (port.published, port.protocol)) {
             Some(holder) => {
-                lacks.push(format!("port {}/{} is already published by service {holder}", port.published, port.protocol.word()));
+                lacks.push(format!("port {}/{} is already published by service {holder}", port.published, port.protocol.as_str()));
                 None
             }
-            None => self.note(service, *port),
+            None => self.record(service, *port),
         }
     }
 
     /// Reuses the port assigned earlier to the same target port, unless the service now requests
     /// that number explicitly.
-    fn kept(&mut self, service: &Service, port: &PublishedPort) -> Option<PublishedPort> {
-        let is_for =
-            |has: &&PublishedPort| (has.target, has.protocol) == (port.target, port.protocol) && AUTOMATIC.contains(&has.published);
+    fn reuse_dynamic(&mut self, service: &Service, port: &PublishedPort) -> Option<PublishedPort> {
+        let is_for = |has: &&PublishedPort| {
+            (has.target, has.protocol) == (port.target, port.protocol) && DYNAMIC_PORT_RANGE.contains(&has.published)
+        };
         let mut has = service.endpoint.ports.iter().filter(is_for).filter(|has| !self.given.contains_key(&(has.published, has.protocol)));
         let published = has.next()?.published;
-        self.note(service, PublishedPort { published, ..*port })
+        self.record(service, PublishedPort { published, ..*port })
     }
 
-    fn chosen(&mut self, draft: &Draft<'_>, service: &Service, port: &PublishedPort, lacks: &mut Vec<String>) -> Option<PublishedPort> {
-        let Some(published) = self.free(draft, service.id, port.protocol) else {
-            let (first, last) = (AUTOMATIC.start(), AUTOMATIC.end());
-            lacks.push(format!("no free port between {first} and {last} to publish port {}/{}", port.target, port.protocol.word()));
+    fn allocate_dynamic(
+        &mut self,
+        draft: &Draft<'_>,
+        service: &Service,
+        port: &PublishedPort,
+        lacks: &mut Vec<String>,
+    ) -> Option<PublishedPort> {
+        let Some(published) = self.find_free(draft, service.id, port.protocol) else {
+            let (first, last) = (DYNAMIC_PORT_RANGE.start(), DYNAMIC_PORT_RANGE.end());
+            lacks.push(format!("no free port between {first} and {last} to publish port {}/{}", port.target, port.protocol.as_str()));
             return None;
         };
-        self.note(service, PublishedPort { published, ..*port })
+        self.record(service, PublishedPort { published, ..*port })
     }
 
     /// Returns the name of another service that has the port, or the service that got it in this
@@ -77,15 +90,15 @@ impl Ports {
         holder.map(|holder| holder.spec.name.clone()).or_else(|| self.given.get(&(number, protocol)).cloned())
     }
 
-    fn free(&mut self, draft: &Draft<'_>, own: ServiceId, protocol: Protocol) -> Option<u16> {
+    fn find_free(&mut self, draft: &Draft<'_>, own: ServiceId, protocol: Protocol) -> Option<u16> {
         let on_hosts = self.on_hosts.take().unwrap_or_else(|| on_hosts(draft));
         let is_free = |number: &u16| !on_hosts.contains(&(*number, protocol)) && self.holder(draft, own, (*number, protocol)).is_none();
-        let free = AUTOMATIC.into_iter().find(is_free);
+        let free = DYNAMIC_PORT_RANGE.into_iter().find(is_free);
         self.on_hosts = Some(on_hosts);
         free
     }
 
-    fn note(&mut self, service: &Service, port: PublishedPort) -> Option<PublishedPort> {
+    fn record(&mut self, service: &Service, port: PublishedPort) -> Option<PublishedPort> {
         self.given.insert((port.published, port.protocol), service.spec.name.clone());
         Some(port)
     }

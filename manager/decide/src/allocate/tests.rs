@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_state::Holder;
+use cluster_state::AddressHolder;
 use cluster_types::*;
 
 use crate::testbed::{self, Testbed, attachment, host_port, ingress_port, node_id, service_id, spec};
@@ -41,7 +41,7 @@ fn addresses(bed: &Testbed, service: ServiceId) -> BTreeSet<std::net::Ipv4Addr> 
 
 #[test]
 fn nodes_are_numbered_and_a_number_that_is_free_again_is_given_again() {
-    let pool = NetworkPool { pool: "10.0.0.0/24".parse().unwrap(), network_prefix: 28, ..NetworkPool::standard() };
+    let pool = NetworkPool { pool: "10.0.0.0/24".parse().unwrap(), network_prefix: 28, ..NetworkPool::large() };
     let mut bed = Testbed::with_pool(5, pool);
     bed.pass();
     assert_eq!((1..=5).map(|node| number(&bed, node)).collect::<Vec<_>>(), [Some(1), Some(2), Some(3), None, None]);
@@ -199,7 +199,7 @@ fn what_lives_on_a_node_that_is_cut_off_keeps_its_address_until_the_node_says_th
     assert_eq!(left, [lives.id], "the node has not reported the task as stopped");
     let other = bed.create(2, ServiceSpec { mode: ServiceMode::Global, ..on("other", 0, &[net]) });
     bed.settle();
-    assert_eq!(bed.view().address_holder(lives.addresses[0].address), Some(Holder::Task(lives.id)));
+    assert_eq!(bed.view().address_holder(lives.addresses[0].address), Some(AddressHolder::Task(lives.id)));
     assert_eq!(bed.running(other).len(), 2, "the four blocks belong to two nodes, the services and the unreachable node");
 
     bed.set_node(1, NodeState::Ready);
@@ -242,7 +242,7 @@ fn a_network_that_is_gone_is_named() {
     let view = bed.view();
     let mut draft = crate::draft::Draft::new(&view, bed.now.plus(std::time::Duration::from_secs(9)), 0, &dirty);
     crate::schedule::step(&mut draft);
-    let told = draft.service(web).unwrap().why_unplaced(&waiting).unwrap().reason.clone();
+    let told = draft.service(web).unwrap().unschedulable_reason(&waiting).unwrap().reason.clone();
     assert_eq!(told, format!("network {net} no longer exists"));
     bed.update_node(1, |node| node.availability = Availability::Active);
     bed.settle();

@@ -21,13 +21,13 @@ fn a_node_gets_its_own_placed_tasks_with_all_it_needs() {
     add_task(&mut state, 10, 1, Some(1), TaskState::Assigned, DesiredState::Running);
     add_task(&mut state, 11, 2, Some(2), TaskState::Running, DesiredState::Running);
     add_task(&mut state, 12, 3, None, TaskState::New, DesiredState::Running);
-    let sent = wanted(&state.view(), node_id(1), &BTreeSet::new());
+    let sent = for_node(&state.view(), node_id(1), &BTreeSet::new());
     assert_eq!(sent.keys().copied().collect::<Vec<_>>(), [task_id(10)]);
     let task = &sent[&task_id(10)];
     assert_eq!((task.service_name.as_str(), task.slot, task.desired), ("web", 1, DesiredState::Running));
     assert_eq!(task.ports.iter().map(|port| port.published).collect::<Vec<_>>(), [8080]);
     assert_eq!(task.spec.container.image, "web:1");
-    assert!(wanted(&state.view(), node_id(9), &BTreeSet::new()).is_empty());
+    assert!(for_node(&state.view(), node_id(9), &BTreeSet::new()).is_empty());
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_task_that_ended_stays_but_is_never_wanted_running() {
     add_task(&mut state, 10, 1, Some(1), TaskState::Complete, DesiredState::Running);
     add_task(&mut state, 11, 1, Some(1), TaskState::Failed, DesiredState::Remove);
     add_task(&mut state, 12, 1, Some(1), TaskState::Orphaned, DesiredState::Shutdown);
-    let desired: Vec<_> = wanted(&state.view(), node_id(1), &BTreeSet::new()).values().map(|task| (task.task, task.desired)).collect();
+    let desired: Vec<_> = for_node(&state.view(), node_id(1), &BTreeSet::new()).values().map(|task| (task.task, task.desired)).collect();
     assert_eq!(desired, [(task_id(10), DesiredState::Shutdown), (task_id(11), DesiredState::Remove)]);
 }
 
@@ -45,7 +45,7 @@ fn tasks_of_one_revision_share_its_template() {
     let mut state = cluster();
     add_task(&mut state, 10, 1, Some(1), TaskState::Running, DesiredState::Running);
     add_task(&mut state, 11, 2, Some(1), TaskState::Running, DesiredState::Running);
-    let sent = wanted(&state.view(), node_id(1), &BTreeSet::new());
+    let sent = for_node(&state.view(), node_id(1), &BTreeSet::new());
     assert!(Arc::ptr_eq(&sent[&task_id(10)].spec, &sent[&task_id(11)].spec));
 }
 
@@ -55,7 +55,7 @@ fn a_held_task_goes_on_and_is_otherwise_the_same() {
     add_task(&mut state, 10, 1, Some(1), TaskState::Running, DesiredState::Shutdown);
     add_task(&mut state, 11, 2, Some(1), TaskState::Failed, DesiredState::Shutdown);
     let (view, all) = (state.view(), BTreeSet::from([task_id(10), task_id(11)]));
-    let (mut sent, held) = (wanted(&view, node_id(1), &BTreeSet::new()), wanted(&view, node_id(1), &all));
+    let (mut sent, held) = (for_node(&view, node_id(1), &BTreeSet::new()), for_node(&view, node_id(1), &all));
     assert_eq!((held[&task_id(10)].desired, held[&task_id(11)].desired), (DesiredState::Running, DesiredState::Shutdown));
     sent.values_mut().for_each(|task| Arc::make_mut(task).desired = DesiredState::Ready);
     assert!(held.iter().all(|(id, task)| TaskAssignment { desired: DesiredState::Ready, ..TaskAssignment::clone(task) } == *sent[id]));
@@ -81,7 +81,7 @@ fn a_successor_does_not_start_while_its_predecessor_is_held_with_their_volume() 
         Change::Task(new, TaskStep::Desire(DesiredState::Running)),
     ]);
     let told = |held: &[TaskId]| {
-        let assignments = wanted(&bed.view(), node_id(1), &held.iter().copied().collect());
+        let assignments = for_node(&bed.view(), node_id(1), &held.iter().copied().collect());
         (assignments[&old].desired, assignments[&new].desired)
     };
     assert_eq!(told(&[old]), (DesiredState::Running, DesiredState::Ready));

@@ -1,7 +1,7 @@
 //! Tests of certificate ordering and renewal over weeks of simulated time.
 
-use cluster_types::certificate::{Order, Renewal};
-use cluster_types::{Author, Change, Content, Meta, NamedId, Object, ObjectKey, ServiceSpec};
+use cluster_types::certificate::{AcmeOrder, Renewal};
+use cluster_types::{Author, Change, Meta, NamedContent, NamedId, Object, ObjectKey, ServiceSpec};
 use proptest::prelude::*;
 
 use super::*;
@@ -9,7 +9,7 @@ use crate::network_view::Fabric;
 use crate::testbed::{Testbed, node_id, service_id, spec};
 
 fn day(number: u32) -> Timestamp {
-    Timestamp::of(number * DAY)
+    Timestamp::from_unix(number * DAY)
 }
 
 fn bed(routes: &[&str]) -> Testbed {
@@ -18,7 +18,7 @@ fn bed(routes: &[&str]) -> Testbed {
     bed
 }
 
-fn keep(bed: &mut Testbed, name: &str, content: Content) {
+fn keep(bed: &mut Testbed, name: &str, content: NamedContent) {
     let id = NamedId::from_bits(bed.view().index().0.into());
     let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: BTreeMap::new(), author: Author::default(), content };
     bed.apply(vec![Change::Create(Object::Named(Arc::new(named)))]);
@@ -27,23 +27,23 @@ fn keep(bed: &mut Testbed, name: &str, content: Content) {
 fn issued(name: &str, directory: Option<&str>) -> Certificate {
     let renewal = directory.map(|directory| Renewal { directory: directory.to_owned(), at: day(60), ask_at: None });
     Certificate {
-        issued: Some(Issued { names: vec![name.to_owned()], until: day(90), renewal, ..Issued::default() }),
+        issued: Some(IssuedCertificate { names: vec![name.to_owned()], until: day(90), renewal, ..IssuedCertificate::default() }),
         ..Certificate::default()
     }
 }
 
 fn chores(bed: &Testbed) -> Vec<String> {
-    agenda(&bed.view(), day(1)).iter().map(|(at, name, chore)| format!("{chore:?} {name} on {}", at.0 / day(1).0)).collect()
+    scheduled_actions(&bed.view(), day(1)).iter().map(|(at, name, chore)| format!("{chore:?} {name} on {}", at.0 / day(1).0)).collect()
 }
 
 #[test]
 fn each_name_is_ordered_once_and_outlives_its_route() {
     let mut bed = bed(&["https://a.x", "https://a.x/api", "http://b.x", "https://c.x,internal", "https://d.y"]);
     assert_eq!(chores(&bed), ["Order a.x on 0", "Order d.y on 0"]);
-    keep(&mut bed, "a.x", Content::Certificate(issued("a.x", Some(Issuer::USUAL)).into()));
-    keep(&mut bed, "*.y", Content::Certificate(issued("*.y", None).into()));
+    keep(&mut bed, "a.x", NamedContent::Certificate(issued("a.x", Some(Issuer::DEFAULT_DIRECTORY)).into()));
+    keep(&mut bed, "*.y", NamedContent::Certificate(issued("*.y", None).into()));
     assert_eq!(chores(&bed), ["Order a.x on 60", "Order d.y on 89"]);
-    keep(&mut bed, "first", Content::Issuer(Box::default()));
+    keep(&mut bed, "first", NamedContent::Issuer(Box::default()));
     assert_eq!(chores(&bed)[0], "Order a.x on 0");
     bed.remove(ObjectKey::Service(service_id(1)));
     assert_eq!(chores(&bed), ["Forget a.x on 90"]);
@@ -53,11 +53,11 @@ fn each_name_is_ordered_once_and_outlives_its_route() {
 fn a_wildcard_stands_for_its_hosts_when_it_can_be_had() {
     let mut bed = bed(&["https://a.x,certificate=*.x"]);
     assert_eq!(chores(&bed).len(), 2);
-    keep(&mut bed, "first", Content::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
+    keep(&mut bed, "first", NamedContent::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
     assert_eq!(chores(&bed), ["Order *.x on 0"]);
-    keep(&mut bed, "a.x", Content::Certificate(issued("a.x", Some("")).into()));
+    keep(&mut bed, "a.x", NamedContent::Certificate(issued("a.x", Some("")).into()));
     assert_eq!(chores(&bed), ["Order *.x on 0", "Order a.x on 60"]);
-    keep(&mut bed, "*.x", Content::Certificate(issued("*.x", Some("")).into()));
+    keep(&mut bed, "*.x", NamedContent::Certificate(issued("*.x", Some("")).into()));
     assert_eq!(chores(&bed), ["Order *.x on 60", "Forget a.x on 90"]);
 }
 
@@ -65,29 +65,29 @@ fn a_wildcard_stands_for_its_hosts_when_it_can_be_had() {
 fn an_order_outlasts_a_short_fault_and_not_a_long_one() {
     let mut certificate = Certificate { order: Some(Default::default()), ..Certificate::default() };
     for (now, stays) in [(day(1), true), (day(2), false)] {
-        set_back(&mut certificate, &Issuer::default(), (Fault::Passing, ""), now);
+        record_failure(&mut certificate, &Issuer::default(), (OrderFailure::Transient, ""), now);
         assert_eq!(certificate.order.is_some(), stays);
     }
-    certificate.order = Some(Order { placed: day(3), ..Order::default() });
-    set_back(&mut certificate, &Issuer::default(), (Fault::Passing, ""), day(3));
+    certificate.order = Some(AcmeOrder { placed: day(3), ..AcmeOrder::default() });
+    record_failure(&mut certificate, &Issuer::default(), (OrderFailure::Transient, ""), day(3));
     assert!(certificate.order.is_some(), "failures before the order was placed do not count");
 }
 
 #[test]
 fn a_limit_is_waited_out_with_the_same_proof() {
     let mut certificate = Certificate::default();
-    set_back(&mut certificate, &Issuer::default(), (Fault::Limited, ""), day(1));
+    record_failure(&mut certificate, &Issuer::default(), (OrderFailure::RateLimited, ""), day(1));
     let setback = certificate.setback.unwrap();
-    assert_eq!((certificate.proof, setback.refusals, setback.retry_at), (Proof::Http, 0, day(1).plus(HOUR)));
+    assert_eq!((certificate.proof, setback.refusals, setback.retry_at), (ChallengeType::Http, 0, day(1).plus(HOUR)));
 }
 
 #[test]
 fn a_wildcard_that_fails_for_long_holds_up_no_host() {
     for (lasted, orders) in [(HOUR / 2, 1), (2 * HOUR, 2)] {
         let mut bed = bed(&["https://a.x,certificate=*.x"]);
-        keep(&mut bed, "first", Content::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
-        let setback = Some(Setback { retry_at: day(0).plus(lasted), ..Setback::default() });
-        keep(&mut bed, "*.x", Content::Certificate(Certificate { setback, ..Certificate::default() }.into()));
+        keep(&mut bed, "first", NamedContent::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
+        let setback = Some(OrderBackoff { retry_at: day(0).plus(lasted), ..OrderBackoff::default() });
+        keep(&mut bed, "*.x", NamedContent::Certificate(Certificate { setback, ..Certificate::default() }.into()));
         assert_eq!(chores(&bed).len(), orders);
     }
 }
@@ -95,20 +95,20 @@ fn a_wildcard_that_fails_for_long_holds_up_no_host() {
 #[test]
 fn all_names_of_an_imported_one_have_their_own_before_it_ends() {
     let mut bed = bed(&["https://a.x", "https://b.x"]);
-    let (mut both, mut own) = (issued("a.x", None), issued("b.x", Some(Issuer::USUAL)));
+    let (mut both, mut own) = (issued("a.x", None), issued("b.x", Some(Issuer::DEFAULT_DIRECTORY)));
     both.issued.as_mut().unwrap().names.extend(["b.x", "unused.x"].map(Into::into));
-    keep(&mut bed, "a.x", Content::Certificate(both.into()));
+    keep(&mut bed, "a.x", NamedContent::Certificate(both.into()));
     assert_eq!(chores(&bed), ["Order b.x on 89", "Order a.x on 89"]);
     own.issued.as_mut().unwrap().until = day(179);
-    keep(&mut bed, "b.x", Content::Certificate(own.into()));
-    assert_eq!(agenda(&bed.view(), day(1))[0], (day(89), "a.x".to_owned(), Chore::Order));
+    keep(&mut bed, "b.x", NamedContent::Certificate(own.into()));
+    assert_eq!(scheduled_actions(&bed.view(), day(1))[0], (day(89), "a.x".to_owned(), CertificateAction::Order));
 }
 
 #[test]
 fn keys_go_only_where_they_serve() {
     let mut bed = bed(&["https://a.x"]);
     for name in ["*.x", "b.x"] {
-        keep(&mut bed, name, Content::Certificate(issued(name, None).into()));
+        keep(&mut bed, name, NamedContent::Certificate(issued(name, None).into()));
     }
     bed.update_node(2, |node| drop(node.labels.insert(cluster_types::route::ROUTER_LABEL.to_owned(), "off".to_owned())));
     let view = bed.view();
@@ -118,10 +118,10 @@ fn keys_go_only_where_they_serve() {
 #[test]
 fn the_fallback_is_asked_after_a_day_or_when_nothing_is_served() {
     let mut bed = bed(&[]);
-    keep(&mut bed, "fallback", Content::Issuer(Issuer { is_fallback: true, ..Issuer::default() }.into()));
+    keep(&mut bed, "fallback", NamedContent::Issuer(Issuer { is_fallback: true, ..Issuer::default() }.into()));
     let fail = |certificate: &mut Certificate, now| {
         let issuer = issuer(&bed.view(), certificate, now);
-        set_back(certificate, &issuer, (Fault::Passing, ""), now);
+        record_failure(certificate, &issuer, (OrderFailure::Transient, ""), now);
         issuer.name()
     };
     let (mut served, mut new, soon) = (issued("a.x", Some("")), Certificate::default(), day(60).plus(DAY / 1_000));
@@ -135,7 +135,7 @@ proptest! {
         let (mut certificate, mut now, mut refused) = (Certificate::default(), day(1), Vec::new());
         for is_refused in faults {
             refused.extend(is_refused.then_some(now));
-            set_back(&mut certificate, &Issuer::default(), (if is_refused { Fault::Refused } else { Fault::Passing }, ""), now);
+            record_failure(&mut certificate, &Issuer::default(), (if is_refused { OrderFailure::Refused } else { OrderFailure::Transient }, ""), now);
             now = certificate.setback.as_ref().unwrap().retry_at;
         }
         prop_assert!(refused.windows(5).all(|five| five[4].since(five[0]) > DAY / 24));
@@ -143,7 +143,7 @@ proptest! {
 
     #[test]
     fn a_renewal_is_within_the_life_whatever_the_authority_says(since in 0..1_u64 << 42, life in 1_000..1_u64 << 38, window: Option<(u64, u64)>) {
-        let issued = Issued { since: Timestamp(since), until: Timestamp(since + life), ..Issued::default() };
+        let issued = IssuedCertificate { since: Timestamp(since), until: Timestamp(since + life), ..IssuedCertificate::default() };
         let at = renew_at(&issued, window.map(|(from, to)| (Timestamp(from), Timestamp(to))));
         prop_assert!(issued.since < at && at < issued.until);
     }

@@ -17,11 +17,11 @@ fn draining() -> (Testbed, TaskId) {
     (bed, task)
 }
 
-fn traffic(applied: &Applied) -> Traffic {
+fn traffic(applied: &AppliedVersions) -> Traffic {
     Traffic { applied: applied.clone(), ..Traffic::default() }
 }
 
-fn all_at(bed: &Testbed, version: u64) -> Applied {
+fn all_at(bed: &Testbed, version: u64) -> AppliedVersions {
     bed.view().nodes().map(|node| (node.id, Version(version))).collect()
 }
 
@@ -30,7 +30,7 @@ fn a_task_is_held_until_every_node_knows() {
     let (bed, task) = draining();
     let (view, index) = (bed.view(), bed.view().index().0);
     let mut applied = all_at(&bed, index);
-    let look = |applied: &Applied, node| held(&view, node_id(node), &traffic(applied), bed.now, GRACE);
+    let look = |applied: &AppliedVersions, node| held(&view, node_id(node), &traffic(applied), bed.now, GRACE);
     assert_eq!(look(&applied, 1), (BTreeSet::new(), None));
     applied.insert(node_id(3), Version(index - 1));
     assert_eq!(look(&applied, 1), (BTreeSet::from([task]), Some(bed.now.plus(GRACE))));
@@ -44,9 +44,9 @@ fn a_long_election_does_not_use_up_the_time_to_hear_of_it() {
     let (bed, task) = draining();
     let leader_since = bed.now.plus(2 * GRACE);
     let look = |applied, now| held(&bed.view(), node_id(1), &Traffic { leader_since, ..traffic(&applied) }, now, GRACE);
-    assert_eq!(look(Applied::new(), leader_since), (BTreeSet::from([task]), Some(leader_since.plus(GRACE))));
+    assert_eq!(look(AppliedVersions::new(), leader_since), (BTreeSet::from([task]), Some(leader_since.plus(GRACE))));
     assert_eq!(look(all_at(&bed, bed.view().index().0), leader_since).0.len(), 0);
-    assert_eq!(look(Applied::new(), leader_since.plus(GRACE)).0.len(), 0);
+    assert_eq!(look(AppliedVersions::new(), leader_since.plus(GRACE)).0.len(), 0);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn a_task_answers_what_it_has_but_not_for_ever() {
     let answering = BTreeSet::from([view.task(task).unwrap().addresses[0].address]);
     let traffic = Traffic { applied: all_at(&bed, view.index().0), answering, ..Traffic::default() };
     let look = |later: u64| held(&view, node_id(1), &traffic, bed.now.plus(Duration::from_secs(later)), GRACE);
-    assert_eq!(look(0), (BTreeSet::from([task]), Some(bed.now.plus(drain_limit(&[]) + GRACE))));
+    assert_eq!(look(0), (BTreeSet::from([task]), Some(bed.now.plus(drain_timeout(&[]) + GRACE))));
     assert_eq!(look(30).0.len(), 1);
     assert_eq!(look(30 + GRACE.as_secs()).0.len(), 0);
 }
@@ -103,7 +103,7 @@ proptest! {
         let (bed, task) = draining();
         let (view, since) = (bed.view(), bed.now);
         let changed = view.task(task).unwrap().meta.version;
-        let applied: Applied = (1..=3).map(node_id).zip(applied.into_iter().map(Version)).collect();
+        let applied: AppliedVersions = (1..=3).map(node_id).zip(applied.into_iter().map(Version)).collect();
         let all_know = applied.values().all(|version| *version >= changed);
         let now = Timestamp((since.0 + later).saturating_sub(earlier));
         let (held, look_again) = held(&view, node_id(1), &traffic(&applied), now, GRACE);

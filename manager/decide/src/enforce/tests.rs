@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Creates two tasks on two nodes, and one spare node.
-fn bed(policy: NodeLoss) -> Testbed {
+fn bed(policy: NodeLossPolicy) -> Testbed {
     let mut bed = Testbed::new(3);
     bed.update_node(3, |node| node.availability = Availability::Pause);
     let mut spec = spec("web", 2);
@@ -33,7 +33,7 @@ fn nodes(bed: &Testbed) -> Vec<u128> {
 
 #[test]
 fn tasks_are_replaced_when_the_node_was_down_for_as_long_as_the_service_says() {
-    let mut bed = bed(NodeLoss::Replace { after: 60 * SECOND });
+    let mut bed = bed(NodeLossPolicy::Replace { after: 60 * SECOND });
     bed.set_node(2, NodeState::Down);
     let lost = bed.now;
     bed.pass();
@@ -47,7 +47,7 @@ fn tasks_are_replaced_when_the_node_was_down_for_as_long_as_the_service_says() {
 
 #[test]
 fn a_node_that_comes_back_in_time_finds_its_tasks() {
-    for policy in [NodeLoss::Keep, NodeLoss::Replace { after: 60 * SECOND }] {
+    for policy in [NodeLossPolicy::Keep, NodeLossPolicy::Replace { after: 60 * SECOND }] {
         let mut bed = bed(policy);
         let before: Vec<TaskId> = bed.wanted(service_id(1)).iter().map(|task| task.id).collect();
         bed.set_node(2, NodeState::Down);
@@ -63,7 +63,7 @@ fn a_node_that_comes_back_in_time_finds_its_tasks() {
 #[test]
 fn a_kept_task_waits_for_days_until_its_service_says_otherwise_or_its_node_is_removed() {
     for is_removed in [false, true] {
-        let mut bed = bed(NodeLoss::Keep);
+        let mut bed = bed(NodeLossPolicy::Keep);
         bed.set_node(2, NodeState::Down);
         for _ in 0..72 {
             bed.advance(HOUR);
@@ -72,7 +72,7 @@ fn a_kept_task_waits_for_days_until_its_service_says_otherwise_or_its_node_is_re
         if is_removed {
             bed.remove(ObjectKey::Node(node_id(2)));
         } else {
-            bed.update(service_id(1), |spec| spec.task.on_node_lost = NodeLoss::default());
+            bed.update(service_id(1), |spec| spec.task.on_node_lost = NodeLossPolicy::default());
         }
         bed.pass();
         assert_eq!(nodes(&bed), [1, 3]);
@@ -81,7 +81,7 @@ fn a_kept_task_waits_for_days_until_its_service_says_otherwise_or_its_node_is_re
 
 #[test]
 fn a_wait_of_more_than_a_day_is_honoured() {
-    let mut bed = bed(NodeLoss::Replace { after: 48 * HOUR });
+    let mut bed = bed(NodeLossPolicy::Replace { after: 48 * HOUR });
     bed.set_node(2, NodeState::Down);
     bed.pass();
     bed.advance(47 * HOUR);
@@ -94,7 +94,7 @@ fn a_wait_of_more_than_a_day_is_honoured() {
 
 #[test]
 fn what_fits_nowhere_else_stays_until_it_does() {
-    let mut bed = bed(NodeLoss::default());
+    let mut bed = bed(NodeLossPolicy::default());
     bed.update(service_id(1), |spec| spec.task.placement.max_per_node = 1);
     bed.settle();
     bed.set_node(3, NodeState::Down);
@@ -114,7 +114,7 @@ fn what_fits_nowhere_else_stays_until_it_does() {
 
 #[test]
 fn nodes_that_are_lost_together_share_the_room_that_is_left() {
-    let mut bed = bed(NodeLoss::default());
+    let mut bed = bed(NodeLossPolicy::default());
     bed.update(service_id(1), |spec| spec.task.placement.max_per_node = 1);
     bed.settle();
     bed.set_node(1, NodeState::Down);
@@ -125,7 +125,7 @@ fn nodes_that_are_lost_together_share_the_room_that_is_left() {
 
 #[test]
 fn a_superseded_task_that_comes_back_gets_no_traffic_and_stops() {
-    let mut bed = bed(NodeLoss::default());
+    let mut bed = bed(NodeLossPolicy::default());
     let old = bed.wanted(service_id(1)).into_iter().find(|task| task.node == Some(node_id(2))).unwrap();
     bed.set_node(2, NodeState::Down);
     bed.settle();
@@ -133,7 +133,7 @@ fn a_superseded_task_that_comes_back_gets_no_traffic_and_stops() {
     bed.pass();
     assert_eq!(bed.view().task(old.id).unwrap().status.state, TaskState::Running, "it still runs there");
     for node in 1..4 {
-        let items = network_view::wanted(&bed.view(), node_id(node));
+        let items = network_view::build(&bed.view(), node_id(node));
         let shown = format!("{items:?}");
         assert!(old.addresses.iter().all(|has| !shown.contains(&format!("{:?}", has.address))), "node {node} sends it traffic");
     }
@@ -169,7 +169,7 @@ proptest! {
         after in 0_u64..100, acts in prop::collection::vec((1_u128..4, any::<bool>(), any::<bool>(), 1_u64..60), 1..30),
     ) {
         let after = Duration::from_secs(after);
-        let mut bed = bed(NodeLoss::Replace { after });
+        let mut bed = bed(NodeLossPolicy::Replace { after });
         for (node, comes, election, wait) in acts {
             let state = if comes { NodeState::Ready } else { NodeState::Down };
             if bed.view().node(node_id(node)).unwrap().status.state != state {
@@ -185,7 +185,7 @@ proptest! {
             let has_room = view.nodes().any(|node| node.status.state == NodeState::Ready);
             for task in before {
                 let overdue = has_room && task.node.and_then(down_for).is_some_and(|down| down >= after);
-                prop_assert_eq!(view.task(task.id).is_none_or(|task| !task.is_wanted()), overdue, "{:?}", task);
+                prop_assert_eq!(view.task(task.id).is_none_or(|task| !task.should_run()), overdue, "{:?}", task);
             }
             bed.advance(Duration::from_secs(wait));
         }

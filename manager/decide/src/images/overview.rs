@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use cluster_state::View;
-use cluster_types::{Named, NamedKind, Node, NodeId, Service, copies, homes};
+use cluster_types::{Named, NamedKind, Node, NodeId, Service, rank_blob_holders, replication_factor};
 
-use super::{Wanted, find, keepers, unused};
+use super::{ManifestRef, blob_holders, find, unused};
 
 /// A tag and its usage.
 #[derive(Debug)]
-pub struct Overview<'v> {
+pub struct TagOverview<'v> {
     /// The tag.
     pub tag: &'v Named,
     /// The manifest that the tag points to.
@@ -22,20 +22,20 @@ pub struct Overview<'v> {
 }
 
 /// Returns all tags, sorted by name.
-pub fn overview(view: &View) -> impl Iterator<Item = Overview<'_>> {
-    let keepers: Vec<NodeId> = keepers(view).map(|(node, _)| node).collect();
+pub fn overview(view: &View) -> impl Iterator<Item = TagOverview<'_>> {
+    let keepers: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
     let mut users: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
     for service in view.services() {
-        if let Some(digest) = unused::pin(&service.spec) {
+        if let Some(digest) = unused::pinned_digest(&service.spec) {
             users.entry(digest).or_default().push(service);
         }
     }
     view.named_of(NamedKind::Tag, "").filter_map(move |tag| {
         let (repository, _) = tag.name.rsplit_once(':')?;
         let digest = &tag.content.tag()?.digest;
-        let manifest = find(view, repository, &Wanted::Digest(digest.clone()))?;
-        let order = homes(digest, keepers.iter().copied()).into_iter().take(copies(keepers.len()));
+        let manifest = find(view, repository, &ManifestRef::Digest(digest.clone()))?;
+        let order = rank_blob_holders(digest, keepers.iter().copied()).into_iter().take(replication_factor(keepers.len()));
         let nodes = order.filter_map(|node| view.node(node).map(|node| &**node)).collect();
-        Some(Overview { tag, manifest, nodes, services: users.get(digest.as_str()).cloned().unwrap_or_default() })
+        Some(TagOverview { tag, manifest, nodes, services: users.get(digest.as_str()).cloned().unwrap_or_default() })
     })
 }

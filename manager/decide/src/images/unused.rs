@@ -9,17 +9,17 @@ use cluster_types::{Change, Named, NamedKind, ObjectKey, ServiceSpec, Timestamp}
 /// A manifest less than an hour old may be part of a push in progress.
 const GRACE_MS: u64 = 60 * 60 * 1000;
 /// The maximum number of manifests removed by one call.
-const MOST: usize = 1_000;
+const MAX_PRUNE_BATCH: usize = 1_000;
 
 /// Returns the digest that a service's image is pinned to.
-pub(super) fn pin(spec: &ServiceSpec) -> Option<&str> {
+pub(super) fn pinned_digest(spec: &ServiceSpec) -> Option<&str> {
     spec.task.container.image.split_once('@').map(|(_, digest)| digest)
 }
 
 /// Returns the changes that remove up to 1,000 unused manifests. Call it again to remove more.
 #[must_use]
 pub fn prune(view: &View, now: Timestamp) -> Vec<Change> {
-    let gone = unused(view, now).into_iter().take(MOST);
+    let gone = unused(view, now).into_iter().take(MAX_PRUNE_BATCH);
     gone.map(|manifest| Change::Remove { key: ObjectKey::Named(manifest.id), expect: Some(manifest.meta.version) }).collect()
 }
 
@@ -27,7 +27,7 @@ pub fn prune(view: &View, now: Timestamp) -> Vec<Change> {
 #[must_use]
 pub fn unused(view: &View, now: Timestamp) -> Vec<&Named> {
     let tags = view.named_of(NamedKind::Tag, "").filter_map(|tag| Some(tag.content.tag()?.digest.as_str()));
-    let mut needed: BTreeSet<&str> = tags.chain(view.specs().filter_map(|spec| pin(spec))).collect();
+    let mut needed: BTreeSet<&str> = tags.chain(view.specs().filter_map(|spec| pinned_digest(spec))).collect();
     let mut rest: Vec<(&str, &Named)> = Vec::new();
     for manifest in view.named_of(NamedKind::Manifest, "") {
         match manifest.name.split_once('@') {

@@ -10,49 +10,50 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::{
-    Availability, JobRun, JobStatus, Node, NodeState, ObjectKey, Overlap, Service, ServiceMode, ServiceSpec, Timestamp, Version, limits,
+    Availability, JobRun, JobStatus, Node, NodeState, ObjectKey, OverlapPolicy, Service, ServiceMode, ServiceSpec, Timestamp, Version,
+    limits,
 };
 
-use super::survey::{Survey, count};
+use super::slot_states::{JobSlotStates, count};
 use crate::constraint;
-use crate::cron::Clock;
+use crate::cron::CronSchedule;
 use crate::draft::Draft;
-use crate::slots::Place;
+use crate::slots::SlotKey;
 
 /// The outcome of a skipped run. It is stored in the job status and compared later, so the text
 /// must not change.
-const LEFT_OUT: &str = "left out";
+const SKIPPED_OUTCOME: &str = "left out";
 
 /// Returns the job status after this pass.
-pub(super) fn next(draft: &mut Draft<'_>, service: &Service, survey: &Survey) -> JobStatus {
+pub(super) fn next(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates) -> JobStatus {
     let mut status = service.job.clone().unwrap_or_default();
-    if status.is_on() {
-        settle(draft, service, survey, &mut status);
+    if status.is_running() {
+        update_progress(draft, service, survey, &mut status);
     }
     let before = service.job.as_ref().and_then(|job| draft.view.spec(service.id, Version(job.cause))).cloned();
-    let asked = is_asked(service, before.as_ref());
+    let asked = spec_requires_run(service, before.as_ref());
     let schedule = service.spec.schedule.as_ref();
     if before.is_none_or(|before| before.schedule.as_ref() != schedule) {
-        status.next = schedule.and_then(|schedule| Clock::next(schedule, draft.now));
+        status.next = schedule.and_then(|schedule| CronSchedule::next(schedule, draft.now));
     }
     status.cause = service.spec_version.0;
     let due = status.next.filter(|at| *at <= draft.now);
     if let Some(at) = due {
-        status.next = schedule.and_then(|schedule| Clock::next(schedule, draft.now.max(at)));
+        status.next = schedule.and_then(|schedule| CronSchedule::next(schedule, draft.now.max(at)));
     }
-    let replaces = schedule.is_some_and(|schedule| schedule.overlap == Overlap::Replace);
-    if asked || (due.is_some() && (replaces || !status.is_on())) {
+    let replaces = schedule.is_some_and(|schedule| schedule.overlap == OverlapPolicy::Replace);
+    if asked || (due.is_some() && (replaces || !status.is_running())) {
         return begin(draft, service, survey, status);
     }
     if let Some(at) = due {
-        leave_out(draft, service, &mut status, at);
+        skip_run(draft, service, &mut status, at);
     }
     status
 }
 
 /// Returns whether the spec requires a run, because it is the first or the task spec changed.
 /// `before` is the last spec that was evaluated.
-fn is_asked(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bool {
+fn spec_requires_run(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bool {
     let task = &service.spec.task;
     match (&service.spec.schedule, before) {
         (None, before) => {
@@ -64,13 +65,13 @@ fn is_asked(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bool {
 }
 
 /// Records finished slots when a batch is due, and ends the run when no work is left.
-fn settle(draft: &mut Draft<'_>, service: &Service, survey: &Survey, status: &mut JobStatus) {
-    status.wanted = wanted(draft, service, survey);
+fn update_progress(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, status: &mut JobStatus) {
+    status.wanted = required_completions(draft, service, survey);
     let is_over = match service.spec.mode {
-        ServiceMode::ReplicatedJob { max_concurrent, total } => keep_books(survey, status, max_concurrent, total),
+        ServiceMode::ReplicatedJob { max_concurrent, total } => record_finished_slots(survey, status, max_concurrent, total),
         ServiceMode::GlobalJob => {
-            let ended = |place: &Place| survey.completed.contains(place) || survey.failed.contains(place);
-            survey.busy.is_empty() && survey.has_ended() && expected(draft, service).iter().all(ended)
+            let ended = |place: &SlotKey| survey.completed.contains(place) || survey.failed.contains(place);
+            survey.busy.is_empty() && survey.has_ended() && expected_nodes(draft, service).iter().all(ended)
         }
         ServiceMode::Replicated { .. } | ServiceMode::Global => false,
     };
@@ -86,11 +87,11 @@ fn settle(draft: &mut Draft<'_>, service: &Service, survey: &Survey, status: &mu
 
 /// Records finished slots in the status if a batch is due or the run is over. Returns whether all
 /// slots have finished.
-fn keep_books(survey: &Survey, status: &mut JobStatus, max_concurrent: u64, total: u64) -> bool {
-    let ended: Vec<&Place> = survey.completed.union(&survey.failed).collect();
+fn record_finished_slots(survey: &JobSlotStates, status: &mut JobStatus, max_concurrent: u64, total: u64) -> bool {
+    let ended: Vec<&SlotKey> = survey.completed.union(&survey.failed).collect();
     let counted = ended.iter().filter(|place| place.slot <= total);
     let is_over = status.settled.count_to(total).saturating_add(count(counted)) >= total;
-    if is_over || count(ended.iter()) > max_concurrent.max(u64::try_from(limits::JOB_RECORDS).unwrap_or(u64::MAX)) {
+    if is_over || count(ended.iter()) > max_concurrent.max(u64::try_from(limits::JOB_TASK_HISTORY).unwrap_or(u64::MAX)) {
         ended.iter().for_each(|place| status.settled.insert(place.slot));
         status.completed = status.completed.saturating_add(count(survey.completed.iter()));
     }
@@ -99,20 +100,20 @@ fn keep_books(survey: &Survey, status: &mut JobStatus, max_concurrent: u64, tota
 
 /// Returns the number of tasks that must complete. For a global job this includes completed and
 /// active tasks on nodes that no longer accept tasks.
-fn wanted(draft: &Draft<'_>, service: &Service, survey: &Survey) -> u64 {
+fn required_completions(draft: &Draft<'_>, service: &Service, survey: &JobSlotStates) -> u64 {
     match service.spec.mode {
         ServiceMode::ReplicatedJob { total, .. } => total,
-        ServiceMode::GlobalJob => count((&(&expected(draft, service) | &survey.completed) | &survey.busy).iter()),
+        ServiceMode::GlobalJob => count((&(&expected_nodes(draft, service) | &survey.completed) | &survey.busy).iter()),
         ServiceMode::Replicated { .. } | ServiceMode::Global => 0,
     }
 }
 
 /// Returns the nodes on which a global job must complete. This includes disconnected nodes, but not
 /// nodes that are down, paused or drained.
-fn expected(draft: &Draft<'_>, service: &Service) -> BTreeSet<Place> {
+fn expected_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<SlotKey> {
     let there = |node: &&Arc<Node>| node.spec.availability == Availability::Active && node.status.state != NodeState::Down;
-    let fits = |node: &&Arc<Node>| constraint::belongs(node, &service.spec.task.placement);
-    draft.nodes().filter(there).filter(fits).map(|node| Place { slot: 0, node: Some(node.id) }).collect()
+    let fits = |node: &&Arc<Node>| constraint::is_eligible(node, &service.spec.task.placement);
+    draft.nodes().filter(there).filter(fits).map(|node| SlotKey { slot: 0, node: Some(node.id) }).collect()
 }
 
 fn outcome(status: &JobStatus) -> &'static str {
@@ -124,9 +125,9 @@ fn outcome(status: &JobStatus) -> &'static str {
 }
 
 /// Starts the next run and adds the previous run to the history.
-fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: JobStatus) -> JobStatus {
+fn begin(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, mut status: JobStatus) -> JobStatus {
     if status.iteration > 0 {
-        if status.is_on() {
+        if status.is_running() {
             status.completed = status.completed.saturating_add(count(survey.completed.iter()));
         }
         let past = JobRun {
@@ -137,7 +138,7 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: 
             wanted: status.wanted,
             outcome: outcome(&status).to_owned(),
         };
-        remember(&mut status.runs, past);
+        push_history(&mut status.runs, past);
     }
     let iteration = status.iteration.saturating_add(1);
     draft.note(ObjectKey::Service(service.id), format!("run {iteration} started"));
@@ -145,7 +146,7 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: 
         iteration,
         started: draft.now,
         ended: None,
-        wanted: wanted(draft, service, &Survey::default()),
+        wanted: required_completions(draft, service, &JobSlotStates::default()),
         completed: 0,
         settled: cluster_types::SlotRanges::default(),
         ..status
@@ -154,19 +155,22 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &Survey, mut status: 
 
 /// Records a skipped run. Consecutive skipped runs share one entry, so that they do not push real
 /// runs out of the history.
-fn leave_out(draft: &mut Draft<'_>, service: &Service, status: &mut JobStatus, at: Timestamp) {
+fn skip_run(draft: &mut Draft<'_>, service: &Service, status: &mut JobStatus, at: Timestamp) {
     draft.note(ObjectKey::Service(service.id), format!("skipped a scheduled run: run {} is still in progress", status.iteration));
-    match status.runs.last_mut().filter(|run| run.outcome == LEFT_OUT) {
+    match status.runs.last_mut().filter(|run| run.outcome == SKIPPED_OUTCOME) {
         Some(last) => last.ended = at,
         None => {
-            let (iteration, wanted) = (0, wanted(draft, service, &Survey::default()));
-            remember(&mut status.runs, JobRun { iteration, started: at, ended: at, completed: 0, wanted, outcome: LEFT_OUT.to_owned() });
+            let (iteration, wanted) = (0, required_completions(draft, service, &JobSlotStates::default()));
+            push_history(
+                &mut status.runs,
+                JobRun { iteration, started: at, ended: at, completed: 0, wanted, outcome: SKIPPED_OUTCOME.to_owned() },
+            );
         }
     }
 }
 
-fn remember(runs: &mut Vec<JobRun>, run: JobRun) {
+fn push_history(runs: &mut Vec<JobRun>, run: JobRun) {
     runs.push(run);
-    let superfluous = runs.len().saturating_sub(limits::JOB_RUNS);
+    let superfluous = runs.len().saturating_sub(limits::JOB_RUN_HISTORY);
     runs.drain(..superfluous);
 }

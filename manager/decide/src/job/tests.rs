@@ -1,7 +1,7 @@
 //! Scenario tests of jobs on the simulated cluster.
 
 mod clock;
-mod mishaps;
+mod faults;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -278,7 +278,7 @@ fn a_large_job_keeps_few_records() {
     }
     assert_eq!(status(&bed).completed, total);
     assert!(completions.len() == 600 && completions.values().all(|count| *count == 1));
-    assert!(most <= 2 * limits::JOB_RECORDS + 10, "{most} records");
+    assert!(most <= 2 * limits::JOB_TASK_HISTORY + 10, "{most} records");
     let bytes: usize = bed.view().service(service_id(1)).map(|service| format!("{:?}", service.job).len()).unwrap();
     assert!(bytes < 1_000, "the job status takes {bytes} bytes");
 }
@@ -297,7 +297,7 @@ fn a_job_on_all_nodes_completes_once_on_each_and_waits_for_one_that_is_cut_off()
     assert_eq!(bed.running(id).keys().copied().collect::<Vec<_>>(), [1, 2]);
     end_all(&mut bed, TaskState::Complete);
     run_for(&mut bed, SECOND);
-    assert!(status(&bed).is_on());
+    assert!(status(&bed).is_running());
     bed.set_node(3, NodeState::Ready);
     run_for(&mut bed, SECOND);
     assert_eq!(bed.running(id).keys().copied().collect::<Vec<_>>(), [3]);

@@ -183,7 +183,7 @@ proptest! {
 #[test]
 fn a_node_timeout_lengthens_the_grace_and_the_period_and_never_shortens_them() {
     let timing = |nodes, seconds: Option<u64>| {
-        let Timing { period, grace } = Timing::new(nodes, seconds.map(Duration::from_secs));
+        let HeartbeatTiming { period, grace } = HeartbeatTiming::new(nodes, seconds.map(Duration::from_secs));
         (period.as_millis(), grace.as_secs())
     };
     assert_eq!(

@@ -22,9 +22,9 @@ fn any_members() -> impl Strategy<Value = Vec<Member>> {
     prop::collection::vec(one, 1..7)
 }
 
-fn setting(members: &[Member]) -> (State, Group) {
+fn setting(members: &[Member]) -> (State, RaftGroup) {
     let mut state = State::new();
-    let mut group = Group::default();
+    let mut group = RaftGroup::default();
     for (raft_id, member) in (1..).zip(members) {
         add_manager(&mut state, raft_id, if member.wanted { Role::Manager } else { Role::Worker }, Some(raft_id));
         let sets = [(member.voter, &mut group.voters), (member.learner, &mut group.learners), (member.answers, &mut group.reachable)];
@@ -37,24 +37,24 @@ fn setting(members: &[Member]) -> (State, Group) {
     (state, group)
 }
 
-fn has_quorum(group: &Group) -> bool {
-    group.voters.iter().filter(|raft_id| group.hears(**raft_id)).count() > group.voters.len() / 2
+fn has_quorum(group: &RaftGroup) -> bool {
+    group.voters.iter().filter(|raft_id| group.is_reachable(**raft_id)).count() > group.voters.len() / 2
 }
 
 /// Performs a change. Learners catch up immediately.
-fn take(group: &mut Group, step: Step) {
+fn take(group: &mut RaftGroup, step: MembershipChange) {
     match step {
-        Step::AddLearner { raft_id, .. } => drop(group.learners.insert(raft_id)),
-        Step::Promote { raft_id } => {
+        MembershipChange::AddLearner { raft_id, .. } => drop(group.learners.insert(raft_id)),
+        MembershipChange::Promote { raft_id } => {
             assert!(group.learners.remove(&raft_id), "only learners are promoted");
             group.voters.insert(raft_id);
         }
-        Step::Remove { raft_id } => {
+        MembershipChange::Remove { raft_id } => {
             assert_ne!(raft_id, group.own, "a leader does not remove itself");
             assert!(group.voters.remove(&raft_id) | group.learners.remove(&raft_id));
         }
-        Step::TransferLeadership { to } => {
-            assert!(group.voters.contains(&to) && group.hears(to));
+        MembershipChange::TransferLeadership { to } => {
+            assert!(group.voters.contains(&to) && group.is_reachable(to));
             group.reachable.insert(group.own);
             group.own = to;
         }
@@ -63,7 +63,7 @@ fn take(group: &mut Group, step: Step) {
 }
 
 fn managers(state: &State) -> BTreeSet<u64> {
-    seats(&state.view()).into_keys().collect()
+    desired_voters(&state.view()).into_keys().collect()
 }
 
 proptest! {
@@ -77,12 +77,12 @@ proptest! {
         group.caught_up = group.learners.clone();
         for round in 0.. {
             prop_assert!(round < 40, "the group never converges: {:?}", group);
-            let Some(step) = next(&state.view(), &group) else { break };
+            let Some(step) = next_change(&state.view(), &group) else { break };
             take(&mut group, step);
             prop_assert!(has_quorum(&group), "{:?} leaves {:?}", step, group);
         }
         let wanted = managers(&state);
-        if wanted.iter().all(|raft_id| group.hears(*raft_id)) && !wanted.is_empty() {
+        if wanted.iter().all(|raft_id| group.is_reachable(*raft_id)) && !wanted.is_empty() {
             prop_assert_eq!((&group.voters, group.learners.len()), (&wanted, 0));
         }
     }
@@ -92,10 +92,10 @@ proptest! {
         let (state, group) = setting(&members);
         let mut left = managers(&state);
         let is_manager = left.remove(&number);
-        let quorum = has_quorum(&Group { voters: left.clone(), reachable: group.reachable.clone(), ..Group::default() });
+        let quorum = has_quorum(&RaftGroup { voters: left.clone(), reachable: group.reachable.clone(), ..RaftGroup::default() });
         let allowed = can_remove_manager(&state.view(), node_id(number), &group.reachable);
         prop_assert_eq!(allowed.is_ok(), !is_manager || quorum);
-        prop_assert_eq!(allowed == Err(Refusal::LastManager), is_manager && left.is_empty());
+        prop_assert_eq!(allowed == Err(RemoveManagerError::LastManager), is_manager && left.is_empty());
     }
 }
 
@@ -105,13 +105,13 @@ fn a_new_manager_learns_before_it_votes() {
     add_manager(&mut state, 1, Role::Manager, Some(1));
     add_manager(&mut state, 2, Role::Manager, Some(2));
     add_manager(&mut state, 3, Role::Manager, None);
-    let mut group = Group { own: 1, voters: [1].into(), ..Group::default() };
-    assert_eq!(next(&state.view(), &group), Some(Step::AddLearner { node: node_id(2), raft_id: 2 }));
+    let mut group = RaftGroup { own: 1, voters: [1].into(), ..RaftGroup::default() };
+    assert_eq!(next_change(&state.view(), &group), Some(MembershipChange::AddLearner { node: node_id(2), raft_id: 2 }));
     group.learners.insert(2);
     group.reachable.insert(2);
-    assert_eq!(next(&state.view(), &group), None, "the learner has not caught up yet");
+    assert_eq!(next_change(&state.view(), &group), None, "the learner has not caught up yet");
     group.caught_up.insert(2);
-    assert_eq!(next(&state.view(), &group), Some(Step::Promote { raft_id: 2 }));
+    assert_eq!(next_change(&state.view(), &group), Some(MembershipChange::Promote { raft_id: 2 }));
 }
 
 #[test]
@@ -120,12 +120,12 @@ fn a_leader_that_is_not_wanted_hands_over_before_anything_else() {
     add_manager(&mut state, 1, Role::Worker, Some(1));
     add_manager(&mut state, 2, Role::Manager, Some(2));
     add_manager(&mut state, 3, Role::Worker, Some(3));
-    let mut group = Group { own: 1, voters: [1, 2, 3].into(), reachable: [1, 2, 3].into(), ..Group::default() };
-    assert_eq!(next(&state.view(), &group), Some(Step::TransferLeadership { to: 2 }));
+    let mut group = RaftGroup { own: 1, voters: [1, 2, 3].into(), reachable: [1, 2, 3].into(), ..RaftGroup::default() };
+    assert_eq!(next_change(&state.view(), &group), Some(MembershipChange::TransferLeadership { to: 2 }));
     group.own = 2;
-    assert_eq!(next(&state.view(), &group), Some(Step::Remove { raft_id: 1 }));
-    group = Group { own: 1, voters: [1, 2].into(), reachable: [1].into(), ..group };
-    assert_eq!(next(&state.view(), &group), None, "no reachable voter could take over");
+    assert_eq!(next_change(&state.view(), &group), Some(MembershipChange::Remove { raft_id: 1 }));
+    group = RaftGroup { own: 1, voters: [1, 2].into(), reachable: [1].into(), ..group };
+    assert_eq!(next_change(&state.view(), &group), None, "no reachable voter could take over");
 }
 
 #[test]
@@ -137,6 +137,6 @@ fn refusals_say_what_to_do() {
     add_manager(&mut state, 2, Role::Manager, Some(2));
     add_manager(&mut state, 3, Role::Manager, Some(3));
     let refusal = can_remove_manager(&state.view(), node_id(1), &[1, 2].into()).unwrap_err();
-    assert_eq!(refusal, Refusal::Quorum { managers: 2, reachable: 1, needed: 2 });
+    assert_eq!(refusal, RemoveManagerError::Quorum { managers: 2, reachable: 1, needed: 2 });
     assert_eq!(can_remove_manager(&state.view(), node_id(3), &[1, 2].into()), Ok(()));
 }

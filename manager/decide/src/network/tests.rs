@@ -12,7 +12,7 @@ fn asked(view: &View, subnet: &str) -> Result<Subnet, String> {
 }
 
 #[test]
-fn an_asked_subnet_meets_nothing() {
+fn a_requested_subnet_must_not_overlap() {
     let mut bed = Testbed::new(1);
     bed.create_network(1, "172.20.0.0/16");
     let view = bed.view();
@@ -35,7 +35,7 @@ fn an_asked_subnet_meets_nothing() {
 
 #[test]
 fn the_pool_gives_parts_until_it_has_no_more() {
-    let pool = NetworkPool { pool: "10.0.0.0/20".parse().unwrap(), network_prefix: 24, ..NetworkPool::standard() };
+    let pool = NetworkPool { pool: "10.0.0.0/20".parse().unwrap(), network_prefix: 24, ..NetworkPool::large() };
     let mut bed = Testbed::with_pool(1, pool);
     let mut given = Vec::new();
     while let Ok(subnet) = subnet(&bed.view(), &NetworkSpec::default()) {
@@ -57,16 +57,16 @@ fn usage_counts_tasks_and_services() {
     bed.create(1, web);
     bed.settle();
     let view = bed.view();
-    assert_eq!(usage(&view, view.network(net).unwrap()), Usage { tasks: 3, services: 1, free: 252 });
+    assert_eq!(usage(&view, view.network(net).unwrap()), AddressUsage { tasks: 3, services: 1, free: 252 });
 }
 
 proptest! {
     #[test]
     fn a_chosen_subnet_never_overlaps(others in prop::collection::vec((any::<u32>(), 10..26_u8), 0..12), prefix in 12..24_u8) {
-        let pool = NetworkPool { network_prefix: prefix, ..NetworkPool::standard() };
+        let pool = NetworkPool { network_prefix: prefix, ..NetworkPool::large() };
         let mut bed = Testbed::with_pool(1, pool);
         for (number, (seed, prefix)) in (1..).zip(others) {
-            let other = Subnet::around(std::net::Ipv4Addr::from(0x0A00_0000 | (seed & 0x00FF_FFFF)), prefix).unwrap();
+            let other = Subnet::containing(std::net::Ipv4Addr::from(0x0A00_0000 | (seed & 0x00FF_FFFF)), prefix).unwrap();
             if asked(&bed.view(), &other.to_string()).is_ok() {
                 bed.create_network(number, &other.to_string());
             }

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Event, Items, Network, NetworkId, NetworkView, Node, NodeId, NodeState, NodeValue, Object, OwnView, ServiceId, ViewItem, ViewItems,
-    ViewKey,
+    Event, FileContent, LocalNodeView, Network, NetworkId, NetworkView, Node, NodeId, NodeState, Object, ServiceId, SyncSet, ViewItem,
+    ViewItems, ViewKey,
 };
 
 use super::peers::Peers;
-use super::prepared::Prepared;
-use super::routing::{self, ForRouters};
+use super::prepared::PreparedService;
+use super::routing::{self, RouterData};
 use super::{is_attached, takes_traffic};
 
-type Borrowed = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
+type LeasedNetworks = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
 
 /// The state shared by all nodes' network views. Many sessions can read it cheaply at once, while a
 /// single writer applies events.
@@ -23,30 +23,32 @@ pub struct Fabric {
     peers: Peers,
     networks: BTreeMap<NetworkId, Arc<ViewItem>>,
     /// The networks as seen by each node that has leased blocks in them.
-    borrowed: Borrowed,
-    services: BTreeMap<ServiceId, Arc<Prepared>>,
+    borrowed: LeasedNetworks,
+    services: BTreeMap<ServiceId, Arc<PreparedService>>,
     /// The services that external clients can reach on every node.
     published: BTreeSet<ServiceId>,
-    for_routers: ForRouters,
+    for_routers: RouterData,
 }
 
 impl Fabric {
     /// Builds the fabric for a whole state. Scans all tasks.
     #[must_use]
     pub fn of(view: &View) -> Self {
-        let mut fabric = Self { peers: Peers::of(view), borrowed: borrowed(view), for_routers: ForRouters::of(view), ..Self::default() };
-        view.networks().for_each(|network| fabric.look_at_network(view, network.id));
-        view.services().for_each(|service| fabric.look_at_service(view, service.id));
+        let mut fabric =
+            Self { peers: Peers::of(view), borrowed: leased_networks(view), for_routers: RouterData::of(view), ..Self::default() };
+        view.networks().for_each(|network| fabric.refresh_network(view, network.id));
+        view.services().for_each(|service| fabric.refresh_service(view, service.id));
         fabric
     }
 
     /// Builds only the part of the fabric that one node needs.
     pub(super) fn for_node(view: &View, node: NodeId) -> Self {
-        let mut fabric = Self { peers: Peers::of(view), borrowed: borrowed(view), for_routers: ForRouters::of(view), ..Self::default() };
-        view.services().filter(|service| service.faces_world()).for_each(|it| fabric.look_at_service(view, it.id));
+        let mut fabric =
+            Self { peers: Peers::of(view), borrowed: leased_networks(view), for_routers: RouterData::of(view), ..Self::default() };
+        view.services().filter(|service| service.is_exposed()).for_each(|it| fabric.refresh_service(view, it.id));
         for network in fabric.local_networks(view, node) {
-            fabric.look_at_network(view, network);
-            view.services_in_network(network).for_each(|service| fabric.look_at_service(view, service.id));
+            fabric.refresh_network(view, network);
+            view.services_in_network(network).for_each(|service| fabric.refresh_service(view, service.id));
         }
         fabric
     }
@@ -54,43 +56,43 @@ impl Fabric {
     /// Applies the events since the fabric was built or last updated. `view` must include these
     /// events. If it includes later ones, they must be passed in the next call. Unchanged items
     /// keep their identity.
-    pub fn follow(&mut self, view: &View, events: &[Event]) {
+    pub fn apply_events(&mut self, view: &View, events: &[Event]) {
         let mut services = BTreeSet::new();
         let mut blocks_moved = false;
         for event in events {
             match &event.object {
                 Object::Cluster(_) | Object::Named(_) => {}
                 Object::Node(node) => {
-                    services.extend(self.follow_node(view, node.id, event));
+                    services.extend(self.refresh_node(view, node.id, event));
                 }
                 Object::Network(network) => {
-                    self.look_at_network(view, network.id);
+                    self.refresh_network(view, network.id);
                     blocks_moved = true;
                 }
                 Object::Service(service) => {
                     services.insert(service.id);
                 }
                 Object::Task(task) => {
-                    if traffic_moves(event) {
+                    if changes_traffic(event) {
                         services.insert(task.service);
                     }
                 }
             }
         }
         if events.iter().any(routing::is_changed_by) {
-            self.for_routers = ForRouters::of(view);
+            self.for_routers = RouterData::of(view);
         }
         if blocks_moved {
-            self.peers.follow_blocks(view);
-            self.borrowed = borrowed(view);
+            self.peers.refresh_blocks(view);
+            self.borrowed = leased_networks(view);
         }
-        services.into_iter().for_each(|service| self.look_at_service(view, service));
+        services.into_iter().for_each(|service| self.refresh_service(view, service));
     }
 
     /// Returns a node's network view, which is empty if the node has no overlay number yet. `view`
     /// must be the one last applied to the fabric.
     #[must_use]
-    pub fn wanted(&self, view: &View, node: NodeId) -> ViewItems {
+    pub fn node_view(&self, view: &View, node: NodeId) -> ViewItems {
         let (mut items, peers) = self.parts(view, node);
         items.extend(peers.iter().filter(|(key, _)| **key != ViewKey::Peer(node)).map(|(key, peer)| (*key, Arc::clone(peer))));
         items
@@ -101,15 +103,15 @@ impl Fabric {
     /// skip it.
     #[must_use]
     pub fn parts(&self, view: &View, node: NodeId) -> (ViewItems, Arc<ViewItems>) {
-        let Some(own) = own(view, node) else { return Default::default() };
+        let Some(own) = own_view(view, node) else { return Default::default() };
         let local = self.local_networks(view, node);
         let mut items = ViewItems::from([(ViewKey::Own, Arc::new(ViewItem::Own(own)))]);
         items.extend(local.iter().filter_map(|id| Some((ViewKey::Network(*id), Arc::clone(self.networks.get(id)?)))));
-        items.extend(self.borrowed_by(node).map(|network| (ViewKey::Network(network.id), Arc::new(ViewItem::Network(network.clone())))));
+        items.extend(self.leased_by(node).map(|network| (ViewKey::Network(network.id), Arc::new(ViewItem::Network(network.clone())))));
         items.extend(view.node(node).and_then(|node| self.for_routers.item(node)).map(|item| (ViewKey::Routing, item)));
         let in_local = local.iter().flat_map(|network| view.services_in_network(*network)).map(|service| service.id);
         for id in in_local.chain(self.published.iter().copied()) {
-            if let Some(item) = self.services.get(&id).and_then(|service| service.on(node, &local)) {
+            if let Some(item) = self.services.get(&id).and_then(|service| service.for_node(node, &local)) {
                 items.insert(ViewKey::Service(id), item);
             }
         }
@@ -119,43 +121,43 @@ impl Fabric {
     /// Returns the certificates that a node serves, with their private keys. They are not part of
     /// its view, because the node writes the view to disk.
     #[must_use]
-    pub fn certificates(&self, node: &Node) -> Arc<Items<NodeValue>> {
+    pub fn certificates(&self, node: &Node) -> Arc<SyncSet<FileContent>> {
         self.for_routers.certificates(node)
     }
 
     /// Returns the networks in which a node has tasks or leased blocks.
     fn local_networks(&self, view: &View, node: NodeId) -> BTreeSet<NetworkId> {
         let addresses = view.tasks_on_node(node).filter(|task| is_attached(task)).flat_map(|task| &task.addresses);
-        addresses.map(|has| has.network).chain(self.borrowed_by(node).map(|network| network.id)).collect()
+        addresses.map(|has| has.network).chain(self.leased_by(node).map(|network| network.id)).collect()
     }
 
-    fn borrowed_by(&self, node: NodeId) -> impl Iterator<Item = &NetworkView> {
+    fn leased_by(&self, node: NodeId) -> impl Iterator<Item = &NetworkView> {
         self.borrowed.get(&node).into_iter().flat_map(BTreeMap::values)
     }
 
-    fn look_at_network(&mut self, view: &View, id: NetworkId) {
+    fn refresh_network(&mut self, view: &View, id: NetworkId) {
         let Some(network) = view.network(id) else {
             self.networks.remove(&id);
             return;
         };
-        let item = ViewItem::Network(seen(network));
+        let item = ViewItem::Network(base_network_view(network));
         if self.networks.get(&id).is_none_or(|has| **has != item) {
             self.networks.insert(id, Arc::new(item));
         }
     }
 
-    fn look_at_service(&mut self, view: &View, id: ServiceId) {
+    fn refresh_service(&mut self, view: &View, id: ServiceId) {
         let Some(service) = view.service(id) else {
             self.services.remove(&id);
             self.published.remove(&id);
             return;
         };
-        if service.faces_world() {
+        if service.is_exposed() {
             self.published.insert(id);
         } else {
             self.published.remove(&id);
         }
-        let prepared = Prepared::of(view, service);
+        let prepared = PreparedService::of(view, service);
         if self.services.get(&id).is_none_or(|has| **has != prepared) {
             self.services.insert(id, Arc::new(prepared));
         }
@@ -163,8 +165,8 @@ impl Fabric {
 
     /// Updates a node's peer entry, and returns the services whose endpoints change because of the
     /// node.
-    fn follow_node(&mut self, view: &View, node: NodeId, event: &Event) -> BTreeSet<ServiceId> {
-        self.peers.follow_node(view, node);
+    fn refresh_node(&mut self, view: &View, node: NodeId, event: &Event) -> BTreeSet<ServiceId> {
+        self.peers.refresh_node(view, node);
         let before = event.before.as_ref().is_some_and(is_ready);
         if before == view.node(node).is_some_and(|node| node_is_ready(node)) && before == is_ready(&event.object) {
             return BTreeSet::new();
@@ -173,22 +175,22 @@ impl Fabric {
     }
 }
 
-fn own(view: &View, node: NodeId) -> Option<OwnView> {
+fn own_view(view: &View, node: NodeId) -> Option<LocalNodeView> {
     let pool = view.cluster()?.network;
-    Some(OwnView { node, number: view.node(node)?.number?, pool })
+    Some(LocalNodeView { node, number: view.node(node)?.number?, pool })
 }
 
 /// Returns a network as seen by a node that has no leases in it.
-fn seen(network: &Network) -> NetworkView {
+fn base_network_view(network: &Network) -> NetworkView {
     let (name, internal) = (network.spec.name.clone(), network.spec.internal);
     NetworkView { id: network.id, name, subnet: network.subnet, internal, lent: Vec::new(), names: network.names.clone() }
 }
 
-fn borrowed(view: &View) -> Borrowed {
-    let mut borrowed = Borrowed::new();
+fn leased_networks(view: &View) -> LeasedNetworks {
+    let mut borrowed = LeasedNetworks::new();
     for network in view.networks().filter(|network| network.spec.attachable) {
-        for (number, node, loan) in network.loans() {
-            let seen = borrowed.entry(node).or_default().entry(network.id).or_insert_with(|| seen(network));
+        for (number, node, loan) in network.leases() {
+            let seen = borrowed.entry(node).or_default().entry(network.id).or_insert_with(|| base_network_view(network));
             seen.lent.extend(network.block(number).map(|block| (loan, block)));
         }
     }
@@ -205,7 +207,7 @@ fn is_ready(object: &Object) -> bool {
 
 /// Returns whether a task event starts or stops the task's traffic. Nothing else that a view
 /// contains about a task ever changes.
-fn traffic_moves(event: &Event) -> bool {
+fn changes_traffic(event: &Event) -> bool {
     let takes = |object: &Object| object.task().is_some_and(takes_traffic);
     event.before.as_ref().is_some_and(takes) != event.after().is_some_and(takes)
 }

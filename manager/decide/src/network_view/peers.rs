@@ -17,7 +17,7 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn of(view: &View) -> Self {
         let mut peers = Self { nodes: Arc::default(), blocks: blocks(view) };
-        view.nodes().for_each(|node| peers.follow_node(view, node.id));
+        view.nodes().for_each(|node| peers.refresh_node(view, node.id));
         peers
     }
 
@@ -26,7 +26,7 @@ impl Peers {
     }
 
     /// Updates the entry of a node that was added, removed or changed.
-    pub(super) fn follow_node(&mut self, view: &View, id: NodeId) {
+    pub(super) fn refresh_node(&mut self, view: &View, id: NodeId) {
         let (key, item) = (ViewKey::Peer(id), view.node(id).and_then(|node| self.peer(node)).map(ViewItem::Peer));
         if self.nodes.get(&key).map(|has| &**has) == item.as_ref() {
             return;
@@ -38,11 +38,11 @@ impl Peers {
     }
 
     /// Updates the entries after blocks were claimed or released, or networks were removed.
-    pub(super) fn follow_blocks(&mut self, view: &View) {
+    pub(super) fn refresh_blocks(&mut self, view: &View) {
         let before = std::mem::replace(&mut self.blocks, blocks(view));
         let owners: BTreeSet<NodeId> = before.keys().chain(self.blocks.keys()).copied().collect();
         for owner in owners.into_iter().filter(|owner| before.get(owner) != self.blocks.get(owner)).collect::<Vec<_>>() {
-            self.follow_node(view, owner);
+            self.refresh_node(view, owner);
         }
     }
 

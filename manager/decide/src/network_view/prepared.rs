@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    EndpointView, NetworkAttachment, NetworkId, NodeId, Replica, RoutesView, Service, ServiceNetworkView, ServiceView, Task, ViewItem,
+    EndpointView, NetworkAttachment, NetworkId, NodeId, ReplicaInfo, RoutesView, Service, ServiceNetworkView, ServiceView, Task, ViewItem,
 };
 
 use super::fabric::node_is_ready;
@@ -14,7 +14,7 @@ use crate::canary;
 
 /// A service with its endpoints in all of its networks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Prepared {
+pub(super) struct PreparedService {
     /// The service with all of its networks, as most nodes get it.
     whole: Arc<ViewItem>,
     /// The service with only its first network, for nodes that only forward ingress traffic.
@@ -30,7 +30,7 @@ struct Candidate {
     endpoint: EndpointView,
 }
 
-impl Prepared {
+impl PreparedService {
     pub(super) fn of(view: &View, service: &Service) -> Self {
         let mut candidates = candidates(view, service);
         let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());
@@ -52,7 +52,7 @@ impl Prepared {
 
     /// Returns the part needed by a node that has tasks in the networks `local`, or `None` if the
     /// node does not need the service.
-    pub(super) fn on(&self, node: NodeId, local: &BTreeSet<NetworkId>) -> Option<Arc<ViewItem>> {
+    pub(super) fn for_node(&self, node: NodeId, local: &BTreeSet<NetworkId>) -> Option<Arc<ViewItem>> {
         let ViewItem::Service(service) = &*self.whole else { return None };
         let is_published = !service.ports.is_empty() || service.routes.is_some();
         let needs = |place: usize, network: NetworkId| local.contains(&network) || (is_published && place == 0);
@@ -90,7 +90,7 @@ fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candida
         let Some(node) = task.node else { continue };
         let hostname = hostname(view, service, task);
         let is_open = view.node(node).is_some_and(|node| node_is_ready(node));
-        let replica = (!service.spec.routes.is_empty()).then(|| Replica { node, revision: service.revision_of(task.spec_version) });
+        let replica = (!service.spec.routes.is_empty()).then(|| ReplicaInfo { node, revision: service.revision_of(task.spec_version) });
         for has in &task.addresses {
             let endpoint = EndpointView { address: has.address, hostname: hostname.clone(), replica };
             candidates.entry(has.network).or_default().push(Candidate { node, is_open, endpoint });

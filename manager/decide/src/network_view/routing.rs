@@ -4,29 +4,29 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Content, Event, Format, Items, Node, NodeValue, Object, RoutingView, ViewItem};
+use cluster_types::{Event, FileContent, FormatVersion, NamedContent, Node, Object, RoutingView, SyncSet, ViewItem};
 
 use crate::{certificates, routes};
 
 /// Only this many of the newest challenges are served, because orders accumulate while an ACME
 /// server is failing and the item must fit in one message.
-const CHALLENGES: usize = 500;
+const MAX_CHALLENGES: usize = 500;
 
 /// The routing settings, challenge responses and certificates, built once for all nodes.
 #[derive(Debug, Clone, Default)]
-pub(super) struct ForRouters {
+pub(super) struct RouterData {
     /// `None` if everything has its default value, because nodes that run an older version cannot
     /// read the item.
     item: Option<Arc<ViewItem>>,
-    certificates: Arc<Items<NodeValue>>,
+    certificates: Arc<SyncSet<FileContent>>,
 }
 
-impl ForRouters {
+impl RouterData {
     pub(super) fn of(view: &View) -> Self {
         let mut open: Vec<_> =
-            certificates::all(view).filter_map(|(named, it)| Some((named.meta.version, &named.name, it.answer()?))).collect();
+            certificates::all(view).filter_map(|(named, it)| Some((named.meta.version, &named.name, it.key_authorization()?))).collect();
         open.sort_unstable();
-        let challenges = open.into_iter().rev().take(CHALLENGES).map(|(_, name, answer)| (name.clone(), answer.clone())).collect();
+        let challenges = open.into_iter().rev().take(MAX_CHALLENGES).map(|(_, name, answer)| (name.clone(), answer.clone())).collect();
         let item = RoutingView { routing: routes::routing(view).clone(), challenges, is_off: false };
         let item = (item != RoutingView::default()).then(|| Arc::new(ViewItem::Routing(item)));
         Self { item, certificates: Arc::new(certificates::served(view)) }
@@ -40,13 +40,13 @@ impl ForRouters {
         }
     }
 
-    pub(super) fn certificates(&self, node: &Node) -> Arc<Items<NodeValue>> {
-        if node.spec.routes() { Arc::clone(&self.certificates) } else { Arc::default() }
+    pub(super) fn certificates(&self, node: &Node) -> Arc<SyncSet<FileContent>> {
+        if node.spec.serves_routes() { Arc::clone(&self.certificates) } else { Arc::default() }
     }
 }
 
 pub(super) fn is_off(node: &Node) -> bool {
-    !node.spec.routes() && node.knows(Format::ROUTES)
+    !node.spec.serves_routes() && node.supports(FormatVersion::ROUTES)
 }
 
 /// Returns whether an event changes the router data.
@@ -54,8 +54,8 @@ pub(super) fn is_changed_by(event: &Event) -> bool {
     let both = [event.before.as_ref(), event.after()];
     let [before, after] = both.map(|object| {
         let certificate = object.and_then(Object::object).and_then(|named| named.content.certificate());
-        (certificate.and_then(|it| it.answer()), certificate.and_then(|it| Some(&it.issued.as_ref()?.bundle)))
+        (certificate.and_then(|it| it.key_authorization()), certificate.and_then(|it| Some(&it.issued.as_ref()?.bundle)))
     });
-    let is_routing = event.object.object().is_some_and(|named| matches!(named.content, Content::Routing(_)));
+    let is_routing = event.object.object().is_some_and(|named| matches!(named.content, NamedContent::Routing(_)));
     before != after || is_routing || routes::are_changed_by(event)
 }

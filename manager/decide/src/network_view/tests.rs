@@ -20,24 +20,24 @@ pub(crate) struct Watcher {
 impl Watcher {
     pub(crate) fn new(bed: &Testbed) -> Self {
         let view = bed.view();
-        let views = view.nodes().map(|node| (node.id, wanted(&view, node.id))).collect();
+        let views = view.nodes().map(|node| (node.id, build(&view, node.id))).collect();
         Self { fabric: Fabric::of(&view), views, seen: bed.events.len() }
     }
 
     /// Applies the events since the last call and checks every view.
-    pub(crate) fn look(&mut self, bed: &Testbed) {
+    pub(crate) fn poll(&mut self, bed: &Testbed) {
         let view = bed.view();
         let events = &bed.events[self.seen..];
         self.seen = bed.events.len();
-        self.fabric.follow(&view, events);
-        let concerned = concerns(events, &view);
+        self.fabric.apply_events(&view, events);
+        let concerned = affected_nodes(events, &view);
         self.views.retain(|node, _| view.node(*node).is_some());
         for node in view.nodes() {
-            let new = wanted(&view, node.id);
-            assert_eq!(self.fabric.wanted(&view, node.id), new, "the fabric is out of date after {events:?}");
+            let new = build(&view, node.id);
+            assert_eq!(self.fabric.node_view(&view, node.id), new, "the fabric is out of date after {events:?}");
             let sent = self.views.entry(node.id).or_default();
             if concerned.includes(node.id) {
-                Delivery::between(sent, &new).apply(sent);
+                SyncUpdate::between(sent, &new).apply(sent);
             }
             assert_eq!(*sent, new, "node {} is affected by one of {events:?}", node.id);
             check(&view, node, &new);
@@ -69,7 +69,7 @@ fn check(view: &View, node: &Node, items: &ViewItems) {
         assert_eq!(found.iter().map(|it| it.network).collect::<Vec<_>>(), shown);
         for network in found {
             assert_eq!(network.vip, service.endpoint.vips.get(&network.network).copied());
-            assert_eq!(addresses(network), takers(view, node.id, service.id, network.network));
+            assert_eq!(addresses(network), expected_endpoints(view, node.id, service.id, network.network));
         }
     }
     let services = items.values().filter(|item| matches!(&***item, ViewItem::Service(it) if it.networks.is_empty()));
@@ -81,7 +81,7 @@ fn addresses(network: &ServiceNetworkView) -> Vec<std::net::Ipv4Addr> {
 }
 
 /// Returns the addresses that a node may send traffic to.
-fn takers(view: &View, own: NodeId, service: ServiceId, network: NetworkId) -> Vec<std::net::Ipv4Addr> {
+fn expected_endpoints(view: &View, own: NodeId, service: ServiceId, network: NetworkId) -> Vec<std::net::Ipv4Addr> {
     let ready = |task: &Task| task.status.health.as_ref().is_none_or(|health| health.ready);
     let runs = |task: &Task| task.status.state == TaskState::Running && task.desired <= DesiredState::Running && ready(task);
     let tasks = view.tasks_of_service(service).filter(|task| runs(task));
@@ -96,7 +96,7 @@ fn takers(view: &View, own: NodeId, service: ServiceId, network: NetworkId) -> V
 }
 
 fn service_on(bed: &Testbed, node: u128, service: u128) -> Option<ServiceView> {
-    match &**wanted(&bed.view(), node_id(node)).get(&ViewKey::Service(service_id(service)))? {
+    match &**build(&bed.view(), node_id(node)).get(&ViewKey::Service(service_id(service)))? {
         ViewItem::Service(service) => Some(service.clone()),
         other => panic!("{other:?}"),
     }
@@ -119,8 +119,8 @@ fn a_node_knows_itself_the_others_and_what_is_local() {
     bed.create(1, web);
     bed.settle();
     let view = bed.view();
-    let items = wanted(&view, node_id(1));
-    let own = OwnView { node: node_id(1), number: 1, pool: NetworkPool::standard() };
+    let items = build(&view, node_id(1));
+    let own = LocalNodeView { node: node_id(1), number: 1, pool: NetworkPool::large() };
     assert_eq!(*items[&ViewKey::Own], ViewItem::Own(own));
     let ViewItem::Peer(peer) = &*items[&ViewKey::Peer(node_id(2))] else { panic!("{items:?}") };
     assert_eq!((peer.number, peer.underlay.to_string().as_str(), peer.blocks.len()), (2, "192.168.0.2", 0));
@@ -129,7 +129,7 @@ fn a_node_knows_itself_the_others_and_what_is_local() {
     assert_eq!((service.networks[0].aliases.as_slice(), service.networks[0].vip.is_some()), (&["www".to_owned()][..], true));
     assert_eq!(endpoints(&bed, 1, 1), ["frontend"]);
     assert_eq!(service_on(&bed, 2, 1), None, "node 2 has no task in the network");
-    let ViewItem::Peer(peer) = &*wanted(&view, node_id(2))[&ViewKey::Peer(node_id(1))] else { panic!() };
+    let ViewItem::Peer(peer) = &*build(&view, node_id(2))[&ViewKey::Peer(node_id(1))] else { panic!() };
     assert_eq!(peer.blocks.len(), 1);
 }
 
@@ -145,7 +145,7 @@ fn a_published_port_is_known_everywhere_with_the_first_network_alone() {
     let (here, there) = (service_on(&bed, 1, 1).unwrap(), service_on(&bed, 2, 1).unwrap());
     assert_eq!((here.networks.len(), here.ports.len()), (2, 1));
     assert_eq!((there.networks.as_slice(), there.ports), (&here.networks[..1], here.ports));
-    assert!(!wanted(&bed.view(), node_id(2)).contains_key(&ViewKey::Network(first)));
+    assert!(!build(&bed.view(), node_id(2)).contains_key(&ViewKey::Network(first)));
 }
 
 #[test]
@@ -172,20 +172,20 @@ fn a_report_that_moves_no_traffic_concerns_nobody() {
     local.task.networks = vec![attachment(net)];
     bed.create(1, local);
     bed.pass();
-    let concerned = |bed: &Testbed, from: usize| concerns(&bed.events[from..], &bed.view());
-    let (before, both) = (bed.events.len(), Concerned::Nodes([node_id(1), node_id(2)].into()));
+    let concerned = |bed: &Testbed, from: usize| affected_nodes(&bed.events[from..], &bed.view());
+    let (before, both) = (bed.events.len(), AffectedNodes::Nodes([node_id(1), node_id(2)].into()));
     bed.agents();
     bed.agents();
-    assert_eq!(concerned(&bed, before), Concerned::nobody(), "preparing and ready");
+    assert_eq!(concerned(&bed, before), AffectedNodes::none(), "preparing and ready");
     let before = bed.events.len();
     bed.agents();
     assert_eq!(concerned(&bed, before), both, "running");
     let before = bed.events.len();
     bed.update(service_id(1), |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
     bed.update_node(3, |node| drop(node.labels.insert("a".to_owned(), "b".to_owned())));
-    assert_eq!(concerned(&bed, before), Concerned::nobody(), "specs");
+    assert_eq!(concerned(&bed, before), AffectedNodes::none(), "specs");
     let before = bed.events.len();
     bed.update(service_id(1), |spec| spec.ports.push(ingress_port(80)));
     bed.pass();
-    assert_eq!(concerned(&bed, before), Concerned::All, "a port on every host");
+    assert_eq!(concerned(&bed, before), AffectedNodes::All, "a port on every host");
 }

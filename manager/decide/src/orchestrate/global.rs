@@ -13,15 +13,15 @@ use crate::draft::{Draft, NewTask};
 use crate::slots::Slot;
 
 /// Reconciles the service on the nodes in `only`, or on all nodes.
-pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeSet<NodeId>>) {
+pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeSet<NodeId>>) {
     let slots = draft.slots(service.id);
     let filled: BTreeMap<NodeId, Slot<'_>> =
-        slots.iter().filter(|slot| slot.is_filled()).filter_map(|slot| Some((slot.place().node?, slot))).collect();
+        slots.iter().filter(|slot| slot.is_filled()).filter_map(|slot| Some((slot.key().node?, slot))).collect();
     let nodes: Vec<_> = draft.nodes().filter(|node| only.is_none_or(|only| only.contains(&node.id))).cloned().collect();
     for node in nodes {
         match filled.get(&node.id) {
-            Some(slot) if !belongs(service, &node) => leave(draft, *slot, &node),
-            None if belongs(service, &node) && node.takes_tasks() => {
+            Some(slot) if !is_eligible(service, &node) => stop_tasks(draft, *slot, &node),
+            None if is_eligible(service, &node) && node.is_schedulable() => {
                 draft.create(service, NewTask { node: Some(node.id), ..NewTask::running() });
             }
             Some(_) | None => {}
@@ -30,11 +30,11 @@ pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeS
 }
 
 /// Checks a node against the service's current spec. `enforce` checks the spec of a running task.
-fn belongs(service: &Service, node: &Node) -> bool {
-    constraint::belongs(node, &service.spec.task.placement)
+fn is_eligible(service: &Service, node: &Node) -> bool {
+    constraint::is_eligible(node, &service.spec.task.placement)
 }
 
-fn leave(draft: &mut Draft<'_>, slot: Slot<'_>, node: &Node) {
+fn stop_tasks(draft: &mut Draft<'_>, slot: Slot<'_>, node: &Node) {
     slot.wanted().for_each(|task| draft.stop(task));
     draft.note(ObjectKey::Node(node.id), format!("the node is no longer eligible for the service of task {}", slot.newest().id));
 }

@@ -14,10 +14,10 @@ use cluster_types::{DesiredState, NodeId, Service, TaskState, bug};
 use super::remove_all;
 use crate::draft::{Draft, NewTask};
 use crate::slots::Slot;
-use crate::{moving, stopping};
+use crate::{migration, stop_timeout};
 
 /// Adds or removes tasks until exactly `replicas` slots are filled.
-pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
+pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
     let slots = draft.slots(service.id);
     let (filled, vacant): (Vec<Slot<'_>>, Vec<Slot<'_>>) = slots.iter().partition(|slot| slot.is_filled());
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
@@ -25,8 +25,8 @@ pub(super) fn fit(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
     let vacated: Vec<Slot<'_>> = vacant.into_iter().filter(|slot| has_history(*slot)).collect();
     let (again, forgotten) = vacated.split_at(missing.min(vacated.len()));
     refill(draft, service, again);
-    add(draft, service, filled.iter().chain(again).map(|slot| slot.place().slot).collect(), missing - again.len());
-    for slot in forgotten.iter().chain(&superfluous(draft, filled, replicas)) {
+    add(draft, service, filled.iter().chain(again).map(|slot| slot.key().slot).collect(), missing - again.len());
+    for slot in forgotten.iter().chain(&surplus_slots(draft, filled, replicas)) {
         remove_all(draft, slot.0);
     }
 }
@@ -41,9 +41,13 @@ fn has_history(slot: Slot<'_>) -> bool {
 /// it moves to another node.
 fn refill(draft: &mut Draft<'_>, service: &Service, slots: &[Slot<'_>]) {
     for slot in slots {
-        let number = slot.place().slot;
-        let again =
-            NewTask { slot: number, failures: slot.newest().failures, desired: first(draft, service, number), ..NewTask::running() };
+        let number = slot.key().slot;
+        let again = NewTask {
+            slot: number,
+            failures: slot.newest().failures,
+            desired: initial_desired_state(draft, service, number),
+            ..NewTask::running()
+        };
         draft.create(service, again);
         if bug!(DoubleSlot) {
             draft.create(service, again);
@@ -58,24 +62,24 @@ fn add(draft: &mut Draft<'_>, service: &Service, mut taken: BTreeSet<u64>, count
         while !taken.insert(number) {
             number += 1;
         }
-        draft.create(service, NewTask { slot: number, desired: first(draft, service, number), ..NewTask::running() });
+        draft.create(service, NewTask { slot: number, desired: initial_desired_state(draft, service, number), ..NewTask::running() });
     }
 }
 
 /// Returns a new task's desired state. If the slot's previous task is still stopping and both would
 /// write to the same volume, the new task is only prepared, and `rollout` starts it later.
-fn first(draft: &Draft<'_>, service: &Service, slot: u64) -> DesiredState {
-    let stops = || draft.view.tasks_of_slot(service.id, slot).any(|task| stopping::may_run(draft, task));
-    let waits = service.spec.task.container.written_volumes().next().is_some() && stops();
+fn initial_desired_state(draft: &Draft<'_>, service: &Service, slot: u64) -> DesiredState {
+    let stops = || draft.view.tasks_of_slot(service.id, slot).any(|task| stop_timeout::may_run(draft, task));
+    let waits = service.spec.task.container.writable_volumes().next().is_some() && stops();
     if waits { DesiredState::Ready } else { DesiredState::Running }
 }
 
 /// Returns the slots to remove so that the best `keep` slots remain.
-fn superfluous<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) -> Vec<Slot<'a>> {
+fn surplus_slots<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) -> Vec<Slot<'a>> {
     if filled.len() <= keep {
         return Vec::new();
     }
-    filled.sort_by_key(|slot| (!runs(*slot), slot.place().slot));
+    filled.sort_by_key(|slot| (!has_running_task(*slot), slot.key().slot));
     let mut seen = BTreeMap::new();
     let mut ranked: Vec<(u64, Slot<'a>)> = filled.into_iter().map(|slot| (rank(draft, slot, &mut seen), slot)).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -87,12 +91,12 @@ fn superfluous<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) ->
 fn rank(draft: &Draft<'_>, slot: Slot<'_>, seen: &mut BTreeMap<NodeId, u64>) -> u64 {
     let mut wanted = slot.wanted();
     let (Some(task), None) = (wanted.next(), wanted.next()) else { return u64::MAX };
-    let Some(node) = task.node.filter(|_| !moving::leaves(draft, task)) else { return u64::MAX };
+    let Some(node) = task.node.filter(|_| !migration::must_move(draft, task)) else { return u64::MAX };
     let better = seen.entry(node).or_insert(0);
     *better += 1;
     *better
 }
 
-fn runs(slot: Slot<'_>) -> bool {
+fn has_running_task(slot: Slot<'_>) -> bool {
     slot.wanted().any(|task| task.status.state == TaskState::Running)
 }

@@ -162,7 +162,7 @@ fn write(spec: &mut ServiceSpec, shape: &Shape, view: &View) {
     }
 }
 
-fn live(bed: &mut Testbed, act: &Act) {
+fn perform(bed: &mut Testbed, act: &Act) {
     let view = bed.view();
     let there = |number: u128| view.node(node_id(number)).is_some();
     match act {
@@ -244,7 +244,7 @@ fn end_one(bed: &mut Testbed, number: usize, failed: bool) {
 
 /// Checks the invariants. `moves` is true if tasks may be migrating, so that a slot can have two
 /// tasks.
-fn always(bed: &Testbed, moves: bool) {
+fn check_invariants(bed: &Testbed, moves: bool) {
     let view = bed.view();
     assert_eq!(bed.state.check(), Vec::<String>::new());
     let mut ports = BTreeSet::new();
@@ -274,7 +274,7 @@ fn has_host_port(spec: &ServiceSpec) -> bool {
 
 /// Checks that every allocation succeeded or reports an error, and that removed nodes own no
 /// blocks.
-fn all_is_given(view: &View) {
+fn check_allocations(view: &View) {
     assert!(view.nodes().all(|node| node.number.is_some()));
     for service in view.services() {
         let (spec, endpoint) = (&service.spec, &service.endpoint);
@@ -295,12 +295,12 @@ fn all_is_given(view: &View) {
 }
 
 /// Checks the state after the cluster has converged.
-fn at_the_end(bed: &mut Testbed) {
+fn check_converged(bed: &mut Testbed) {
     assert!(bed.pass().changes.is_empty());
     let view = bed.view();
     for service in view.services() {
         let wanted = bed.wanted(service.id);
-        let fits = |node: &&Arc<Node>| node.takes_tasks() && constraint::unmet(node, &service.spec.task.placement.constraints).is_none();
+        let fits = |node: &&Arc<Node>| node.is_schedulable() && constraint::unmet(node, &service.spec.task.placement.constraints).is_none();
         let nodes = view.nodes().filter(fits).count();
         let expected = match service.spec.mode {
             ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap(),
@@ -317,7 +317,7 @@ fn at_the_end(bed: &mut Testbed) {
             assert!(!waits || !has_room || service.spec.task.placement.max_per_node > 0 || is_held(service), "{task:?}");
         }
     }
-    all_is_given(&view);
+    check_allocations(&view);
     for task in view.tasks() {
         assert!(view.service(task.service).is_some(), "a task of a removed service is left: {task:?}");
     }
@@ -342,9 +342,9 @@ proptest! {
         let is_move = |act: &Act| matches!(act, Act::Drain(..) | Act::Rebalance | Act::Create(_, Shape { auto_rebalance: true, .. }));
         let moves = acts.iter().any(is_move);
         for act in &acts {
-            live(&mut bed, act);
-            always(&bed, moves);
-            watcher.look(&bed);
+            perform(&mut bed, act);
+            check_invariants(&bed, moves);
+            watcher.poll(&bed);
         }
         let present: Vec<u128> = bed.view().nodes().map(|node| node.id.bits()).collect();
         for number in present {
@@ -352,9 +352,9 @@ proptest! {
             bed.update_node(number, |node| node.availability = Availability::Active);
         }
         bed.settle_checked(|bed| {
-            always(bed, moves);
-            watcher.look(bed);
+            check_invariants(bed, moves);
+            watcher.poll(bed);
         });
-        at_the_end(&mut bed);
+        check_converged(&mut bed);
     }
 }

@@ -23,7 +23,7 @@ pub struct FieldChange {
 pub fn changes(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<FieldChange> {
     let nothing = ServiceSpec::default();
     let mut changes = Vec::new();
-    walk("", &data(old.unwrap_or(&nothing)), &data(new), &mut changes);
+    walk("", &to_json(old.unwrap_or(&nothing)), &to_json(new), &mut changes);
     if old.is_none() {
         changes.iter_mut().for_each(|change| change.before = None);
     }
@@ -31,7 +31,7 @@ pub fn changes(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<FieldChange>
 }
 
 /// Converts a spec to JSON, using the human-readable form of the fields that have one.
-fn data(spec: &ServiceSpec) -> Value {
+fn to_json(spec: &ServiceSpec) -> Value {
     // Serializing plain data cannot fail.
     let mut data = serde_json::to_value(spec).unwrap_or(Value::Null);
     let (placement, values) = (&spec.task.placement, &spec.task.container.values);
@@ -53,7 +53,7 @@ fn walk(path: &str, old: &Value, new: &Value, changes: &mut Vec<FieldChange>) {
         return;
     }
     match (old, new) {
-        (Value::Array(old), Value::Array(new)) => changes.push(lists(path, old, new)),
+        (Value::Array(old), Value::Array(new)) => changes.push(diff_lists(path, old, new)),
         (Value::Object(old), Value::Object(new)) if duration(old).is_none() && duration(new).is_none() => {
             let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
             for key in keys {
@@ -83,7 +83,7 @@ fn join(path: &str, key: &str) -> String {
 }
 
 /// Returns the entries that differ, or all entries if only the order differs.
-fn lists(path: &str, old: &[Value], new: &[Value]) -> FieldChange {
+fn diff_lists(path: &str, old: &[Value], new: &[Value]) -> FieldChange {
     let only = |list: &[Value], other: &[Value]| -> Vec<Value> { list.iter().filter(|entry| !other.contains(entry)).cloned().collect() };
     let (gone, come) = (only(old, new), only(new, old));
     let (gone, come) = if gone.is_empty() && come.is_empty() { (old.to_vec(), new.to_vec()) } else { (gone, come) };

@@ -8,14 +8,14 @@ use proptest::prelude::*;
 use super::*;
 use crate::testbed::{Testbed, host_port, node_id, service_id, spec};
 
-fn preview_of(bed: &Testbed, wish: Wish) -> Preview {
+fn preview_of(bed: &Testbed, wish: ProposedChange) -> Preview {
     Preview::of(&bed.view(), bed.now, &wish).unwrap()
 }
 
-fn edited(bed: &Testbed, id: ServiceId, edit: impl FnOnce(&mut ServiceSpec)) -> Wish {
+fn edited(bed: &Testbed, id: ServiceId, edit: impl FnOnce(&mut ServiceSpec)) -> ProposedChange {
     let mut spec = ServiceSpec::clone(&bed.view().service(id).unwrap().spec);
     edit(&mut spec);
-    Wish::Update(id, spec)
+    ProposedChange::Update(id, spec)
 }
 
 fn on(nodes: &[(u128, u64)]) -> BTreeMap<NodeId, u64> {
@@ -26,7 +26,7 @@ fn on(nodes: &[(u128, u64)]) -> BTreeMap<NodeId, u64> {
 fn a_new_service_says_where_it_would_go_and_leaves_the_cluster_alone() {
     let bed = Testbed::new(2);
     let before = bed.state.hash();
-    let preview = preview_of(&bed, Wish::Create(spec("web", 3)));
+    let preview = preview_of(&bed, ProposedChange::Create(spec("web", 3)));
     assert_eq!((preview.starts, preview.stops, preview.kept), (on(&[(1, 2), (2, 1)]), on(&[]), 0));
     assert_eq!((preview.index, preview.version, preview.settles, preview.never), (bed.view().index(), None, true, None));
     assert_eq!(bed.state.hash(), before);
@@ -37,14 +37,14 @@ fn what_would_wait_is_counted_with_the_reason() {
     let mut bed = Testbed::new(2);
     let mut web = spec("web", 3);
     web.ports.push(host_port(80));
-    let first = preview_of(&bed, Wish::Create(web));
+    let first = preview_of(&bed, ProposedChange::Create(web));
     assert_eq!(first.starts, on(&[(1, 1), (2, 1)]));
     assert_eq!(first.waits.values().sum::<u64>(), 1);
     assert!(first.waits.keys().all(|reason| reason.contains("node-1 already has port 80/tcp in use")), "{:?}", first.waits);
     assert!(first.never.unwrap().starts_with("only 2 of 3"));
     bed.create(1, spec("web", 1));
-    assert!(matches!(Preview::of(&bed.view(), bed.now, &Wish::Create(spec("web", 1))), Err(Rejection::NameTaken { .. })));
-    let gone = Wish::Update(service_id(9), spec("x", 1));
+    assert!(matches!(Preview::of(&bed.view(), bed.now, &ProposedChange::Create(spec("web", 1))), Err(Rejection::NameTaken { .. })));
+    let gone = ProposedChange::Update(service_id(9), spec("x", 1));
     assert!(matches!(Preview::of(&bed.view(), bed.now, &gone), Err(Rejection::Missing(_))));
 }
 

@@ -13,20 +13,20 @@ use cluster_types::{Ranking, Service, ServiceId, ServiceMode, Task, TaskId, Time
 
 use super::Move;
 use crate::draft::Draft;
-use crate::moving;
-use crate::schedule::{Demand, Fleet};
+use crate::migration;
+use crate::schedule::{NodeSet, TaskRequirements};
 
 /// The distribution of a replicated service over its eligible nodes.
 pub(super) struct Spread {
     service: ServiceId,
-    demand: Demand,
+    demand: TaskRequirements,
     levels: usize,
     /// The eligible nodes, by their index in the node set.
-    seats: BTreeMap<usize, Seat>,
+    seats: BTreeMap<usize, NodeReplicas>,
 }
 
 /// The service's replicas on one node.
-struct Seat {
+struct NodeReplicas {
     /// The node's value for each spread preference.
     labels: Vec<String>,
     /// The number of the service's tasks.
@@ -38,18 +38,23 @@ struct Seat {
 impl Spread {
     /// Returns `None` if the service must not be rebalanced now. `settled` filters nodes by the
     /// time of their last state change.
-    pub(super) fn of(draft: &mut Draft<'_>, fleet: &mut Fleet, service: &Service, settled: impl FnMut(Timestamp) -> bool) -> Option<Self> {
+    pub(super) fn of(
+        draft: &mut Draft<'_>,
+        fleet: &mut NodeSet,
+        service: &Service,
+        settled: impl FnMut(Timestamp) -> bool,
+    ) -> Option<Self> {
         let slots = draft.slots(service.id);
-        if !is_even_wanted(service) || slots.tasks().iter().any(|task| moving::leaves(draft, task)) {
+        if !can_rebalance(service) || slots.tasks().iter().any(|task| migration::must_move(draft, task)) {
             return None;
         }
-        let demand = Demand::of(&service.spec);
+        let demand = TaskRequirements::of(&service.spec);
         fleet.prepare(draft, &demand);
-        let mut seats = seats(fleet, &demand, settled);
-        let mut tasks: Vec<&Arc<Task>> = slots.tasks().iter().filter(|task| task.is_wanted() && task.holds_resources()).collect();
+        let mut seats = eligible_nodes(fleet, &demand, settled);
+        let mut tasks: Vec<&Arc<Task>> = slots.tasks().iter().filter(|task| task.should_run() && task.holds_resources()).collect();
         tasks.sort_by_key(|task| (task.meta.created, task.id));
         for task in tasks {
-            let Some(seat) = task.node.and_then(|node| fleet.place_of(node)).and_then(|index| seats.get_mut(&index)) else { continue };
+            let Some(seat) = task.node.and_then(|node| fleet.index_of(node)).and_then(|index| seats.get_mut(&index)) else { continue };
             seat.count += 1;
             seat.movable.extend(task.status.is_serving().then_some(task.id));
         }
@@ -58,19 +63,19 @@ impl Spread {
     }
 
     /// Returns the moves in order, and reserves their capacity.
-    pub(super) fn even_out(&mut self, fleet: &mut Fleet) -> Vec<Move> {
+    pub(super) fn even_out(&mut self, fleet: &mut NodeSet) -> Vec<Move> {
         std::iter::from_fn(|| self.next(fleet)).collect()
     }
 
     /// Returns whether more capacity would allow another move.
-    pub(super) fn wants_room(&self) -> bool {
+    pub(super) fn needs_capacity(&self) -> bool {
         let all: Vec<usize> = self.seats.keys().copied().collect();
         self.find(&all, 0, &|_| true).is_some()
     }
 
-    fn next(&mut self, fleet: &mut Fleet) -> Option<Move> {
+    fn next(&mut self, fleet: &mut NodeSet) -> Option<Move> {
         let all: Vec<usize> = self.seats.keys().copied().collect();
-        let takes = |index: usize| fleet.has_room(index, &self.demand, self.seats[&index].count);
+        let takes = |index: usize| fleet.has_capacity(index, &self.demand, self.seats[&index].count);
         let (from, to) = self.find(&all, 0, &takes)?;
         let giver = self.seats.get_mut(&from)?;
         giver.count -= 1;
@@ -83,8 +88,8 @@ impl Spread {
     /// Finds a source and a target among nodes that are in the same branch at all earlier levels.
     fn find(&self, nodes: &[usize], level: usize, takes: &dyn Fn(usize) -> bool) -> Option<(usize, usize)> {
         let branches = self.branches(nodes, level);
-        let fullest = branches.iter().filter_map(|branch| Some((self.count(branch), Reverse(self.giver(branch, level + 1)?)))).max();
-        let emptiest = branches.iter().filter_map(|branch| Some((self.count(branch), self.taker(branch, level + 1, takes)?))).min();
+        let fullest = branches.iter().filter_map(|branch| Some((self.count(branch), Reverse(self.source_node(branch, level + 1)?)))).max();
+        let emptiest = branches.iter().filter_map(|branch| Some((self.count(branch), self.target_node(branch, level + 1, takes)?))).min();
         let ((most, Reverse(from)), (least, to)) = (fullest?, emptiest?);
         if most >= least + 2 {
             return Some((from, to));
@@ -112,29 +117,29 @@ impl Spread {
     }
 
     /// Returns the node in a branch to move a task from.
-    fn giver(&self, nodes: &[usize], level: usize) -> Option<usize> {
+    fn source_node(&self, nodes: &[usize], level: usize) -> Option<usize> {
         if let [node] = nodes {
             return (!self.seats[node].movable.is_empty()).then_some(*node);
         }
         let branches = self.branches(nodes, level);
-        let givers = branches.iter().filter_map(|branch| Some((self.count(branch), Reverse(self.giver(branch, level + 1)?))));
+        let givers = branches.iter().filter_map(|branch| Some((self.count(branch), Reverse(self.source_node(branch, level + 1)?))));
         givers.max().map(|(_, Reverse(node))| node)
     }
 
     /// Returns the node in a branch to move a task to.
-    fn taker(&self, nodes: &[usize], level: usize, takes: &dyn Fn(usize) -> bool) -> Option<usize> {
+    fn target_node(&self, nodes: &[usize], level: usize, takes: &dyn Fn(usize) -> bool) -> Option<usize> {
         if let [node] = nodes {
             return takes(*node).then_some(*node);
         }
         let branches = self.branches(nodes, level);
-        let takers = branches.iter().filter_map(|branch| Some((self.count(branch), self.taker(branch, level + 1, takes)?)));
+        let takers = branches.iter().filter_map(|branch| Some((self.count(branch), self.target_node(branch, level + 1, takes)?)));
         takers.min().map(|(_, node)| node)
     }
 }
 
 /// Returns whether the service is placed by task counts alone, not by its data, and is not being
 /// updated.
-fn is_even_wanted(service: &Service) -> bool {
+fn can_rebalance(service: &Service) -> bool {
     let placement = &service.spec.task.placement;
     matches!(service.spec.mode, ServiceMode::Replicated { .. })
         && placement.ranking == Ranking::Spread
@@ -144,7 +149,7 @@ fn is_even_wanted(service: &Service) -> bool {
         && service.update.as_ref().is_none_or(|update| !update.state.is_running())
 }
 
-fn seats(fleet: &Fleet, demand: &Demand, mut settled: impl FnMut(Timestamp) -> bool) -> BTreeMap<usize, Seat> {
-    let eligible = fleet.seats().filter(|(index, node)| fleet.admits(*index, demand) && settled(node.status.since));
-    eligible.map(|(index, _)| (index, Seat { labels: fleet.branch_of(index, demand), count: 0, movable: Vec::new() })).collect()
+fn eligible_nodes(fleet: &NodeSet, demand: &TaskRequirements, mut settled: impl FnMut(Timestamp) -> bool) -> BTreeMap<usize, NodeReplicas> {
+    let eligible = fleet.indexed_nodes().filter(|(index, node)| fleet.admits(*index, demand) && settled(node.status.since));
+    eligible.map(|(index, _)| (index, NodeReplicas { labels: fleet.branch_of(index, demand), count: 0, movable: Vec::new() })).collect()
 }

@@ -136,7 +136,7 @@ fn a_service_that_asks_for_it_moves_to_a_node_that_joined_and_stayed() {
     let mut third = node(3);
     third.status.since = joined;
     bed.apply(vec![Change::Create(Object::Node(Arc::new(third)))]);
-    bed.settle_checked(|bed| assert!(bed.now >= joined.plus(QUIET) || bed.wanted(web).len() == 6));
+    bed.settle_checked(|bed| assert!(bed.now >= joined.plus(QUIET_PERIOD) || bed.wanted(web).len() == 6));
     assert_eq!(each(&bed, web), [2, 2, 2]);
 }
 

@@ -10,18 +10,18 @@ use std::time::Duration;
 use cluster_types::{RestartCondition, RestartPolicy, Task, TaskState, Timestamp};
 
 /// A task that ran for at least this long was healthy, so its exit counts as a first failure again.
-pub(crate) const STEADY: Duration = Duration::from_secs(10);
+pub(crate) const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
 /// The minimum delay from the second consecutive failure on, so that a crash loop cannot flood the
 /// log.
-pub(crate) const LOOP_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const CRASH_LOOP_DELAY: Duration = Duration::from_secs(1);
 /// The minimum delay doubles too, up to at least this value. A task that fails immediately costs up
 /// to eight log writes for its creation, scheduling and reports.
-const LOOP_DELAY_CAP: Duration = Duration::from_secs(8);
+const CRASH_LOOP_DELAY_CAP: Duration = Duration::from_secs(8);
 /// Jitter adds at most the delay divided by this number.
-const JITTER_PARTS: u32 = 10;
+const JITTER_DIVISOR: u32 = 10;
 
 /// Returns whether the policy restarts a task that finished in this state.
-pub(crate) fn wants_successor(condition: RestartCondition, ended: TaskState) -> bool {
+pub(crate) fn should_restart(condition: RestartCondition, ended: TaskState) -> bool {
     match condition {
         RestartCondition::Any => true,
         RestartCondition::OnFailure => ended != TaskState::Complete,
@@ -32,10 +32,10 @@ pub(crate) fn wants_successor(condition: RestartCondition, ended: TaskState) -> 
 /// Returns the slot's number of consecutive failures, including this task. Uses the leader's
 /// timestamps, because node clocks may be wrong.
 pub(crate) fn failures_after(policy: &RestartPolicy, ended: &Task) -> u32 {
-    let started = ended.meta.created.plus(most_delay(policy, ended.failures));
+    let started = ended.meta.created.plus(max_jittered_delay(policy, ended.failures));
     let lived = ended.meta.updated.since(started);
     let ran = ended.status.container.as_ref().is_some_and(|container| container.exit_code.is_some());
-    if ran && lived >= STEADY.max(policy.delay.saturating_mul(2)) { 1 } else { ended.failures.saturating_add(1) }
+    if ran && lived >= STABLE_RUN_TIME.max(policy.delay.saturating_mul(2)) { 1 } else { ended.failures.saturating_add(1) }
 }
 
 /// Returns the delay after `failures` consecutive failures, without jitter:
@@ -43,30 +43,30 @@ pub(crate) fn failures_after(policy: &RestartPolicy, ended: &Task) -> u32 {
 pub(crate) fn delay(policy: &RestartPolicy, failures: u32) -> Duration {
     let growth = |first: Duration, doublings: u32| first.saturating_mul(2_u32.saturating_pow(doublings.min(31)));
     let wished = growth(policy.delay, failures.saturating_sub(1));
-    let least = if failures >= 2 { growth(LOOP_DELAY, failures - 2) } else { Duration::ZERO };
+    let least = if failures >= 2 { growth(CRASH_LOOP_DELAY, failures - 2) } else { Duration::ZERO };
     let cap = policy.max_delay.max(policy.delay);
-    if failures == 0 { Duration::ZERO } else { wished.min(cap).max(least.min(cap.max(LOOP_DELAY_CAP))) }
+    if failures == 0 { Duration::ZERO } else { wished.min(cap).max(least.min(cap.max(CRASH_LOOP_DELAY_CAP))) }
 }
 
 /// Returns the longest delay that [`restart_time`] can produce.
-fn most_delay(policy: &RestartPolicy, failures: u32) -> Duration {
+fn max_jittered_delay(policy: &RestartPolicy, failures: u32) -> Duration {
     let delay = delay(policy, failures);
-    delay + delay / JITTER_PARTS
+    delay + delay / JITTER_DIVISOR
 }
 
 /// Returns the restart time, or `None` to restart immediately. Adds up to 10% jitter, so that slots
 /// that failed together do not restart together.
-pub(crate) fn delayed(policy: &RestartPolicy, failures: u32, now: Timestamp, chance: u64) -> Option<Timestamp> {
+pub(crate) fn restart_time(policy: &RestartPolicy, failures: u32, now: Timestamp, chance: u64) -> Option<Timestamp> {
     let delay = delay(policy, failures);
-    let jitter = u64::try_from((delay / JITTER_PARTS).as_millis()).unwrap_or(u64::MAX).saturating_add(1);
+    let jitter = u64::try_from((delay / JITTER_DIVISOR).as_millis()).unwrap_or(u64::MAX).saturating_add(1);
     (delay > Duration::ZERO).then(|| now.plus(delay + Duration::from_millis(chance % jitter)))
 }
 
 /// Returns `until` if the task must still wait. A wait longer than the current policy allows is
 /// ignored, so shortening the delay takes effect immediately.
-pub(crate) fn ahead(policy: &RestartPolicy, failures: u32, until: Timestamp, now: Timestamp) -> Option<Timestamp> {
+pub(crate) fn pending_until(policy: &RestartPolicy, failures: u32, until: Timestamp, now: Timestamp) -> Option<Timestamp> {
     let wait = until.since(now);
-    (wait > Duration::ZERO && wait <= most_delay(policy, failures)).then_some(until)
+    (wait > Duration::ZERO && wait <= max_jittered_delay(policy, failures)).then_some(until)
 }
 
 /// Returns the number of restarts that count at `now`: the tasks created within the window, except
@@ -98,19 +98,19 @@ mod tests {
 
     #[test]
     fn without_a_delay_the_first_restart_is_at_once_and_a_loop_is_slowed() {
-        assert_eq!(delayed(&policy(0, 0), 1, Timestamp(7), 3), None);
-        assert_eq!(delay(&policy(0, 0), 9), LOOP_DELAY_CAP);
+        assert_eq!(restart_time(&policy(0, 0), 1, Timestamp(7), 3), None);
+        assert_eq!(delay(&policy(0, 0), 9), CRASH_LOOP_DELAY_CAP);
         assert_eq!([1, 2, 3, 9].map(|failures| delay(&policy(2, 2), failures).as_secs()), [2, 2, 2, 8]);
-        assert_eq!(delay(&policy(0, 60), 4), LOOP_DELAY * 4);
+        assert_eq!(delay(&policy(0, 60), 4), CRASH_LOOP_DELAY * 4);
     }
 
     #[test]
     fn conditions_are_swarms() {
         use RestartCondition::{Any, None, OnFailure};
         for (condition, complete, failed) in [(Any, true, true), (OnFailure, false, true), (None, false, false)] {
-            assert_eq!(wants_successor(condition, TaskState::Complete), complete);
-            assert_eq!(wants_successor(condition, TaskState::Failed), failed);
-            assert_eq!(wants_successor(condition, TaskState::Rejected), failed);
+            assert_eq!(should_restart(condition, TaskState::Complete), complete);
+            assert_eq!(should_restart(condition, TaskState::Failed), failed);
+            assert_eq!(should_restart(condition, TaskState::Rejected), failed);
         }
     }
 
@@ -148,9 +148,9 @@ mod tests {
             let base = delay(&policy, failures);
             prop_assert!(base <= delay(&policy, failures + 1));
             prop_assert!(base >= policy.delay);
-            prop_assert!(base <= policy.max_delay.max(policy.delay).max(LOOP_DELAY_CAP));
-            let at = delayed(&policy, failures, Timestamp(5), chance).map_or(Duration::ZERO, |at| at.since(Timestamp(5)));
-            prop_assert!(at >= base && at <= most_delay(&policy, failures));
+            prop_assert!(base <= policy.max_delay.max(policy.delay).max(CRASH_LOOP_DELAY_CAP));
+            let at = restart_time(&policy, failures, Timestamp(5), chance).map_or(Duration::ZERO, |at| at.since(Timestamp(5)));
+            prop_assert!(at >= base && at <= max_jittered_delay(&policy, failures));
         }
     }
 }

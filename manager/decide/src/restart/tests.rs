@@ -231,7 +231,7 @@ fn what_crashes_while_an_update_is_paused_comes_back_as_it_was() {
     bed.update(web, |spec| spec.task.container.image = "web:2".to_owned());
     bed.pass();
     let target = bed.view().service(web).unwrap().spec_version;
-    bed.apply(vec![Change::Service(web, ServiceStep::Steer(target, Steer::Pause))]);
+    bed.apply(vec![Change::Service(web, ServiceStep::Steer(target, RolloutAction::Pause))]);
     bed.pass();
     let old = bed.wanted(web).into_iter().find(|task| task.status.state == TaskState::Running).unwrap();
     bed.end(old.id, TaskState::Failed);

@@ -3,7 +3,7 @@
 
 use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateState, UpdateStatus, bug};
 
-use super::survey::Survey;
+use super::slot_states::UpdateSlotStates;
 use super::verdict::noun;
 use super::{explain, replace};
 use crate::draft::Draft;
@@ -14,17 +14,17 @@ pub(super) fn batch(
     service: &Service,
     config: UpdateConfig,
     status: &mut UpdateStatus,
-    survey: &Survey<'_>,
+    survey: &UpdateSlotStates<'_>,
 ) -> usize {
-    let room = canary_room(config, status, survey).min(survey.stale.len());
+    let room = canary_limit(config, status, survey).min(survey.stale.len());
     if room == 0 && survey.waiting.is_empty() {
-        rest(draft, service, config, status, survey);
+        finish_stage(draft, service, config, status, survey);
         return 0;
     }
-    let batch = if status.state.is_running() { seats(draft, service, config, status, survey).min(room) } else { 0 };
+    let batch = if status.state.is_running() { available_parallelism(draft, service, config, status, survey).min(room) } else { 0 };
     if batch > 0 {
         (status.not_before, status.progressed) = (None, draft.now);
-        say_order(draft, service, config, status);
+        note_order_change(draft, service, config, status);
     } else if survey.waiting.is_empty() && status.not_before.is_none() && !config.delay.is_zero() {
         let at = draft.now.plus(config.delay);
         status.not_before = Some(at);
@@ -34,7 +34,7 @@ pub(super) fn batch(
 }
 
 /// Returns how many more slots may be updated before the canaries are promoted.
-fn canary_room(config: UpdateConfig, status: &UpdateStatus, survey: &Survey<'_>) -> usize {
+fn canary_limit(config: UpdateConfig, status: &UpdateStatus, survey: &UpdateSlotStates<'_>) -> usize {
     if config.canary == 0 || status.promoted || status.state.is_rollback() {
         return usize::MAX;
     }
@@ -43,11 +43,17 @@ fn canary_room(config: UpdateConfig, status: &UpdateStatus, survey: &Survey<'_>)
 
 /// Returns how many slots may start updating now. With a delay, a batch starts once the previous
 /// batch has finished and the delay has passed.
-fn seats(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) -> usize {
+fn available_parallelism(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) -> usize {
     if bug!(ParallelismIgnored) {
         return usize::MAX;
     }
-    let most = super::parallelism(config).min(first_batch(draft, service, config, status, survey));
+    let most = super::parallelism(config).min(first_batch_limit(draft, service, config, status, survey));
     if config.delay.is_zero() || most == 0 {
         return most.saturating_sub(survey.waiting.len());
     }
@@ -65,7 +71,13 @@ fn seats(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status:
 /// release that crashes after a few seconds costs only one batch. Each task of the batch must serve
 /// for the monitor period or pass its health checks. There is no limit after that, if the failure
 /// action is `continue`, or during a rollback.
-fn first_batch(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) -> usize {
+fn first_batch_limit(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) -> usize {
     let is_judged = status.proven || status.state.is_rollback() || config.failure_action == FailureAction::Continue;
     if is_judged || config.parallelism == 0 {
         return usize::MAX;
@@ -88,7 +100,7 @@ fn first_batch(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, s
 
 /// Handles an update with no slots left to start. After the last monitor period, the update
 /// completes or its canaries wait for promotion.
-fn rest(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) {
+fn finish_stage(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &UpdateSlotStates<'_>) {
     if status.state == UpdateState::Canary && !survey.stale.is_empty() {
         return;
     }
@@ -103,7 +115,14 @@ fn rest(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: 
     }
 }
 
-fn complete(now: Timestamp, draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &Survey<'_>) {
+fn complete(
+    now: Timestamp,
+    draft: &Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) {
     let shortfall = survey.lost.first().map(|task| {
         let (lost, name) = (survey.lost.len(), task.name(&service.spec.name));
         format!(", but {lost} of {} tasks are not running the target version, such as {name}", status.places.max(1))
@@ -112,17 +131,17 @@ fn complete(now: Timestamp, draft: &Draft<'_>, service: &Service, config: Update
     let cause = Some(&service.author.message).filter(|why| status.state.is_rollback() && !why.is_empty()).map(|why| format!(": {why}"));
     let verdict = status.verdict.as_ref().map(|verdict| format!("; {verdict}"));
     let extras = [shortfall, cause, order, verdict].into_iter().flatten().collect::<String>();
-    status.message = explain::cut(format!("{} completed{extras}", noun(status.state)));
+    status.message = explain::truncate(format!("{} completed{extras}", noun(status.state)));
     status.state = if status.state.is_rollback() { UpdateState::RollbackCompleted } else { UpdateState::Completed };
     (status.completed, status.not_before) = (Some(now), None);
 }
 
 /// Adds a note to the status message, once, if start-first order is not possible. The stored
 /// message is searched for the note, so its text must not change.
-fn say_order(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
-    const WORDS: &str = "; old tasks stop first, because ";
+fn note_order_change(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
+    const STOP_FIRST_NOTE: &str = "; old tasks stop first, because ";
     match replace::why_stop_first(draft, service, config) {
-        Some(why) if !status.message.contains(WORDS) => status.message = format!("{}{WORDS}{why}", status.message),
+        Some(why) if !status.message.contains(STOP_FIRST_NOTE) => status.message = format!("{}{STOP_FIRST_NOTE}{why}", status.message),
         Some(_) | None => {}
     }
 }

@@ -10,44 +10,44 @@ use crate::draft::Draft;
 /// Describes a task's failure:
 /// `web.2 failed 3 s after starting on node-2: exit code 1 (last output: …)`.
 pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> String {
-    let (name, place) = (task.name(&service.spec.name), place(draft, task));
+    let (name, place) = (task.name(&service.spec.name), on_node_suffix(draft, task));
     let lived = task.life.ended.zip(task.life.ran).map(|(ended, ran)| ended.since(ran));
     let has_run = task.status.container.as_ref().is_some_and(|container| container.exit_code.is_some());
     let verb = if task.status.state == TaskState::Complete { "exited" } else { "failed" };
     let what = match lived {
-        Some(lived) => format!("{verb} {} after starting{place}", time(lived)),
+        Some(lived) => format!("{verb} {} after starting{place}", format_duration(lived)),
         None if has_run => format!("{verb} on startup{place}"),
         None => format!("could not start{place}"),
     };
     let output = last_line(task).map(|line| format!(" (last output: {line})")).unwrap_or_default();
-    cut(format!("{name} {what}: {}{output}", reason(task)))
+    truncate(format!("{name} {what}: {}{output}", reason(task)))
 }
 
 /// Describes a task that is not making progress:
 /// `no progress for 600 s: web.2 is pending: no suitable node: …`.
-pub(super) fn delay(draft: &Draft<'_>, service: &Service, task: &Task, waited: Duration) -> String {
-    let (name, place) = (task.name(&service.spec.name), place(draft, task));
-    let state = if service.why_unplaced(task).is_some() { TaskState::Pending } else { task.status.state };
+pub(super) fn stall(draft: &Draft<'_>, service: &Service, task: &Task, waited: Duration) -> String {
+    let (name, place) = (task.name(&service.spec.name), on_node_suffix(draft, task));
+    let state = if service.unschedulable_reason(task).is_some() { TaskState::Pending } else { task.status.state };
     let what = if state == TaskState::Running { "not ready".to_owned() } else { state.to_string() };
     let probe = task.status.health.as_ref().map(|health| health.output.as_str()).filter(|output| !output.is_empty());
-    let unplaced = service.why_unplaced(task).map(|unplaced| unplaced.reason.as_str());
+    let unplaced = service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str());
     let why = [unplaced, task.status.error.as_deref(), probe].into_iter().flatten().next();
-    let why = why.map(|why| format!(": {}", clean(why))).unwrap_or_default();
-    cut(format!("no progress for {}: {name} is {what}{place}{why}", time(waited)))
+    let why = why.map(|why| format!(": {}", single_line(why))).unwrap_or_default();
+    truncate(format!("no progress for {}: {name} is {what}{place}{why}", format_duration(waited)))
 }
 
 /// Truncates text to the length allowed for a change's message.
-pub(super) fn cut(mut text: String) -> String {
+pub(super) fn truncate(mut text: String) -> String {
     let ellipsis = "…";
-    if text.len() > limits::NOTE_BYTES {
-        let end = (0..=limits::NOTE_BYTES - ellipsis.len()).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    if text.len() > limits::MAX_CHANGE_MESSAGE_BYTES {
+        let end = (0..=limits::MAX_CHANGE_MESSAGE_BYTES - ellipsis.len()).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
         text.truncate(end);
         text.push_str(ellipsis);
     }
     text
 }
 
-fn place(draft: &Draft<'_>, task: &Task) -> String {
+fn on_node_suffix(draft: &Draft<'_>, task: &Task) -> String {
     let Some(id) = task.node else { return String::new() };
     let hostname = draft.node(id).map(|node| node.description.hostname.clone()).filter(|name| !name.is_empty());
     format!(" on {}", hostname.unwrap_or_else(|| id.to_string()))
@@ -57,23 +57,23 @@ fn reason(task: &Task) -> String {
     let status = &task.status;
     let exit_code = status.container.as_ref().and_then(|container| container.exit_code);
     match (&status.error, exit_code) {
-        (Some(error), _) => clean(error),
+        (Some(error), _) => single_line(error),
         (None, Some(code)) => format!("exit code {code}"),
-        (None, None) if !status.message.is_empty() => clean(&status.message),
+        (None, None) if !status.message.is_empty() => single_line(&status.message),
         (None, None) => status.state.to_string(),
     }
 }
 
 fn last_line(task: &Task) -> Option<String> {
-    task.status.output.as_deref()?.lines().rev().map(clean).find(|line| !line.is_empty())
+    task.status.output.as_deref()?.lines().rev().map(single_line).find(|line| !line.is_empty())
 }
 
 /// Trims the text and replaces control characters with spaces.
-fn clean(text: &str) -> String {
+fn single_line(text: &str) -> String {
     text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 /// Formats a duration in whole seconds, or in milliseconds if it is less than a second.
-fn time(time: Duration) -> String {
+fn format_duration(time: Duration) -> String {
     if time < Duration::from_secs(1) { format!("{} ms", time.as_millis()) } else { format!("{} s", time.as_secs()) }
 }

@@ -5,27 +5,27 @@ use std::sync::Arc;
 
 use cluster_types::{DesiredState, Node, Service, ServiceMode, Task, TaskState, UpdateConfig, UpdateOrder, UpdateStatus};
 
+use super::slot_states::StaleSlot;
 use super::stale::Staleness;
-use super::survey::StalePlace;
 use crate::constraint;
 use crate::draft::{Draft, NewTask};
-use crate::slots::{Place, Slot, Slots};
-use crate::{enforce, schedule, stopping};
+use crate::slots::{Slot, SlotKey, Slots};
+use crate::{enforce, schedule, stop_timeout};
 
 /// Starts updating a slot. With start-first, the old task stays until the new one serves traffic.
 /// With stop-first, it stays until the new one is prepared, so an unavailable image causes no
 /// downtime. If a new task already failed in this slot and the failure was tolerated, the old task
 /// stops first.
-pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, place: &StalePlace<'_>) {
+pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, place: &StaleSlot<'_>) {
     let slot = place.slot;
-    let Place { slot: number, node } = slot.place();
+    let SlotKey { slot: number, node } = slot.key();
     let runs = slot.wanted().rfind(|task| task.status.state == TaskState::Running).filter(|_| !place.has_failed);
     for task in slot.wanted().filter(|task| runs.is_none_or(|runs| runs.id != task.id)) {
         draft.stop(task);
     }
     let starts_first = runs.is_some() && config.order == UpdateOrder::StartFirst && why_stop_first(draft, service, config).is_none();
     // A task on a lost node is still wanted, although it may not be running.
-    let waits = !starts_first && (runs.is_some() || slot.0.iter().any(|task| stopping::may_run(draft, task)));
+    let waits = !starts_first && (runs.is_some() || slot.0.iter().any(|task| stop_timeout::may_run(draft, task)));
     let desired = if waits { DesiredState::Ready } else { DesiredState::Running };
     draft.create(service, NewTask { slot: number, node, desired, ..NewTask::running() });
 }
@@ -40,7 +40,7 @@ pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: Updat
     if let Some((port, _)) = spec.fixed_host_ports().next() {
         return Some(format!("only one task per node can use host port {port}"));
     }
-    if let Some(volume) = spec.task.container.written_volumes().next() {
+    if let Some(volume) = spec.task.container.writable_volumes().next() {
         return Some(format!("only one task at a time can write to volume {}", volume.name));
     }
     if let Some(other) = spec.task.sidecar_of() {
@@ -50,7 +50,7 @@ pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: Updat
     if placement.max_per_node == 0 {
         return None;
     }
-    let takes = |node: &&Arc<Node>| node.takes_tasks() && constraint::belongs(node, placement);
+    let takes = |node: &&Arc<Node>| node.is_schedulable() && constraint::is_eligible(node, placement);
     let nodes = u64::try_from(draft.nodes().filter(takes).count()).unwrap_or(u64::MAX);
     let is_full = nodes.saturating_mul(placement.max_per_node) <= replicas;
     is_full.then(|| format!("every node has reached the max replicas per node ({})", placement.max_per_node))
@@ -62,16 +62,16 @@ fn is_held(task: &Task) -> bool {
 }
 
 /// Returns a slot's held task and its old task, as long as the old task is wanted.
-fn beside<'a>(slot: Slot<'a>) -> Option<(&'a Arc<Task>, &'a Arc<Task>)> {
+fn held_and_old<'a>(slot: Slot<'a>) -> Option<(&'a Arc<Task>, &'a Arc<Task>)> {
     let held = slot.wanted().find(|task| is_held(task))?;
     let old = slot.wanted().find(|task| task.id != held.id && !task.status.state.is_terminal())?;
     Some((held, old))
 }
 
-/// Returns whether a new task is only waiting for the old task to stop. [`stopping`] limits that
+/// Returns whether a new task is only waiting for the old task to stop. [`stop_timeout`] limits that
 /// wait, so the progress deadline does not apply.
-pub(super) fn waits_for_end(slot: Slot<'_>, task: &Task) -> bool {
-    is_held(task) && beside(slot).is_none()
+pub(super) fn waits_for_old_task(slot: Slot<'_>, task: &Task) -> bool {
+    is_held(task) && held_and_old(slot).is_none()
 }
 
 /// Stops the old tasks whose replacement is prepared or needs their capacity. It stays within the
@@ -79,12 +79,12 @@ pub(super) fn waits_for_end(slot: Slot<'_>, task: &Task) -> bool {
 /// superseded update are stopped instead.
 pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &UpdateStatus, staleness: &mut Staleness, slots: &Slots) {
     // Leave tasks that this pass has already changed to the next pass.
-    let pairs = slots.iter().filter_map(beside).filter(|(new, old)| !draft.changes(new.id) && !draft.changes(old.id));
+    let pairs = slots.iter().filter_map(held_and_old).filter(|(new, old)| !draft.changes(new.id) && !draft.changes(old.id));
     let (overtaken, current): (Vec<_>, Vec<_>) = pairs.partition(|(new, _)| staleness.is_stale(draft, new));
     overtaken.into_iter().for_each(|(new, _)| draft.stop(new));
     let (mut ready, others): (Vec<_>, Vec<_>) = current.into_iter().partition(|(new, _)| new.status.state >= TaskState::Ready);
     let finds_no_room =
-        |new: &Task| new.status.state < TaskState::Assigned && (service.why_unplaced(new).is_some() || new.status.error.is_some());
+        |new: &Task| new.status.state < TaskState::Assigned && (service.unschedulable_reason(new).is_some() || new.status.error.is_some());
     let crowded = others.into_iter().filter(|(new, _)| finds_no_room(new)).collect();
     ready.append(&mut schedule::fits_instead(draft, slots.tasks(), crowded));
     if !ready.is_empty() {
@@ -98,11 +98,11 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
 /// timed out no longer counts.
 fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
     let new = slot.newest();
-    let is_coming = new.is_wanted() && new.status.state < TaskState::Running;
+    let is_coming = new.should_run() && new.status.state < TaskState::Running;
     let before = slot.0.iter().rev().skip(1).find(|task| task.life.ran.is_some() || task.life.ended.is_some());
     is_coming
         && before.is_some_and(|old| {
-            let was_stopped = !old.is_wanted() && old.life.ended.is_none() && old.meta.updated >= status.given_up;
+            let was_stopped = !old.should_run() && old.life.ended.is_none() && old.meta.updated >= status.given_up;
             let node = old.node.and_then(|node| draft.node(node));
             was_stopped && old.spec_version < new.spec_version && !enforce::is_lost(node)
         })
@@ -110,8 +110,8 @@ fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
 
 /// Cancels the held tasks of a paused update. The old tasks keep running, and any that crash or are
 /// drained are replaced with the same spec.
-pub(super) fn take_back(draft: &mut Draft<'_>, slots: &Slots) {
-    for (new, _) in slots.iter().filter_map(beside) {
+pub(super) fn cancel_held(draft: &mut Draft<'_>, slots: &Slots) {
+    for (new, _) in slots.iter().filter_map(held_and_old) {
         draft.stop(new);
     }
 }
@@ -119,14 +119,14 @@ pub(super) fn take_back(draft: &mut Draft<'_>, slots: &Slots) {
 /// Starts a held task once the slot's other tasks have stopped or their stop timeout has expired.
 /// Returns whether it started one.
 pub(super) fn release_held(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) -> bool {
-    let Some(held) = slot.wanted().find(|task| is_held(task)).filter(|_| beside(slot).is_none()) else { return false };
+    let Some(held) = slot.wanted().find(|task| is_held(task)).filter(|_| held_and_old(slot).is_none()) else { return false };
     // A node marked down could receive the order to start this task, while the managers cannot see
     // that the old task is still running there.
     if held.node.is_some_and(|node| enforce::is_lost(draft.node(node))) {
         return false;
     }
     let others = slot.0.iter().filter(|task| task.id != held.id);
-    match others.filter_map(|task| stopping::waited_for(draft, task)).max() {
+    match others.filter_map(|task| stop_timeout::stop_deadline(draft, task)).max() {
         Some(at) => {
             draft.wake(at, service.id);
             false

@@ -41,7 +41,7 @@ impl Staleness {
     fn misplaced(&self, draft: &Draft<'_>, task: &Task) -> bool {
         let placement = &self.spec.task.placement;
         match task.node.and_then(|node| draft.node(node)) {
-            Some(node) => !constraint::belongs(node, placement),
+            Some(node) => !constraint::is_eligible(node, placement),
             None => draft.spec_of(task).is_none_or(|old| old.task.placement != *placement),
         }
     }
@@ -75,8 +75,8 @@ mod tests {
     use super::*;
     use crate::testbed;
     use cluster_types::{
-        DEFAULT_NETWORK, EndpointMode, GenericNeeds, HealthSpec, NetworkAttachment, NetworkId, NodeLoss, PublishMode, PublishedPort,
-        Ranking, RestartCondition, ServiceMode,
+        DEFAULT_NETWORK, EndpointMode, GenericRequests, HealthSpec, NetworkAttachment, NetworkId, NodeLossPolicy, PublishMode,
+        PublishedPort, Ranking, RestartCondition, ServiceMode,
     };
     use std::time::Duration;
 
@@ -95,7 +95,7 @@ mod tests {
         assert!(differs(|spec| spec.task.force_update += 1));
         assert!(differs(|spec| spec.task.container.health.retries = Some(7)));
         assert!(differs(|spec| spec.task.container.readiness = Some(HealthSpec::default())));
-        assert!(differs(|spec| spec.task.generic = GenericNeeds::from([("gpu".to_owned(), 1)])));
+        assert!(differs(|spec| spec.task.generic = GenericRequests::from([("gpu".to_owned(), 1)])));
         assert!(differs(|spec| spec.ports.push(testbed::host_port(80))));
         let attach = |network, alias: &str| vec![NetworkAttachment { network, aliases: vec![alias.to_owned()], address: None }];
         assert!(differs(|spec| spec.task.networks = attach(NetworkId::from_bits(9), "db")));
@@ -106,7 +106,7 @@ mod tests {
         assert!(!differs(|spec| spec.task.restart.condition = RestartCondition::None));
         assert!(!differs(|spec| spec.update.delay = Duration::from_secs(1)));
         assert!(!differs(|spec| spec.rollback.parallelism = 9));
-        assert!(!differs(|spec| spec.task.on_node_lost = NodeLoss::Keep));
+        assert!(!differs(|spec| spec.task.on_node_lost = NodeLossPolicy::Keep));
         assert!(!differs(|spec| spec.task.placement.preferences.push("node.labels.zone".into())));
         assert!(!differs(|spec| spec.task.placement.affinities.push("service!=db".parse().unwrap())));
         assert!(!differs(|spec| spec.task.placement.ranking = Ranking::Binpack));

@@ -6,7 +6,7 @@ mod deadline;
 mod failures;
 mod leaders;
 mod nodes;
-mod steering;
+mod user_actions;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn status(bed: &Testbed, service: ServiceId) -> UpdateStatus {
 
 /// Alternates passes and agents in small time steps until the condition holds, for at most 20
 /// simulated minutes.
-fn live_until(bed: &mut Testbed, what: impl Fn(&Testbed) -> bool) {
+fn run_until(bed: &mut Testbed, what: impl Fn(&Testbed) -> bool) {
     for _ in 0..12_000 {
         if what(bed) {
             return;
@@ -43,7 +43,7 @@ fn live_until(bed: &mut Testbed, what: impl Fn(&Testbed) -> bool) {
 fn pass_until_one_stops(bed: &mut Testbed, service: ServiceId) {
     for _ in 0..20 {
         bed.pass();
-        if bed.view().tasks_of_service(service).any(|task| !task.is_wanted()) {
+        if bed.view().tasks_of_service(service).any(|task| !task.should_run()) {
             return;
         }
         bed.agents();
@@ -73,7 +73,7 @@ fn running(bed: &Testbed, service: ServiceId, image: &str) -> Vec<Arc<Task>> {
 }
 
 /// Pauses, resumes or promotes the update, as a user would.
-fn steer(bed: &mut Testbed, service: ServiceId, steer: Steer) {
+fn steer(bed: &mut Testbed, service: ServiceId, steer: RolloutAction) {
     let target = bed.view().service(service).unwrap().spec_version;
     bed.apply(vec![Change::Service(service, ServiceStep::Steer(target, steer))]);
 }
@@ -120,7 +120,7 @@ fn stop_first_stops_the_old_task_when_the_new_one_is_prepared_and_waits_for_its_
             assert!(others == 0 || task.desired == DesiredState::Ready || task.status.state == TaskState::Running);
         }
         assert!(bed.wanted(web).iter().filter(|task| task.desired == DesiredState::Running).count() <= 2);
-        let stopped = |task: &&Arc<Task>| !task.is_wanted() && image_of(bed, task) == "web:1" && !task.status.state.is_terminal();
+        let stopped = |task: &&Arc<Task>| !task.should_run() && image_of(bed, task) == "web:1" && !task.status.state.is_terminal();
         for old in bed.view().tasks_of_service(web).filter(stopped) {
             let is_there = |task: &Arc<Task>| task.slot == old.slot && task.status.state >= TaskState::Ready;
             assert!(bed.wanted(web).iter().any(is_there), "{old:?} stops, and its successor is not prepared");
@@ -169,7 +169,7 @@ fn an_update_goes_on_when_another_service_makes_room() {
     let (web, other) = (bed.create(1, reserving("web", 2)), bed.create(2, reserving("other", 2)));
     bed.settle();
     bed.update(web, |spec| spec.task.reservation.nano_cpus = 3_000_000_000);
-    live_until(&mut bed, |bed| bed.now.since(crate::testbed::START) > Duration::from_secs(60));
+    run_until(&mut bed, |bed| bed.now.since(crate::testbed::START) > Duration::from_secs(60));
     assert_eq!(bed.running(web).len(), 1, "stopping the old task would not free enough capacity");
     bed.remove(ObjectKey::Service(other));
     bed.settle();
@@ -273,7 +273,7 @@ fn a_new_constraint_moves_only_the_tasks_that_break_it() {
     bed.update(web, |spec| spec.task.placement.constraints.push("node.hostname!=node-2".parse().unwrap()));
     bed.settle();
     assert_eq!(bed.running(web).into_keys().collect::<Vec<_>>(), [1, 3]);
-    assert_eq!(bed.view().tasks_of_service(web).filter(|task| !task.is_wanted()).count(), 1);
+    assert_eq!(bed.view().tasks_of_service(web).filter(|task| !task.should_run()).count(), 1);
     assert_eq!(status(&bed, web).state, UpdateState::Completed);
 }
 

@@ -4,13 +4,13 @@
 use cluster_types::{FailureAction, Service, UpdateConfig, UpdateState, UpdateStatus, Version};
 
 use super::explain;
-use super::survey::Survey;
+use super::slot_states::UpdateSlotStates;
 use crate::draft::Draft;
 
 /// The next action of an update.
-pub(super) enum Verdict {
+pub(super) enum RolloutVerdict {
     /// Continue with the next slots.
-    GoOn,
+    Continue,
     /// The update is paused.
     Stop,
     /// Roll the service back to an earlier spec.
@@ -24,40 +24,40 @@ pub(super) enum Verdict {
 
 /// Adds new failures to the status and evaluates it. Slots whose failure is tolerated are no longer
 /// waited for.
-pub(super) fn judge(
+pub(super) fn evaluate(
     draft: &mut Draft<'_>,
     service: &Service,
     config: UpdateConfig,
     status: &mut UpdateStatus,
-    survey: &mut Survey<'_>,
-) -> Verdict {
+    survey: &mut UpdateSlotStates<'_>,
+) -> RolloutVerdict {
     if !status.state.is_running() && status.state != UpdateState::Canary {
-        return Verdict::Stop;
+        return RolloutVerdict::Stop;
     }
     status.progressed = status.progressed.max(survey.progressed);
-    let failure = failure(draft, service, status, survey);
-    let Some(why) = failure.or_else(|| overdue(draft, service, config, status, survey)) else { return Verdict::GoOn };
+    let failure = count_failures(draft, service, status, survey);
+    let Some(why) = failure.or_else(|| check_deadline(draft, service, config, status, survey)) else { return RolloutVerdict::Continue };
     let is_borne = !config.max_failure_ratio.is_exceeded(status.failed, status.places);
     match config.failure_action {
-        FailureAction::Continue => bear(status, &why),
-        FailureAction::Pause | FailureAction::Rollback if is_borne => bear(status, &why),
-        FailureAction::Rollback if !status.state.is_rollback() => match way_back(draft, service, status) {
-            Some(to) => Verdict::RollBack { to, why },
+        FailureAction::Continue => tolerate(status, &why),
+        FailureAction::Pause | FailureAction::Rollback if is_borne => tolerate(status, &why),
+        FailureAction::Rollback if !status.state.is_rollback() => match rollback_target(draft, service, status) {
+            Some(to) => RolloutVerdict::RollBack { to, why },
             None => pause(status, &format!("{why}; there is no earlier revision to roll back to")),
         },
         FailureAction::Pause | FailureAction::Rollback => pause(status, &why),
     }
 }
 
-fn bear(status: &mut UpdateStatus, why: &str) -> Verdict {
+fn tolerate(status: &mut UpdateStatus, why: &str) -> RolloutVerdict {
     status.message = format!("{} continues despite a failure: {why}", noun(status.state));
-    Verdict::GoOn
+    RolloutVerdict::Continue
 }
 
-fn pause(status: &mut UpdateStatus, why: &str) -> Verdict {
+fn pause(status: &mut UpdateStatus, why: &str) -> RolloutVerdict {
     status.message = format!("{} paused: {why}", noun(status.state));
     status.state = if status.state.is_rollback() { UpdateState::RollbackPaused } else { UpdateState::Paused };
-    Verdict::Stop
+    RolloutVerdict::Stop
 }
 
 /// Returns the first word of status messages. `UpdateStatus::detail` and the CLI parse these
@@ -67,7 +67,7 @@ pub(super) fn noun(state: UpdateState) -> &'static str {
 }
 
 /// Counts the new failures, and returns a description of the last one.
-fn failure(draft: &Draft<'_>, service: &Service, status: &mut UpdateStatus, survey: &Survey<'_>) -> Option<String> {
+fn count_failures(draft: &Draft<'_>, service: &Service, status: &mut UpdateStatus, survey: &UpdateSlotStates<'_>) -> Option<String> {
     status.counted = status.counted.max(survey.counted);
     status.failed = status.failed.saturating_add(u64::try_from(survey.failures.len()).unwrap_or(u64::MAX));
     survey.failures.last().map(|task| explain::failure(draft, service, task))
@@ -75,12 +75,12 @@ fn failure(draft: &Draft<'_>, service: &Service, status: &mut UpdateStatus, surv
 
 /// Once the progress deadline has passed, counts every waiting slot as failed and returns a
 /// description of the first.
-fn overdue(
+fn check_deadline(
     draft: &mut Draft<'_>,
     service: &Service,
     config: UpdateConfig,
     status: &mut UpdateStatus,
-    survey: &mut Survey<'_>,
+    survey: &mut UpdateSlotStates<'_>,
 ) -> Option<String> {
     let first = survey.pressed.take().filter(|_| status.state.is_running())?;
     let deadline = status.progressed.plus(config.progress_deadline);
@@ -88,7 +88,7 @@ fn overdue(
         draft.wake(deadline, service.id);
         return None;
     }
-    let why = explain::delay(draft, service, &first, draft.now.since(status.progressed));
+    let why = explain::stall(draft, service, &first, draft.now.since(status.progressed));
     status.failed = status.failed.saturating_add(u64::try_from(survey.waiting.len()).unwrap_or(u64::MAX));
     (status.given_up, status.progressed) = (draft.now, draft.now);
     survey.lost.append(&mut survey.waiting);
@@ -96,7 +96,7 @@ fn overdue(
 }
 
 /// Returns the spec to roll back to, if it is still in the history.
-fn way_back(draft: &Draft<'_>, service: &Service, status: &UpdateStatus) -> Option<Version> {
+fn rollback_target(draft: &Draft<'_>, service: &Service, status: &UpdateStatus) -> Option<Version> {
     let is_kept = service.history.iter().any(|revision| revision.spec_version == status.base);
     let spec = draft.view.spec(service.id, status.base).filter(|_| is_kept)?;
     (spec.task != service.spec.task || spec.ports != service.spec.ports).then_some(status.base)

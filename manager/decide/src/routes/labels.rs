@@ -5,32 +5,32 @@
 //! error if ignoring it would leave the site less protected, and a note otherwise. If a service in
 //! the cluster publishes port 80 or 443, the labels are left for that proxy.
 
-mod first;
+mod label_set;
 mod middleware;
-mod sheet;
+mod traefik_v1;
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::route::{ANY_HOST, AppProtocol, EXPOSED_LABEL, Middleware, Rule, STICKY_COOKIE, USUAL_PORT};
-use cluster_types::{Route, Routing, Scheme, ServiceSpec, stack_of};
+use cluster_types::route::{ANY_HOST, AppProtocol, DEFAULT_TARGET_PORT, EXPOSED_LABEL, Middleware, Rule, STICKY_COOKIE};
+use cluster_types::{Route, RoutingConfig, Scheme, ServiceSpec, stack_of};
 
-use self::sheet::Sheet;
+use self::label_set::LabelSet;
 use crate::validate::Problem;
 
 /// The conventional entry point names.
 const ENTRY_POINTS: [(&str, Scheme); 4] =
     [("web", Scheme::Http), ("http", Scheme::Http), ("websecure", Scheme::Https), ("https", Scheme::Https)];
 /// Traefik's no-op service, used by routers that only redirect or block.
-const NOBODY: &str = "noop@internal";
+const NOOP_SERVICE: &str = "noop@internal";
 /// Router options that are safe to ignore. Any other unknown option may be a mistyped access
 /// control.
-const HARMLESS: [&str; 2] = [".observability.", ".rulesyntax"];
+const IGNORED_ROUTER_OPTIONS: [&str; 2] = [".observability.", ".rulesyntax"];
 
 /// The result of converting one service's labels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Read {
+pub struct LabelRoutes {
     /// The routes.
     pub routes: Vec<Route>,
     /// Notes for the user.
@@ -41,10 +41,10 @@ pub struct Read {
 
 /// Replaces a spec's label-derived routes with those of its current labels, and returns notes and
 /// errors. During a stack deploy, `stack` holds the specs that are deployed with it.
-pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>) -> (Vec<String>, Vec<Problem>) {
-    let sheet = Sheet::of(spec);
+pub fn apply(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>) -> (Vec<String>, Vec<Problem>) {
+    let sheet = LabelSet::of(spec);
     let old = view.service_by_name(&spec.name).filter(|_| stack.is_none());
-    if old.map_or(sheet.is_empty(), |old| Sheet::of(&old.spec) == sheet) {
+    if old.map_or(sheet.is_empty(), |old| LabelSet::of(&old.spec) == sheet) {
         return Default::default();
     }
     spec.routes.retain(|route| route.label.is_none());
@@ -52,30 +52,33 @@ pub fn honour(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>
     let others = view.services().map(|service| &*service.spec).filter(|other| other.name != spec.name);
     let (siblings, strangers): (Vec<_>, Vec<_>) = others.partition(|other| is_sibling(other));
     let siblings = stack.map_or(siblings, |stack| stack.iter().collect());
-    if let Some(proxy) = siblings.iter().chain(&strangers).chain([&&*spec]).find(|other| super::takes_port(other).is_some()) {
+    if let Some(proxy) = siblings.iter().chain(&strangers).chain([&&*spec]).find(|other| super::conflicting_port(other).is_some()) {
         let note = format!(
             "the traefik labels of {} were not converted to routes, because service {} publishes port 80 or 443",
             spec.name, proxy.name
         );
         return (vec![note], Vec::new());
     }
-    let Read { routes, notes, problems } = read(spec, &siblings, super::routing(view));
+    let LabelRoutes { routes, notes, problems } = read(spec, &siblings, super::routing(view));
     spec.routes.extend(routes);
     (notes.iter().map(|note| format!("{}: {note}", spec.name)).collect(), problems)
 }
 
 /// Converts a spec's labels. Middlewares may be defined by the labels of `siblings`.
 #[must_use]
-pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &Routing) -> Read {
-    let sheet = Sheet::of(spec);
+pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &RoutingConfig) -> LabelRoutes {
+    let sheet = LabelSet::of(spec);
     if let Some(word) = sheet.get("enable").filter(|word| !["true", "t", "1"].contains(&word.to_lowercase().as_str())) {
-        return Read { notes: vec![format!("traefik.enable={word}: no routes are created from its labels")], ..Read::default() };
+        return LabelRoutes {
+            notes: vec![format!("traefik.enable={word}: no routes are created from its labels")],
+            ..LabelRoutes::default()
+        };
     }
-    if let Some(problem) = first::refusal(&sheet, &spec.name) {
-        return Read { problems: vec![problem], ..Read::default() };
+    if let Some(problem) = traefik_v1::check(&sheet, &spec.name) {
+        return LabelRoutes { problems: vec![problem], ..LabelRoutes::default() };
     }
-    let siblings: Vec<Sheet> = siblings.iter().map(|sibling| Sheet::of(sibling)).collect();
-    let mut reader = Reader { spec, sheet: &sheet, siblings: &siblings, routing, made: Vec::new(), read: Read::default() };
+    let siblings: Vec<LabelSet> = siblings.iter().map(|sibling| LabelSet::of(sibling)).collect();
+    let mut reader = LabelReader { spec, sheet: &sheet, siblings: &siblings, routing, made: Vec::new(), read: LabelRoutes::default() };
     for name in sheet.names("http.routers") {
         if let Err(reason) = reader.router(&name) {
             reader.read.problems.push(Problem { field: format!("labels[traefik.http.routers.{name}]"), reason });
@@ -85,38 +88,38 @@ pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &Routing) ->
     if read.problems.is_empty() && !unread.is_empty() {
         read.notes.push(format!("these labels have no effect on routes: {unread}"));
     }
-    if read == Read::default() && !sheet.is_empty() {
+    if read == LabelRoutes::default() && !sheet.is_empty() {
         read.notes.push(format!("its labels define no rule: add traefik.http.routers.{}.rule=Host(`example.com`)", spec.name));
     }
     read.notes.dedup();
     read
 }
 
-struct Reader<'a> {
+struct LabelReader<'a> {
     spec: &'a ServiceSpec,
-    sheet: &'a Sheet,
-    siblings: &'a [Sheet],
-    routing: &'a Routing,
-    made: Vec<(Route, Meant)>,
-    read: Read,
+    sheet: &'a LabelSet,
+    siblings: &'a [LabelSet],
+    routing: &'a RoutingConfig,
+    made: Vec<(Route, SchemeMatch)>,
+    read: LabelRoutes,
 }
 
 /// How specifically a router targets a route's scheme. Only Traefik's own configuration could tell
 /// whether a router without `tls` gets TLS from its entry point.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Meant {
+enum SchemeMatch {
     /// Applies to port 443 unless another router is exclusively for it. Many compose files have one
     /// router on all entry points that redirects to HTTPS.
-    Perhaps,
-    Too,
-    Alone,
+    Tentative,
+    Shared,
+    Exclusive,
 }
 
-impl Reader<'_> {
+impl LabelReader<'_> {
     fn router(&mut self, name: &str) -> Result<(), String> {
         let (sheet, key) = (self.sheet, |rest: &str| format!("http.routers.{name}.{rest}"));
         let service = sheet.get(&key("service"));
-        if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != NOBODY) {
+        if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != NOOP_SERVICE) {
             self.read.notes.push(format!(
                 "router {name} is ignored: it points to Traefik's built-in service \
              {own}, which does not exist here; see `cluster route ls`"
@@ -129,7 +132,7 @@ impl Reader<'_> {
         let mut route = Route { priority, label: Some(name.to_owned()), ..Route::new(Scheme::Http, ANY_HOST) };
         route.rule = (!rule.is_only_hosts()).then(|| text.to_owned());
         route.certificates =
-            sheet.below(&key("tls.domains[")).into_iter().flat_map(|(_, names)| sheet::list(&names.to_lowercase())).collect();
+            sheet.with_prefix(&key("tls.domains[")).into_iter().flat_map(|(_, names)| label_set::list(&names.to_lowercase())).collect();
         if rule.hosts().is_none() {
             route.certificates.extend(rule.named_hosts().into_iter().map(ToOwned::to_owned));
         }
@@ -138,25 +141,25 @@ impl Reader<'_> {
         }
         let mut schemes = self.schemes(name)?;
         let sends_on = self.routing.expand(&route.chain).any(|step| matches!(step, Middleware::ToHttps { .. }));
-        if service == Some(NOBODY) {
+        if service == Some(NOOP_SERVICE) {
             schemes.truncate(if sends_on { 1 } else { Scheme::ALL.len() });
             route.chain.0.push(Middleware::Deny(["0.0.0.0/0", "::/0"].into_iter().flat_map(str::parse).collect()));
         } else {
             self.service(service, &mut route)?;
         }
-        if let Some(unknown) = sheet.unread(&key("")).iter().find(|key| !HARMLESS.iter().any(|word| key.contains(word))) {
+        if let Some(unknown) = sheet.unread(&key("")).iter().find(|key| !IGNORED_ROUTER_OPTIONS.iter().any(|word| key.contains(word))) {
             return Err(format!(
                 "{unknown} is not a known Traefik label: a router supports rule, \
                  entrypoints, middlewares, service, priority and tls"
             ));
         }
-        let yields = (sends_on || sheet.list(&key("entrypoints")).is_empty()) && !self.routing.expand(&route.chain).any(guards);
+        let yields = (sends_on || sheet.list(&key("entrypoints")).is_empty()) && !self.routing.expand(&route.chain).any(is_access_control);
         let hosts = rule.hosts().unwrap_or_else(|| [ANY_HOST].into());
         for scheme in schemes.iter().copied() {
             let meant = match scheme {
-                _ if schemes.len() == 1 => Meant::Alone,
-                Scheme::Https if yields => Meant::Perhaps,
-                _ => Meant::Too,
+                _ if schemes.len() == 1 => SchemeMatch::Exclusive,
+                Scheme::Https if yields => SchemeMatch::Tentative,
+                _ => SchemeMatch::Shared,
             };
             self.made.extend(hosts.iter().map(|host| (Route { scheme, host: (*host).to_owned(), ..route.clone() }, meant)));
         }
@@ -164,14 +167,14 @@ impl Reader<'_> {
     }
 
     /// Collects the routes. If two routers claim the same route, the higher priority wins.
-    fn finish(mut self) -> Read {
-        if self.made.iter().any(|(route, meant)| (route.scheme, *meant) == (Scheme::Https, Meant::Alone)) {
-            self.made.retain(|(_, meant)| *meant != Meant::Perhaps);
+    fn finish(mut self) -> LabelRoutes {
+        if self.made.iter().any(|(route, meant)| (route.scheme, *meant) == (Scheme::Https, SchemeMatch::Exclusive)) {
+            self.made.retain(|(_, meant)| *meant != SchemeMatch::Tentative);
         }
         self.made.sort_by_key(|(route, meant)| Reverse((route.priority, *meant)));
         let mut taken = BTreeSet::new();
         for (route, _) in &self.made {
-            if taken.insert(route.claim()) {
+            if taken.insert(route.match_key()) {
                 self.read.routes.push(route.clone());
             } else {
                 self.read.notes.push(format!(
@@ -186,13 +189,13 @@ impl Reader<'_> {
 
     fn schemes(&self, router: &str) -> Result<Vec<Scheme>, String> {
         let key = |rest: &str| format!("http.routers.{router}.{rest}");
-        if let Some(options) = self.sheet.get(&key("tls.options")).filter(|options| bare(options) != "default") {
+        if let Some(options) = self.sheet.get(&key("tls.options")).filter(|options| without_provider(options) != "default") {
             return Err(format!(
                 "tls.options={options} is not supported, because it may require client \
                  certificates: remove it (routes use TLS 1.2 and 1.3)"
             ));
         }
-        let has_tls = self.sheet.flag(&key("tls")).unwrap_or_default() | !self.sheet.below(&key("tls.")).is_empty();
+        let has_tls = self.sheet.flag(&key("tls")).unwrap_or_default() | !self.sheet.with_prefix(&key("tls.")).is_empty();
         let scheme = |name: &String| {
             let usual = ENTRY_POINTS.iter().find(|(usual, _)| name.eq_ignore_ascii_case(usual)).map(|(_, scheme)| scheme);
             let fix = format!("cluster route settings --entry-point {name}={}", if has_tls { "https" } else { "http" });
@@ -211,7 +214,7 @@ impl Reader<'_> {
     /// Sets the route's container port, protocol and sticky cookie from a Traefik service.
     fn service(&mut self, named: Option<&str>, route: &mut Route) -> Result<(), String> {
         let (sheet, all) = (self.sheet, self.sheet.names("http.services"));
-        let name = match (named.map(|name| bare(name).to_lowercase()), all.as_slice()) {
+        let name = match (named.map(|name| without_provider(name).to_lowercase()), all.as_slice()) {
             (Some(name), _) if all.contains(&name) || (all.is_empty() && self.spec.name.ends_with(&name)) => name,
             (Some(name), _) => {
                 return Err(format!(
@@ -235,18 +238,18 @@ impl Reader<'_> {
 
     fn likely_port(&mut self) -> u16 {
         let exposed = self.spec.labels.get(EXPOSED_LABEL).and_then(|port| port.parse().ok());
-        let port = self.spec.ports.iter().map(|port| port.target).chain(exposed).min().unwrap_or(USUAL_PORT);
+        let port = self.spec.ports.iter().map(|port| port.target).chain(exposed).min().unwrap_or(DEFAULT_TARGET_PORT);
         self.read.notes.push(format!("loadbalancer.server.port is not set: forwarding requests to port {port}"));
         port
     }
 }
 
-fn guards(middleware: &Middleware) -> bool {
+fn is_access_control(middleware: &Middleware) -> bool {
     matches!(middleware, Middleware::BasicAuth(_) | Middleware::ForwardAuth(..) | Middleware::Allow(_) | Middleware::Deny(_))
 }
 
 /// Strips the `@provider` suffix from a name.
-fn bare(name: &str) -> &str {
+fn without_provider(name: &str) -> &str {
     name.split_once('@').map_or(name, |(name, _)| name)
 }
 

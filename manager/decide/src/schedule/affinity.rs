@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use cluster_types::{Affinity, AffinityTarget, Constraint, ServiceId};
 
-use super::fleet::Fleet;
+use super::node_set::NodeSet;
 use crate::constraint;
 use crate::draft::Draft;
 
@@ -24,7 +24,7 @@ pub(super) struct Affinities {
 }
 
 /// The nodes that run the service named by an affinity.
-pub(super) enum Company {
+pub(super) enum AffinityPeers {
     /// The affinity names the service being scheduled.
     Own,
     /// The indexes of the nodes in the node set.
@@ -33,7 +33,7 @@ pub(super) enum Company {
 
 impl Affinities {
     /// Computes the scores. `company` looks up a service by name or ID.
-    pub(super) fn of(fleet: &mut Fleet, wishes: &[Affinity], company: impl Fn(&Fleet, &str) -> Company) -> Self {
+    pub(super) fn of(fleet: &mut NodeSet, wishes: &[Affinity], company: impl Fn(&NodeSet, &str) -> AffinityPeers) -> Self {
         let mut sums = Self::default();
         if !wishes.is_empty() {
             sums.fixed = vec![0; fleet.rooms.len()];
@@ -41,8 +41,8 @@ impl Affinities {
         for wish in wishes {
             let weight = i32::from(wish.weight);
             match &wish.target {
-                AffinityTarget::With(service) => sums.add_company(weight, company(fleet, service)),
-                AffinityTarget::Without(service) => sums.add_company(-weight, company(fleet, service)),
+                AffinityTarget::With(service) => sums.add_peers(weight, company(fleet, service)),
+                AffinityTarget::Without(service) => sums.add_peers(-weight, company(fleet, service)),
                 AffinityTarget::Node(constraint) => sums.add_nodes(weight, constraint, fleet),
             }
         }
@@ -50,8 +50,8 @@ impl Affinities {
     }
 
     /// Adds a node affinity. The constraint is evaluated once per distinct value.
-    fn add_nodes(&mut self, weight: i32, constraint: &Constraint, fleet: &mut Fleet) {
-        let column = fleet.column(&constraint.key);
+    fn add_nodes(&mut self, weight: i32, constraint: &Constraint, fleet: &mut NodeSet) {
+        let column = fleet.label_index(&constraint.key);
         let meets = |first: &usize| if constraint::holds(&fleet.rooms[*first].node, constraint) { weight } else { 0 };
         let weights: Vec<i32> = column.first.iter().map(meets).collect();
         for (sum, number) in self.fixed.iter_mut().zip(&column.numbers) {
@@ -59,10 +59,10 @@ impl Affinities {
         }
     }
 
-    fn add_company(&mut self, weight: i32, company: Company) {
+    fn add_peers(&mut self, weight: i32, company: AffinityPeers) {
         match company {
-            Company::Own => self.own += weight,
-            Company::On(nodes) => nodes.into_iter().for_each(|node| self.fixed[node] += weight),
+            AffinityPeers::Own => self.own += weight,
+            AffinityPeers::On(nodes) => nodes.into_iter().for_each(|node| self.fixed[node] += weight),
         }
     }
 
@@ -73,12 +73,12 @@ impl Affinities {
 }
 
 /// Returns the nodes that run a service, including the assignments of this pass.
-pub(super) fn company(draft: &Draft<'_>, fleet: &Fleet, own: ServiceId, reference: &str) -> Company {
+pub(super) fn find_peers(draft: &Draft<'_>, fleet: &NodeSet, own: ServiceId, reference: &str) -> AffinityPeers {
     let named = draft.view.service_by_name(reference).map(|service| service.id);
-    let Some(id) = named.or_else(|| reference.parse().ok()) else { return Company::On(BTreeSet::new()) };
+    let Some(id) = named.or_else(|| reference.parse().ok()) else { return AffinityPeers::On(BTreeSet::new()) };
     if id == own {
-        return Company::Own;
+        return AffinityPeers::Own;
     }
-    let live = draft.tasks_of(id).into_iter().filter(|task| task.is_wanted() && task.holds_resources());
-    Company::On(live.filter_map(|task| fleet.find(task.node?)).collect())
+    let live = draft.tasks_of(id).into_iter().filter(|task| task.should_run() && task.holds_resources());
+    AffinityPeers::On(live.filter_map(|task| fleet.find(task.node?)).collect())
 }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::{Condition, Dependency, Service, ServiceId, ServiceSpec, Task, TaskState, bug};
+use cluster_types::{Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug};
 
 use crate::draft::Draft;
 
@@ -15,43 +15,46 @@ use crate::draft::Draft;
 pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
     spec.depends_on.iter().filter(|_| !bug!(DependencyIgnored)).find_map(|dependency| {
         let Some(id) = draft.view.service_by_name(&dependency.service).map(|service| service.id) else {
-            return Some(missing(dependency));
+            return Some(missing_service_reason(dependency));
         };
         let service = draft.service(id)?;
-        let holds = draft.tasks_of(id).iter().any(|task| holds(draft, &service, task, dependency.condition));
-        (!holds).then(|| explain(dependency))
+        let holds = draft.tasks_of(id).iter().any(|task| satisfies(draft, &service, task, dependency.condition));
+        (!holds).then(|| waiting_reason(dependency))
     })
 }
 
 /// Returns whether a pending task is blocked by a dependency, or was at the last scheduling
 /// attempt. In either case, capacity has not been checked yet.
-pub(super) fn holds_back(draft: &Draft<'_>, task: &Task) -> bool {
+pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
     let (Some(spec), Some(service)) = (draft.spec_of(task), draft.service(task.service)) else { return false };
-    let told = task.status.error.as_deref().or_else(|| service.why_unplaced(task).map(|unplaced| unplaced.reason.as_str()));
-    let waited = |dependency: &Dependency| told.is_some_and(|told| told == explain(dependency) || told == missing(dependency));
+    let told = task.status.error.as_deref().or_else(|| service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str()));
+    let waited =
+        |dependency: &Dependency| told.is_some_and(|told| told == waiting_reason(dependency) || told == missing_service_reason(dependency));
     spec.depends_on.iter().any(waited) || unmet(draft, spec).is_some()
 }
 
 /// Returns whether a task satisfies a condition. One such task is enough for its whole service.
-fn holds(draft: &Draft<'_>, service: &Service, task: &Task, condition: Condition) -> bool {
+fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: DependencyCondition) -> bool {
     let state = task.status.state;
     match condition {
-        Condition::Started => state == TaskState::Running || state == TaskState::Complete,
-        Condition::Healthy => task.status.is_serving(),
+        DependencyCondition::Started => state == TaskState::Running || state == TaskState::Complete,
+        DependencyCondition::Healthy => task.status.is_serving(),
         // A completion counts only for the spec that the task ran.
-        Condition::Completed => state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.task == service.spec.task),
+        DependencyCondition::Completed => {
+            state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.task == service.spec.task)
+        }
     }
 }
 
-fn missing(Dependency { service, .. }: &Dependency) -> String {
+fn missing_service_reason(Dependency { service, .. }: &Dependency) -> String {
     format!("waits for service {service}, which is not there")
 }
 
-fn explain(Dependency { service, condition }: &Dependency) -> String {
+fn waiting_reason(Dependency { service, condition }: &Dependency) -> String {
     match condition {
-        Condition::Started => format!("waits for a task of service {service} to run"),
-        Condition::Healthy => format!("waits for a task of service {service} to be healthy"),
-        Condition::Completed => format!("waits for service {service} to complete"),
+        DependencyCondition::Started => format!("waits for a task of service {service} to run"),
+        DependencyCondition::Healthy => format!("waits for a task of service {service} to be healthy"),
+        DependencyCondition::Completed => format!("waits for service {service} to complete"),
     }
 }
 
@@ -78,7 +81,7 @@ mod tests {
 
     /// Schedules a task of `web`, which depends on `db` with `condition`, while a task of `db` is
     /// in the state `reached`.
-    fn outcome(condition: Condition, reached: Option<TaskState>, other_release: bool) -> Result<NodeId, String> {
+    fn outcome(condition: DependencyCondition, reached: Option<TaskState>, other_release: bool) -> Result<NodeId, String> {
         let mut state = State::default();
         add_node(&mut state, 1, NodeState::Ready, 0);
         let db = ServiceSpec { name: "db".to_owned(), ..spec() };
@@ -105,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_task_is_placed_once_what_it_waits_for_has_happened() {
-        use Condition::{Completed, Healthy, Started};
+        use DependencyCondition::{Completed, Healthy, Started};
         for (condition, reached, why) in [
             (Started, None, Some("waits for a task of service db to run")),
             (Started, Some(TaskState::Preparing), Some("to run")),
@@ -129,7 +132,7 @@ mod tests {
         bed.settle();
         bed.update(web, |spec| {
             spec.task.container.image = "web:2".to_owned();
-            spec.depends_on = vec![Dependency { service: "migrate".to_owned(), condition: Condition::Completed }];
+            spec.depends_on = vec![Dependency { service: "migrate".to_owned(), condition: DependencyCondition::Completed }];
         });
         for _ in 0..20 {
             bed.pass();

@@ -6,22 +6,22 @@ use std::fmt::Write;
 
 use cluster_types::limits;
 
-use super::address::Lacks;
-use super::demand::{Demand, Refusal};
-use super::fleet::{Fleet, Room};
-use super::standing::Standing;
+use super::address::AddressErrors;
+use super::filters::{FilterFailure, TaskRequirements};
+use super::node_set::{NodeCapacity, NodeSet};
+use super::service_stats::ServiceStats;
 
 /// The number of nodes that are listed by name.
-const NAMED: usize = 10;
+const MAX_LISTED_NODES: usize = 10;
 
 /// Returns the message for tasks that no node can run.
-pub(super) fn refusals(fleet: &Fleet, demand: &Demand, standing: &Standing, lacks: &Lacks) -> String {
+pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, standing: &ServiceStats, lacks: &AddressErrors) -> String {
     if fleet.rooms.is_empty() {
         return "no suitable node: the cluster has no nodes".to_owned();
     }
-    let lacks = |room: &Room| lacks.get(&room.node.id).map(|lack| Refusal::Address(lack.to_string()));
-    let refusal = |room: &Room, count: u32| demand.refusal(room, count).or_else(|| lacks(room));
-    if let Some(text) = tied(fleet, demand, |place| refusal(&fleet.rooms[place], standing.tasks[place])) {
+    let lacks = |room: &NodeCapacity| lacks.get(&room.node.id).map(|lack| FilterFailure::Address(lack.to_string()));
+    let refusal = |room: &NodeCapacity, count: u32| demand.first_failure(room, count).or_else(|| lacks(room));
+    if let Some(text) = volume_reason(fleet, demand, |place| refusal(&fleet.rooms[place], standing.tasks[place])) {
         return text;
     }
     let refused = fleet.rooms.iter().zip(&standing.tasks).filter_map(|(room, count)| Some((room, refusal(room, *count)?)));
@@ -32,7 +32,7 @@ pub(super) fn refusals(fleet: &Fleet, demand: &Demand, standing: &Standing, lack
 
 /// Returns the message for a task whose volume binds it to one node, so that the other nodes are
 /// irrelevant.
-fn tied(fleet: &Fleet, demand: &Demand, refusal: impl Fn(usize) -> Option<Refusal>) -> Option<String> {
+fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(usize) -> Option<FilterFailure>) -> Option<String> {
     let tie = demand.ties.iter().min_by_key(|tie| tie.nodes.len())?;
     let (volume, place) = (&tie.volume, &tie.place);
     let node = match tie.nodes.as_slice() {
@@ -41,7 +41,7 @@ fn tied(fleet: &Fleet, demand: &Demand, refusal: impl Fn(usize) -> Option<Refusa
         _ => return None,
     };
     Some(match fleet.find(*node).map(refusal) {
-        Some(Some(refusal @ Refusal::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
+        Some(Some(refusal @ FilterFailure::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
         Some(refusal) => {
             format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?)
         }
@@ -51,10 +51,10 @@ fn tied(fleet: &Fleet, demand: &Demand, refusal: impl Fn(usize) -> Option<Refusa
 
 /// Appends the first nodes with their reasons, counts the rest, and truncates the text if it is too
 /// long.
-pub(super) fn list<'a>(text: &mut String, refused: impl Iterator<Item = (&'a Room, Refusal)>) {
+pub(super) fn list<'a>(text: &mut String, refused: impl Iterator<Item = (&'a NodeCapacity, FilterFailure)>) {
     let mut rest = BTreeMap::new();
     for (number, (room, refusal)) in refused.enumerate() {
-        if number < NAMED {
+        if number < MAX_LISTED_NODES {
             let comma = if number == 0 { "" } else { "; " };
             // Writing to a string cannot fail.
             let _ = write!(text, "{comma}{} {refusal}", room.name());
@@ -63,7 +63,7 @@ pub(super) fn list<'a>(text: &mut String, refused: impl Iterator<Item = (&'a Roo
         }
     }
     count_rest(text, &rest);
-    text.truncate(text.floor_char_boundary(limits::ERROR_BYTES));
+    text.truncate(text.floor_char_boundary(limits::MAX_ERROR_BYTES));
 }
 
 fn count_rest(text: &mut String, rest: &BTreeMap<&'static str, usize>) {
@@ -81,16 +81,16 @@ mod tests {
     use cluster_types::{NodeState, Reservation};
     use std::sync::Arc;
 
-    fn fleet(count: u128) -> Fleet {
-        Fleet::empty((1..=count).map(|number| Arc::new(testbed::node(number))))
+    fn fleet(count: u128) -> NodeSet {
+        NodeSet::empty((1..=count).map(|number| Arc::new(testbed::node(number))))
     }
 
     #[test]
     fn each_node_is_named_with_its_reason() {
         let mut fleet = fleet(3);
         Arc::make_mut(&mut fleet.rooms[1].node).status.state = NodeState::Down;
-        let demand = Demand { reservation: Reservation { nano_cpus: 9_000_000_000, memory: 0 }, ..Demand::default() };
-        let text = refusals(&fleet, &demand, &Standing::none(&fleet), &Lacks::new());
+        let demand = TaskRequirements { reservation: Reservation { nano_cpus: 9_000_000_000, memory: 0 }, ..TaskRequirements::default() };
+        let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new());
         assert_eq!(
             text,
             "no suitable node: node-1 has insufficient CPU (9 requested, 4 free); node-2 \
@@ -100,11 +100,11 @@ mod tests {
 
     #[test]
     fn many_nodes_are_counted() {
-        let demand = Demand { reservation: Reservation { nano_cpus: 0, memory: 1 << 60 }, ..Demand::default() };
+        let demand = TaskRequirements { reservation: Reservation { nano_cpus: 0, memory: 1 << 60 }, ..TaskRequirements::default() };
         let fleet = fleet(1_000);
-        let text = refusals(&fleet, &demand, &Standing::none(&fleet), &Lacks::new());
+        let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new());
         assert!(text.ends_with("; and 990 more (insufficient memory: 990)"), "{text}");
-        assert!(text.len() < limits::ERROR_BYTES, "{text}");
+        assert!(text.len() < limits::MAX_ERROR_BYTES, "{text}");
     }
 
     #[test]
@@ -113,15 +113,20 @@ mod tests {
         let mut placement = cluster_types::Placement::default();
         placement.constraints.push(format!("node.labels.zone=={}", "z".repeat(500)).parse().unwrap());
         Arc::make_mut(&mut fleet.rooms[0].node).description.hostname = "ü".repeat(64);
-        let text = refusals(&fleet, &Demand { placement, ..Demand::default() }, &Standing::none(&fleet), &Lacks::new());
-        assert!(text.len() > limits::ERROR_BYTES - 4 && text.len() <= limits::ERROR_BYTES, "{}", text.len());
+        let text = unschedulable_reason(
+            &fleet,
+            &TaskRequirements { placement, ..TaskRequirements::default() },
+            &ServiceStats::none(&fleet),
+            &AddressErrors::new(),
+        );
+        assert!(text.len() > limits::MAX_ERROR_BYTES - 4 && text.len() <= limits::MAX_ERROR_BYTES, "{}", text.len());
     }
 
     #[test]
     fn an_empty_cluster_says_so() {
         let fleet = fleet(0);
         assert_eq!(
-            refusals(&fleet, &Demand::default(), &Standing::none(&fleet), &Lacks::new()),
+            unschedulable_reason(&fleet, &TaskRequirements::default(), &ServiceStats::none(&fleet), &AddressErrors::new()),
             "no suitable node: the cluster has no nodes"
         );
     }

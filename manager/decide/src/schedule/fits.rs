@@ -5,23 +5,23 @@
 use cluster_state::View;
 use cluster_types::{Node, Reservation, ServiceMode, ServiceSpec};
 
-use super::demand::Demand;
 use super::explain;
-use super::fleet::{Fleet, Room};
+use super::filters::TaskRequirements;
+use super::node_set::{NodeCapacity, NodeSet};
 
 /// Returns why some or all tasks of a spec could not run even in an empty cluster. Returns `None`
 /// if they could, or if a node has not reported its resources yet.
 #[must_use]
-pub fn fits_never(view: &View, spec: &ServiceSpec) -> Option<String> {
-    let fleet = Fleet::empty(view.nodes().cloned());
+pub fn never_fits(view: &View, spec: &ServiceSpec) -> Option<String> {
+    let fleet = NodeSet::empty(view.nodes().cloned());
     if fleet.rooms.is_empty() || fleet.rooms.iter().any(|room| is_unknown(&room.node)) {
         return None;
     }
-    let demand = Demand::of(spec);
-    let able: Vec<&Room> = fleet.rooms.iter().filter(|room| demand.never(room).is_none()).collect();
+    let demand = TaskRequirements::of(spec);
+    let able: Vec<&NodeCapacity> = fleet.rooms.iter().filter(|room| demand.permanent_failure(room).is_none()).collect();
     if able.is_empty() {
         let mut text = String::from("no node could run a task even if the cluster were empty: ");
-        explain::list(&mut text, fleet.rooms.iter().filter_map(|room| Some((room, demand.never(room)?))));
+        explain::list(&mut text, fleet.rooms.iter().filter_map(|room| Some((room, demand.permanent_failure(room)?))));
         return Some(text);
     }
     match spec.mode {
@@ -34,8 +34,8 @@ fn is_unknown(node: &Node) -> bool {
     node.description.hostname.is_empty() && node.description.capacity == Reservation::default()
 }
 
-fn too_many(demand: &Demand, able: &[&Room], replicas: u64) -> Option<String> {
-    let most = able.iter().fold(0_u64, |sum, room| sum.saturating_add(demand.most(room)));
+fn too_many(demand: &TaskRequirements, able: &[&NodeCapacity], replicas: u64) -> Option<String> {
+    let most = able.iter().fold(0_u64, |sum, room| sum.saturating_add(demand.max_tasks(room)));
     if most >= replicas {
         return None;
     }
@@ -50,7 +50,7 @@ fn too_many(demand: &Demand, able: &[&Room], replicas: u64) -> Option<String> {
     Some(format!("only {most} of {replicas} replicas could run even if the cluster were empty: {nodes}; {}", reasons.join(", ")))
 }
 
-fn reserves(demand: &Demand) -> bool {
+fn reserves(demand: &TaskRequirements) -> bool {
     demand.reservation != Reservation::default() || !demand.generic.is_empty()
 }
 
@@ -64,7 +64,7 @@ mod tests {
     fn never(nodes: u128, replicas: u64, edit: impl FnOnce(&mut ServiceSpec)) -> Option<String> {
         let mut spec = spec("web", replicas);
         edit(&mut spec);
-        fits_never(&Testbed::new(nodes).view(), &spec)
+        never_fits(&Testbed::new(nodes).view(), &spec)
     }
 
     #[test]
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(never(2, 4, |spec| spec.task.placement.max_per_node = 2), None);
         let mut bed = Testbed::new(1);
         bed.set_node(1, NodeState::Down);
-        assert_eq!(fits_never(&bed.view(), &spec("web", 1)), None, "it may come back");
+        assert_eq!(never_fits(&bed.view(), &spec("web", 1)), None, "it may come back");
     }
 
     #[test]

@@ -8,37 +8,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::Instances;
-use cluster_types::{GenericGrant, GenericNeeds, GenericPool, GenericPools};
+use cluster_types::{GenericGrant, GenericPool, GenericPools, GenericRequests};
 
 /// The instances in use on a node, by kind. It is copied on write, because a pass reads every node
 /// but changes few.
 #[derive(Debug, Clone)]
-pub(super) enum Taken {
+pub(super) enum InstancesInUse {
     /// Shared with the state.
     Known(Arc<Instances>),
     /// A copy that this pass has changed.
-    Changed(Names),
+    Changed(InstanceNames),
 }
 
 /// The names of instances, by kind.
-type Names = BTreeMap<String, BTreeSet<String>>;
+type InstanceNames = BTreeMap<String, BTreeSet<String>>;
 
 /// A kind of resource with too few free instances.
-pub(super) struct Lack {
+pub(super) struct Shortage {
     pub(super) kind: String,
     pub(super) needs: u64,
     pub(super) free: u64,
 }
 
-impl Default for Taken {
+impl Default for InstancesInUse {
     fn default() -> Self {
-        Self::Changed(Names::new())
+        Self::Changed(InstanceNames::new())
     }
 }
 
-impl Taken {
+impl InstancesInUse {
     /// Releases a task's instances.
-    pub(super) fn give_back(&mut self, grant: &GenericGrant) {
+    pub(super) fn release(&mut self, grant: &GenericGrant) {
         for (kind, names) in grant {
             self.change(|taken| {
                 if let Some(taken) = taken.get_mut(kind) {
@@ -49,10 +49,10 @@ impl Taken {
     }
 
     /// Returns the first kind with too few free instances.
-    pub(super) fn lack(&self, pools: &GenericPools, needs: &GenericNeeds) -> Option<Lack> {
+    pub(super) fn shortage(&self, pools: &GenericPools, needs: &GenericRequests) -> Option<Shortage> {
         let free = |kind: &String| pools.get(kind).map_or(0, |pool| self.free(kind, pool));
         let (kind, needs, free) = needs.iter().map(|(kind, needs)| (kind, *needs, free(kind))).find(|(_, needs, free)| free < needs)?;
-        Some(Lack { kind: kind.clone(), needs, free })
+        Some(Shortage { kind: kind.clone(), needs, free })
     }
 
     /// Returns the number of free instances of a kind.
@@ -65,7 +65,7 @@ impl Taken {
 
     /// Allocates the first free instances of each kind. The caller must have checked that there are
     /// enough.
-    pub(super) fn take(&mut self, pools: &GenericPools, needs: &GenericNeeds) -> GenericGrant {
+    pub(super) fn take(&mut self, pools: &GenericPools, needs: &GenericRequests) -> GenericGrant {
         let mut grant = GenericGrant::new();
         for (kind, count) in needs {
             let count = usize::try_from(*count).unwrap_or(usize::MAX);
@@ -96,7 +96,7 @@ impl Taken {
     }
 
     /// Edits this pass's copy, creating it on the first edit.
-    fn change(&mut self, edit: impl FnOnce(&mut Names)) {
+    fn change(&mut self, edit: impl FnOnce(&mut InstanceNames)) {
         let mut names = match std::mem::take(self) {
             Self::Known(taken) => taken.iter().map(|(kind, names)| (kind.clone(), names.keys().cloned().collect())).collect(),
             Self::Changed(names) => names,
@@ -108,9 +108,9 @@ impl Taken {
 
 /// Counts the instances that a node's tasks keep. Earlier tasks take precedence.
 #[derive(Debug, Default)]
-pub(crate) struct Kept(BTreeMap<String, u64>);
+pub(crate) struct RetainedInstances(BTreeMap<String, u64>);
 
-impl Kept {
+impl RetainedInstances {
     /// Adds a task's instances. Fails with the kind if the node no longer has enough of it, or
     /// lacks a named instance.
     pub(crate) fn keep<'a>(&mut self, pools: &GenericPools, grant: &'a GenericGrant) -> Result<(), &'a str> {
@@ -144,13 +144,13 @@ mod tests {
     #[test]
     fn named_instances_are_given_in_order_and_again_when_they_are_back() {
         let pools = GenericPools::from([("gpu".to_owned(), named(&["a", "b", "c"]))]);
-        let needs = GenericNeeds::from([("gpu".to_owned(), 2)]);
-        let mut taken = Taken::default();
+        let needs = GenericRequests::from([("gpu".to_owned(), 2)]);
+        let mut taken = InstancesInUse::default();
         assert_eq!(taken.take(&pools, &needs), grant("gpu", &["a", "b"]));
-        let lack = taken.lack(&pools, &needs).unwrap();
+        let lack = taken.shortage(&pools, &needs).unwrap();
         assert_eq!((lack.kind.as_str(), lack.needs, lack.free), ("gpu", 2, 1));
-        taken.give_back(&grant("gpu", &["a"]));
-        assert!(taken.lack(&pools, &needs).is_none());
+        taken.release(&grant("gpu", &["a"]));
+        assert!(taken.shortage(&pools, &needs).is_none());
         assert_eq!(taken.take(&pools, &needs), grant("gpu", &["a", "c"]));
     }
 
@@ -159,12 +159,12 @@ mod tests {
         let instances = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), TaskId::from_bits(7))).collect();
         let known = Arc::new(Instances::from([("gpu".to_owned(), instances(&["a", "c"]))]));
         let pools = GenericPools::from([("gpu".to_owned(), named(&["a", "b", "c", "d"])), ("seat".to_owned(), GenericPool::Count(1))]);
-        let mut taken = Taken::Known(Arc::clone(&known));
+        let mut taken = InstancesInUse::Known(Arc::clone(&known));
         assert_eq!(["gpu", "seat"].map(|kind| taken.free(kind, &pools[kind])), [2, 1]);
         let mut before = taken.clone();
-        before.give_back(&grant("gpu", &["a"]));
+        before.release(&grant("gpu", &["a"]));
         assert_eq!(before.free("gpu", &pools["gpu"]), 3);
-        assert_eq!(taken.take(&pools, &GenericNeeds::from([("gpu".to_owned(), 1)])), grant("gpu", &["b"]));
+        assert_eq!(taken.take(&pools, &GenericRequests::from([("gpu".to_owned(), 1)])), grant("gpu", &["b"]));
         assert_eq!(taken.free("gpu", &pools["gpu"]), 1);
         assert_eq!(known["gpu"], instances(&["a", "c"]), "the shared original is unchanged");
     }
@@ -172,17 +172,17 @@ mod tests {
     #[test]
     fn counted_instances_are_numbered() {
         let pools = GenericPools::from([("seat".to_owned(), GenericPool::Count(2))]);
-        let needs = GenericNeeds::from([("seat".to_owned(), 1)]);
-        let mut taken = Taken::default();
+        let needs = GenericRequests::from([("seat".to_owned(), 1)]);
+        let mut taken = InstancesInUse::default();
         assert_eq!(taken.take(&pools, &needs), grant("seat", &["0"]));
         assert_eq!(taken.take(&pools, &needs), grant("seat", &["1"]));
-        assert!(taken.lack(&pools, &needs).is_some());
+        assert!(taken.shortage(&pools, &needs).is_some());
     }
 
     #[test]
     fn a_pool_that_shrinks_keeps_what_it_can() {
         let pools = GenericPools::from([("gpu".to_owned(), named(&["b"])), ("seat".to_owned(), GenericPool::Count(1))]);
-        let mut kept = Kept::default();
+        let mut kept = RetainedInstances::default();
         assert_eq!(kept.keep(&pools, &grant("gpu", &["a"])), Err("gpu"));
         assert_eq!(kept.keep(&pools, &grant("gpu", &["b"])), Ok(()));
         assert_eq!(kept.keep(&pools, &grant("seat", &["7"])), Ok(()), "the instance number is irrelevant");

@@ -5,34 +5,34 @@
 
 use cluster_types::{GenericGrant, NodeId};
 
-use super::demand::{Demand, Refusal};
-use super::fleet::{Fleet, Room};
+use super::filters::{FilterFailure, TaskRequirements};
+use super::node_set::{NodeCapacity, NodeSet};
 use super::rank::Rank;
-use super::spread::{Branches, Group, Outcome};
-use super::standing::Standing;
+use super::service_stats::ServiceStats;
+use super::spread::{Branches, Group, OfferOutcome};
 
 /// A task's node and the generic resources that it gets there.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Spot {
+pub(super) struct TaskPlacement {
     pub(super) node: NodeId,
     pub(super) generic: GenericGrant,
 }
 
 /// Returns nodes for up to `count` identical tasks, in order, and reserves their capacity. Returns
 /// fewer if capacity runs out.
-pub fn place(fleet: &mut Fleet, demand: &Demand, standing: &mut Standing, count: usize) -> Vec<NodeId> {
+pub fn place(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &mut ServiceStats, count: usize) -> Vec<NodeId> {
     place_with(fleet, demand, standing, count, |_, _| true).into_iter().map(|spot| spot.node).collect()
 }
 
 /// Like [`place`], but `agrees` must approve each choice. It receives the task's index and the
 /// node. A node that is declined once gets no further task of the group.
 pub(super) fn place_with(
-    fleet: &mut Fleet,
-    demand: &Demand,
-    standing: &mut Standing,
+    fleet: &mut NodeSet,
+    demand: &TaskRequirements,
+    standing: &mut ServiceStats,
     count: usize,
     mut agrees: impl FnMut(usize, NodeId) -> bool,
-) -> Vec<Spot> {
+) -> Vec<TaskPlacement> {
     let mut placed = Vec::with_capacity(count);
     if count == 0 {
         return placed;
@@ -42,12 +42,12 @@ pub(super) fn place_with(
         let outcome = group.step(&mut |index| {
             let room = &mut fleet.rooms[index as usize];
             if !demand.fits_generic(room) || !agrees(placed.len(), room.node.id) {
-                return Outcome::Declined;
+                return OfferOutcome::Declined;
             }
-            placed.push(Spot { node: room.node.id, generic: room.take(demand) });
+            placed.push(TaskPlacement { node: room.node.id, generic: room.take(demand) });
             let own = &mut standing.tasks[index as usize];
             *own += 1;
-            Outcome::Took(demand.fits(room, *own).then(|| Rank::of(demand, room, standing, index)))
+            OfferOutcome::Took(demand.fits(room, *own).then(|| Rank::of(demand, room, standing, index)))
         });
         if outcome.is_none() {
             break;
@@ -59,35 +59,40 @@ pub(super) fn place_with(
 /// Admits a task that is bound to a node, or returns the reason why it cannot run there. `takes` is
 /// the final check.
 pub(super) fn admit(
-    fleet: &mut Fleet,
-    demand: &Demand,
-    standing: &mut Standing,
+    fleet: &mut NodeSet,
+    demand: &TaskRequirements,
+    standing: &mut ServiceStats,
     node: Option<NodeId>,
-    takes: impl FnOnce(NodeId) -> Option<Refusal>,
-) -> Result<Spot, String> {
+    takes: impl FnOnce(NodeId) -> Option<FilterFailure>,
+) -> Result<TaskPlacement, String> {
     let index = node.and_then(|node| fleet.find(node)).ok_or("its node was removed")?;
     let room = &mut fleet.rooms[index];
     // The per-node limit always holds, because a global service has one task per node.
-    if let Some(refusal) = demand.refusal(room, 0).or_else(|| takes(room.node.id)) {
+    if let Some(refusal) = demand.first_failure(room, 0).or_else(|| takes(room.node.id)) {
         return Err(format!("its node {} {refusal}", room.node.description.hostname));
     }
     standing.tasks[index] += 1;
-    Ok(Spot { node: room.node.id, generic: room.take(demand) })
+    Ok(TaskPlacement { node: room.node.id, generic: room.take(demand) })
 }
 
 /// Returns the nodes that pass all filters except the one for generic resources.
-fn candidates(fleet: &mut Fleet, demand: &Demand, standing: &Standing) -> Group {
+fn candidates(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> Group {
     let branches = Branches::of(fleet, demand, standing);
-    let fits = |room: &Room, count| demand.fits_but_generic(room, count);
+    let fits = |room: &NodeCapacity, count| demand.fits_except_generic(room, count);
     Group::of(ranks_of(fleet, demand, standing, fits), &branches)
 }
 
 /// Returns the ranks of the nodes that could run one more task, in ID order.
-pub(super) fn ranks(fleet: &Fleet, demand: &Demand, standing: &Standing) -> impl Iterator<Item = Rank> {
+pub(super) fn ranks(fleet: &NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> impl Iterator<Item = Rank> {
     ranks_of(fleet, demand, standing, |room, count| demand.fits(room, count))
 }
 
-fn ranks_of(fleet: &Fleet, demand: &Demand, standing: &Standing, fits: impl Fn(&Room, u32) -> bool) -> impl Iterator<Item = Rank> {
+fn ranks_of(
+    fleet: &NodeSet,
+    demand: &TaskRequirements,
+    standing: &ServiceStats,
+    fits: impl Fn(&NodeCapacity, u32) -> bool,
+) -> impl Iterator<Item = Rank> {
     let fitting =
         (0..).zip(&fleet.rooms).filter(move |(index, room)| fits(room, standing.tasks[*index as usize]) && demand.admits(&room.node));
     fitting.map(|(index, room)| Rank::of(demand, room, standing, index))

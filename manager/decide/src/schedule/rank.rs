@@ -26,14 +26,14 @@
 
 use cluster_types::Ranking;
 
-use super::demand::Demand;
-use super::fleet::Room;
-use super::standing::Standing;
+use super::filters::TaskRequirements;
+use super::node_set::NodeCapacity;
+use super::service_stats::ServiceStats;
 
 /// Free shares are measured in thousandths.
-pub(super) const WHOLE: u32 = 1_000;
+pub(super) const SHARE_SCALE: u32 = 1_000;
 /// The penalty of a node with a network fault. It outweighs any number of failed tasks.
-const NETWORK_FAULT: u32 = u32::MAX / 2;
+const NETWORK_FAULT_PENALTY: u32 = u32::MAX / 2;
 
 /// A node's sort key, excluding spread preferences. Smaller is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,27 +51,33 @@ pub(super) struct Rank {
 
 impl Rank {
     /// Computes a node's current rank.
-    pub(super) fn of(demand: &Demand, room: &Room, standing: &Standing, index: u32) -> Self {
+    pub(super) fn of(demand: &TaskRequirements, room: &NodeCapacity, standing: &ServiceStats, index: u32) -> Self {
         let place = index as usize;
         let leaving = standing.leaving[place];
         let (own, share, tasks) = match demand.placement.ranking {
-            Ranking::Spread => (standing.staying(place), WHOLE - free_share(demand, room, leaving), room.tasks.saturating_sub(leaving)),
+            Ranking::Spread => {
+                (standing.staying(place), SHARE_SCALE - free_share(demand, room, leaving), room.tasks.saturating_sub(leaving))
+            }
             Ranking::Binpack => (0, free_share(demand, room, 0), u32::MAX - room.tasks),
         };
-        let fault = if room.node.network_fault().is_some() { NETWORK_FAULT } else { 0 };
-        let (malus, wish) = (standing.malus(place).saturating_add(fault), -standing.affinity(place));
+        let fault = if room.node.network_fault().is_some() { NETWORK_FAULT_PENALTY } else { 0 };
+        let (malus, wish) = (standing.penalty(place).saturating_add(fault), -standing.affinity(place));
         Self { malus, wish, own, share, tasks, lacks_image: standing.lacks_image(place), index }
     }
 }
 
 /// Returns the free share of the scarcer reserved resource, in thousandths of the node's capacity.
 /// The reservations of `leaving` tasks count as free.
-pub(super) fn free_share(demand: &Demand, room: &Room, leaving: u32) -> u32 {
+pub(super) fn free_share(demand: &TaskRequirements, room: &NodeCapacity, leaving: u32) -> u32 {
     let (needs, free, has) = (demand.reservation, room.free, room.node.description.capacity);
     let share = |needs: u64, free: u64, has: u64| {
         let free = free.saturating_add(needs.saturating_mul(u64::from(leaving)));
-        if needs == 0 { u64::from(WHOLE) } else { (free.saturating_mul(u64::from(WHOLE)) / has.max(1)).min(u64::from(WHOLE)) }
+        if needs == 0 {
+            u64::from(SHARE_SCALE)
+        } else {
+            (free.saturating_mul(u64::from(SHARE_SCALE)) / has.max(1)).min(u64::from(SHARE_SCALE))
+        }
     };
     let scarcer = share(needs.nano_cpus, free.nano_cpus, has.nano_cpus).min(share(needs.memory, free.memory, has.memory));
-    u32::try_from(scarcer).unwrap_or(WHOLE)
+    u32::try_from(scarcer).unwrap_or(SHARE_SCALE)
 }

@@ -9,10 +9,10 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use super::demand::Demand;
-use super::fleet::Fleet;
+use super::filters::TaskRequirements;
+use super::node_set::NodeSet;
 use super::rank::Rank;
-use super::standing::Standing;
+use super::service_stats::ServiceStats;
 
 /// The tree of spread preferences, with each node's position and the service's task count in each
 /// branch.
@@ -20,12 +20,12 @@ pub(super) struct Branches {
     /// Each node's branch at the last level, in node set order.
     leaves: Vec<usize>,
     /// The branches by number. The first is the root, and a child always follows its parent.
-    known: Vec<Known>,
+    known: Vec<BranchInfo>,
 }
 
 /// One branch.
 #[derive(Default)]
-struct Known {
+struct BranchInfo {
     tasks: u32,
     /// The number of nodes directly in this branch.
     nodes: usize,
@@ -36,9 +36,9 @@ struct Known {
 }
 
 impl Branches {
-    pub(super) fn of(fleet: &mut Fleet, demand: &Demand, standing: &Standing) -> Self {
-        let mut branches = Self { leaves: Vec::with_capacity(fleet.rooms.len()), known: vec![Known::default()] };
-        let columns: Vec<_> = demand.levels.iter().map(|level| fleet.column(level)).collect();
+    pub(super) fn of(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> Self {
+        let mut branches = Self { leaves: Vec::with_capacity(fleet.rooms.len()), known: vec![BranchInfo::default()] };
+        let columns: Vec<_> = demand.levels.iter().map(|level| fleet.label_index(level)).collect();
         for place in 0..fleet.rooms.len() {
             let mut branch = 0;
             for column in &columns {
@@ -56,7 +56,7 @@ impl Branches {
         let next = self.known.len();
         let number = *self.known[above].below.entry(value).or_insert(next);
         if number == next {
-            self.known.push(Known { above, ..Known::default() });
+            self.known.push(BranchInfo { above, ..BranchInfo::default() });
         }
         number
     }
@@ -73,14 +73,14 @@ impl Branches {
 
 /// A node's sort key, including spread preferences. Smaller is better.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Key {
+pub(super) struct SortKey {
     malus: u32,
     /// The task count of the node's branch at each level.
     counts: Vec<u32>,
     rank: Rank,
 }
 
-impl Key {
+impl SortKey {
     /// Builds a node's key from its rank and its branches.
     pub(super) fn of(rank: Rank, branches: &Branches) -> Self {
         Self { malus: rank.malus, counts: branches.counts(rank.index as usize), rank }
@@ -93,7 +93,7 @@ impl Key {
 }
 
 /// The result of offering a task to the best node.
-pub(super) enum Outcome {
+pub(super) enum OfferOutcome {
     /// The node accepted the task. Holds its new rank if it could accept another.
     Took(Option<Rank>),
     /// The node declined the task.
@@ -114,14 +114,14 @@ pub(super) struct Branch {
 
 /// The contents of a branch while its group is being built.
 #[derive(Default)]
-struct Part {
+struct GroupBuilder {
     nodes: Vec<Reverse<Rank>>,
     below: Vec<Reverse<Branch>>,
 }
 
-impl Part {
+impl GroupBuilder {
     /// Creates a builder with capacity for all of the branch's nodes and children.
-    fn within(known: &Known) -> Self {
+    fn within(known: &BranchInfo) -> Self {
         Self { nodes: Vec::with_capacity(known.nodes), below: Vec::with_capacity(known.below.len()) }
     }
 
@@ -133,7 +133,7 @@ impl Part {
 impl Group {
     /// Builds the tree from the suitable nodes. Branches without any are left out.
     pub(super) fn of(ranks: impl Iterator<Item = Rank>, branches: &Branches) -> Self {
-        let mut parts: Vec<Part> = branches.known.iter().map(Part::within).collect();
+        let mut parts: Vec<GroupBuilder> = branches.known.iter().map(GroupBuilder::within).collect();
         ranks.for_each(|rank| parts[branches.leaves[rank.index as usize]].nodes.push(Reverse(rank)));
         for (number, known) in branches.known.iter().enumerate().skip(1).rev() {
             let group = std::mem::take(&mut parts[number]).group();
@@ -146,14 +146,14 @@ impl Group {
 
     /// Offers a task to the best node through `judge`. Returns whether the node accepted it, or
     /// `None` if no node is left.
-    pub(super) fn step(&mut self, judge: &mut dyn FnMut(u32) -> Outcome) -> Option<bool> {
+    pub(super) fn step(&mut self, judge: &mut dyn FnMut(u32) -> OfferOutcome) -> Option<bool> {
         match self {
             Self::Nodes(heap) => {
                 let mut best = heap.peek_mut()?;
                 match judge(best.0.index) {
-                    Outcome::Took(Some(rank)) => best.0 = rank,
-                    Outcome::Took(None) => drop(PeekMut::pop(best)),
-                    Outcome::Declined => {
+                    OfferOutcome::Took(Some(rank)) => best.0 = rank,
+                    OfferOutcome::Took(None) => drop(PeekMut::pop(best)),
+                    OfferOutcome::Declined => {
                         PeekMut::pop(best);
                         return Some(false);
                     }
@@ -181,10 +181,10 @@ impl Group {
 
     /// Returns the penalty of the best node. Penalties sort first at every level, so it is the
     /// smallest in the group.
-    fn malus(&self) -> u32 {
+    fn penalty(&self) -> u32 {
         match self {
             Self::Nodes(heap) => heap.peek().map_or(0, |Reverse(rank)| rank.malus),
-            Self::Branches(heap) => heap.peek().map_or(0, |Reverse(branch)| branch.group.malus()),
+            Self::Branches(heap) => heap.peek().map_or(0, |Reverse(branch)| branch.group.penalty()),
         }
     }
 
@@ -216,7 +216,7 @@ impl PartialOrd for Branch {
 /// Orders branches by penalty, then by task count, then by their contents.
 impl Ord for Branch {
     fn cmp(&self, other: &Self) -> Ordering {
-        let key = |branch: &Self| (branch.group.malus(), branch.tasks);
+        let key = |branch: &Self| (branch.group.penalty(), branch.tasks);
         key(self).cmp(&key(other)).then_with(|| self.group.compare(&other.group))
     }
 }

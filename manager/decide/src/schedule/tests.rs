@@ -7,17 +7,17 @@ use std::time::Duration;
 use cluster_types::*;
 use proptest::prelude::*;
 
-use super::affinity::{Affinities, Company};
-use super::demand::Demand;
-use super::fleet::{Fleet, Room};
+use super::affinity::{Affinities, AffinityPeers};
+use super::filters::TaskRequirements;
+use super::node_set::{NodeCapacity, NodeSet};
 use super::place::{place, place_with, ranks};
 use super::rank::Rank;
-use super::spread::{Branches, Key};
-use super::standing::Standing;
+use super::service_stats::ServiceStats;
+use super::spread::{Branches, SortKey};
 use crate::{constraint, testbed};
 
-mod lives;
-mod stories;
+mod chaos;
+mod scenarios;
 
 /// Generates a node that may be small, drained, down or labeled.
 fn some_node() -> impl Strategy<Value = Node> {
@@ -59,7 +59,7 @@ fn some_placement() -> impl Strategy<Value = Placement> {
     })
 }
 
-fn some_demand() -> impl Strategy<Value = Demand> {
+fn some_demand() -> impl Strategy<Value = TaskRequirements> {
     let numbers = (0_u64..3, 0_u64..3, 0_u64..3, 0_u64..3);
     (numbers, any::<bool>(), prop::bool::weighted(0.2), some_placement()).prop_map(|(numbers, label, port, placement)| {
         let (nano_cpus, memory, max_per_node, gpus) = numbers;
@@ -73,7 +73,7 @@ fn some_demand() -> impl Strategy<Value = Demand> {
         if port {
             spec.ports.push(testbed::host_port(80));
         }
-        Demand::of(&spec)
+        TaskRequirements::of(&spec)
     })
 }
 
@@ -83,15 +83,16 @@ fn nodes() -> impl Strategy<Value = Vec<Arc<Node>>> {
 }
 
 /// Returns the statistics of a service without tasks, including its node affinities.
-fn standing(fleet: &mut Fleet, demand: &Demand) -> Standing {
-    let nobody = |_: &Fleet, _: &str| Company::On(std::collections::BTreeSet::new());
-    Standing { affinities: Affinities::of(fleet, &demand.placement.affinities, nobody), ..Standing::none(fleet) }
+fn standing(fleet: &mut NodeSet, demand: &TaskRequirements) -> ServiceStats {
+    let nobody = |_: &NodeSet, _: &str| AffinityPeers::On(std::collections::BTreeSet::new());
+    ServiceStats { affinities: Affinities::of(fleet, &demand.placement.affinities, nobody), ..ServiceStats::none(fleet) }
 }
 
 /// A naive implementation of the ranking: among suitable nodes, picks the lowest penalty, then the
 /// fewest tasks in the branch at each level, then the best rank.
-fn naive_best(fleet: &Fleet, demand: &Demand, standing: &Standing) -> Option<usize> {
-    let path = |room: &Room| demand.levels.iter().map(|level| constraint::value(&room.node, level).into_owned()).collect::<Vec<_>>();
+fn naive_best(fleet: &NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> Option<usize> {
+    let path =
+        |room: &NodeCapacity| demand.levels.iter().map(|level| constraint::value(&room.node, level).into_owned()).collect::<Vec<_>>();
     let paths: Vec<_> = fleet.rooms.iter().map(path).collect();
     let tasks_within = |prefix: &[String]| -> u32 {
         let within = paths.iter().zip(&standing.tasks).filter(|(path, _)| path.starts_with(prefix));
@@ -113,7 +114,7 @@ proptest! {
     /// if every node rejects it.
     #[test]
     fn placements_fit_and_refusals_are_true(nodes in nodes(), demand in some_demand(), count in 0_usize..40) {
-        let mut fleet = Fleet::empty(nodes.clone());
+        let mut fleet = NodeSet::empty(nodes.clone());
         let mut standing = standing(&mut fleet, &demand);
         let places = place(&mut fleet, &demand, &mut standing, count);
         for (id, tasks) in counts(&places) {
@@ -127,9 +128,9 @@ proptest! {
         }
         if places.len() < count {
             for (room, tasks) in fleet.rooms.iter().zip(&standing.tasks) {
-                prop_assert!(demand.refusal(room, *tasks).is_some(), "{} would take one more", room.node.id);
+                prop_assert!(demand.first_failure(room, *tasks).is_some(), "{} would take one more", room.node.id);
             }
-            let text = super::explain::refusals(&fleet, &demand, &standing, &BTreeMap::new());
+            let text = super::explain::unschedulable_reason(&fleet, &demand, &standing, &BTreeMap::new());
             prop_assert!(nodes.iter().take(10).all(|node| text.contains(&node.description.hostname)), "{text}");
         }
     }
@@ -138,7 +139,7 @@ proptest! {
     fn the_order_in_which_nodes_are_given_does_not_matter(nodes in nodes().prop_shuffle(), demand in some_demand(), count in 0_usize..40) {
         let mut sorted = nodes.clone();
         sorted.sort_by_key(|node| node.id);
-        let (mut one, mut other) = (Fleet::empty(nodes), Fleet::empty(sorted));
+        let (mut one, mut other) = (NodeSet::empty(nodes), NodeSet::empty(sorted));
         let (mut standing, mut same) = (standing(&mut one, &demand), standing(&mut other, &demand));
         prop_assert_eq!(place(&mut one, &demand, &mut standing, count), place(&mut other, &demand, &mut same, count));
     }
@@ -146,7 +147,7 @@ proptest! {
     /// The heaps give the same result as ranking all nodes again for each task.
     #[test]
     fn each_task_goes_to_the_node_that_ranks_best(nodes in nodes(), demand in some_demand(), failing in 0_usize..12, count in 0_usize..30) {
-        let mut fleet = Fleet::empty(nodes);
+        let mut fleet = NodeSet::empty(nodes);
         let mut standing = standing(&mut fleet, &demand);
         if let Some(failures) = standing.failures.get_mut(failing) {
             *failures = 7;
@@ -157,7 +158,7 @@ proptest! {
         for _ in 0..count {
             let best = naive_best(&plain, &demand, &own);
             let branches = Branches::of(&mut plain, &demand, &own);
-            let first = ranks(&plain, &demand, &own).map(|rank| Key::of(rank, &branches)).min().map(|key| key.index());
+            let first = ranks(&plain, &demand, &own).map(|rank| SortKey::of(rank, &branches)).min().map(|key| key.index());
             prop_assert_eq!(first, best, "the explanation ranks the same node first");
             let Some(index) = best else { break };
             plain.rooms[index].take(&demand);
@@ -171,7 +172,7 @@ proptest! {
     /// belong to the node.
     #[test]
     fn instances_are_given_once(nodes in nodes(), demand in some_demand(), count in 0_usize..30) {
-        let mut fleet = Fleet::empty(nodes.clone());
+        let mut fleet = NodeSet::empty(nodes.clone());
         let mut standing = standing(&mut fleet, &demand);
         let mut given = std::collections::BTreeSet::new();
         for spot in place_with(&mut fleet, &demand, &mut standing, count, |_, _| true) {
@@ -204,11 +205,11 @@ proptest! {
             label(&mut node, "rack", *rack);
             Arc::new(node)
         });
-        let mut fleet = Fleet::empty(nodes);
+        let mut fleet = NodeSet::empty(nodes);
         let mut spec = testbed::spec("web", 1);
         spec.task.placement.preferences = ["node.labels.zone", "node.labels.rack"].map(str::to_owned).to_vec();
-        let demand = Demand::of(&spec);
-        let mut standing = Standing::none(&fleet);
+        let demand = TaskRequirements::of(&spec);
+        let mut standing = ServiceStats::none(&fleet);
         prop_assert_eq!(place(&mut fleet, &demand, &mut standing, count).len(), count);
         let mut siblings: BTreeMap<u8, BTreeMap<u8, u32>> = BTreeMap::new();
         let mut by_branch: BTreeMap<(u8, u8), Vec<u32>> = BTreeMap::new();
@@ -227,11 +228,11 @@ proptest! {
     fn an_image_decides_between_equals_alone(
         nodes in nodes(), demand in some_demand(), images in prop::collection::vec(any::<bool>(), 12), count in 1_usize..30,
     ) {
-        let mut fleet = Fleet::empty(nodes);
+        let mut fleet = NodeSet::empty(nodes);
         let mut standing = standing(&mut fleet, &demand);
         standing.images = images[..fleet.rooms.len()].to_vec();
         for _ in 0..count {
-            let blind = Standing { images: Vec::new(), ..standing.clone() };
+            let blind = ServiceStats { images: Vec::new(), ..standing.clone() };
             let branches = Branches::of(&mut fleet, &demand, &blind);
             let merit = |mut rank: Rank| {
                 let place = std::mem::take(&mut rank.index) as usize;
@@ -252,11 +253,11 @@ proptest! {
     fn the_spread_among_equals_differs_by_one_at_most(
         count in 1_u128..12, batches in prop::collection::vec(0_usize..30, 1..5), nano_cpus in 0_u64..1_000, image in 0_usize..12,
     ) {
-        let mut fleet = Fleet::empty((1..=count).map(|number| Arc::new(testbed::node(number))));
-        let mut standing = Standing::none(&fleet);
+        let mut fleet = NodeSet::empty((1..=count).map(|number| Arc::new(testbed::node(number))));
+        let mut standing = ServiceStats::none(&fleet);
         standing.images = (0..fleet.rooms.len()).map(|place| place == image).collect();
         for batch in batches {
-            let demand = Demand { reservation: Reservation { nano_cpus, memory: 0 }, ..Demand::default() };
+            let demand = TaskRequirements { reservation: Reservation { nano_cpus, memory: 0 }, ..TaskRequirements::default() };
             prop_assert_eq!(place(&mut fleet, &demand, &mut standing, batch).len(), batch);
             let (least, most) = (standing.tasks.iter().min().unwrap(), standing.tasks.iter().max().unwrap());
             prop_assert!(most - least <= 1, "{:?}", standing.tasks);
@@ -266,16 +267,16 @@ proptest! {
 
 #[test]
 fn own_tasks_rank_before_all_tasks_and_failures_before_both() {
-    let mut fleet = Fleet::empty((1..=3).map(|number| Arc::new(testbed::node(number))));
-    let mut standing = Standing::none(&fleet);
+    let mut fleet = NodeSet::empty((1..=3).map(|number| Arc::new(testbed::node(number))));
+    let mut standing = ServiceStats::none(&fleet);
     fleet.rooms[0].tasks = 9;
     standing.tasks[1] = 1;
     standing.failures[2] = 5;
-    let places = place(&mut fleet, &Demand::default(), &mut standing, 4);
+    let places = place(&mut fleet, &TaskRequirements::default(), &mut standing, 4);
     let numbers: Vec<u128> = places.iter().map(|node| node.bits()).collect();
     assert_eq!(numbers, [1, 2, 1, 2], "node 3 has many failures");
     standing.failures[2] = 4;
-    assert_eq!(place(&mut fleet, &Demand::default(), &mut standing, 1)[0].bits(), 3, "four failures are below the threshold");
+    assert_eq!(place(&mut fleet, &TaskRequirements::default(), &mut standing, 1)[0].bits(), 3, "four failures are below the threshold");
 }
 
 #[test]

@@ -8,22 +8,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_types::volume::is_on_node;
+use cluster_types::volume::is_node_local;
 use cluster_types::{
-    Author, Change, Content, DesiredState, IdStream, Meta, Named, NamedId, NamedStep, NodeId, NodeLoss, NodeState, Object, ServiceMode,
-    ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
+    Author, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, NodeId, NodeLossPolicy, NodeState, Object,
+    ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
 use crate::draft::Draft;
-use crate::template::Facts;
-use crate::{enforce, stopping};
+use crate::template::TemplateContext;
+use crate::{enforce, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
-pub(super) type Placed = BTreeMap<(String, NamedId), Volume>;
+pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
 
 /// A volume that restricts a task to certain nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Tie {
+pub(super) struct VolumeAffinity {
     /// The volume's name.
     pub(super) volume: String,
     /// The nodes that have the volume. Empty while it is being moved.
@@ -36,25 +36,25 @@ pub(super) struct Tie {
 }
 
 /// The volumes of one task, including the changes of this pass.
-pub(super) struct Volumes<'a> {
+pub(super) struct TaskVolumes<'a> {
     pub(super) draft: &'a Draft<'a>,
-    pub(super) placed: &'a mut Placed,
+    pub(super) placed: &'a mut PlacedVolumes,
     pub(super) spec: &'a ServiceSpec,
     pub(super) task: &'a Task,
 }
 
-impl Volumes<'_> {
+impl TaskVolumes<'_> {
     /// Returns the volume affinities of a task that has no node yet.
-    pub(super) fn ties(&self) -> Vec<Tie> {
-        self.spec.task.container.volumes().filter_map(|mount| self.tie(&self.name(mount))).collect()
+    pub(super) fn affinities(&self) -> Vec<VolumeAffinity> {
+        self.spec.task.container.volumes().filter_map(|mount| self.affinity(&self.name(mount))).collect()
     }
 
-    fn tie(&self, name: &str) -> Option<Tie> {
-        let found = self.found(name);
+    fn affinity(&self, name: &str) -> Option<VolumeAffinity> {
+        let found = self.volumes_named(name);
         let hostname = |id: &NodeId| self.draft.node(*id).map(|node| node.description.hostname.clone()).filter(|name| !name.is_empty());
         let hostname = |id: &NodeId| hostname(id).unwrap_or_else(|| id.short());
         if let Some(moving) = found.iter().find_map(|(_, volume)| volume.moving.as_ref()) {
-            return Some(Tie {
+            return Some(VolumeAffinity {
                 volume: name.to_owned(),
                 nodes: Vec::new(),
                 place: format!("its way to {}", hostname(&moving.to)),
@@ -62,25 +62,25 @@ impl Volumes<'_> {
             });
         }
         let is_free =
-            |(id, volume): &(NamedId, Volume)| !is_on_node(&volume.options) || volume.node.is_none() || self.may_leave(*id, volume);
+            |(id, volume): &(NamedId, Volume)| !is_node_local(&volume.options) || volume.node.is_none() || self.may_abandon(*id, volume);
         let is_own = self.spec.mode.is_global() && found.iter().all(|(_, volume)| volume.each_node);
         if found.is_empty() || is_own || found.iter().any(is_free) || bug!(VolumeMoves) {
             return None;
         }
         let nodes: Vec<NodeId> = found.iter().filter_map(|(_, volume)| volume.node).collect();
         let names: Vec<String> = nodes.iter().map(hostname).collect();
-        let returns = found.iter().all(|(id, volume)| self.returns(*id, volume));
-        Some(Tie { volume: name.to_owned(), nodes, place: names.join(" and "), returns })
+        let returns = found.iter().all(|(id, volume)| self.returns_after_canceled_move(*id, volume));
+        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns })
     }
 
     /// Returns the reason if the task must wait for a stopping task that may still write to one of
     /// its volumes. Wanted tasks of other slots share the volume. A task that is only being
     /// prepared never waits.
-    pub(super) fn busy(&self) -> Option<String> {
+    pub(super) fn blocked_by_writer(&self) -> Option<String> {
         let starts = self.task.desired == DesiredState::Running;
-        self.spec.task.container.written_volumes().filter(|_| starts).find_map(|mount| {
+        self.spec.task.container.writable_volumes().filter(|_| starts).find_map(|mount| {
             let name = self.name(mount);
-            let writer = self.found(&name).iter().find_map(|(id, volume)| self.writer(*id, volume))?;
+            let writer = self.volumes_named(&name).iter().find_map(|(id, volume)| self.writer(*id, volume))?;
             let service = self.draft.view.service(writer.service);
             let writer = service.map_or_else(|| format!("task {}", writer.id.short()), |service| writer.name(&service.spec.name));
             Some(format!("waiting for {writer} to stop, because it uses volume {name}"))
@@ -89,20 +89,20 @@ impl Volumes<'_> {
 
     fn writer(&self, id: NamedId, volume: &Volume) -> Option<Arc<Task>> {
         let is_own = !volume.each_node || self.task.node == volume.node;
-        let node = volume.node.filter(|node| is_own && self.draft.node(*node).is_some_and(|node| node.takes_tasks()))?;
+        let node = volume.node.filter(|node| is_own && self.draft.node(*node).is_some_and(|node| node.is_schedulable()))?;
         let is_same_slot = |other: &Task| (other.service, other.slot) == (self.task.service, self.task.slot);
-        let excludes = |other: &Arc<Task>| other.id != self.task.id && (is_same_slot(other) || !other.is_wanted());
-        let writes = |other: &Arc<Task>| other.volumes.contains(&id) && excludes(other) && stopping::may_run(self.draft, other);
+        let excludes = |other: &Arc<Task>| other.id != self.task.id && (is_same_slot(other) || !other.should_run());
+        let writes = |other: &Arc<Task>| other.volumes.contains(&id) && excludes(other) && stop_timeout::may_run(self.draft, other);
         self.draft.tasks_on(node).into_iter().find(writes)
     }
 
     /// Returns the changes that place the task's volumes on its node.
-    pub(super) fn settle(&mut self, node: NodeId) -> Vec<Change> {
+    pub(super) fn assign(&mut self, node: NodeId) -> Vec<Change> {
         let mut ids = IdStream::new(self.draft.view.index().0, self.task.id.bits());
         let (mut changes, mut given) = (Vec::new(), Vec::new());
         for mount in self.spec.task.container.volumes() {
             let name = self.name(mount);
-            let (id, volume, change) = self.settled(mount, &name, node, ids.next_id());
+            let (id, volume, change) = self.assign_volume(mount, &name, node, ids.next_id());
             changes.extend(change);
             given.push(id);
             self.placed.insert((name, id), volume);
@@ -114,33 +114,33 @@ impl Volumes<'_> {
     }
 
     /// Returns the volume that a mount gets on a node, and the change that creates or places it.
-    fn settled(&self, mount: &VolumeMount, name: &str, node: NodeId, id: NamedId) -> (NamedId, Volume, Option<Change>) {
-        let found = self.found(name);
-        let is_here = |volume: &Volume| volume.node == Some(node) || !is_on_node(&volume.options);
+    fn assign_volume(&self, mount: &VolumeMount, name: &str, node: NodeId, id: NamedId) -> (NamedId, Volume, Option<Change>) {
+        let found = self.volumes_named(name);
+        let is_here = |volume: &Volume| volume.node == Some(node) || !is_node_local(&volume.options);
         if let Some((id, volume)) = found.iter().find(|(_, volume)| is_here(volume)) {
             return (*id, volume.clone(), None);
         }
         if let Some((id, volume)) = found.into_iter().find(|(_, volume)| !volume.each_node) {
             return (id, Volume { node: Some(node), ..volume }, Some(Change::Named(id, NamedStep::Place(node))));
         }
-        let is_on_node = is_on_node(&mount.options);
+        let is_on_node = is_node_local(&mount.options);
         let each_node = is_on_node && self.spec.mode.is_global();
         let volume = Volume { node: is_on_node.then_some(node), each_node, options: mount.options.clone(), ..Volume::default() };
         let author = Author { by: format!("service {}", self.spec.name), message: String::new() };
-        let content = Content::Volume(volume.clone());
+        let content = NamedContent::Volume(volume.clone());
         let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: mount.labels.clone(), author, content };
         (id, volume, Some(Change::Create(Object::Named(Arc::new(named)))))
     }
 
     fn name(&self, mount: &VolumeMount) -> String {
         let node = self.task.node.and_then(|node| self.draft.node(node)).map(|node| &**node);
-        let name = Facts { service: self.task.service, spec: self.spec, task: self.task, node }.fill(&mount.name).into_owned();
+        let name = TemplateContext { service: self.task.service, spec: self.spec, task: self.task, node }.fill(&mount.name).into_owned();
         // The name becomes a directory name, and label values can contain anything.
         name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "-")
     }
 
     /// Returns the volumes with a name. This pass's changes override the state.
-    fn found(&self, name: &str) -> Vec<(NamedId, Volume)> {
+    fn volumes_named(&self, name: &str) -> Vec<(NamedId, Volume)> {
         let known = self.draft.view.volumes_named(name).filter_map(|named| Some((named.id, named.content.volume()?.clone())));
         let mut found: BTreeMap<NamedId, Volume> = known.collect();
         let ids = [u128::MIN, u128::MAX].map(|bits| (name.to_owned(), NamedId::from_bits(bits)));
@@ -152,7 +152,7 @@ impl Volumes<'_> {
     /// Returns whether a task may return to a volume whose move was canceled, before the node's
     /// drain deadline. Job tasks may not: they were stopped when the node was drained, and would be
     /// stopped again.
-    fn returns(&self, id: NamedId, volume: &Volume) -> bool {
+    fn returns_after_canceled_move(&self, id: NamedId, volume: &Volume) -> bool {
         if !matches!(self.spec.mode, ServiceMode::Replicated { .. }) {
             return false;
         }
@@ -164,14 +164,14 @@ impl Volumes<'_> {
     /// Returns whether the service may continue without the data: the volume's node has been lost
     /// for long enough, and no other task uses the volume. Reads only the view, so decisions of
     /// this pass must be applied first.
-    fn may_leave(&self, id: NamedId, volume: &Volume) -> bool {
+    fn may_abandon(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
-        if volume.each_node || !matches!(policy, NodeLoss::Fresh { .. }) {
+        if volume.each_node || !matches!(policy, NodeLossPolicy::Fresh { .. }) {
             return false;
         }
         let is_over = match volume.node.and_then(|node| view.node(node)) {
             Some(node) if node.status.state != NodeState::Down => false,
-            Some(node) => enforce::given_up_at(policy, node.status.since).is_some_and(|at| at <= self.draft.now),
+            Some(node) => enforce::replacement_time(policy, node.status.since).is_some_and(|at| at <= self.draft.now),
             None => true,
         };
         is_over && view.volume_user(id).is_none()
@@ -179,9 +179,10 @@ impl Volumes<'_> {
 }
 
 /// Returns whether a task must wait for its node because one of its volumes is there.
-pub(super) fn hold(draft: &Draft<'_>, task: &Task) -> bool {
-    let is_fresh = || draft.service(task.service).is_some_and(|service| matches!(service.spec.task.on_node_lost, NodeLoss::Fresh { .. }));
-    draft.view.waits_with(task).is_some() && !is_fresh()
+pub(super) fn binds_to_node(draft: &Draft<'_>, task: &Task) -> bool {
+    let is_fresh =
+        || draft.service(task.service).is_some_and(|service| matches!(service.spec.task.on_node_lost, NodeLossPolicy::Fresh { .. }));
+    draft.view.pinning_volume(task).is_some() && !is_fresh()
 }
 
 #[cfg(test)]

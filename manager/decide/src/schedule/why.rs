@@ -10,15 +10,15 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{BlockOwner, NetworkId, NodeId, ServiceId, ServiceSpec, Task, TaskId, TaskState, Timestamp, Version};
 
-use super::demand::{Demand, Refusal};
-use super::fleet::{Fleet, Room};
+use super::filters::{FilterFailure, TaskRequirements};
+use super::is_pending;
+use super::node_set::{NodeCapacity, NodeSet};
 use super::place::ranks;
 use super::rank::free_share;
-use super::remedy::remedies;
-use super::spread::{Branches, Key};
-use super::standing::Standing;
-use super::volumes::{Placed, Volumes};
-use super::waits;
+use super::service_stats::ServiceStats;
+use super::spread::{Branches, SortKey};
+use super::suggestions::suggest;
+use super::volumes::{PlacedVolumes, TaskVolumes};
 use crate::Dirty;
 use crate::allocate::pools::Pools;
 use crate::constraint;
@@ -35,7 +35,7 @@ pub enum Subject {
 
 /// The verdicts of all nodes for one task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Table {
+pub struct Explanation {
     /// The service.
     pub service: ServiceId,
     /// The service's name.
@@ -47,29 +47,29 @@ pub struct Table {
     /// The number of the service's pending tasks.
     pub waiting: u64,
     /// The suitable nodes, best first, followed by the others by name.
-    pub rows: Vec<Row>,
+    pub rows: Vec<NodeExplanation>,
     /// Suggestions that would make the task schedulable. Empty if a node is suitable.
     pub remedies: Vec<String>,
 }
 
 /// A node and its verdict.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Row {
+pub struct NodeExplanation {
     /// The node.
     pub node: NodeId,
     /// The node's hostname.
     pub hostname: String,
     /// The verdict.
-    pub verdict: Verdict,
+    pub verdict: NodeVerdict,
 }
 
 /// Whether a node can run a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum NodeVerdict {
     /// The node is suitable, with this score.
     Fits(Score),
     /// The node is not suitable. Holds the first filter failure.
-    Refused(Refusal),
+    Refused(FilterFailure),
     /// The node already has a task of the global service.
     HasOne,
     /// The task is bound to another node.
@@ -84,7 +84,7 @@ pub struct Score {
     /// The service's recent failures on the node. They matter only above a threshold.
     pub failures: u32,
     /// The node's branch at each level of the spread preferences.
-    pub levels: Vec<Level>,
+    pub levels: Vec<SpreadLevel>,
     /// The sum of the weights of the matching affinities.
     pub affinity: i32,
     /// The number of the service's tasks on the node.
@@ -97,7 +97,7 @@ pub struct Score {
 
 /// A node's branch at one level of the spread preferences.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Level {
+pub struct SpreadLevel {
     /// The preference's key, such as `node.labels.zone`.
     pub key: String,
     /// The node's value, which is empty if it lacks the label.
@@ -108,33 +108,33 @@ pub struct Level {
 
 /// Explains the scheduling of a task or service. Returns `None` if it does not exist.
 #[must_use]
-pub fn why(view: &View, now: Timestamp, subject: Subject) -> Option<Table> {
-    let mut case = Case::of(view, subject)?;
+pub fn why(view: &View, now: Timestamp, subject: Subject) -> Option<Explanation> {
+    let mut case = Evaluation::of(view, subject)?;
     let dirty = Dirty::default();
     let draft = Draft::new(view, now, 0, &dirty);
     if let Some(task) = &case.task {
-        case.demand.ties = Volumes { draft: &draft, placed: &mut Placed::new(), spec: &case.spec, task }.ties();
+        case.demand.ties = TaskVolumes { draft: &draft, placed: &mut PlacedVolumes::new(), spec: &case.spec, task }.affinities();
     }
-    let (mut fleet, standing) = case.look(&draft);
+    let (mut fleet, standing) = case.load_nodes(&draft);
     let scores = case.scores(&mut fleet, &standing);
     let (mut pools, mut rows, mut refused) = (Pools::default(), Vec::new(), Vec::new());
     for (place, room) in fleet.rooms.iter().enumerate() {
-        let verdict = case.judge(view, &mut pools, (room, standing.tasks[place]), scores.get(&place));
-        if let Verdict::Refused(first) = &verdict {
-            let all = case.demand.refusals(room, case.count(standing.tasks[place]));
+        let verdict = case.verdict(view, &mut pools, (room, standing.tasks[place]), scores.get(&place));
+        if let NodeVerdict::Refused(first) = &verdict {
+            let all = case.demand.all_failures(room, case.count(standing.tasks[place]));
             refused.push((room, if all.is_empty() { vec![first.clone()] } else { all }));
         }
-        rows.push(Row { node: room.node.id, hostname: room.name(), verdict });
+        rows.push(NodeExplanation { node: room.node.id, hostname: room.name(), verdict });
     }
-    rows.sort_by_cached_key(|row| (row.place().unwrap_or(u64::MAX), row.hostname.clone(), row.node));
-    let fits = rows.iter().any(|row| row.place().is_some());
-    Some(Table {
+    rows.sort_by_cached_key(|row| (row.rank().unwrap_or(u64::MAX), row.hostname.clone(), row.node));
+    let fits = rows.iter().any(|row| row.rank().is_some());
+    Some(Explanation {
         service: case.service,
         name: case.spec.name.clone(),
         task: case.task.as_ref().map(|task| task.id),
         placed: case.task.as_ref().filter(|task| task.status.state >= TaskState::Assigned).and_then(|task| task.node),
-        waiting: case.tasks.iter().filter(|task| waits(task)).count() as u64,
-        remedies: if fits { Vec::new() } else { remedies(&case.demand, rows.is_empty(), &refused) },
+        waiting: case.tasks.iter().filter(|task| is_pending(task)).count() as u64,
+        remedies: if fits { Vec::new() } else { suggest(&case.demand, rows.is_empty(), &refused) },
         rows,
     })
 }
@@ -142,48 +142,48 @@ pub fn why(view: &View, now: Timestamp, subject: Subject) -> Option<Table> {
 /// Returns why a node could not run a task's replacement, assuming that `volumes` had been moved
 /// there.
 #[must_use]
-pub fn refusal_after_move(view: &View, now: Timestamp, task: &Task, volumes: &[&str], node: NodeId) -> Option<Refusal> {
-    let mut case = Case::of(view, Subject::Task(task.id))?;
+pub fn failure_after_volume_move(view: &View, now: Timestamp, task: &Task, volumes: &[&str], node: NodeId) -> Option<FilterFailure> {
+    let mut case = Evaluation::of(view, Subject::Task(task.id))?;
     // The replacement uses the newest spec.
     case.version = view.service(task.service)?.spec_version;
     case.spec = Arc::clone(view.spec(task.service, case.version)?);
-    case.demand = Demand::of(&case.spec);
+    case.demand = TaskRequirements::of(&case.spec);
     let dirty = Dirty::default();
     let draft = Draft::new(view, now, 0, &dirty);
-    case.demand.ties = Volumes { draft: &draft, placed: &mut Placed::new(), spec: &case.spec, task }.ties();
+    case.demand.ties = TaskVolumes { draft: &draft, placed: &mut PlacedVolumes::new(), spec: &case.spec, task }.affinities();
     case.demand.ties.retain(|tie| !volumes.contains(&tie.volume.as_str()));
-    let (fleet, standing) = case.look(&draft);
+    let (fleet, standing) = case.load_nodes(&draft);
     let place = fleet.find(node)?;
-    case.demand.refusal(&fleet.rooms[place], case.count(standing.tasks[place]))
+    case.demand.first_failure(&fleet.rooms[place], case.count(standing.tasks[place]))
 }
 
-impl Row {
-    fn place(&self) -> Option<u64> {
+impl NodeExplanation {
+    fn rank(&self) -> Option<u64> {
         match &self.verdict {
-            Verdict::Fits(score) => Some(score.place),
-            Verdict::Refused(_) | Verdict::HasOne | Verdict::Bound(_) => None,
+            NodeVerdict::Fits(score) => Some(score.place),
+            NodeVerdict::Refused(_) | NodeVerdict::HasOne | NodeVerdict::Bound(_) => None,
         }
     }
 }
 
 /// The task being explained and its requirements.
-struct Case {
+struct Evaluation {
     service: ServiceId,
     spec: Arc<ServiceSpec>,
     version: Version,
     task: Option<Arc<Task>>,
     tasks: Vec<Arc<Task>>,
-    demand: Demand,
+    demand: TaskRequirements,
     networks: Vec<NetworkId>,
     is_global: bool,
 }
 
-impl Case {
+impl Evaluation {
     fn of(view: &View, subject: Subject) -> Option<Self> {
         let (service, task) = match subject {
             Subject::Task(id) => (view.task(id)?.service, Some(Arc::clone(view.task(id)?))),
             Subject::Service(id) => {
-                (id, view.tasks_of_service(id).filter(|task| waits(task)).min_by_key(|task| (task.slot, task.id)).cloned())
+                (id, view.tasks_of_service(id).filter(|task| is_pending(task)).min_by_key(|task| (task.slot, task.id)).cloned())
             }
         };
         let version = match &task {
@@ -191,20 +191,20 @@ impl Case {
             None => view.service(service)?.spec_version,
         };
         let spec = Arc::clone(view.spec(service, version)?);
-        let (demand, networks) = (Demand::of(&spec), spec.task.network_ids().collect());
+        let (demand, networks) = (TaskRequirements::of(&spec), spec.task.network_ids().collect());
         let (tasks, is_global) = (view.tasks_of_service(service).cloned().collect(), spec.mode.is_global());
         Some(Self { service, spec, version, task, tasks, demand, networks, is_global })
     }
 
     /// Returns the nodes and the service's statistics, excluding the task itself.
-    fn look(&self, draft: &Draft<'_>) -> (Fleet, Standing) {
-        let mut fleet = Fleet::of(draft);
-        fleet.learn(draft, &self.demand);
-        let mut standing = super::standing(draft, &mut fleet, &self.demand, &self.tasks, (self.service, self.version));
+    fn load_nodes(&self, draft: &Draft<'_>) -> (NodeSet, ServiceStats) {
+        let mut fleet = NodeSet::of(draft);
+        fleet.load_usage(draft, &self.demand);
+        let mut standing = super::service_stats(draft, &mut fleet, &self.demand, &self.tasks, (self.service, self.version));
         let there = self.task.as_ref().filter(|task| task.holds_resources());
         if let Some((task, place)) = there.and_then(|task| Some((task, fleet.find(task.node?)?))) {
-            fleet.rooms[place].give_back(&self.demand, task);
-            standing.tasks[place] = standing.tasks[place].saturating_sub(u32::from(task.is_wanted()));
+            fleet.rooms[place].release(&self.demand, task);
+            standing.tasks[place] = standing.tasks[place].saturating_sub(u32::from(task.should_run()));
         }
         (fleet, standing)
     }
@@ -216,18 +216,18 @@ impl Case {
     }
 
     /// Returns the scores of the suitable nodes, by node set index.
-    fn scores(&self, fleet: &mut Fleet, standing: &Standing) -> BTreeMap<usize, Score> {
+    fn scores(&self, fleet: &mut NodeSet, standing: &ServiceStats) -> BTreeMap<usize, Score> {
         let branches = Branches::of(fleet, &self.demand, standing);
-        let mut keys: Vec<Key> = ranks(fleet, &self.demand, standing).map(|rank| Key::of(rank, &branches)).collect();
+        let mut keys: Vec<SortKey> = ranks(fleet, &self.demand, standing).map(|rank| SortKey::of(rank, &branches)).collect();
         keys.sort();
-        let score = |(place, key): (u64, Key)| {
+        let score = |(place, key): (u64, SortKey)| {
             let at = key.index();
             let levels = self.demand.levels.iter().zip(branches.counts(at));
             let value = |key| constraint::value(&fleet.rooms[at].node, key).into_owned();
             let score = Score {
                 place,
                 failures: standing.failures[at],
-                levels: levels.map(|(key, tasks)| Level { key: key.to_string(), value: value(key), tasks }).collect(),
+                levels: levels.map(|(key, tasks)| SpreadLevel { key: key.to_string(), value: value(key), tasks }).collect(),
                 affinity: standing.affinity(at),
                 own: standing.tasks[at],
                 free: free_share(&self.demand, &fleet.rooms[at], 0),
@@ -238,24 +238,24 @@ impl Case {
         (1..).zip(keys).map(score).collect()
     }
 
-    fn judge(&self, view: &View, pools: &mut Pools, (room, own): (&Room, u32), score: Option<&Score>) -> Verdict {
+    fn verdict(&self, view: &View, pools: &mut Pools, (room, own): (&NodeCapacity, u32), score: Option<&Score>) -> NodeVerdict {
         let bound = self.task.as_ref().filter(|_| self.is_global).and_then(|task| task.node);
         if let Some(other) = bound.filter(|node| *node != room.node.id) {
-            return Verdict::Bound(other);
+            return NodeVerdict::Bound(other);
         }
         if self.is_global && bound.is_none() && own > 0 {
-            return Verdict::HasOne;
+            return NodeVerdict::HasOne;
         }
-        let refusal = self.demand.refusal(room, self.count(own)).or_else(|| {
-            let lack = pools.lack(view, &self.networks, BlockOwner::Node(room.node.id))?;
-            Some(Refusal::Address(lack.to_string()))
+        let refusal = self.demand.first_failure(room, self.count(own)).or_else(|| {
+            let lack = pools.allocation_error(view, &self.networks, BlockOwner::Node(room.node.id))?;
+            Some(FilterFailure::Address(lack.to_string()))
         });
         match (refusal, score) {
-            (None, Some(score)) => Verdict::Fits(score.clone()),
+            (None, Some(score)) => NodeVerdict::Fits(score.clone()),
             // Every node that passes the filters has a score, because a global service has no
             // per-node limit.
-            (None, None) => Verdict::Refused(Refusal::Full(self.demand.placement.max_per_node)),
-            (Some(refusal), _) => Verdict::Refused(refusal),
+            (None, None) => NodeVerdict::Refused(FilterFailure::MaxReplicas(self.demand.placement.max_per_node)),
+            (Some(refusal), _) => NodeVerdict::Refused(refusal),
         }
     }
 }

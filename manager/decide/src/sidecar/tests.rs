@@ -24,7 +24,7 @@ fn all_together(bed: &Testbed, sidecar: ServiceId, count: usize) {
     assert_eq!(pairs.len(), count, "{:?}", bed.wanted(sidecar));
     for (task, other) in pairs {
         assert_eq!((task.node, task.slot, other.status.state), (other.node, other.slot, TaskState::Running));
-        assert!(other.is_wanted() && task.addresses.is_empty());
+        assert!(other.should_run() && task.addresses.is_empty());
     }
 }
 
@@ -34,7 +34,9 @@ fn a_sidecar_comes_to_the_task_whose_network_it_shares_and_ends_with_it() {
     // The sidecar may be created first, and none of its tasks starts early.
     let app = bed.create(2, sidecar("app", 3, "vpn"));
     bed.settle();
-    assert!(bed.wanted(app).iter().all(|task| task.why_unplaced() == Some("shares the network of service vpn, which does not exist")));
+    assert!(
+        bed.wanted(app).iter().all(|task| task.unschedulable_reason() == Some("shares the network of service vpn, which does not exist"))
+    );
     let vpn = bed.create(1, spec("vpn", 3));
     bed.settle();
     all_together(&bed, app, 3);
@@ -88,7 +90,7 @@ fn what_stands_in_the_way_of_a_sidecar_is_said() {
     let vpn = bed.create(1, spec("vpn", 1));
     let app = bed.create(2, sidecar("app", 2, "vpn"));
     bed.settle();
-    let why = |bed: &Testbed| bed.wanted(app).iter().filter_map(|task| task.why_unplaced().map(str::to_owned)).next();
+    let why = |bed: &Testbed| bed.wanted(app).iter().filter_map(|task| task.unschedulable_reason().map(str::to_owned)).next();
     assert_eq!(why(&bed).unwrap(), "service vpn has no replica 2 to share a network with: scale it to 2");
     bed.update(vpn, |spec| spec.task.network = NetworkMode::Host);
     bed.settle();

@@ -8,14 +8,14 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::volume::{ANONYMOUS_LABEL, is_on_node};
+use cluster_types::volume::{ANONYMOUS_LABEL, is_node_local};
 use cluster_types::{
-    Author, ContainerSpec, Content, Format, IdStream, Meta, Mount, MountKind, Named, Node, NodeState, STACK_LABEL, Service, ServiceSpec,
-    Task, Volume, VolumeMount,
+    Author, ContainerSpec, FormatVersion, IdStream, Meta, Mount, MountKind, Named, NamedContent, Node, NodeState, STACK_LABEL, Service,
+    ServiceSpec, Task, Volume, VolumeMount,
 };
 
-use super::{ServiceWish, Wish, is_of};
-use crate::template::Facts;
+use super::{StackService, StackSpec, belongs_to};
+use crate::template::TemplateContext;
 use crate::{constraint, validate};
 
 /// The maximum characters of the service name and of the path in a volume name. With the checksum
@@ -23,19 +23,19 @@ use crate::{constraint, validate};
 const SERVICE_CHARACTERS: usize = 26;
 const PATH_CHARACTERS: usize = 16;
 
-impl Wish {
+impl StackSpec {
     /// Names the anonymous volumes of all services. Returns warnings for the user.
     pub fn name_volumes(&mut self, view: &View) -> Vec<String> {
         let stack = &self.name;
-        let name = |service: &mut ServiceWish| {
-            let old = view.service_by_name(&service.spec.name).filter(|old| is_of(old, stack));
+        let name = |service: &mut StackService| {
+            let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, stack));
             name_volumes(view, stack, service, old.map(|old| &**old))
         };
         self.services.iter_mut().filter_map(name).collect()
     }
 }
 
-fn name_volumes(view: &View, stack: &str, wish: &mut ServiceWish, old: Option<&Service>) -> Option<String> {
+fn name_volumes(view: &View, stack: &str, wish: &mut StackService, old: Option<&Service>) -> Option<String> {
     let kept: Vec<String> = old.iter().flat_map(|old| anonymous(&old.spec)).map(|(mount, _)| mount.target.clone()).collect();
     // If the image cannot be inspected, the service keeps its current volumes.
     let declared = wish.image_volumes.clone().unwrap_or_else(|| kept.clone());
@@ -43,7 +43,7 @@ fn name_volumes(view: &View, stack: &str, wish: &mut ServiceWish, old: Option<&S
         ephemeral_paths(&wish.spec.task.container, &declared).into_iter().partition(|target| kept.contains(target));
     added.sort();
     let (service, paths) = (wish.spec.name.clone(), added.join(", "));
-    let outdated = old.and_then(|old| placed(view, old).find(|(_, node)| !node.knows(Format::SERVERS)));
+    let outdated = old.and_then(|old| placed(view, old).find(|(_, node)| !node.supports(FormatVersion::SERVERS)));
     let warning = match outdated {
         Some((_, node)) => format!(
             "{service} loses the data in {paths} when a container is replaced: upgrade {} and deploy again to keep it",
@@ -66,7 +66,7 @@ fn name_volumes(view: &View, stack: &str, wish: &mut ServiceWish, old: Option<&S
 #[must_use]
 pub fn ephemeral_paths(container: &ContainerSpec, declared: &[String]) -> Vec<String> {
     let is_unnamed = |mount: &&Mount| match &mount.kind {
-        MountKind::Volume(volume) => volume.name.is_empty() && is_on_node(&volume.options) && !mount.read_only,
+        MountKind::Volume(volume) => volume.name.is_empty() && is_node_local(&volume.options) && !mount.read_only,
         MountKind::Bind { .. } | MountKind::Tmpfs { .. } => false,
     };
     let mut paths: Vec<String> = container.mounts.iter().filter(is_unnamed).map(|mount| mount.target.clone()).collect();
@@ -121,7 +121,7 @@ fn anonymous(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, &VolumeMount)>
 
 /// Returns the service's wanted tasks on nodes that are not down.
 fn placed<'v>(view: &'v View, service: &Service) -> impl Iterator<Item = (&'v Arc<Task>, &'v Arc<Node>)> {
-    let tasks = view.tasks_of_service(service.id).filter(|task| task.is_wanted());
+    let tasks = view.tasks_of_service(service.id).filter(|task| task.should_run());
     tasks.filter_map(|task| Some((task, view.node(task.node?)?))).filter(|(_, node)| node.status.state != NodeState::Down)
 }
 
@@ -133,10 +133,12 @@ pub(super) fn inherited(view: &View, old: &Service, spec: &ServiceSpec, author: 
     // The tasks of a global service stay on their nodes anyway.
     let added = anonymous(spec).filter(|(mount, _)| !spec.mode.is_global() && !old.spec.task.container.mounts.contains(mount));
     for (_, mount) in added {
-        for (task, node) in placed(view, old).filter(|(_, node)| node.takes_tasks() && constraint::belongs(node, &spec.task.placement)) {
-            let name = Facts { service: old.id, spec, task, node: Some(node) }.fill(&mount.name).into_owned();
+        for (task, node) in
+            placed(view, old).filter(|(_, node)| node.is_schedulable() && constraint::is_eligible(node, &spec.task.placement))
+        {
+            let name = TemplateContext { service: old.id, spec, task, node: Some(node) }.fill(&mount.name).into_owned();
             if view.volumes_named(&name).next().is_none() && volumes.iter().all(|volume| volume.name != name) {
-                let content = Content::Volume(Volume { node: Some(node.id), options: mount.options.clone(), ..Volume::default() });
+                let content = NamedContent::Volume(Volume { node: Some(node.id), options: mount.options.clone(), ..Volume::default() });
                 let (labels, author) = (mount.labels.clone(), author.clone());
                 volumes.push(Named { meta: Meta::default(), id: ids.next_id(), name, labels, author, content });
             }

@@ -6,7 +6,7 @@ use cluster_types::{RestartCondition, Service, Task, TaskState};
 
 /// Returns whether the service needs new tasks to become healthy.
 pub(super) fn is_needed(view: &View, service: &Service) -> bool {
-    let tasks = || view.tasks_of_service(service.id).filter(|task| task.is_wanted());
+    let tasks = || view.tasks_of_service(service.id).filter(|task| task.should_run());
     let policy = &service.spec.task.restart;
     match &service.job {
         // A scheduled job runs again at its own time.
@@ -34,7 +34,7 @@ mod tests {
     use cluster_types::{Author, STACK_LABEL, ServiceMode};
 
     use super::*;
-    use crate::stack::{ServiceWish, Wish, plan};
+    use crate::stack::{StackService, StackSpec, plan};
     use crate::testbed::{Testbed, spec};
 
     const JOB: ServiceMode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
@@ -46,7 +46,8 @@ mod tests {
         let (mut bed, mut spec) = (Testbed::new(1), spec("app", 1));
         spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
         (spec.mode, spec.task.restart.condition) = (mode, condition);
-        let wish = Wish { name: "shop".to_owned(), services: vec![ServiceWish { spec, ..ServiceWish::default() }], ..Wish::default() };
+        let wish =
+            StackSpec { name: "shop".to_owned(), services: vec![StackService { spec, ..StackService::default() }], ..StackSpec::default() };
         let changes = |bed: &Testbed| plan(&bed.view(), &wish, &Author::default(), 7).unwrap().changes;
         bed.apply(changes(&bed));
         bed.settle();

@@ -3,18 +3,18 @@
 use cluster_state::State;
 use cluster_types::*;
 
-use super::{Deed, Plan, ServiceWish, Wish, changed_since, plan, with_values};
+use super::{Plan, StackService, StackSpec, StepAction, changed_since, plan, with_versioned_files};
 use crate::samples::{add_node, apply, spec};
 
-fn wish(names: &[&str]) -> Wish {
+fn stack_spec(names: &[&str]) -> StackSpec {
     let service = |name: &&str| {
         let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
         let spec = ServiceSpec { name: format!("shop-{name}"), labels, ..spec() };
         let network = NamedAttachment { network: "shop-default".to_owned(), aliases: vec![(*name).to_owned()], address: None };
-        ServiceWish { spec, networks: vec![network], keeps_scale: true, image_volumes: None }
+        StackService { spec, networks: vec![network], keeps_scale: true, image_volumes: None }
     };
     let network = NetworkSpec { name: "shop-default".to_owned(), ..NetworkSpec::default() };
-    Wish { name: "shop".to_owned(), networks: vec![network], services: names.iter().map(service).collect(), keeps_others: false }
+    StackSpec { name: "shop".to_owned(), networks: vec![network], services: names.iter().map(service).collect(), keeps_others: false }
 }
 
 /// Scales a service manually.
@@ -26,7 +26,7 @@ fn scale(state: &mut State, name: &str, replicas: u64) {
 }
 
 /// Plans and applies in one atomic entry.
-fn deploy(state: &mut State, wish: &Wish) -> Plan {
+fn deploy(state: &mut State, wish: &StackSpec) -> Plan {
     let index = state.index().0 + 1;
     let plan = plan(&state.view(), wish, &Author::default(), u128::from(index)).unwrap();
     let request = RequestId::from_bits(u128::from(index) << 64);
@@ -36,11 +36,11 @@ fn deploy(state: &mut State, wish: &Wish) -> Plan {
     plan
 }
 
-fn told(plan: &Plan) -> Vec<String> {
-    let sign = |deed: &Deed| match deed {
-        Deed::Create => '+',
-        Deed::Update(_) => '~',
-        Deed::Remove => '-',
+fn summary(plan: &Plan) -> Vec<String> {
+    let sign = |deed: &StepAction| match deed {
+        StepAction::Create => '+',
+        StepAction::Update(_) => '~',
+        StepAction::Remove => '-',
     };
     plan.steps.iter().map(|step| format!("{}{} {}", sign(&step.deed), step.noun, step.name)).collect()
 }
@@ -67,30 +67,33 @@ fn cluster() -> State {
 #[test]
 fn the_same_files_again_change_nothing_and_others_only_what_differs() {
     let mut state = cluster();
-    assert_eq!(told(&deploy(&mut state, &wish(&["web", "db"]))), ["+network shop-default", "+service shop-web", "+service shop-db"]);
-    assert_eq!(deploy(&mut state, &wish(&["web", "db"])), Plan::default());
+    assert_eq!(
+        summary(&deploy(&mut state, &stack_spec(&["web", "db"]))),
+        ["+network shop-default", "+service shop-web", "+service shop-db"]
+    );
+    assert_eq!(deploy(&mut state, &stack_spec(&["web", "db"])), Plan::default());
 
     // One service is scaled manually, and the files set no replica count.
     scale(&mut state, "shop-web", 7);
     let seen = state.index();
-    let mut next = wish(&["web"]);
+    let mut next = stack_spec(&["web"]);
     next.services[0].spec.task.container.image = "web:2".to_owned();
-    assert_eq!(told(&deploy(&mut state, &next)), ["-service shop-db", "~service shop-web"]);
+    assert_eq!(summary(&deploy(&mut state, &next)), ["-service shop-db", "~service shop-web"]);
     assert_eq!(state.view().service_by_name("shop-web").unwrap().spec.mode, ServiceMode::Replicated { replicas: 7 });
     assert_eq!(changed_since(&state.view(), "shop", seen), ["shop-web"]);
-    assert_eq!(told(&deploy(&mut state, &Wish { name: "shop".to_owned(), ..Wish::default() })), ["-service shop-web"]);
+    assert_eq!(summary(&deploy(&mut state, &StackSpec { name: "shop".to_owned(), ..StackSpec::default() })), ["-service shop-web"]);
 }
 
 /// Adds a volume that is populated from a directory, as the client sends it.
-fn filled(wish: &mut Wish, numbers: &[u64]) {
+fn filled(wish: &mut StackSpec, numbers: &[u64]) {
     let container = &mut wish.services[0].spec.task.container;
     let volume = VolumeMount { name: "shop_data".to_owned(), ..VolumeMount::default() };
     container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
-    let value = |number: &u64| ValueMount {
+    let value = |number: &u64| FileMount {
         object: NamedId::from_bits(5),
         number: *number,
         fills: true,
-        ..ValueMount::newest(ValueKind::Config, "tar", "/data")
+        ..FileMount::newest(FileKind::Config, "tar", "/data")
     };
     container.values = numbers.iter().map(value).collect();
 }
@@ -106,18 +109,18 @@ fn a_volume_that_is_there_keeps_its_files_and_its_users_their_tasks() {
         author: Author::default(),
         content,
     };
-    let tar = named(5, "tar", Content::Value(Values { kind: ValueKind::Config, is_template: false, versions: Vec::new() }));
+    let tar = named(5, "tar", NamedContent::Value(VersionedFile { kind: FileKind::Config, is_template: false, versions: Vec::new() }));
     let write = |number| Change::Named(NamedId::from_bits(5), NamedStep::Write { number, author: Author::default(), data: vec![1].into() });
     apply(&mut state, 0, [Change::Create(Object::Named(tar.into())), write(1)]);
-    let (mut first, mut later) = (wish(&["web"]), wish(&["web"]));
+    let (mut first, mut later) = (stack_spec(&["web"]), stack_spec(&["web"]));
     filled(&mut first, &[1]);
     filled(&mut later, &[2, 2]);
     deploy(&mut state, &first);
     apply(&mut state, 0, [write(2)]);
     // The volume does not exist yet, so no data can be lost.
-    assert_eq!(told(&deploy(&mut state, &later)), ["~service shop-web"]);
+    assert_eq!(summary(&deploy(&mut state, &later)), ["~service shop-web"]);
     let volume = Volume { node: Some(NodeId::from_bits(1)), ..Volume::default() };
-    apply(&mut state, 0, [Change::Create(Object::Named(named(6, "shop_data", Content::Volume(volume)).into()))]);
+    apply(&mut state, 0, [Change::Create(Object::Named(named(6, "shop_data", NamedContent::Volume(volume)).into()))]);
     assert_eq!(deploy(&mut state, &first), Plan::default());
     first.services[0].spec.task.container.image = "web:2".to_owned();
     deploy(&mut state, &first);
@@ -131,7 +134,7 @@ fn services_swap_their_ports_and_a_renamed_one_takes_its_own_along() {
     let published =
         |published| vec![PublishedPort { target: 80, published, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None }];
     let with = |ports: &[(&str, u16)]| {
-        let mut wish = wish(&ports.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+        let mut wish = stack_spec(&ports.iter().map(|(name, _)| *name).collect::<Vec<_>>());
         wish.services.iter_mut().zip(ports).for_each(|(service, (_, port))| service.spec.ports = published(*port));
         wish
     };
@@ -140,7 +143,7 @@ fn services_swap_their_ports_and_a_renamed_one_takes_its_own_along() {
     deploy(&mut state, &with(&[("a", 8002), ("b", 8003), ("c", 8001)]));
     let port = |state: &State, name: &str| state.view().service_by_name(name).unwrap().spec.ports[0].published;
     assert_eq!(["shop-a", "shop-b", "shop-c"].map(|name| port(&state, name)), [8002, 8003, 8001]);
-    assert_eq!(told(&deploy(&mut state, &with(&[("z", 8002), ("b", 8003), ("c", 8001)]))), ["-service shop-a", "+service shop-z"]);
+    assert_eq!(summary(&deploy(&mut state, &with(&[("z", 8002), ("b", 8003), ("c", 8001)]))), ["-service shop-a", "+service shop-z"]);
 }
 
 #[test]
@@ -148,7 +151,7 @@ fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
     let mut state = cluster();
     let foreign = Service::new(ServiceId::from_bits(9), ServiceSpec { name: "shop-web".to_owned(), ..spec() }, Author::default());
     apply(&mut state, 0, [Change::Create(Object::Service(foreign.into()))]);
-    let mut wish = wish(&["web", "db", "api"]);
+    let mut wish = stack_spec(&["web", "db", "api"]);
     wish.services[1].networks.push(NamedAttachment { network: "elsewhere".to_owned(), ..NamedAttachment::default() });
     wish.services[2].spec.task.container.image = "NOT AN IMAGE".to_owned();
     let problems = plan(&state.view(), &wish, &Author::default(), 1).unwrap_err();
@@ -164,11 +167,11 @@ fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
 #[test]
 fn a_plan_counts_on_secrets_that_are_yet_to_be_written() {
     let state = cluster();
-    let (view, steps) = with_values(&state.view(), &[(ValueKind::Secret, "db".to_owned())], 7).unwrap();
-    assert_eq!(steps.iter().map(|step| (step.noun, step.deed.clone())).collect::<Vec<_>>(), [("secret", Deed::Create)]);
-    assert_eq!(view.named_by_name(ValueKind::Secret.into(), "db").map(|named| named.newest()), Some(1));
-    assert!(state.view().named_by_name(ValueKind::Secret.into(), "db").is_none());
-    let wrong = with_values(&state.view(), &[(ValueKind::Secret, "db".to_owned()), (ValueKind::Config, "x".repeat(64))], 7);
+    let (view, steps) = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned())], 7).unwrap();
+    assert_eq!(steps.iter().map(|step| (step.noun, step.deed.clone())).collect::<Vec<_>>(), [("secret", StepAction::Create)]);
+    assert_eq!(view.named_by_name(FileKind::Secret.into(), "db").map(|named| named.latest_version()), Some(1));
+    assert!(state.view().named_by_name(FileKind::Secret.into(), "db").is_none());
+    let wrong = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned()), (FileKind::Config, "x".repeat(64))], 7);
     assert_eq!(wrong.map(|_| ()).unwrap_err().len(), 1);
 }
 
@@ -176,7 +179,7 @@ fn a_plan_counts_on_secrets_that_are_yet_to_be_written() {
 fn what_people_scaled_stays_until_the_files_ask_for_another_number() {
     let mut state = cluster();
     let asks = |replicas| {
-        let mut wish = wish(&["app"]);
+        let mut wish = stack_spec(&["app"]);
         wish.services[0].keeps_scale = false;
         wish.services[0].spec.mode = ServiceMode::Replicated { replicas };
         wish

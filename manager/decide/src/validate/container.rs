@@ -5,20 +5,20 @@ use std::str::FromStr;
 
 use cluster_types::{ContainerSpec, HOST_GATEWAY, ImageRef, NetworkMode, TaskSpec};
 
-use super::words::{self, Words};
-use super::{Problems, duration, health, isolation, labels, logging, mounts, security, values};
+use super::syntax::{self, Quoted};
+use super::{Problems, duration, health, isolation, labels, logging, mounts, security, versioned_files};
 use crate::template;
 
 pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     let container = &task.container;
     if let Err(error) = ImageRef::from_str(&container.image) {
-        problems.add("image", format!("{} is not a valid image reference: {}", Words(&container.image), error.reason));
+        problems.add("image", format!("{} is not a valid image reference: {}", Quoted(&container.image), error.reason));
     }
     process(problems, container);
     names(problems, container);
     labels(problems, &container.labels);
     mounts::check(problems, &container.mounts);
-    values::check(problems, container);
+    versioned_files::check(problems, container);
     security::check(problems, task);
     isolation::check(problems, container);
     logging::check(problems, &container.logging);
@@ -34,30 +34,30 @@ fn process(problems: &mut Problems, container: &ContainerSpec) {
     if command.first().is_some_and(String::is_empty) {
         problems.add("command[0]", "must not be empty: specify an executable, or omit the command");
     }
-    problems.each("command", command, |problems, text| nul(problems, text));
-    problems.each("args", &container.args, |problems, text| nul(problems, text));
+    problems.each("command", command, |problems, text| check_no_nul(problems, text));
+    problems.each("args", &container.args, |problems, text| check_no_nul(problems, text));
     problems.each("env", &container.env, |problems, variable| {
-        nul(problems, variable);
+        check_no_nul(problems, variable);
         match variable.split_once('=') {
-            None => problems.add("", format!("{} has no `=`: use KEY=VALUE", Words(variable))),
+            None => problems.add("", format!("{} has no `=`: use KEY=VALUE", Quoted(variable))),
             // The value may be a secret, so it is not included in the message.
             Some(("", _)) => problems.add("", "has no name before the `=`: use KEY=VALUE"),
             Some((key, value)) => {
                 if let Some(problem) = template::problem(value) {
-                    problems.add("", format!("{} {problem}", Words(key)));
+                    problems.add("", format!("{} {problem}", Quoted(key)));
                 }
             }
         }
     });
-    if let Some((dir, reason)) = container.dir.as_ref().and_then(|dir| Some((dir, mounts::is_plain(dir).err()?))) {
-        problems.add("dir", format!("{} {reason}", Words(dir)));
+    if let Some((dir, reason)) = container.dir.as_ref().and_then(|dir| Some((dir, mounts::check_path(dir).err()?))) {
+        problems.add("dir", format!("{} {reason}", Quoted(dir)));
     }
     if let Some(user) = container.user.as_ref().filter(|user| !is_user(user)) {
-        problems.add("user", format!("{} is not a valid user: use USER or USER:GROUP, with names or numeric IDs", Words(user)));
+        problems.add("user", format!("{} is not a valid user: use USER or USER:GROUP, with names or numeric IDs", Quoted(user)));
     }
     problems.each("groups", &container.groups, |problems, group| {
         if !is_account(group) {
-            problems.add("", format!("{} is not a valid group: use a name or a numeric ID", Words(group)));
+            problems.add("", format!("{} is not a valid group: use a name or a numeric ID", Quoted(group)));
         }
     });
 }
@@ -65,36 +65,36 @@ fn process(problems: &mut Problems, container: &ContainerSpec) {
 fn names(problems: &mut Problems, container: &ContainerSpec) {
     if let Some(problem) = container.hostname.as_deref().and_then(template::problem) {
         problems.add("hostname", problem);
-    } else if let Some(name) = container.hostname.as_ref().filter(|name| !template::has_field(name) && !words::is_host_name(name)) {
-        problems.add("hostname", format!("{} is not a valid hostname: use at most 63 letters, digits, - and .", Words(name)));
+    } else if let Some(name) = container.hostname.as_ref().filter(|name| !template::has_field(name) && !syntax::is_host_name(name)) {
+        problems.add("hostname", format!("{} is not a valid hostname: use at most 63 letters, digits, - and .", Quoted(name)));
     }
     problems.each("hosts", &container.hosts, |problems, line| match line.split_once(':') {
-        Some((name, address)) if words::is_host_name(name) && (address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok()) => {}
-        Some(_) | None => problems.add("", format!("{} is not a valid host entry: use NAME:ADDRESS", Words(line))),
+        Some((name, address)) if syntax::is_host_name(name) && (address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok()) => {}
+        Some(_) | None => problems.add("", format!("{} is not a valid host entry: use NAME:ADDRESS", Quoted(line))),
     });
-    if let Some(domain) = container.domain.as_ref().filter(|domain| !words::is_host_name(domain)) {
-        problems.add("domain", format!("{} is not a valid domain: use a name such as shop.example", Words(domain)));
+    if let Some(domain) = container.domain.as_ref().filter(|domain| !syntax::is_host_name(domain)) {
+        problems.add("domain", format!("{} is not a valid domain: use a name such as shop.example", Quoted(domain)));
     }
     problems.each("dns_search", &container.dns_search, |problems, domain| {
-        if domain != "." && !words::is_host_name(domain.trim_end_matches('.')) {
-            problems.add("", format!("{} is not a valid domain: use a name such as shop.example", Words(domain)));
+        if domain != "." && !syntax::is_host_name(domain.trim_end_matches('.')) {
+            problems.add("", format!("{} is not a valid domain: use a name such as shop.example", Quoted(domain)));
         }
     });
     problems.each("dns_options", &container.dns_options, |problems, option| {
         let is_word = !option.is_empty() && option.chars().all(|c| c.is_ascii_alphanumeric() || "-_:".contains(c));
         if !is_word {
-            problems.add("", format!("{} is not a valid DNS option: use a resolver option such as timeout:2", Words(option)));
+            problems.add("", format!("{} is not a valid DNS option: use a resolver option such as timeout:2", Quoted(option)));
         }
     });
     problems.each("dns", &container.dns, |problems, server| {
         if server.parse::<IpAddr>().is_err() {
-            problems.add("", format!("{} is not an IP address", Words(server)));
+            problems.add("", format!("{} is not an IP address", Quoted(server)));
         }
     });
 }
 
-fn nul(problems: &mut Problems, text: &str) {
-    if words::has_nul(text) {
+fn check_no_nul(problems: &mut Problems, text: &str) {
+    if syntax::has_nul(text) {
         problems.add("", "must not contain a NUL character");
     }
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use cluster_types::{ContainerSpec, HealthSpec, HealthTest};
 
-use super::words;
+use super::syntax;
 use super::{Problems, duration};
 
 /// The minimum interval and timeout. Docker allows 1 ms, which cannot be met in practice.
-const SHORTEST: Duration = Duration::from_millis(10);
+const MIN_DURATION: Duration = Duration::from_millis(10);
 /// The maximum number of retries.
-const RETRIES: u32 = 1_000;
+const MAX_RETRIES: u32 = 1_000;
 
 pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     problems.within("health", |problems| spec(problems, &container.health));
@@ -31,8 +31,8 @@ fn spec(problems: &mut Problems, spec: &HealthSpec) {
         HealthTest::CmdShell(line) if line.trim().is_empty() => {
             problems.add("test", "must not be empty: specify a command, or remove the check")
         }
-        HealthTest::Cmd(words) if words.iter().any(|word| words::has_nul(word)) => problems.add("test", NUL),
-        HealthTest::CmdShell(line) if words::has_nul(line) => problems.add("test", NUL),
+        HealthTest::Cmd(words) if words.iter().any(|word| syntax::has_nul(word)) => problems.add("test", NUL_MESSAGE),
+        HealthTest::CmdShell(line) if syntax::has_nul(line) => problems.add("test", NUL_MESSAGE),
         HealthTest::Cmd(_) | HealthTest::CmdShell(_) => {}
     }
     let times = [
@@ -43,16 +43,16 @@ fn spec(problems: &mut Problems, spec: &HealthSpec) {
     ];
     for (field, time) in times.into_iter().filter_map(|(field, time)| Some((field, time?))) {
         duration(problems, field, time);
-        if !time.is_zero() && time < SHORTEST {
-            problems.add(field, format!("must be at least {} ms, or 0 for the default", SHORTEST.as_millis()));
+        if !time.is_zero() && time < MIN_DURATION {
+            problems.add(field, format!("must be at least {} ms, or 0 for the default", MIN_DURATION.as_millis()));
         }
     }
-    if spec.retries.is_some_and(|retries| retries > RETRIES) {
-        problems.add("retries", format!("must be at most {RETRIES}, or 0 for the default"));
+    if spec.retries.is_some_and(|retries| retries > MAX_RETRIES) {
+        problems.add("retries", format!("must be at most {MAX_RETRIES}, or 0 for the default"));
     }
 }
 
-const NUL: &str = "must not contain a NUL character";
+const NUL_MESSAGE: &str = "must not contain a NUL character";
 
 #[cfg(test)]
 mod tests {

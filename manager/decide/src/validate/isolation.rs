@@ -1,18 +1,18 @@
 //! Validates a container's host access settings: devices must be well formed, and settings must not
-//! conflict. [`crate::reach`] covers whether the caller may grant them.
+//! conflict. [`crate::privileges`] covers whether the caller may grant them.
 
 use std::collections::BTreeSet;
 
-use cluster_types::isolation::is_access;
-use cluster_types::{ContainerSpec, DeviceMount, DeviceRule, Shared};
+use cluster_types::host_access::is_device_access;
+use cluster_types::{ContainerSpec, DeviceMount, DeviceRule, HostNamespace};
 
 use super::Problems;
-use super::mounts::{components, is_plain};
-use super::words::Words;
+use super::mounts::{check_path, components};
+use super::syntax::Quoted;
 use cluster_types::DOCKER_ACCESS_LABEL;
 
 /// The entries that every container already has in `/dev`.
-const OWN: [&str; 16] = [
+const BUILT_IN_DEVICES: [&str; 16] = [
     "console", "core", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout", "tty", "urandom",
     "zero",
 ];
@@ -23,25 +23,25 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     for (place, device) in isolation.devices.iter().enumerate() {
         problems.within(&format!("isolation.devices[{place}]"), |problems| {
             if device.source.starts_with('/') {
-                mounted(problems, device);
+                check_device_mount(problems, device);
             } else if !is_cdi(&device.source) {
-                problems.add("source", format!("{} is not a device: use a path such as /dev/snd", Words(&device.source)));
+                problems.add("source", format!("{} is not a device: use a path such as /dev/snd", Quoted(&device.source)));
             }
             let place = if device.target.is_empty() { &device.source } else { &device.target };
             if !targets.insert(components(place)) {
-                problems.add("target", format!("{} is specified twice", Words(place)));
+                problems.add("target", format!("{} is specified twice", Quoted(place)));
             }
         });
     }
     problems.each("isolation.device_rules", &isolation.device_rules, |problems, rule| {
         if DeviceRule::parse(rule).is_none() {
-            problems.add("", format!("{} is not a valid device rule: use the form `c 189:* rmw`", Words(rule)));
+            problems.add("", format!("{} is not a valid device rule: use the form `c 189:* rmw`", Quoted(rule)));
         }
     });
     if let Some(access) = container.labels.get(DOCKER_ACCESS_LABEL).filter(|access| !["none", "read", "full"].contains(&access.as_str())) {
-        problems.add("labels", format!("{DOCKER_ACCESS_LABEL} is {}: write none, read or full", Words(access)));
+        problems.add("labels", format!("{DOCKER_ACCESS_LABEL} is {}: write none, read or full", Quoted(access)));
     }
-    if isolation.has(Shared::Uts) && (container.hostname.is_some() || container.domain.is_some()) {
+    if isolation.shares_namespace(HostNamespace::Uts) && (container.hostname.is_some() || container.domain.is_some()) {
         problems.add(
             "hostname",
             "a hostname or domain cannot be set when the container shares the host's UTS namespace: remove one of the settings",
@@ -49,19 +49,19 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     }
 }
 
-fn mounted(problems: &mut Problems, device: &DeviceMount) {
+fn check_device_mount(problems: &mut Problems, device: &DeviceMount) {
     for (field, path) in [("source", &device.source), ("target", &device.target)] {
         let parts = components(path);
-        if let Err(reason) = is_plain(path) {
-            problems.add(field, format!("{} {reason}", Words(path)));
+        if let Err(reason) = check_path(path) {
+            problems.add(field, format!("{} {reason}", Quoted(path)));
         } else if parts.len() < 2 || parts[0] != "dev" {
-            problems.add(field, format!("{} must be under /dev", Words(path)));
-        } else if field == "target" && OWN.contains(&parts[1]) {
-            problems.add(field, format!("{} already exists in every container", Words(path)));
+            problems.add(field, format!("{} must be under /dev", Quoted(path)));
+        } else if field == "target" && BUILT_IN_DEVICES.contains(&parts[1]) {
+            problems.add(field, format!("{} already exists in every container", Quoted(path)));
         }
     }
-    if !is_access(&device.access) {
-        problems.add("access", format!("{} is not a valid set of device permissions: use any of r, w and m", Words(&device.access)));
+    if !is_device_access(&device.access) {
+        problems.add("access", format!("{} is not a valid set of device permissions: use any of r, w and m", Quoted(&device.access)));
     }
 }
 

@@ -4,7 +4,7 @@
 use cluster_types::{ServiceMode, ServiceSpec, limits};
 
 use super::Problems;
-use crate::cron::{Clock, ScheduleError};
+use crate::cron::{CronSchedule, ScheduleError};
 
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     match spec.mode {
@@ -26,8 +26,8 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
 }
 
 fn at_most(problems: &mut Problems, field: &str, number: u64) {
-    if number > limits::REPLICAS {
-        problems.add(field, format!("{number} exceeds the maximum of {}", limits::REPLICAS));
+    if number > limits::MAX_REPLICAS {
+        problems.add(field, format!("{number} exceeds the maximum of {}", limits::MAX_REPLICAS));
     }
 }
 
@@ -36,10 +36,10 @@ fn schedule(problems: &mut Problems, spec: &ServiceSpec) {
     if !spec.mode.is_job() {
         problems.add(
             "schedule",
-            format!("only jobs can have a schedule, but this is a {} service: use replicated-job or global-job", spec.mode.word()),
+            format!("only jobs can have a schedule, but this is a {} service: use replicated-job or global-job", spec.mode.as_str()),
         );
     }
-    if let Err(error) = Clock::new(schedule) {
+    if let Err(error) = CronSchedule::new(schedule) {
         let field = match error {
             ScheduleError::Zone => "schedule.time_zone",
             ScheduleError::Cron(_) | ScheduleError::Long | ScheduleError::Never => "schedule.cron",

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use cluster_types::{Mount, MountKind};
 
-use super::words::{self, Words};
+use super::syntax::{self, Quoted};
 use super::{Problems, volumes};
 use crate::template;
 
 /// The runtime mounts these and masks parts of them. A mount inside them could undo the masking.
-const KERNEL: [&str; 2] = ["proc", "sys"];
+const KERNEL_MOUNTS: [&str; 2] = ["proc", "sys"];
 /// The longest path that the kernel accepts.
-const PATH_BYTES: usize = 4_095;
+const MAX_PATH_BYTES: usize = 4_095;
 
 pub(super) fn check(problems: &mut Problems, mounts: &[Mount]) {
     let mut targets = BTreeSet::new();
@@ -21,7 +21,7 @@ pub(super) fn check(problems: &mut Problems, mounts: &[Mount]) {
             source(problems, &mount.kind);
             target(problems, &mount.target);
             if !targets.insert(components(&mount.target)) {
-                problems.add("target", format!("{} is already the target of another mount", Words(&mount.target)));
+                problems.add("target", format!("{} is already the target of another mount", Quoted(&mount.target)));
             }
         });
     }
@@ -32,8 +32,8 @@ fn source(problems: &mut Problems, kind: &MountKind) {
         MountKind::Bind { source } => {
             if let Some(problem) = template::problem(source) {
                 problems.add("source", problem);
-            } else if let Err(reason) = is_plain(source) {
-                problems.add("source", format!("{} {reason}", Words(source)));
+            } else if let Err(reason) = check_path(source) {
+                problems.add("source", format!("{} {reason}", Quoted(source)));
             }
         }
         MountKind::Volume(volume) => volumes::mount(problems, volume),
@@ -51,29 +51,29 @@ fn source(problems: &mut Problems, kind: &MountKind) {
 /// Validates a mount target.
 pub(super) fn target(problems: &mut Problems, target: &str) {
     let components = components(target);
-    if let Err(reason) = is_plain(target) {
-        problems.add("target", format!("{} {reason}", Words(target)));
+    if let Err(reason) = check_path(target) {
+        problems.add("target", format!("{} {reason}", Quoted(target)));
     } else if components.is_empty() {
         problems.add("target", "cannot be `/`, which is the container's root file system");
     } else if components == ["dev"] {
         problems.add("target", "cannot be `/dev`, which holds the container's devices: use a path under it, such as /dev/shm");
-    } else if KERNEL.contains(&components[0]) {
-        problems.add("target", format!("{} is not allowed: nothing can be mounted in /proc or /sys", Words(target)));
+    } else if KERNEL_MOUNTS.contains(&components[0]) {
+        problems.add("target", format!("{} is not allowed: nothing can be mounted in /proc or /sys", Quoted(target)));
     }
 }
 
 /// Checks that a path is absolute, has no `..` or NUL, and is not too long.
-pub(super) fn is_plain(path: &str) -> Result<(), &'static str> {
+pub(super) fn check_path(path: &str) -> Result<(), &'static str> {
     if !path.starts_with('/') {
         return Err("is not an absolute path: it must start with /");
     }
     if path.split('/').any(|part| part == "..") {
         return Err("must not contain `..`");
     }
-    if words::has_nul(path) {
+    if syntax::has_nul(path) {
         return Err("must not contain a NUL character");
     }
-    if path.len() > PATH_BYTES { Err("exceeds the maximum path length") } else { Ok(()) }
+    if path.len() > MAX_PATH_BYTES { Err("exceeds the maximum path length") } else { Ok(()) }
 }
 
 /// Returns a path's components, without empty and `.` components.

@@ -4,28 +4,28 @@ use std::collections::BTreeSet;
 
 use cluster_types::{EndpointMode, NetworkMode, NetworkSpec, ServiceSpec, TaskSpec, limits};
 
-use super::{Problems, labels, name, words};
+use super::{Problems, labels, name, syntax};
 
 /// Network modes, which a service can specify instead of a network name.
-const MODES: [&str; 2] = ["host", "none"];
+const RESERVED_NAMES: [&str; 2] = ["host", "none"];
 /// The subnet prefix lengths that users may request.
-const PREFIXES: std::ops::RangeInclusive<u8> = 8..=29;
+const PREFIX_LENGTHS: std::ops::RangeInclusive<u8> = 8..=29;
 
 /// Validates a network spec.
 pub(super) fn check(problems: &mut Problems, spec: &NetworkSpec) {
     name(problems, "name", &spec.name);
-    if MODES.contains(&spec.name.as_str()) {
+    if RESERVED_NAMES.contains(&spec.name.as_str()) {
         problems.add("name", format!("{} is reserved for a network mode: choose another name", spec.name));
     }
     labels(problems, &spec.labels);
     let bytes: usize = spec.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
-    if bytes > limits::SPEC_BYTES {
-        problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::SPEC_BYTES));
+    if bytes > limits::MAX_SPEC_BYTES {
+        problems.add("labels", format!("the total size is {bytes} bytes: the limit is {} bytes", limits::MAX_SPEC_BYTES));
     }
-    if let Some(subnet) = spec.subnet.filter(|subnet| !PREFIXES.contains(&subnet.prefix())) {
+    if let Some(subnet) = spec.subnet.filter(|subnet| !PREFIX_LENGTHS.contains(&subnet.prefix())) {
         problems.add(
             "subnet",
-            format!("{subnet} is too large or too small: use a prefix length from {} to {}", PREFIXES.start(), PREFIXES.end()),
+            format!("{subnet} is too large or too small: use a prefix length from {} to {}", PREFIX_LENGTHS.start(), PREFIX_LENGTHS.end()),
         );
     }
 }
@@ -57,7 +57,7 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
                 problems.add("network", format!("{} is specified twice", attachment.network));
             }
             problems.each("aliases", &attachment.aliases, |problems, alias| {
-                if !words::is_host_name(alias) {
+                if !syntax::is_host_name(alias) {
                     name(problems, "", alias);
                 }
             });

@@ -26,7 +26,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
             if port.target == 0 {
                 problems.add("target", "must be from 1 to 65535");
             }
-            if let Some(reason) = port.address.and_then(|address| no_place(address, port.mode)) {
+            if let Some(reason) = port.address.and_then(|address| address_error(address, port.mode)) {
                 problems.add("address", reason);
             }
             let others = published.entry((port.published, port.protocol)).or_default();
@@ -43,7 +43,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
 }
 
 /// Returns why a port cannot be published on an address.
-fn no_place(address: Ipv4Addr, mode: PublishMode) -> Option<&'static str> {
+fn address_error(address: Ipv4Addr, mode: PublishMode) -> Option<&'static str> {
     if mode == PublishMode::Ingress {
         return Some("cannot be set for an ingress port, which is open on every host: use mode=host, or remove the address");
     }

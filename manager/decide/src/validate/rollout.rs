@@ -7,7 +7,7 @@ use cluster_types::{FailureAction, Ratio, ServiceSpec, UpdateConfig, limits};
 use super::{Problems, duration};
 
 /// A shorter progress deadline would expire before any task could start.
-const LEAST_DEADLINE: Duration = Duration::from_secs(1);
+const MIN_PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
 
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     problems.within("update", |problems| config(problems, &spec.update));
@@ -35,7 +35,7 @@ fn config(problems: &mut Problems, config: &UpdateConfig) {
         problems.add("canary", "must be at least 1 for canary analysis or a traffic share, and the share must be at most 100%");
     }
     duration(problems, "progress_deadline", config.progress_deadline);
-    if config.progress_deadline < LEAST_DEADLINE {
+    if config.progress_deadline < MIN_PROGRESS_DEADLINE {
         problems.add("progress_deadline", "must be at least 1 s (the default is 600 s)");
     }
     let Ratio(share) = config.max_failure_ratio;
@@ -43,8 +43,8 @@ fn config(problems: &mut Problems, config: &UpdateConfig) {
         problems.add("max_failure_ratio", format!("{} is not a valid ratio: must be from 0 to 1", config.max_failure_ratio));
     }
     for (field, count) in [("parallelism", config.parallelism), ("canary", config.canary)] {
-        if count > limits::REPLICAS {
-            problems.add(field, format!("{count} exceeds the maximum of {} replicas", limits::REPLICAS));
+        if count > limits::MAX_REPLICAS {
+            problems.add(field, format!("{count} exceeds the maximum of {} replicas", limits::MAX_REPLICAS));
         }
     }
 }

@@ -5,53 +5,53 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::route::{ANY_HOST, Chain, Middleware, PATTERN_BYTES, Rule};
-use cluster_types::{Issuer, NetworkMode, Route, Routing, ServiceId, ServiceSpec, certificate::Proof};
+use cluster_types::route::{ANY_HOST, Chain, MAX_REGEX_BYTES, Middleware, Rule};
+use cluster_types::{Issuer, NetworkMode, Route, RoutingConfig, ServiceId, ServiceSpec, certificate::ChallengeType};
 
-use super::words::{Words, is_dns_label};
+use super::syntax::{Quoted, is_dns_label};
 use super::{Problems, duration};
-use crate::routes::{self, takes_port};
+use crate::routes::{self, conflicting_port};
 
 /// The maximum length of a hostname, as in DNS.
-const HOST: usize = 253;
+const MAX_HOST_CHARS: usize = 253;
 /// The maximum size of a service's routes, and of the cluster-wide settings. Each is sent to every
 /// node within one message.
-const TEXTS: usize = 128 << 10;
+const MAX_ROUTES_BYTES: usize = 128 << 10;
 /// The longest time that a router keeps running after its replacement starts.
-const LONGEST_DRAIN: Duration = Duration::from_secs(24 * 3_600);
+const MAX_DRAIN: Duration = Duration::from_secs(24 * 3_600);
 /// The allowed bcrypt costs. Each step doubles the CPU time that a wrong password costs a host.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=14;
 /// Headers that determine where a message ends.
-const FRAMING: [&str; 2] = ["content-length", "transfer-encoding"];
+const FRAMING_HEADERS: [&str; 2] = ["content-length", "transfer-encoding"];
 
 /// Validates the routes of one spec.
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     if spec.task.network != NetworkMode::Default && !spec.routes.is_empty() {
         problems.add("routes", "the service must be attached to a cluster network: attach it to one, or remove `routes`");
     }
-    if spec.routes.iter().map(|route| route.to_string().len()).sum::<usize>() > TEXTS {
+    if spec.routes.iter().map(|route| route.to_string().len()).sum::<usize>() > MAX_ROUTES_BYTES {
         return problems.add(
             "routes",
-            format!("the total size exceeds {TEXTS} bytes: move shared options to a named set with `cluster route define`"),
+            format!("the total size exceeds {MAX_ROUTES_BYTES} bytes: move shared options to a named set with `cluster route define`"),
         );
     }
     let mut taken = BTreeSet::new();
     for (place, route) in spec.routes.iter().enumerate() {
-        let twice = (!taken.insert(route.claim())).then(|| "is specified twice".to_owned());
+        let twice = (!taken.insert(route.match_key())).then(|| "is specified twice".to_owned());
         problems.within(&format!("routes[{place}]"), |problems| {
             duration(problems, "timeout", route.timeout.unwrap_or_default());
-            sound(route).err().or(twice).into_iter().for_each(|why| problems.add("", format!("{}: {why}", Words(&route.url()))));
+            check_route(route).err().or(twice).into_iter().for_each(|why| problems.add("", format!("{}: {why}", Quoted(&route.url()))));
         });
     }
 }
 
-fn sound(route: &Route) -> Result<(), String> {
+fn check_route(route: &Route) -> Result<(), String> {
     [&route.host].into_iter().filter(|host| *host != ANY_HOST).chain(&route.certificates).try_for_each(|name| host(name))?;
     path(&route.path)?;
     let is_whole = route.path == "/" || route.path.split('/').skip(1).all(|part| !["", ".", ".."].contains(&part));
     ensure(is_whole, || "the path must not have an empty, `.` or `..` segment".to_owned())?;
     ensure(route.port > 0, || "the port must be from 1 to 65535".to_owned())?;
-    ensure(route.drain <= Some(LONGEST_DRAIN), || "the drain time must be at most 1 day".to_owned())?;
+    ensure(route.drain <= Some(MAX_DRAIN), || "the drain time must be at most 1 day".to_owned())?;
     route.sticky.iter().try_for_each(|cookie| token(cookie))?;
     route.rule.iter().try_for_each(|rule| rule.parse::<Rule>()?.compile(&pattern).map(drop))?;
     route.chain.0.iter().try_for_each(middleware)?;
@@ -62,9 +62,9 @@ fn sound(route: &Route) -> Result<(), String> {
 }
 
 fn middleware(middleware: &Middleware) -> Result<(), String> {
-    middleware.target().into_iter().try_for_each(|target| visible(&target.path))?;
+    middleware.target().into_iter().try_for_each(|target| check_url_safe(&target.path))?;
     match middleware {
-        Middleware::Redirect { pattern: like, to, .. } | Middleware::Rewrite(like, to) => pattern(like).and(visible(to)),
+        Middleware::Redirect { pattern: like, to, .. } | Middleware::Rewrite(like, to) => pattern(like).and(check_url_safe(to)),
         Middleware::Strip(paths) => paths.iter().try_for_each(|front| path(front)),
         Middleware::Prefix(front) => path(front),
         Middleware::BasicAuth(users) => users.iter().try_for_each(|line| user(line)),
@@ -77,38 +77,38 @@ fn middleware(middleware: &Middleware) -> Result<(), String> {
 }
 
 pub(super) fn host(host: &str) -> Result<(), String> {
-    let is_host = host.len() <= HOST && host.strip_prefix("*.").unwrap_or(host).split('.').all(is_dns_label);
-    ensure(is_host, || format!("{} is not a valid DNS name: use a-z, 0-9 and -, with `*` only as the first label", Words(host)))
+    let is_host = host.len() <= MAX_HOST_CHARS && host.strip_prefix("*.").unwrap_or(host).split('.').all(is_dns_label);
+    ensure(is_host, || format!("{} is not a valid DNS name: use a-z, 0-9 and -, with `*` only as the first label", Quoted(host)))
 }
 
 fn path(path: &str) -> Result<(), String> {
     ensure(path.starts_with('/') && !path.contains(['?', '#', '\\', '*']), || {
-        format!("{} must start with / and must not contain ?, #, * or a backslash", Words(path))
+        format!("{} must start with / and must not contain ?, #, * or a backslash", Quoted(path))
     })?;
-    visible(path)
+    check_url_safe(path)
 }
 
-fn visible(text: &str) -> Result<(), String> {
+fn check_url_safe(text: &str) -> Result<(), String> {
     ensure(text.bytes().all(|byte| byte.is_ascii_graphic()), || {
-        format!("{} contains a character that must be percent-encoded", Words(text))
+        format!("{} contains a character that must be percent-encoded", Quoted(text))
     })
 }
 
 fn token(name: &str) -> Result<(), String> {
     let is_token = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-    ensure(is_token, || format!("{} is not a valid name: use letters, digits and - _ .", Words(name)))
+    ensure(is_token, || format!("{} is not a valid name: use letters, digits and - _ .", Quoted(name)))
 }
 
 fn header(name: &str, value: &str) -> Result<(), String> {
     token(name)?;
-    ensure(!FRAMING.contains(&name.to_lowercase().as_str()), || format!("{name} is derived from the body and cannot be set"))?;
+    ensure(!FRAMING_HEADERS.contains(&name.to_lowercase().as_str()), || format!("{name} is derived from the body and cannot be set"))?;
     ensure(!value.contains(char::is_control), || format!("the value of {name} must be a single line"))
 }
 
 fn pattern(text: &str) -> Result<(), String> {
-    let built = regex::RegexBuilder::new(text).size_limit(PATTERN_BYTES).build();
+    let built = regex::RegexBuilder::new(text).size_limit(MAX_REGEX_BYTES).build();
     built.map(drop).map_err(|error| {
-        format!("{} is not a valid regular expression: {}", Words(text), error.to_string().lines().last().unwrap_or_default())
+        format!("{} is not a valid regular expression: {}", Quoted(text), error.to_string().lines().last().unwrap_or_default())
     })
 }
 
@@ -123,7 +123,7 @@ fn user(line: &str) -> Result<(), String> {
         format!(
             "the password of {} is not a supported hash: generate the line with \
          `htpasswd -nB NAME`, and write $ as $$ in a compose file",
-            Words(name)
+            Quoted(name)
         )
     })
 }
@@ -133,9 +133,9 @@ fn ensure(holds: bool, why_not: impl FnOnce() -> String) -> Result<(), String> {
 }
 
 /// Validates the cluster-wide routing settings.
-pub(super) fn routing(problems: &mut Problems, routing: &Routing) {
-    if cluster_state::stored::size(routing) > TEXTS {
-        return problems.add("", format!("the route settings exceed {TEXTS} bytes in total"));
+pub(super) fn routing(problems: &mut Problems, routing: &RoutingConfig) {
+    if cluster_state::codec::encoded_size(routing) > MAX_ROUTES_BYTES {
+        return problems.add("", format!("the route settings exceed {MAX_ROUTES_BYTES} bytes in total"));
     }
     let sound = |name: &str, chain: &Chain| {
         ensure(chain.uses().next().is_none(), || "cannot refer to another named set: list its options instead".to_owned())?;
@@ -156,7 +156,7 @@ pub(super) fn issuer(problems: &mut Problems, issuer: &Issuer) {
     if !issuer.directory.starts_with("https://") {
         problems.add("directory", "must start with https://");
     }
-    if issuer.dns_program.as_ref().map_or(issuer.proof == Some(Proof::Dns), |program| !program.starts_with('/')) {
+    if issuer.dns_program.as_ref().map_or(issuer.proof == Some(ChallengeType::Dns), |program| !program.starts_with('/')) {
         problems.add("dns_program", "must be the absolute path of an executable that exists on every manager's host");
     }
 }
@@ -166,18 +166,19 @@ pub(super) fn issuer(problems: &mut Problems, issuer: &Issuer) {
 pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpec, own: Option<ServiceId>) {
     let others = || routes::all(view).filter(|(service, _)| Some(service.id) != own);
     for (place, route) in spec.routes.iter().enumerate() {
-        let rival = others().find(|(_, other)| other.claim() == route.claim());
+        let rival = others().find(|(_, other)| other.match_key() == route.match_key());
         let rival = rival.map(|(other, _)| format!("{} is already routed to service {}", route.name(), other.spec.name));
-        let unknown = route.chain.uses().filter(|name| !routes::routing(view).chains.contains_key(*name)).map(routes::undefined);
+        let unknown =
+            route.chain.uses().filter(|name| !routes::routing(view).chains.contains_key(*name)).map(routes::undefined_middleware_message);
         unknown.chain(rival).for_each(|why| problems.add(&format!("routes[{place}]"), why));
     }
-    if let Some(place) = takes_port(spec) {
+    if let Some(place) = conflicting_port(spec) {
         if let Some(name) = others().map(|(other, _)| &other.spec.name).chain(spec.routes.first().map(|_| &spec.name)).next() {
             let reason = format!("every host uses this port for routes, such as those of service {name}: use a route instead");
             problems.add(&format!("ports[{place}].published"), reason);
         }
     } else if !spec.routes.is_empty()
-        && let Some(other) = view.services().find(|other| Some(other.id) != own && takes_port(&other.spec).is_some())
+        && let Some(other) = view.services().find(|other| Some(other.id) != own && conflicting_port(&other.spec).is_some())
     {
         problems.add(
             "routes",
@@ -195,7 +196,7 @@ mod tests {
 
     use super::*;
     use crate::testbed::{Testbed, host_port, spec};
-    use crate::validate::{service, service_in};
+    use crate::validate::{service, service_in_cluster};
 
     fn with(routes: &[&str]) -> ServiceSpec {
         ServiceSpec { routes: routes.iter().map(|route| route.parse().unwrap()).collect(), ..spec("web", 1) }
@@ -225,13 +226,14 @@ mod tests {
     fn a_route_and_a_port_have_one_service() {
         let mut bed = Testbed::new(1);
         let web = bed.create(1, with(&["http://shop.example", "http://shop.example/api"]));
-        let refused =
-            |bed: &Testbed, spec: &ServiceSpec| service_in(&bed.view(), spec, None).into_iter().map(|it| it.field).collect::<Vec<_>>();
+        let refused = |bed: &Testbed, spec: &ServiceSpec| {
+            service_in_cluster(&bed.view(), spec, None).into_iter().map(|it| it.field).collect::<Vec<_>>()
+        };
         assert_eq!(
             refused(&bed, &with(&["http://shop.example/a", "http://shop.example/api", "http://b,use=x"])),
             ["routes[1]", "routes[2]"]
         );
-        assert_eq!(service_in(&bed.view(), &with(&["http://shop.example"]), Some(web)), []);
+        assert_eq!(service_in_cluster(&bed.view(), &with(&["http://shop.example"]), Some(web)), []);
         let open = ServiceSpec { ports: vec![host_port(443)], ..spec("open", 1) };
         assert_eq!(refused(&bed, &open), ["ports[0].published"]);
         bed.remove(ObjectKey::Service(web));

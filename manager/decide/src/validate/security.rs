@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use cluster_types::linux::{CAPABILITIES, ULIMITS};
-use cluster_types::{NetworkMode, Shared, TaskSpec};
+use cluster_types::{HostNamespace, NetworkMode, TaskSpec};
 
 use super::Problems;
-use super::words::Words;
+use super::syntax::Quoted;
 
 /// The sysctls of the IPC namespace. All of `fs.mqueue.*` and `net.*` are namespaced too.
 const IPC_SYSCTLS: [&str; 8] = [
@@ -35,12 +35,12 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     ulimits(problems, task);
     for (name, value) in &container.sysctls {
         if let Some(reason) = sysctl(name, value, task) {
-            problems.add("sysctls", format!("{} {reason}", Words(name)));
+            problems.add("sysctls", format!("{} {reason}", Quoted(name)));
         }
     }
     if let Some(signal) = container.stop_signal.as_ref().filter(|signal| !is_signal(signal)) {
         problems
-            .add("stop_signal", format!("{} is not a valid signal: use a name such as SIGTERM, or a number from 1 to 64", Words(signal)));
+            .add("stop_signal", format!("{} is not a valid signal: use a name such as SIGTERM, or a number from 1 to 64", Quoted(signal)));
     }
 }
 
@@ -48,7 +48,7 @@ fn capability(problems: &mut Problems, name: &str) {
     let upper = name.to_ascii_uppercase();
     let bare = upper.strip_prefix("CAP_").unwrap_or(&upper);
     if bare != "ALL" && !CAPABILITIES.contains(&bare) {
-        problems.add("", format!("{} is not a known capability: use a name such as NET_ADMIN, or ALL", Words(name)));
+        problems.add("", format!("{} is not a known capability: use a name such as NET_ADMIN, or ALL", Quoted(name)));
     }
 }
 
@@ -56,7 +56,7 @@ fn ulimits(problems: &mut Problems, task: &TaskSpec) {
     let mut names = BTreeSet::new();
     problems.each("ulimits", &task.container.ulimits, |problems, ulimit| {
         if !ULIMITS.contains(&ulimit.name.as_str()) {
-            problems.add("name", format!("{} is not a known ulimit: use one of {}", Words(&ulimit.name), ULIMITS.join(", ")));
+            problems.add("name", format!("{} is not a known ulimit: use one of {}", Quoted(&ulimit.name), ULIMITS.join(", ")));
         }
         if ulimit.soft > ulimit.hard {
             problems.add("soft", format!("{} exceeds the hard limit of {}", ulimit.soft, ulimit.hard));
@@ -64,7 +64,7 @@ fn ulimits(problems: &mut Problems, task: &TaskSpec) {
     });
     for (place, ulimit) in task.container.ulimits.iter().enumerate() {
         if !names.insert(&ulimit.name) {
-            problems.add(&format!("ulimits[{place}].name"), format!("{} is set twice", Words(&ulimit.name)));
+            problems.add(&format!("ulimits[{place}].name"), format!("{} is set twice", Quoted(&ulimit.name)));
         }
     }
 }
@@ -85,7 +85,7 @@ fn sysctl(name: &str, value: &str, task: &TaskSpec) -> Option<&'static str> {
     if of_network && task.sidecar_of().is_some() {
         return Some("belongs to the service whose network the container shares: set it on that service");
     }
-    if !of_network && task.container.isolation.has(Shared::Ipc) {
+    if !of_network && task.container.isolation.shares_namespace(HostNamespace::Ipc) {
         return Some("would affect the whole host, because the container shares the host's IPC namespace");
     }
     (value.trim().is_empty() || value.contains(|c: char| c.is_control() && c != '\t'))

@@ -38,8 +38,8 @@ fn a_spec_that_uses_everything_is_accepted() {
     let problems = refused(|spec| {
         spec.labels.insert("team".to_owned(), "a".to_owned());
         spec.ports = vec![port(80, 8080), port(80, 8081), port(443, 0), PublishedPort { protocol: Protocol::Udp, ..port(443, 0) }];
-        spec.task.reservation = Reservation { nano_cpus: limits::NANO_CPUS_MIN, memory: limits::MEMORY_BYTES_MIN };
-        spec.task.limits = Limits { nano_cpus: limits::NANO_CPUS_MAX, memory: limits::MEMORY_BYTES_MAX, pids: 100 };
+        spec.task.reservation = Reservation { nano_cpus: limits::MIN_NANO_CPUS, memory: limits::MIN_MEMORY_BYTES };
+        spec.task.limits = Limits { nano_cpus: limits::MAX_NANO_CPUS, memory: limits::MAX_MEMORY_BYTES, pids: 100 };
         spec.task.placement.constraints = vec!["node.labels.zone==a".parse().unwrap(), "node.role!=manager".parse().unwrap()];
         let container = &mut spec.task.container;
         container.image = "localhost:5000/shop/web:1.9".to_owned();
@@ -81,15 +81,15 @@ fn names_are_dns_labels() {
 
 #[test]
 fn updates_and_rollbacks_go_by_times_and_shares_that_make_sense() {
-    let year = limits::DURATION_MAX;
+    let year = limits::MAX_DURATION;
     let good = |config: &mut UpdateConfig| {
         (config.monitor, config.delay, config.progress_deadline) = (year, year, Duration::from_secs(1));
-        (config.max_failure_ratio, config.parallelism) = (Ratio(1000), limits::REPLICAS);
+        (config.max_failure_ratio, config.parallelism) = (Ratio(1000), limits::MAX_REPLICAS);
     };
     let all_good = refused(|spec| {
         good(&mut spec.update);
         good(&mut spec.rollback);
-        (spec.update.canary, spec.update.failure_action) = (limits::REPLICAS, FailureAction::Rollback);
+        (spec.update.canary, spec.update.failure_action) = (limits::MAX_REPLICAS, FailureAction::Rollback);
     });
     assert_eq!(all_good, [] as [&str; 0], "with more canaries than replicas, all replicas are canaries");
     let bad = |config: &mut UpdateConfig| {
@@ -101,33 +101,33 @@ fn updates_and_rollbacks_go_by_times_and_shares_that_make_sense() {
     assert_eq!(refused(|spec| bad(&mut spec.rollback)), fields.map(|field| format!("rollback.{field}")));
     let again = refused(|spec| (spec.rollback.failure_action, spec.rollback.canary) = (FailureAction::Rollback, 1));
     assert_eq!(again, ["rollback.failure_action", "rollback.canary"]);
-    assert_eq!(refused(|spec| spec.update.parallelism = limits::REPLICAS + 1), ["update.parallelism"]);
+    assert_eq!(refused(|spec| spec.update.parallelism = limits::MAX_REPLICAS + 1), ["update.parallelism"]);
 }
 
 #[test]
 fn sizes_stay_within_their_limits() {
     type Edit = fn(&mut ServiceSpec);
     let edits: [(&str, Edit); 13] = [
-        ("mode.replicas", |spec| spec.mode = ServiceMode::Replicated { replicas: limits::REPLICAS + 1 }),
-        ("task.reservation.nano_cpus", |spec| spec.task.reservation.nano_cpus = limits::NANO_CPUS_MIN - 1),
-        ("task.reservation.memory", |spec| spec.task.reservation.memory = limits::MEMORY_BYTES_MIN - 1),
-        ("task.limits.nano_cpus", |spec| spec.task.limits.nano_cpus = limits::NANO_CPUS_MAX + 1),
-        ("task.limits.memory", |spec| spec.task.limits.memory = limits::MEMORY_BYTES_MAX + 1),
-        ("task.limits.pids", |spec| spec.task.limits.pids = limits::PIDS_MAX + 1),
+        ("mode.replicas", |spec| spec.mode = ServiceMode::Replicated { replicas: limits::MAX_REPLICAS + 1 }),
+        ("task.reservation.nano_cpus", |spec| spec.task.reservation.nano_cpus = limits::MIN_NANO_CPUS - 1),
+        ("task.reservation.memory", |spec| spec.task.reservation.memory = limits::MIN_MEMORY_BYTES - 1),
+        ("task.limits.nano_cpus", |spec| spec.task.limits.nano_cpus = limits::MAX_NANO_CPUS + 1),
+        ("task.limits.memory", |spec| spec.task.limits.memory = limits::MAX_MEMORY_BYTES + 1),
+        ("task.limits.pids", |spec| spec.task.limits.pids = limits::MAX_PIDS + 1),
         ("task.limits.memory", |spec| {
             (spec.task.reservation.memory, spec.task.limits.memory) = (8 << 20, 4 << 20);
         }),
         ("task.restart.delay", |spec| spec.task.restart.delay = Duration::MAX),
         ("task.restart.window", |spec| spec.task.restart.window = Duration::MAX),
-        ("task.restart.max_attempts", |spec| spec.task.restart.max_attempts = limits::RESTART_ATTEMPTS + 1),
-        ("task.container.stop_grace", |spec| spec.task.container.stop_grace = limits::DURATION_MAX + Duration::from_secs(1)),
+        ("task.restart.max_attempts", |spec| spec.task.restart.max_attempts = limits::MAX_RESTART_ATTEMPTS + 1),
+        ("task.container.stop_grace", |spec| spec.task.container.stop_grace = limits::MAX_DURATION + Duration::from_secs(1)),
         ("update.delay", |spec| spec.update.delay = Duration::MAX),
-        ("", |spec| spec.task.container.env = vec![format!("A={}", "x".repeat(limits::SPEC_BYTES))]),
+        ("", |spec| spec.task.container.env = vec![format!("A={}", "x".repeat(limits::MAX_SPEC_BYTES))]),
     ];
     for (field, edit) in edits {
         assert_eq!(refused(edit), [field]);
     }
-    assert_eq!(refused(|spec| spec.mode = ServiceMode::Replicated { replicas: limits::REPLICAS }), [] as [&str; 0]);
+    assert_eq!(refused(|spec| spec.mode = ServiceMode::Replicated { replicas: limits::MAX_REPLICAS }), [] as [&str; 0]);
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn what_a_container_has_of_its_host_can_be_named() {
     assert_eq!(given(device("/dev/snd", "/dev/snd", "rx")), field("devices[0].access"));
     assert_eq!(of(|it| it.device_rules = vec!["c 1:1 r".into(), "all".into()]), field("device_rules[1]"));
     let alone = refused(|spec| {
-        spec.task.container.isolation.shares = Shared::ALL.into();
+        spec.task.container.isolation.shares = HostNamespace::ALL.into();
         spec.task.container.hostname = Some("web".to_owned());
         spec.task.container.sysctls.insert("kernel.shmmax".to_owned(), "1".to_owned());
     });
@@ -314,7 +314,7 @@ fn node_labels_are_such_that_constraints_can_name_them() {
     assert!(of("zone", "a").is_empty() && of("gpu", "").is_empty());
     assert_eq!(of("my zone", "a")[0].field, "labels");
     assert_eq!(of("zone", "a b")[0].field, "labels[`zone`]");
-    assert_eq!(of("zone", &"a".repeat(limits::SPEC_BYTES)).len(), 1);
+    assert_eq!(of("zone", &"a".repeat(limits::MAX_SPEC_BYTES)).len(), 1);
 }
 
 fn any_container() -> impl Strategy<Value = ContainerSpec> {
@@ -362,9 +362,9 @@ proptest! {
     /// The totals of an accepted spec never overflow.
     #[test]
     fn sums_over_an_accepted_service_fit(
-        replicas in 0..limits::REPLICAS * 2,
-        nano_cpus in 0..limits::NANO_CPUS_MAX * 2,
-        memory in 0..limits::MEMORY_BYTES_MAX * 2,
+        replicas in 0..limits::MAX_REPLICAS * 2,
+        nano_cpus in 0..limits::MAX_NANO_CPUS * 2,
+        memory in 0..limits::MAX_MEMORY_BYTES * 2,
         delay: u64,
     ) {
         let mut spec = ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..spec() };

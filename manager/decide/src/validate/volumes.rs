@@ -3,18 +3,18 @@
 
 use cluster_types::{MountKind, ServiceSpec, VolumeMount, VolumeOptions};
 
-use super::words::{self, Words};
+use super::syntax::{self, Quoted};
 use super::{Problems, labels, mounts};
 use crate::template;
 
 /// The supported mount types. `none` binds a directory of the host.
-const KINDS: [&str; 6] = ["none", "tmpfs", "nfs", "nfs4", "cifs", "smb3"];
+const MOUNT_TYPES: [&str; 6] = ["none", "tmpfs", "nfs", "nfs4", "cifs", "smb3"];
 
 pub(super) fn name(problems: &mut Problems, name: &str) {
-    if !words::is_file_name(&template::sample(name)) {
+    if !syntax::is_file_name(&template::sample(name)) {
         let rule = "use letters, digits, `-`, `_` and `.`, starting and ending with a \
          letter or digit; to mount a host directory, use type=bind";
-        problems.add("name", format!("{} is not a valid volume name: {rule}", Words(name)));
+        problems.add("name", format!("{} is not a valid volume name: {rule}", Quoted(name)));
     }
 }
 
@@ -31,22 +31,22 @@ pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
 pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {
     let option = |key: &str| options.get(key).map(String::as_str);
     if let Some(other) = options.keys().find(|key| !["type", "device", "o"].contains(&key.as_str())) {
-        problems.add("options", format!("{} is not an option of the local driver: use type, device and o", Words(other)));
+        problems.add("options", format!("{} is not an option of the local driver: use type, device and o", Quoted(other)));
     }
-    if options.values().any(|value| words::has_nul(value)) {
+    if options.values().any(|value| syntax::has_nul(value)) {
         problems.add("options", "must not contain a NUL character");
     }
     match (option("type"), option("device")) {
         (None, None) if option("o").is_none() => {}
-        (None, _) => problems.add("options", format!("a type is required: use one of {}", KINDS.join(", "))),
-        (Some(kind), _) if !KINDS.contains(&kind) => {
-            problems.add("options", format!("type {} is not supported: use one of {}", Words(kind), KINDS.join(", ")));
+        (None, _) => problems.add("options", format!("a type is required: use one of {}", MOUNT_TYPES.join(", "))),
+        (Some(kind), _) if !MOUNT_TYPES.contains(&kind) => {
+            problems.add("options", format!("type {} is not supported: use one of {}", Quoted(kind), MOUNT_TYPES.join(", ")));
         }
         (Some("tmpfs"), _) => {}
         (Some(kind), None) => problems.add("options", format!("type {kind} requires a device")),
         (Some("none"), Some(device)) => {
-            if let Err(reason) = mounts::is_plain(device) {
-                problems.add("options", format!("device {} {reason}", Words(device)));
+            if let Err(reason) = mounts::check_path(device) {
+                problems.add("options", format!("device {} {reason}", Quoted(device)));
             }
         }
         (Some(_), Some(_)) => {}
@@ -57,10 +57,10 @@ pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {
 pub(super) fn names(problems: &mut Problems, spec: &ServiceSpec) {
     for (place, mount) in spec.task.container.mounts.iter().enumerate().filter(|_| !spec.mode.is_global()) {
         let MountKind::Volume(volume) = &mount.kind else { continue };
-        if template::names_node(&volume.name) {
+        if template::references_node(&volume.name) {
             let reason = format!(
                 "{} must not depend on the node, because the volume determines the replica's node: use {{{{.Task.Slot}}}}",
-                Words(&volume.name)
+                Quoted(&volume.name)
             );
             problems.add(&format!("task.container.mounts[{place}].name"), reason);
         }
@@ -69,8 +69,8 @@ pub(super) fn names(problems: &mut Problems, spec: &ServiceSpec) {
 
 /// Returns whether any slot of a service could use the volume named `known`.
 #[must_use]
-pub fn names_volume(spec: &ServiceSpec, known: &str) -> bool {
-    spec.task.container.volumes().any(|volume| template::may_be(&volume.name, known))
+pub fn may_use_volume(spec: &ServiceSpec, known: &str) -> bool {
+    spec.task.container.volumes().any(|volume| template::may_expand_to(&volume.name, known))
 }
 
 #[cfg(test)]
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn a_service_names_the_volumes_of_all_its_slots() {
         let spec = with("data-{{.Task.Slot}}-x", &[]);
-        assert!(names_volume(&spec, "data-3-x") && !names_volume(&spec, "data-3") && !names_volume(&spec, "other-3-x"));
-        assert!(names_volume(&with("data", &[]), "data") && !names_volume(&with("data", &[]), "data-1"));
+        assert!(may_use_volume(&spec, "data-3-x") && !may_use_volume(&spec, "data-3") && !may_use_volume(&spec, "other-3-x"));
+        assert!(may_use_volume(&with("data", &[]), "data") && !may_use_volume(&with("data", &[]), "data-1"));
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use super::{Disk, DiskFile};
 
 /// The number of zero bytes per write when filling a new file.
-const ZEROS: usize = 1 << 18;
+const ZERO_FILL_CHUNK_BYTES: usize = 1 << 18;
 
 /// A directory on a real disk.
 #[derive(Debug)]
@@ -48,17 +48,17 @@ impl Directory {
         File::open(&self.path)?.sync_all()
     }
 
-    fn fill(&self, name: &str, size: u64) -> io::Result<File> {
+    fn create_zeroed(&self, name: &str, size: u64) -> io::Result<File> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(self.file(name))?;
         // Allocate the space first, all or nothing. Then write real zeros, so that overwriting them
         // later needs no block allocation and no journal commit.
         if size > 0 {
             rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size)?;
         }
-        let zeros = vec![0_u8; ZEROS];
+        let zeros = vec![0_u8; ZERO_FILL_CHUNK_BYTES];
         let mut offset = 0;
         while offset < size {
-            let piece = usize::try_from(size - offset).unwrap_or(ZEROS).min(ZEROS);
+            let piece = usize::try_from(size - offset).unwrap_or(ZERO_FILL_CHUNK_BYTES).min(ZERO_FILL_CHUNK_BYTES);
             file.write_all_at(&zeros[..piece], offset)?;
             offset += piece as u64;
         }
@@ -86,7 +86,7 @@ impl Disk for Directory {
     }
 
     fn create(&self, name: &str, size: u64) -> io::Result<Box<dyn DiskFile>> {
-        match self.fill(name, size) {
+        match self.create_zeroed(name, size) {
             Ok(file) => Ok(Box::new(file)),
             Err(error) => {
                 // Remove the partial file to free its space. The original error is the one worth

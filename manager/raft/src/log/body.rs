@@ -6,27 +6,27 @@
 
 use std::borrow::Cow;
 
-use crate::seal::{self, SealError, Seals};
+use crate::encryption::{self, DecryptError, KeySet};
 
 /// The record kind of an encrypted body. It differs from all kinds in [`super::record`].
-const SEALED: u8 = 6;
+const ENCRYPTED_KIND: u8 = 6;
 /// The length of a record header: kind (1 byte) and length (4 bytes).
-const HEAD: usize = 5;
+const RECORD_HEADER_LEN: usize = 5;
 /// The number of bytes that encryption adds to a body.
-pub const OVERHEAD: usize = HEAD + seal::OVERHEAD;
+pub const OVERHEAD: usize = RECORD_HEADER_LEN + encryption::OVERHEAD;
 
 /// Identifies a frame. It is used as associated data, so that a body cannot be decrypted in any
 /// other frame.
 #[derive(Debug, Clone, Copy)]
-pub struct Place {
+pub struct FramePosition {
     /// The frame's sequence number.
     pub sequence: u64,
     /// The salt of the frame's segment.
     pub salt: u32,
 }
 
-impl Place {
-    fn bytes(self) -> [u8; 16] {
+impl FramePosition {
+    fn associated_data(self) -> [u8; 16] {
         let mut bytes = *b"log\0............";
         bytes[4..8].copy_from_slice(&self.salt.to_le_bytes());
         bytes[8..].copy_from_slice(&self.sequence.to_le_bytes());
@@ -35,10 +35,10 @@ impl Place {
 }
 
 /// Appends a body to a started frame.
-pub fn write(frame: &mut Vec<u8>, records: &[u8], place: Place, seals: &Seals) {
+pub fn write(frame: &mut Vec<u8>, records: &[u8], place: FramePosition, seals: &KeySet) {
     let Some(key) = seals.newest() else { return frame.extend_from_slice(records) };
-    let sealed = key.seal(&place.bytes(), records);
-    frame.push(SEALED);
+    let sealed = key.encrypt(&place.associated_data(), records);
+    frame.push(ENCRYPTED_KIND);
     // A frame holds one batch, far below 4 GiB.
     frame.extend_from_slice(&u32::try_from(sealed.len()).unwrap_or(u32::MAX).to_le_bytes());
     frame.extend_from_slice(&sealed);
@@ -48,52 +48,54 @@ pub fn write(frame: &mut Vec<u8>, records: &[u8], place: Place, seals: &Seals) {
 ///
 /// # Errors
 /// Fails if decryption fails, or if the body is plaintext and encryption is required.
-pub fn read<'a>(body: &'a [u8], place: Place, seals: &Seals) -> Result<Cow<'a, [u8]>, SealError> {
+pub fn read<'a>(body: &'a [u8], place: FramePosition, seals: &KeySet) -> Result<Cow<'a, [u8]>, DecryptError> {
     match body {
-        [SEALED, rest @ ..] => seals.open(&place.bytes(), rest.get(HEAD - 1..).unwrap_or_default()).map(Cow::Owned),
-        records => seals.take_open().map(|()| Cow::Borrowed(records)),
+        [ENCRYPTED_KIND, rest @ ..] => {
+            seals.decrypt(&place.associated_data(), rest.get(RECORD_HEADER_LEN - 1..).unwrap_or_default()).map(Cow::Owned)
+        }
+        records => seals.check_plaintext_allowed().map(|()| Cow::Borrowed(records)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::encryption::EncryptionKey;
     use crate::log::record::Record;
-    use crate::seal::Key;
     use crate::types::Vote;
 
-    const PLACE: Place = Place { sequence: 7, salt: 9 };
+    const POSITION: FramePosition = FramePosition { sequence: 7, salt: 9 };
 
     #[test]
     fn a_body_is_read_as_it_was_written_with_and_without_a_key() {
-        let seals = Seals::default();
+        let seals = KeySet::default();
         for _ in 0..2 {
             let mut frame = b"head".to_vec();
-            write(&mut frame, b"\x01records", PLACE, &seals);
-            assert_eq!(read(&frame[4..], PLACE, &seals).unwrap(), &b"\x01records"[..]);
-            seals.replace([Key::new(1, &[1; 32])], true);
+            write(&mut frame, b"\x01records", POSITION, &seals);
+            assert_eq!(read(&frame[4..], POSITION, &seals).unwrap(), &b"\x01records"[..]);
+            seals.replace([EncryptionKey::new(1, &[1; 32])], true);
         }
-        assert_eq!(read(b"\x01records", PLACE, &seals), Err(SealError::Open));
+        assert_eq!(read(b"\x01records", POSITION, &seals), Err(DecryptError::Plaintext));
     }
 
     #[test]
-    fn what_was_sealed_for_one_frame_does_not_open_in_another() {
-        let seals = Seals::default();
-        seals.replace([Key::new(1, &[1; 32])], false);
+    fn a_body_encrypted_for_one_frame_cannot_be_decrypted_in_another() {
+        let seals = KeySet::default();
+        seals.replace([EncryptionKey::new(1, &[1; 32])], false);
         let mut body = Vec::new();
-        write(&mut body, b"records", PLACE, &seals);
-        for other in [Place { sequence: 8, ..PLACE }, Place { salt: 8, ..PLACE }] {
-            assert_eq!(read(&body, other, &seals), Err(SealError::Broken));
+        write(&mut body, b"records", POSITION, &seals);
+        for other in [FramePosition { sequence: 8, ..POSITION }, FramePosition { salt: 8, ..POSITION }] {
+            assert_eq!(read(&body, other, &seals), Err(DecryptError::AuthenticationFailed));
         }
     }
 
     /// This makes an earlier version report that it cannot read the log, without modifying it.
     #[test]
     fn a_sealed_body_is_one_record_of_an_unknown_kind() {
-        let (seals, mut records, mut body) = (Seals::default(), Vec::new(), Vec::new());
+        let (seals, mut records, mut body) = (KeySet::default(), Vec::new(), Vec::new());
         Record::Vote(Vote::new(1, 1)).encode(&mut records).unwrap();
-        seals.replace([Key::new(1, &[1; 32])], false);
-        write(&mut body, &records, PLACE, &seals);
+        seals.replace([EncryptionKey::new(1, &[1; 32])], false);
+        write(&mut body, &records, POSITION, &seals);
         assert_eq!(body.len(), records.len() + OVERHEAD);
         let mut rest = &body[..];
         assert!(Record::decode(&mut rest).unwrap_err().to_string().contains("unknown kind 6"));

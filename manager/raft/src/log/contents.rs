@@ -11,7 +11,7 @@ use crate::types::{LogEntry, LogId, Vote, entry_size};
 
 /// The contents of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Contents {
+pub struct LogContents {
     /// The latest vote.
     pub vote: Option<Vote>,
     /// Entries up to this one are known to be committed.
@@ -24,9 +24,9 @@ pub struct Contents {
     bytes: usize,
 }
 
-impl Contents {
+impl LogContents {
     /// Applies one record.
-    pub fn take(&mut self, record: Record) {
+    pub fn apply(&mut self, record: Record) {
         match record {
             Record::Entry(entry) => self.append(entry),
             Record::Vote(vote) => self.vote = Some(vote),

@@ -10,23 +10,23 @@
 /// The first bytes of every frame.
 const MAGIC: [u8; 4] = *b"CLF1";
 /// The length of the frame header.
-pub const HEAD: usize = 20;
+pub const HEADER_LEN: usize = 20;
 
 /// Returns a buffer with space for the frame header. The caller appends records to it.
 #[must_use]
 pub fn start() -> Vec<u8> {
-    vec![0; HEAD]
+    vec![0; HEADER_LEN]
 }
 
 /// Fills in the header of a frame created by [`start`].
 ///
 /// # Panics
 /// Does not panic for such a frame. It holds one batch, which the writer limits to far below 4 GiB.
-pub fn seal(frame: &mut [u8], sequence: u64, salt: u32) {
-    let length = u32::try_from(frame.len() - HEAD).unwrap_or(u32::MAX);
+pub fn finish(frame: &mut [u8], sequence: u64, salt: u32) {
+    let length = u32::try_from(frame.len() - HEADER_LEN).unwrap_or(u32::MAX);
     frame[..4].copy_from_slice(&MAGIC);
     frame[8..12].copy_from_slice(&length.to_le_bytes());
-    frame[12..HEAD].copy_from_slice(&sequence.to_le_bytes());
+    frame[12..HEADER_LEN].copy_from_slice(&sequence.to_le_bytes());
     let sum = crc32c::crc32c_append(salt, &frame[8..]);
     frame[4..8].copy_from_slice(&sum.to_le_bytes());
 }
@@ -48,12 +48,12 @@ pub fn read(bytes: &[u8], salt: u32) -> Option<Frame<'_>> {
     if bytes.get(..4)? != MAGIC {
         return None;
     }
-    let end = HEAD.checked_add(word(8)? as usize)?;
+    let end = HEADER_LEN.checked_add(word(8)? as usize)?;
     let summed = bytes.get(8..end)?;
     if crc32c::crc32c_append(salt, summed) != word(4)? {
         return None;
     }
-    Some(Frame { sequence: u64::from_le_bytes(bytes.get(12..HEAD)?.try_into().ok()?), body: &bytes[HEAD..end] })
+    Some(Frame { sequence: u64::from_le_bytes(bytes.get(12..HEADER_LEN)?.try_into().ok()?), body: &bytes[HEADER_LEN..end] })
 }
 
 /// Returns whether a valid frame with a sequence number above `sequence` starts anywhere in
@@ -77,7 +77,7 @@ mod tests {
     fn frame(body: &[u8], sequence: u64) -> Vec<u8> {
         let mut bytes = start();
         bytes.extend_from_slice(body);
-        seal(&mut bytes, sequence, SALT);
+        finish(&mut bytes, sequence, SALT);
         bytes
     }
 
@@ -90,7 +90,7 @@ mod tests {
         }
 
         #[test]
-        fn no_flipped_bit_goes_unseen(body in proptest::collection::vec(any::<u8>(), 0..64), bit in 0_usize..8 * HEAD) {
+        fn no_flipped_bit_goes_unseen(body in proptest::collection::vec(any::<u8>(), 0..64), bit in 0_usize..8 * HEADER_LEN) {
             let mut bytes = frame(&body, 7);
             bytes[bit / 8] ^= 1 << (bit % 8);
             prop_assert_eq!(read(&bytes, SALT), None);

@@ -29,7 +29,7 @@ const PURGE: u8 = 4;
 const COMMITTED: u8 = 5;
 
 /// The length of a record header: kind (1 byte) and payload length (4 bytes).
-const HEAD: usize = 5;
+const HEADER_LEN: usize = 5;
 
 impl Record {
     /// Appends the encoded record to `out`.
@@ -38,11 +38,11 @@ impl Record {
     /// Fails if the payload cannot be encoded or exceeds 4 GiB. Neither happens with our records.
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), LogError> {
         match self {
-            Self::Entry(entry) => put(out, ENTRY, entry),
-            Self::Vote(vote) => put(out, VOTE, vote),
-            Self::Truncate(after) => put(out, TRUNCATE, after),
-            Self::Purge(upto) => put(out, PURGE, upto),
-            Self::Committed(upto) => put(out, COMMITTED, upto),
+            Self::Entry(entry) => encode_record(out, ENTRY, entry),
+            Self::Vote(vote) => encode_record(out, VOTE, vote),
+            Self::Truncate(after) => encode_record(out, TRUNCATE, after),
+            Self::Purge(upto) => encode_record(out, PURGE, upto),
+            Self::Committed(upto) => encode_record(out, COMMITTED, upto),
         }
     }
 
@@ -52,34 +52,34 @@ impl Record {
     /// # Errors
     /// Fails if the kind or payload is unknown, which means that another version wrote it.
     pub fn decode(bytes: &mut &[u8]) -> Result<Self, LogError> {
-        let (head, rest) = bytes.split_at_checked(HEAD).ok_or_else(|| foreign("a record is truncated"))?;
+        let (head, rest) = bytes.split_at_checked(HEADER_LEN).ok_or_else(|| incompatible("a record is truncated"))?;
         let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]);
-        let (payload, rest) = rest.split_at_checked(length as usize).ok_or_else(|| foreign("a record is longer than its frame"))?;
+        let (payload, rest) = rest.split_at_checked(length as usize).ok_or_else(|| incompatible("a record is longer than its frame"))?;
         *bytes = rest;
         match head[0] {
-            ENTRY => take(payload).map(Self::Entry),
-            VOTE => take(payload).map(Self::Vote),
-            TRUNCATE => take(payload).map(Self::Truncate),
-            PURGE => take(payload).map(Self::Purge),
-            COMMITTED => take(payload).map(Self::Committed),
-            kind => Err(LogError::Foreign(format!("a record has unknown kind {kind}"))),
+            ENTRY => decode_payload(payload).map(Self::Entry),
+            VOTE => decode_payload(payload).map(Self::Vote),
+            TRUNCATE => decode_payload(payload).map(Self::Truncate),
+            PURGE => decode_payload(payload).map(Self::Purge),
+            COMMITTED => decode_payload(payload).map(Self::Committed),
+            kind => Err(LogError::Incompatible(format!("a record has unknown kind {kind}"))),
         }
     }
 }
 
-fn put<T: Serialize>(out: &mut Vec<u8>, kind: u8, payload: &T) -> Result<(), LogError> {
+fn encode_record<T: Serialize>(out: &mut Vec<u8>, kind: u8, payload: &T) -> Result<(), LogError> {
     let start = out.len();
     out.extend_from_slice(&[kind, 0, 0, 0, 0]);
-    rmp_serde::encode::write(out, payload).map_err(|error| foreign(&error.to_string()))?;
-    let length = u32::try_from(out.len() - start - HEAD).map_err(|_| foreign("a record exceeds 4 GiB"))?;
-    out[start + 1..start + HEAD].copy_from_slice(&length.to_le_bytes());
+    rmp_serde::encode::write(out, payload).map_err(|error| incompatible(&error.to_string()))?;
+    let length = u32::try_from(out.len() - start - HEADER_LEN).map_err(|_| incompatible("a record exceeds 4 GiB"))?;
+    out[start + 1..start + HEADER_LEN].copy_from_slice(&length.to_le_bytes());
     Ok(())
 }
 
-fn take<T: DeserializeOwned>(payload: &[u8]) -> Result<T, LogError> {
-    rmp_serde::from_slice(payload).map_err(|error| foreign(&error.to_string()))
+fn decode_payload<T: DeserializeOwned>(payload: &[u8]) -> Result<T, LogError> {
+    rmp_serde::from_slice(payload).map_err(|error| incompatible(&error.to_string()))
 }
 
-fn foreign(text: &str) -> LogError {
-    LogError::Foreign(text.to_owned())
+fn incompatible(text: &str) -> LogError {
+    LogError::Incompatible(text.to_owned())
 }

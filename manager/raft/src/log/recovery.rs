@@ -7,13 +7,13 @@
 use cluster_types::bug;
 
 use super::LogError;
-use super::body::{self, Place};
-use super::contents::Contents;
+use super::body::{self, FramePosition};
+use super::contents::LogContents;
 use super::frame;
 use super::record::Record;
-use super::segment::Label;
+use super::segment::SegmentName;
 use crate::disk::{Disk, DiskFile};
-use crate::seal::Seals;
+use crate::encryption::KeySet;
 
 /// A recovered segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,11 +27,11 @@ pub struct Segment {
 /// The result of recovery.
 pub struct Recovered {
     /// The contents of the log.
-    pub contents: Contents,
+    pub contents: LogContents,
     /// All segments except the last, oldest first.
     pub closed: Vec<Segment>,
     /// The last segment, which receives new writes, or `None` if there is no log yet.
-    pub active: Option<Active>,
+    pub active: Option<ActiveSegment>,
     /// The sequence number of the next frame.
     pub next_frame: u64,
     /// The number of bytes discarded from a torn write.
@@ -39,7 +39,7 @@ pub struct Recovered {
 }
 
 /// The segment that receives new writes.
-pub struct Active {
+pub struct ActiveSegment {
     /// The segment's name and last entry index.
     pub segment: Segment,
     /// The seed of the segment's checksums.
@@ -57,36 +57,37 @@ pub struct Active {
 /// # Errors
 /// Fails if the log cannot be read or decrypted, is corrupt, is missing a segment, or was written
 /// by another version.
-pub fn recover(disk: &dyn Disk, seals: &Seals) -> Result<Recovered, LogError> {
+pub fn recover(disk: &dyn Disk, seals: &KeySet) -> Result<Recovered, LogError> {
     let names = disk.names().map_err(LogError::io("listing the segments"))?;
-    let segments: Vec<(String, Label)> = names.into_iter().filter_map(|name| Label::read(&name).map(|label| (name, label))).collect();
-    let mut log = Recovered { contents: Contents::default(), closed: Vec::new(), active: None, next_frame: 1, torn_bytes: 0 };
+    let segments: Vec<(String, SegmentName)> =
+        names.into_iter().filter_map(|name| SegmentName::parse(&name).map(|label| (name, label))).collect();
+    let mut log = Recovered { contents: LogContents::default(), closed: Vec::new(), active: None, next_frame: 1, torn_bytes: 0 };
     for (place, (name, label)) in segments.iter().enumerate() {
         log.check_order(name, label.first_frame, place == 0)?;
-        let source = Source { disk, seals, name, salt: label.salt };
+        let source = SegmentSource { disk, seals, name, salt: label.salt };
         log.read_segment(&source, place + 1 == segments.len())?;
     }
     Ok(log)
 }
 
 /// A segment to read.
-struct Source<'a> {
+struct SegmentSource<'a> {
     disk: &'a dyn Disk,
-    seals: &'a Seals,
+    seals: &'a KeySet,
     name: &'a str,
     salt: u32,
 }
 
 /// The leading part of a segment that consists of valid frames.
-struct Valid {
+struct ValidPrefix {
     /// The byte offset at which the valid frames end.
     end: usize,
     last_index: Option<u64>,
 }
 
 impl Recovered {
-    fn read_segment(&mut self, from: &Source<'_>, last: bool) -> Result<(), LogError> {
-        let Source { disk, name, salt, .. } = *from;
+    fn read_segment(&mut self, from: &SegmentSource<'_>, last: bool) -> Result<(), LogError> {
+        let SegmentSource { disk, name, salt, .. } = *from;
         let file = disk.open(name).map_err(LogError::io("opening a segment"))?;
         let bytes = file.read_all().map_err(LogError::io("reading a segment"))?;
         let valid = self.read_frames(&bytes, from)?;
@@ -95,7 +96,7 @@ impl Recovered {
         // segment except the last is corruption.
         let torn = rest.iter().rposition(|byte| *byte != 0).map_or(0, |place| place + 1);
         if torn > 0 && (!last || frame::any_after(rest, self.next_frame, salt)) {
-            return Err(LogError::Damaged { file: name.to_owned(), offset: valid.end as u64, sequence: self.next_frame });
+            return Err(LogError::Corrupt { file: name.to_owned(), offset: valid.end as u64, sequence: self.next_frame });
         }
         let segment = Segment { name: name.to_owned(), last_index: valid.last_index };
         if last {
@@ -113,17 +114,17 @@ impl Recovered {
         if first {
             self.next_frame = starts;
         } else if starts != self.next_frame {
-            return Err(LogError::Hole { before: self.next_frame - 1, file: name.to_owned() });
+            return Err(LogError::MissingSegment { before: self.next_frame - 1, file: name.to_owned() });
         }
         Ok(())
     }
 
-    fn read_frames(&mut self, bytes: &[u8], from: &Source<'_>) -> Result<Valid, LogError> {
+    fn read_frames(&mut self, bytes: &[u8], from: &SegmentSource<'_>) -> Result<ValidPrefix, LogError> {
         let salt = from.salt;
-        let mut valid = Valid { end: 0, last_index: None };
+        let mut valid = ValidPrefix { end: 0, last_index: None };
         while let Some(frame) = frame::read(&bytes[valid.end..], salt).filter(|frame| frame.sequence == self.next_frame) {
-            let opened = body::read(frame.body, Place { sequence: frame.sequence, salt }, from.seals);
-            let opened = opened.map_err(|source| LogError::Sealed { file: from.name.to_owned(), source })?;
+            let opened = body::read(frame.body, FramePosition { sequence: frame.sequence, salt }, from.seals);
+            let opened = opened.map_err(|source| LogError::Decrypt { file: from.name.to_owned(), source })?;
             let mut records = &*opened;
             while !records.is_empty() {
                 let record = Record::decode(&mut records)?;
@@ -131,10 +132,10 @@ impl Recovered {
                     valid.last_index = valid.last_index.max(Some(entry.log_id.index));
                 }
                 if !(bug!(VoteForgotten) && matches!(record, Record::Vote(_))) {
-                    self.contents.take(record);
+                    self.contents.apply(record);
                 }
             }
-            valid.end += frame::HEAD + frame.body.len();
+            valid.end += frame::HEADER_LEN + frame.body.len();
             self.next_frame += 1;
         }
         Ok(valid)
@@ -144,12 +145,12 @@ impl Recovered {
 /// Prepares the last segment for writing. Zeroes a torn write in place, which needs no free space.
 /// Then syncs the file: a killed process may have written data without syncing it, and that data
 /// now counts as an acknowledged part of the log.
-fn reopen(file: Box<dyn DiskFile>, segment: Segment, salt: u32, bytes: &[u8], end: usize, torn: usize) -> Result<Active, LogError> {
+fn reopen(file: Box<dyn DiskFile>, segment: Segment, salt: u32, bytes: &[u8], end: usize, torn: usize) -> Result<ActiveSegment, LogError> {
     if torn > 0 && !bug!(TornEndStays) {
         file.write_at(end as u64, &vec![0; torn]).map_err(LogError::io("erasing a torn write"))?;
     }
     if !bug!(ReadNotSynced) {
         file.sync().map_err(LogError::io("syncing the recovered segment"))?;
     }
-    Ok(Active { segment, salt, file, offset: end as u64, size: bytes.len() as u64 })
+    Ok(ActiveSegment { segment, salt, file, offset: end as u64, size: bytes.len() as u64 })
 }

@@ -10,14 +10,14 @@
 pub const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// The file name of the preallocated spare segment.
-pub const RESERVE: &str = "reserve";
+pub const SPARE_FILE: &str = "reserve";
 
 /// The file extension of segments.
 const EXTENSION: &str = ".log";
 
 /// The parts of a segment's file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Label {
+pub struct SegmentName {
     /// The sequence number of the segment's first frame.
     pub first_frame: u64,
     /// The seed of the frame checksums. It is zero for segments from earlier versions, whose names
@@ -25,16 +25,16 @@ pub struct Label {
     pub salt: u32,
 }
 
-impl Label {
+impl SegmentName {
     /// Returns the file name. Names sort in the order of their first frames.
     #[must_use]
-    pub fn name(self) -> String {
+    pub fn file_name(self) -> String {
         format!("{:020}-{:08x}{EXTENSION}", self.first_frame, self.salt)
     }
 
     /// Parses a file name. Returns `None` if it is not a segment name.
     #[must_use]
-    pub fn read(name: &str) -> Option<Self> {
+    pub fn parse(name: &str) -> Option<Self> {
         let (digits, salt) = match name.strip_suffix(EXTENSION)?.split_once('-') {
             Some((digits, salt)) => (digits, Some(salt).filter(|salt| salt.len() == 8)?),
             None => (name.strip_suffix(EXTENSION)?, "0"),
@@ -49,13 +49,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_again_what_they_were_made_of_and_others_nothing() {
-        let label = Label { first_frame: 42, salt: 0xF00D };
-        assert_eq!(Label::read(&label.name()), Some(label));
-        assert_eq!(Label::read("00000000000000000042.log"), Some(Label { first_frame: 42, salt: 0 }), "a name from an earlier version");
-        assert!(Label { first_frame: 9, salt: 7 }.name() < Label { first_frame: 10, salt: 3 }.name());
-        for other in [RESERVE, "42.log", "snapshot", "0000000000000000004x.log", "00000000000000000042-1.log"] {
-            assert_eq!(Label::read(other), None, "{other}");
+    fn segment_names_round_trip_and_other_names_are_rejected() {
+        let label = SegmentName { first_frame: 42, salt: 0xF00D };
+        assert_eq!(SegmentName::parse(&label.file_name()), Some(label));
+        assert_eq!(
+            SegmentName::parse("00000000000000000042.log"),
+            Some(SegmentName { first_frame: 42, salt: 0 }),
+            "a name from an earlier version"
+        );
+        assert!(SegmentName { first_frame: 9, salt: 7 }.file_name() < SegmentName { first_frame: 10, salt: 3 }.file_name());
+        for other in [SPARE_FILE, "42.log", "snapshot", "0000000000000000004x.log", "00000000000000000042-1.log"] {
+            assert_eq!(SegmentName::parse(other), None, "{other}");
         }
     }
 }

@@ -16,23 +16,23 @@ use openraft::{LogState, OptionalSend};
 use tokio::sync::watch;
 
 use super::LogError;
-use super::contents::Contents;
+use super::contents::LogContents;
+use super::preallocate::Preallocator;
 use super::record::Record;
 use super::recovery::{Recovered, recover};
-use super::reserve::Reserve;
 use super::segment::SEGMENT_BYTES;
-use super::writer::{CommitMark, Job, Writer, WriterStats};
+use super::writer::{CommitMark, Writer, WriterJob, WriterStats};
 use crate::disk::Disk;
+use crate::encryption::KeySet;
 use crate::platform::{Platform, Tokio};
-use crate::seal::Seals;
-use crate::types::{LogEntry, LogId, Types, Vote, entry_size};
+use crate::types::{LogEntry, LogId, TypeConfig, Vote, entry_size};
 
 /// The maximum size of the entries in one message to a follower. Messages are limited to 1 MiB, and
 /// the remainder is left for the envelope.
-pub const ENTRIES_BYTES: usize = cluster_types::limits::MESSAGE_BYTES - (64 << 10);
+pub const MAX_APPEND_BYTES: usize = cluster_types::limits::MAX_MESSAGE_BYTES - (64 << 10);
 
 /// Sends a job to the writer. Returns false if the writer has exited.
-type Jobs<P> = Box<dyn Fn(Job<P>) -> bool + Send + Sync>;
+type JobSender<P> = Box<dyn Fn(WriterJob<P>) -> bool + Send + Sync>;
 
 /// A handle to the log. Clones refer to the same log.
 pub struct LogStore<P: Platform = Tokio> {
@@ -46,13 +46,13 @@ impl<P: Platform> Clone for LogStore<P> {
 }
 
 struct Shared<P: Platform> {
-    contents: Mutex<Contents>,
-    jobs: Jobs<P>,
+    contents: Mutex<LogContents>,
+    jobs: JobSender<P>,
     mark: CommitMark,
     stats: Arc<WriterStats>,
     full: watch::Receiver<bool>,
     /// Owned by the writer and dropped with it, because it holds the directory lock.
-    reserve: Weak<Reserve>,
+    reserve: Weak<Preallocator>,
     thread: Mutex<Option<JoinHandle<()>>>,
     stopped: AtomicBool,
 }
@@ -62,7 +62,7 @@ impl LogStore {
     ///
     /// # Errors
     /// Fails if the log cannot be read or is corrupt.
-    pub fn open(disk: Arc<dyn Disk>, seals: Seals) -> Result<Self, LogError> {
+    pub fn open(disk: Arc<dyn Disk>, seals: KeySet) -> Result<Self, LogError> {
         Self::open_with(disk, seals, SEGMENT_BYTES)
     }
 
@@ -70,9 +70,9 @@ impl LogStore {
     ///
     /// # Errors
     /// Fails if the log cannot be read or is corrupt.
-    pub fn open_with(disk: Arc<dyn Disk>, seals: Seals, segment_bytes: u64) -> Result<Self, LogError> {
-        let recovered = recovered(&*disk, &seals)?;
-        let reserve = Reserve::start(disk.clone(), segment_bytes).map_err(LogError::io("starting the preallocation thread"))?;
+    pub fn open_with(disk: Arc<dyn Disk>, seals: KeySet, segment_bytes: u64) -> Result<Self, LogError> {
+        let recovered = recover_and_report(&*disk, &seals)?;
+        let reserve = Preallocator::start(disk.clone(), segment_bytes).map_err(LogError::io("starting the preallocation thread"))?;
         let (jobs, queue) = channel();
         let (log, writer) = Self::assemble(disk, seals, reserve, recovered, Box::new(move |job| jobs.send(job).is_ok()));
         let thread = thread::Builder::new().name("raft-log".into()).spawn(move || writer.run(&queue));
@@ -83,7 +83,7 @@ impl LogStore {
 }
 
 /// Recovers the log, and logs a warning if a torn write was discarded.
-fn recovered(disk: &dyn Disk, seals: &Seals) -> Result<Recovered, LogError> {
+fn recover_and_report(disk: &dyn Disk, seals: &KeySet) -> Result<Recovered, LogError> {
     let recovered = recover(disk, seals)?;
     if recovered.torn_bytes > 0 {
         tracing::warn!(bytes = recovered.torn_bytes, "discarded an incomplete, unacknowledged write at the end of the raft log");
@@ -99,16 +99,22 @@ impl<P: Platform> LogStore<P> {
     /// Fails if the log cannot be read or is corrupt.
     pub fn open_without_threads(
         disk: Arc<dyn Disk>,
-        seals: Seals,
+        seals: KeySet,
         segment_bytes: u64,
-        jobs: Jobs<P>,
+        jobs: JobSender<P>,
     ) -> Result<(Self, Writer<P>), LogError> {
-        let recovered = recovered(&*disk, &seals)?;
-        let reserve = Reserve::without_thread(disk.clone(), segment_bytes);
+        let recovered = recover_and_report(&*disk, &seals)?;
+        let reserve = Preallocator::without_thread(disk.clone(), segment_bytes);
         Ok(Self::assemble(disk, seals, reserve, recovered, jobs))
     }
 
-    fn assemble(disk: Arc<dyn Disk>, seals: Seals, reserve: Arc<Reserve>, recovered: Recovered, jobs: Jobs<P>) -> (Self, Writer<P>) {
+    fn assemble(
+        disk: Arc<dyn Disk>,
+        seals: KeySet,
+        reserve: Arc<Preallocator>,
+        recovered: Recovered,
+        jobs: JobSender<P>,
+    ) -> (Self, Writer<P>) {
         let (full, reserved) = (reserve.full(), Arc::downgrade(&reserve));
         let (writer, contents) = Writer::new(disk, seals, reserve, recovered);
         let shared = Shared {
@@ -150,7 +156,7 @@ impl<P: Platform> LogStore<P> {
     }
 
     /// Writes the first vote of a new log. [`LogStore::stop`] waits until it is durable.
-    pub(crate) fn begin(&self, vote: Vote) -> io::Result<()> {
+    pub(crate) fn write_initial_vote(&self, vote: Vote) -> io::Result<()> {
         self.write(vec![Record::Vote(vote)], IOFlushed::noop())
     }
 
@@ -159,76 +165,76 @@ impl<P: Platform> LogStore<P> {
     ///
     /// # Errors
     /// Fails if the disk is too full, on an I/O error, or if the log has stopped.
-    pub async fn renew(&self) -> io::Result<()> {
+    pub async fn reencrypt(&self) -> io::Result<()> {
         // The remaining space in the active segment is reserved for votes.
         if *self.shared.full.borrow() {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for another raft log segment"));
         }
-        let (sender, flushed) = Types::<P>::oneshot();
+        let (sender, flushed) = TypeConfig::<P>::oneshot();
         let done = IOFlushed::signal(sender);
         let is_asked = {
             // Hold the lock, so that no other write is queued between reading the entries and
             // queuing them.
             let contents = self.contents();
             let entries = contents.range(&..).cloned().map(Record::Entry).collect();
-            (self.shared.jobs)(Job::Renew(entries, done))
+            (self.shared.jobs)(WriterJob::Reencrypt(entries, done))
         };
         if !is_asked {
-            return Err(ended());
+            return Err(writer_exited());
         }
-        flushed.await.map_err(|_| ended())?
+        flushed.await.map_err(|_| writer_exited())?
     }
 
     /// Prepares for shutdown: writes that are waiting for disk space fail, as do later writes that
     /// would have to wait.
-    pub fn end_waiting(&self) {
+    pub fn cancel_waits(&self) {
         if let Some(reserve) = self.shared.reserve.upgrade() {
-            reserve.end_waiting();
+            reserve.cancel_waits();
         }
     }
 
     /// Flushes the queued writes, as far as disk space allows, and stops the writer. Blocks on disk
     /// I/O. Later writes fail.
     pub fn stop(&self) {
-        self.end_waiting();
+        self.cancel_waits();
         self.shared.stopped.store(true, Ordering::Release);
         // Ignore the result, because the writer may have exited already.
-        (self.shared.jobs)(Job::Stop);
+        (self.shared.jobs)(WriterJob::Stop);
         let thread = self.shared.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
         if thread.is_some_and(|thread| thread.join().is_err()) {
             tracing::error!("the raft log writer panicked");
         }
     }
 
-    fn contents(&self) -> MutexGuard<'_, Contents> {
+    fn contents(&self) -> MutexGuard<'_, LogContents> {
         self.shared.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies records to the in-memory contents and queues them for writing.
-    fn write(&self, records: Vec<Record>, done: IOFlushed<Types<P>>) -> io::Result<()> {
+    fn write(&self, records: Vec<Record>, done: IOFlushed<TypeConfig<P>>) -> io::Result<()> {
         if self.shared.stopped.load(Ordering::Acquire) {
             return Err(LogError::Stopped("it was shut down".to_owned()).into());
         }
         let mut contents = self.contents();
         for record in &records {
-            contents.take(record.clone());
+            contents.apply(record.clone());
         }
         // Hold the lock, so that records reach memory and disk in the same order.
-        if (self.shared.jobs)(Job::Write(records, done)) { Ok(()) } else { Err(ended()) }
+        if (self.shared.jobs)(WriterJob::Write(records, done)) { Ok(()) } else { Err(writer_exited()) }
     }
 
     async fn write_and_wait(&self, records: Vec<Record>) -> io::Result<()> {
-        let (sender, flushed) = Types::<P>::oneshot();
+        let (sender, flushed) = TypeConfig::<P>::oneshot();
         self.write(records, IOFlushed::signal(sender))?;
-        flushed.await.map_err(|_| ended())?
+        flushed.await.map_err(|_| writer_exited())?
     }
 }
 
-fn ended() -> io::Error {
+fn writer_exited() -> io::Error {
     LogError::Stopped("its writer has exited".to_owned()).into()
 }
 
-impl<P: Platform> RaftLogReader<Types<P>> for LogStore<P> {
+impl<P: Platform> RaftLogReader<TypeConfig<P>> for LogStore<P> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(&mut self, range: RB) -> io::Result<Vec<LogEntry>> {
         Ok(self.contents().range(&range).cloned().collect())
     }
@@ -240,7 +246,7 @@ impl<P: Platform> RaftLogReader<Types<P>> for LogStore<P> {
         let fits = contents.range(&wanted).take_while(|entry| {
             let first = bytes == 0;
             bytes += entry_size(entry);
-            first || bytes <= ENTRIES_BYTES
+            first || bytes <= MAX_APPEND_BYTES
         });
         Ok(fits.cloned().collect())
     }
@@ -250,10 +256,10 @@ impl<P: Platform> RaftLogReader<Types<P>> for LogStore<P> {
     }
 }
 
-impl<P: Platform> RaftLogStorage<Types<P>> for LogStore<P> {
+impl<P: Platform> RaftLogStorage<TypeConfig<P>> for LogStore<P> {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<Types<P>>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig<P>>> {
         let contents = self.contents();
         Ok(LogState { last_purged_log_id: contents.purged, last_log_id: contents.last() })
     }
@@ -286,7 +292,7 @@ impl<P: Platform> RaftLogStorage<Types<P>> for LogStore<P> {
         Ok(contents.committed.min(contents.last()))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types<P>>) -> io::Result<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<P>>) -> io::Result<()>
     where
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,

@@ -15,13 +15,13 @@ use super::LogError;
 use super::frame;
 use super::record::Record;
 use super::recovery::recover;
-use super::segment::Label;
+use super::segment::SegmentName;
 use super::store::LogStore;
-use super::writer::Job;
+use super::writer::WriterJob;
 use crate::disk::Disk;
+use crate::encryption::{EncryptionKey, KeySet};
 use crate::platform::Tokio;
-use crate::seal::{Key, Seals};
-use crate::types::{Command, LogEntry, LogId, Types, Vote};
+use crate::types::{Command, LogEntry, LogId, TypeConfig, Vote};
 use faulty::FaultyDisk;
 
 const SEGMENT: u64 = 4 << 10;
@@ -45,19 +45,19 @@ fn entry_of(id: LogId, bytes: &[u8]) -> LogEntry {
 }
 
 /// Returns a keyring that has one key and also accepts plaintext.
-fn seals() -> Seals {
-    let seals = Seals::default();
-    seals.replace([Key::new(1, &[1; 32])], false);
+fn keyring() -> KeySet {
+    let seals = KeySet::default();
+    seals.replace([EncryptionKey::new(1, &[1; 32])], false);
     seals
 }
 
 fn open(disk: &FaultyDisk) -> Result<LogStore, LogError> {
-    LogStore::open_with(Arc::new(disk.clone()), seals(), SEGMENT)
+    LogStore::open_with(Arc::new(disk.clone()), keyring(), SEGMENT)
 }
 
 /// Appends entries and waits until they are durable.
 async fn append(log: &mut LogStore, entries: Vec<LogEntry>) -> io::Result<()> {
-    let (sender, flushed) = <Types>::oneshot();
+    let (sender, flushed) = <TypeConfig>::oneshot();
     log.append(entries, IOFlushed::signal(sender)).await?;
     flushed.await.map_err(io::Error::other)?
 }
@@ -70,7 +70,7 @@ async fn indexes(log: &mut LogStore) -> Vec<u64> {
 /// disk after each acknowledged entry.
 async fn written(steps: u64) -> (FaultyDisk, Vec<FaultyDisk>) {
     let disk = FaultyDisk::default();
-    let mut log = LogStore::open_with(Arc::new(disk.clone()), seals(), TINY).expect("an empty log");
+    let mut log = LogStore::open_with(Arc::new(disk.clone()), keyring(), TINY).expect("an empty log");
     let mut after = Vec::new();
     log.save_vote(&Vote::new(1, 1)).await.expect("a vote");
     for index in 0..steps {
@@ -88,7 +88,7 @@ async fn what_was_acknowledged_survives_a_cut_at_every_byte_after_it() {
     for (acknowledged, pair) in after.windows(2).enumerate() {
         let (before, next) = (&pair[0], &pair[1]);
         // Truncate the write of the next entry at every byte.
-        for cut in before.cuts_towards(next) {
+        for cut in before.torn_writes_towards(next) {
             let mut log = open(&cut).expect("a torn tail is dropped");
             let found = indexes(&mut log).await;
             let (least, most) = (0..=acknowledged as u64, 0..=acknowledged as u64 + 1);
@@ -112,11 +112,11 @@ async fn what_was_acknowledged_survives_a_cut_at_every_byte_after_it() {
 #[tokio::test]
 async fn a_segment_that_a_crash_left_empty_takes_a_frame_of_any_size() {
     let disk = FaultyDisk::default();
-    disk.put(&Label { first_frame: 1, salt: u32::MAX }.name(), vec![0; 256]);
-    let opened = LogStore::<Tokio>::open_without_threads(Arc::new(disk.clone()), seals(), TINY, Box::new(|_| true));
+    disk.put(&SegmentName { first_frame: 1, salt: u32::MAX }.file_name(), vec![0; 256]);
+    let opened = LogStore::<Tokio>::open_without_threads(Arc::new(disk.clone()), keyring(), TINY, Box::new(|_| true));
     let (_, mut writer) = opened.expect("an empty log");
     let record = Record::Entry(entry_of(id(1, 0), &[7; 600]));
-    writer.gather([Job::Write(vec![record], IOFlushed::signal(<Types>::oneshot().0))]);
+    writer.collect_batch([WriterJob::Write(vec![record], IOFlushed::signal(<TypeConfig>::oneshot().0))]);
     let mut log = open(&disk).expect("a valid log");
     assert_eq!(indexes(&mut log).await, [0]);
     log.stop();
@@ -140,11 +140,11 @@ async fn a_flipped_bit_before_the_last_frame_stops_the_manager() {
     // Corrupt each field of every frame except the last: magic, checksum, length, sequence number
     // and body.
     for (file, offset) in &frames[..frames.len() - 1] {
-        for byte in [0, 5, 9, 13, frame::HEAD as u64 + 2] {
+        for byte in [0, 5, 9, 13, frame::HEADER_LEN as u64 + 2] {
             let broken = disk.copy();
             broken.flip(file, offset + byte);
             let error = open(&broken).err().expect("it must not start");
-            assert!(matches!(error, LogError::Damaged { .. } | LogError::Hole { .. }), "{file} at {offset}+{byte}: {error}");
+            assert!(matches!(error, LogError::Corrupt { .. } | LogError::MissingSegment { .. }), "{file} at {offset}+{byte}: {error}");
         }
     }
 }
@@ -160,7 +160,7 @@ async fn a_missing_segment_stops_the_manager() {
     let segments = disk.segments();
     assert!(segments.len() >= 3, "{segments:?}");
     disk.remove(&segments[1]).expect("removed");
-    assert!(matches!(open(&disk).err(), Some(LogError::Hole { .. })));
+    assert!(matches!(open(&disk).err(), Some(LogError::MissingSegment { .. })));
 }
 
 #[tokio::test]
@@ -193,9 +193,9 @@ async fn a_start_without_a_write_keeps_the_segment_that_has_the_vote() {
     log.stop();
     // Simulate a power failure after the next segment was named, but before its first frame was
     // written.
-    let first = Label::read(&disk.segments()[0]).expect("a segment").first_frame;
-    let next = Label { first_frame: first + disk.frames().len() as u64, salt: 7 };
-    disk.put(&next.name(), vec![0; 512]);
+    let first = SegmentName::parse(&disk.segments()[0]).expect("a segment").first_frame;
+    let next = SegmentName { first_frame: first + disk.frames().len() as u64, salt: 7 };
+    disk.put(&next.file_name(), vec![0; 512]);
     open(&disk).expect("a valid log").stop();
     let mut log = open(&disk).expect("a valid log");
     assert_eq!(log.read_vote().await.expect("a vote"), Some(Vote::new(1, 1)));
@@ -205,15 +205,15 @@ async fn a_start_without_a_write_keeps_the_segment_that_has_the_vote() {
 #[tokio::test]
 async fn a_text_that_reads_as_a_frame_is_no_damage() {
     let mut forged = frame::start();
-    frame::seal(&mut forged, u64::MAX, 0);
+    frame::finish(&mut forged, u64::MAX, 0);
     let disk = FaultyDisk::default();
     // Use no key, because encryption would hide the forged frame.
-    let mut log = LogStore::open_with(Arc::new(disk.clone()), Seals::default(), SEGMENT).expect("an empty log");
+    let mut log = LogStore::open_with(Arc::new(disk.clone()), KeySet::default(), SEGMENT).expect("an empty log");
     append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
     let before = disk.copy();
     append(&mut log, vec![entry_of(id(1, 1), &forged)]).await.expect("an entry");
     log.stop();
-    for cut in before.cuts_towards(&disk) {
+    for cut in before.torn_writes_towards(&disk) {
         let mut log = open(&cut).expect("a torn write is dropped regardless of its content");
         assert_eq!(indexes(&mut log).await[0], 0);
         log.stop();
@@ -227,7 +227,7 @@ async fn the_log_of_an_earlier_version_goes_on() {
     for record in [Record::Vote(Vote::new(2, 1)), Record::Entry(entry(2, 0))] {
         record.encode(&mut bytes).expect("encoded");
     }
-    frame::seal(&mut bytes, 1, 0);
+    frame::finish(&mut bytes, 1, 0);
     bytes.resize(256, 0);
     disk.put("00000000000000000001.log", bytes);
     let mut log = open(&disk).expect("a valid log");
@@ -245,7 +245,7 @@ async fn the_log_of_an_earlier_version_goes_on() {
 const CANARY: &[u8] = b"what nobody is to find";
 
 /// Returns the entries up to `upto`, the vote and the last purged id.
-async fn said(log: &mut LogStore, upto: u64) -> (Vec<LogEntry>, Option<Vote>, Option<LogId>) {
+async fn log_state(log: &mut LogStore, upto: u64) -> (Vec<LogEntry>, Option<Vote>, Option<LogId>) {
     let entries = log.try_get_log_entries(..=upto).await.expect("entries");
     (entries, log.read_vote().await.expect("a vote"), log.get_log_state().await.expect("a state").last_purged_log_id)
 }
@@ -253,8 +253,8 @@ async fn said(log: &mut LogStore, upto: u64) -> (Vec<LogEntry>, Option<Vote>, Op
 /// Re-encrypts a plaintext log of several segments, and simulates a crash between any two disk
 /// operations and in the middle of every write.
 #[tokio::test]
-async fn a_log_that_is_sealed_anew_says_the_same_at_every_crash_and_leaves_nothing_open() {
-    let (disk, seals) = (FaultyDisk::default(), Seals::default());
+async fn reencryption_preserves_the_log_at_every_crash_point_and_leaves_no_plaintext() {
+    let (disk, seals) = (FaultyDisk::default(), KeySet::default());
     let mut log = LogStore::open_with(Arc::new(disk.clone()), seals.clone(), TINY).expect("an empty log");
     log.save_vote(&Vote::new(2, 1)).await.expect("a vote");
     for index in 0..12 {
@@ -264,50 +264,50 @@ async fn a_log_that_is_sealed_anew_says_the_same_at_every_crash_and_leaves_nothi
     append(&mut log, vec![entry_of(id(2, 10), CANARY)]).await.expect("an entry");
     log.purge(id(1, 2)).await.expect("purged");
     append(&mut log, vec![entry_of(id(2, 11), CANARY)]).await.expect("an entry");
-    let before = said(&mut log, 11).await;
-    assert!(disk.holds(CANARY) && before.0.len() == 9 && disk.segments().len() > 3);
-    disk.remember();
-    seals.replace([Key::new(1, &[1; 32])], false);
-    log.renew().await.expect("re-encrypted");
-    assert!(!disk.holds(CANARY));
+    let before = log_state(&mut log, 11).await;
+    assert!(disk.contains_bytes(CANARY) && before.0.len() == 9 && disk.segments().len() > 3);
+    disk.start_recording();
+    seals.replace([EncryptionKey::new(1, &[1; 32])], false);
+    log.reencrypt().await.expect("re-encrypted");
+    assert!(!disk.contains_bytes(CANARY));
     append(&mut log, vec![entry(2, 12)]).await.expect("the log accepts writes");
     log.stop();
-    let moments = disk.moments();
+    let moments = disk.recorded_states();
     assert!(moments.len() > 10, "{}", moments.len());
     for pair in moments.windows(2) {
-        for cut in pair[0].cuts_towards(&pair[1]).into_iter().step_by(7).chain([pair[1].copy()]) {
+        for cut in pair[0].torn_writes_towards(&pair[1]).into_iter().step_by(7).chain([pair[1].copy()]) {
             let mut log = open(&cut).expect("a valid log");
-            assert!(said(&mut log, 11).await == before);
-            log.renew().await.expect("re-encrypted");
+            assert!(log_state(&mut log, 11).await == before);
+            log.reencrypt().await.expect("re-encrypted");
             log.stop();
-            assert!(!cut.holds(CANARY));
+            assert!(!cut.contains_bytes(CANARY));
             let mut log = open(&cut).expect("a valid log");
-            assert!(said(&mut log, 11).await == before);
+            assert!(log_state(&mut log, 11).await == before);
             log.stop();
         }
     }
 }
 
 #[tokio::test]
-async fn what_somebody_puts_among_sealed_frames_does_not_count() {
+async fn a_plaintext_frame_injected_into_an_encrypted_log_is_rejected() {
     let (disk, _) = written(2).await;
     let mut forged = frame::start();
     Record::Entry(entry(9, 2)).encode(&mut forged).expect("encoded");
     let (name, offset) = disk.frames().last().cloned().expect("frames");
-    let (label, next) = (Label::read(&name).expect("a segment"), disk.frames().len() as u64 + 1);
-    frame::seal(&mut forged, next, label.salt);
+    let (label, next) = (SegmentName::parse(&name).expect("a segment"), disk.frames().len() as u64 + 1);
+    frame::finish(&mut forged, next, label.salt);
     let file = disk.open(&name).expect("the segment");
     let length =
         frame::read(&file.read_all().expect("bytes")[usize::try_from(offset).expect("small")..], label.salt).expect("it").body.len();
-    file.write_at(offset + (frame::HEAD + length) as u64, &forged).expect("written");
-    let strict = seals();
-    strict.replace([Key::new(1, &[1; 32])], true);
+    file.write_at(offset + (frame::HEADER_LEN + length) as u64, &forged).expect("written");
+    let strict = keyring();
+    strict.replace([EncryptionKey::new(1, &[1; 32])], true);
     let opened = LogStore::open_with(Arc::new(disk.clone()), strict, SEGMENT);
-    assert!(matches!(opened.err(), Some(LogError::Sealed { .. })));
+    assert!(matches!(opened.err(), Some(LogError::Decrypt { .. })));
 }
 
 #[tokio::test]
-async fn entries_that_were_taken_back_stay_away() {
+async fn truncated_entries_stay_removed() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     append(&mut log, (0..10).map(|index| entry(1, index)).collect()).await.expect("entries");
@@ -340,13 +340,13 @@ async fn a_failed_sync_is_the_end_and_never_retried() {
 
 /// Fills the disk, then writes until the log has taken its spare segment and cannot create another.
 /// Returns the next index.
-async fn use_up_reserve(disk: &FaultyDisk, log: &mut LogStore) -> u64 {
+async fn use_up_spare_segment(disk: &FaultyDisk, log: &mut LogStore) -> u64 {
     append(log, vec![entry(1, 0)]).await.expect("an entry");
     // The spare segment is created by another thread, which may not have run yet.
-    while !disk.has_reserve() {
+    while !disk.has_spare_segment() {
         tokio::task::yield_now().await;
     }
-    disk.set_room(0);
+    disk.set_free_space(0);
     let mut next = 1;
     while disk.segments().len() < 2 {
         append(log, vec![entry(1, next)]).await.expect("the preallocated space is available");
@@ -357,17 +357,17 @@ async fn use_up_reserve(disk: &FaultyDisk, log: &mut LogStore) -> u64 {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_told_before_it_hurts_and_all_goes_on_when_space_returns() {
+async fn a_full_disk_is_reported_early_and_writes_resume_when_space_returns() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
-    let next = use_up_reserve(&disk, &mut log).await;
+    let next = use_up_spare_segment(&disk, &mut log).await;
     // Writes that fit into the active segment proceed, and the rest waits.
-    let (sender, flushed) = <Types>::oneshot();
+    let (sender, flushed) = <TypeConfig>::oneshot();
     let many: Vec<_> = (next..next + 400).map(|index| entry(1, index)).collect();
     log.append(many, IOFlushed::signal(sender)).await.expect("taken");
     let mut flushed = Box::pin(flushed);
     assert!(tokio::time::timeout(Duration::from_millis(300), &mut flushed).await.is_err(), "the write waits for disk space");
-    disk.set_room(u64::MAX);
+    disk.set_free_space(u64::MAX);
     flushed.await.expect("an answer").expect("written, without a restart");
     log.full().wait_for(|full| !*full).await.expect("it runs");
     log.stop();
@@ -378,11 +378,11 @@ async fn a_full_disk_is_told_before_it_hurts_and_all_goes_on_when_space_returns(
 
 /// The remaining space in the active segment is reserved for votes.
 #[tokio::test]
-async fn a_log_is_not_written_anew_while_its_disk_is_full() {
+async fn a_log_is_not_reencrypted_while_its_disk_is_full() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
-    use_up_reserve(&disk, &mut log).await;
-    assert_eq!(log.renew().await.expect_err("the disk is full").kind(), io::ErrorKind::StorageFull);
+    use_up_spare_segment(&disk, &mut log).await;
+    assert_eq!(log.reencrypt().await.expect_err("the disk is full").kind(), io::ErrorKind::StorageFull);
     log.save_vote(&Vote::new(2, 1)).await.expect("a vote");
     log.stop();
 }
@@ -392,8 +392,8 @@ async fn a_log_ends_though_its_disk_is_full() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
-    disk.set_room(0);
-    let (sender, flushed) = <Types>::oneshot();
+    disk.set_free_space(0);
+    let (sender, flushed) = <TypeConfig>::oneshot();
     log.append((1..1_000).map(|index| entry(1, index)).collect::<Vec<_>>(), IOFlushed::signal(sender)).await.expect("taken");
     log.full().wait_for(|full| *full).await.expect("it runs");
     let ending = tokio::task::spawn_blocking(move || log.stop());
@@ -411,10 +411,10 @@ fn no_bytes_make_recovery_panic() {
         .run(&bytes, |body| {
             let disk = FaultyDisk::default();
             let mut sealed = [frame::start(), body.clone()].concat();
-            let label = Label { first_frame: 1, salt: 5 };
-            frame::seal(&mut sealed, 1, label.salt);
-            disk.put(&label.name(), [sealed, body].concat());
-            let _ = recover(&disk, &seals());
+            let label = SegmentName { first_frame: 1, salt: 5 };
+            frame::finish(&mut sealed, 1, label.salt);
+            disk.put(&label.file_name(), [sealed, body].concat());
+            let _ = recover(&disk, &keyring());
             Ok(())
         })
         .expect("no panic");

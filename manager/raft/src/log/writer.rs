@@ -19,31 +19,31 @@ use cluster_types::bug;
 use openraft::storage::IOFlushed;
 
 use super::LogError;
-use super::body::{self, Place};
-use super::contents::Contents;
+use super::body::{self, FramePosition};
+use super::contents::LogContents;
 use super::frame;
+use super::preallocate::Preallocator;
 use super::record::Record;
-use super::recovery::{Active, Recovered, Segment};
-use super::reserve::Reserve;
-use super::segment::Label;
+use super::recovery::{ActiveSegment, Recovered, Segment};
+use super::segment::SegmentName;
 use crate::disk::{Disk, DiskFile};
+use crate::encryption::KeySet;
 use crate::platform::{Platform, Tokio};
-use crate::seal::Seals;
-use crate::types::{LogId, Types, Vote};
+use crate::types::{LogId, TypeConfig, Vote};
 
 /// The minimum number of frames per segment. A frame is written as soon as its records reach this
 /// fraction of a segment, so it still fits with one more entry (at most 1 MiB).
 const FRAMES_PER_SEGMENT: u64 = 4;
 /// The maximum number of jobs in one batch.
-const BATCH: usize = 4096;
+const MAX_BATCH_JOBS: usize = 4096;
 
 /// A request to the writer.
-pub enum Job<P: Platform = Tokio> {
+pub enum WriterJob<P: Platform = Tokio> {
     /// Writes records, then signals completion.
-    Write(Vec<Record>, IOFlushed<Types<P>>),
+    Write(Vec<Record>, IOFlushed<TypeConfig<P>>),
     /// Rewrites all live entries with the newest key, removes all older segments, then signals
     /// completion.
-    Renew(Vec<Record>, IOFlushed<Types<P>>),
+    Reencrypt(Vec<Record>, IOFlushed<TypeConfig<P>>),
     /// Finishes the earlier jobs, then exits.
     Stop,
 }
@@ -65,14 +65,14 @@ pub type CommitMark = Arc<Mutex<Option<LogId>>>;
 /// The records that are repeated at the start of every segment, so that older segments can be
 /// removed.
 #[derive(Clone)]
-struct Marks {
+struct Markers {
     vote: Option<Vote>,
     purged: Option<LogId>,
     committed: Option<LogId>,
 }
 
-impl Marks {
-    fn note(&mut self, record: &Record) {
+impl Markers {
+    fn update(&mut self, record: &Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(*vote),
             Record::Purge(upto) => self.purged = self.purged.max(Some(*upto)),
@@ -90,34 +90,34 @@ impl Marks {
 /// The state of the log writer.
 pub struct Writer<P: Platform = Tokio> {
     disk: Arc<dyn Disk>,
-    seals: Seals,
-    reserve: Arc<Reserve>,
+    seals: KeySet,
+    reserve: Arc<Preallocator>,
     stats: Arc<WriterStats>,
     mark: CommitMark,
     /// The commit marker as of the start of the batch.
     batch_mark: Option<LogId>,
     closed: Vec<Segment>,
-    active: Option<Active>,
+    active: Option<ActiveSegment>,
     next_frame: u64,
     /// The markers as of the last durable frame.
-    durable: Marks,
+    durable: Markers,
     /// The markers including the records in `body`.
-    marks: Marks,
+    marks: Markers,
     /// The encoded records of the frame being built.
     body: Vec<u8>,
     /// The highest entry index in `body`.
     body_last: Option<u64>,
     /// The callbacks to notify once the frame is durable.
-    waiting: Vec<IOFlushed<Types<P>>>,
+    waiting: Vec<IOFlushed<TypeConfig<P>>>,
     /// The error that stopped the writer, if any.
     failure: Option<LogError>,
 }
 
 impl<P: Platform> Writer<P> {
     /// Creates a writer that continues where recovery ended, and returns it with the log contents.
-    pub fn new(disk: Arc<dyn Disk>, seals: Seals, reserve: Arc<Reserve>, recovered: Recovered) -> (Self, Contents) {
+    pub fn new(disk: Arc<dyn Disk>, seals: KeySet, reserve: Arc<Preallocator>, recovered: Recovered) -> (Self, LogContents) {
         let Recovered { contents, closed, active, next_frame, torn_bytes: _ } = recovered;
-        let marks = Marks { vote: contents.vote, purged: contents.purged, committed: contents.committed };
+        let marks = Markers { vote: contents.vote, purged: contents.purged, committed: contents.committed };
         let writer = Self {
             disk,
             seals,
@@ -151,9 +151,9 @@ impl<P: Platform> Writer<P> {
     }
 
     /// Processes jobs until a stop job arrives or all senders are dropped.
-    pub fn run(mut self, queue: &Receiver<Job<P>>) {
+    pub fn run(mut self, queue: &Receiver<WriterJob<P>>) {
         while let Ok(first) = queue.recv() {
-            let stop = self.gather(std::iter::once(first).chain(queue.try_iter().take(BATCH)));
+            let stop = self.collect_batch(std::iter::once(first).chain(queue.try_iter().take(MAX_BATCH_JOBS)));
             self.finish();
             if stop {
                 break;
@@ -164,21 +164,21 @@ impl<P: Platform> Writer<P> {
 
     /// Adds the records of a batch of jobs to the next frame. Returns whether the batch contains a
     /// stop job.
-    pub fn gather(&mut self, jobs: impl IntoIterator<Item = Job<P>>) -> bool {
+    pub fn collect_batch(&mut self, jobs: impl IntoIterator<Item = WriterJob<P>>) -> bool {
         // Read the marker before draining the queue, so that every entry it covers is either queued
         // or already durable.
         self.batch_mark = *self.mark.lock().unwrap_or_else(PoisonError::into_inner);
         let mut stop = false;
         for job in jobs {
             match job {
-                Job::Write(records, done) => self.take(&records, done),
-                Job::Renew(records, done) => {
+                WriterJob::Write(records, done) => self.add_job(&records, done),
+                WriterJob::Reencrypt(records, done) => {
                     if self.failure.is_none() {
-                        self.failure = self.renew(&records).err();
+                        self.failure = self.reencrypt(&records).err();
                     }
                     self.waiting.push(done);
                 }
-                Job::Stop => stop = true,
+                WriterJob::Stop => stop = true,
             }
         }
         stop
@@ -189,11 +189,11 @@ impl<P: Platform> Writer<P> {
         if self.failure.is_none() {
             self.failure = self.finish_batch().err();
         }
-        self.fail();
+        self.fail_waiters();
     }
 
     /// Adds a job's records to the frame, and writes the frame whenever it is large enough.
-    fn take(&mut self, records: &[Record], done: IOFlushed<Types<P>>) {
+    fn add_job(&mut self, records: &[Record], done: IOFlushed<TypeConfig<P>>) {
         if self.failure.is_none() {
             self.failure = records.iter().try_for_each(|record| self.add(record)).err();
         }
@@ -205,7 +205,7 @@ impl<P: Platform> Writer<P> {
 
     fn add(&mut self, record: &Record) -> Result<(), LogError> {
         record.encode(&mut self.body)?;
-        self.marks.note(record);
+        self.marks.update(record);
         if let Record::Entry(entry) = record {
             self.body_last = self.body_last.max(Some(entry.log_id.index));
         }
@@ -214,7 +214,7 @@ impl<P: Platform> Writer<P> {
 
     /// Starts a new segment with all live entries, and removes the older segments once it is
     /// durable. Until then, the old and new segments have the same content.
-    fn renew(&mut self, entries: &[Record]) -> Result<(), LogError> {
+    fn reencrypt(&mut self, entries: &[Record]) -> Result<(), LogError> {
         if !self.body.is_empty() {
             self.write_frame()?;
         }
@@ -246,7 +246,7 @@ impl<P: Platform> Writer<P> {
 
     fn write_frame(&mut self) -> Result<(), LogError> {
         let began = Instant::now();
-        let (bytes, mut active) = self.place_frame()?;
+        let (bytes, mut active) = self.prepare_frame()?;
         self.write(&*active.file, active.offset, &bytes)?;
         if !bug!(LogSyncSkipped) {
             active.file.sync().map_err(LogError::io("syncing a segment"))?;
@@ -267,8 +267,8 @@ impl<P: Platform> Writer<P> {
     /// Returns the encoded frame and the segment to write it to, which is a new one if the active
     /// segment is full. The first frame of a segment starts with the markers, even if a crash left
     /// that segment empty, so that older segments can be removed afterward.
-    fn place_frame(&mut self) -> Result<(Vec<u8>, Active), LogError> {
-        let length = (frame::HEAD + self.body.len() + body::OVERHEAD) as u64;
+    fn prepare_frame(&mut self) -> Result<(Vec<u8>, ActiveSegment), LogError> {
+        let length = (frame::HEADER_LEN + self.body.len() + body::OVERHEAD) as u64;
         let active = match self.take_fitting(length) {
             Some(active) => active,
             None => self.begin_segment()?,
@@ -279,13 +279,13 @@ impl<P: Platform> Writer<P> {
         }
         records.extend_from_slice(&self.body);
         let mut bytes = frame::start();
-        body::write(&mut bytes, &records, Place { sequence: self.next_frame, salt: active.salt }, &self.seals);
-        frame::seal(&mut bytes, self.next_frame, active.salt);
+        body::write(&mut bytes, &records, FramePosition { sequence: self.next_frame, salt: active.salt }, &self.seals);
+        frame::finish(&mut bytes, self.next_frame, active.salt);
         Ok((bytes, active))
     }
 
     /// Takes the active segment if the frame fits into it, and closes the segment otherwise.
-    fn take_fitting(&mut self, length: u64) -> Option<Active> {
+    fn take_fitting(&mut self, length: u64) -> Option<ActiveSegment> {
         let active = self.active.take()?;
         // An empty segment accepts a frame of any size, because two segments with the same first
         // frame could not be ordered.
@@ -296,11 +296,11 @@ impl<P: Platform> Writer<P> {
         None
     }
 
-    fn begin_segment(&self) -> Result<Active, LogError> {
-        let label = Label { first_frame: self.next_frame, salt: rand::random() };
-        let file = self.reserve.take(&label.name()).map_err(LogError::io("starting a segment"))?;
-        let segment = Segment { name: label.name(), last_index: None };
-        Ok(Active { segment, salt: label.salt, file, offset: 0, size: self.reserve.size() })
+    fn begin_segment(&self) -> Result<ActiveSegment, LogError> {
+        let label = SegmentName { first_frame: self.next_frame, salt: rand::random() };
+        let file = self.reserve.take(&label.file_name()).map_err(LogError::io("starting a segment"))?;
+        let segment = Segment { name: label.file_name(), last_index: None };
+        Ok(ActiveSegment { segment, salt: label.salt, file, offset: 0, size: self.reserve.size() })
     }
 
     fn write(&self, file: &dyn DiskFile, offset: u64, bytes: &[u8]) -> Result<(), LogError> {
@@ -308,7 +308,7 @@ impl<P: Platform> Writer<P> {
             match file.write_at(offset, bytes) {
                 // The space was preallocated, but copy-on-write file systems can still run out.
                 // Nothing has been acknowledged yet, so it is safe to wait.
-                Err(error) if error.kind() == io::ErrorKind::StorageFull && self.reserve.wait_for_room() => {}
+                Err(error) if error.kind() == io::ErrorKind::StorageFull && self.reserve.wait_for_space() => {}
                 result => return result.map_err(LogError::io("writing a segment")),
             }
         }
@@ -333,7 +333,7 @@ impl<P: Platform> Writer<P> {
     }
 
     /// Notifies all waiters if the log has failed.
-    fn fail(&mut self) {
+    fn fail_waiters(&mut self) {
         let Some(failure) = &self.failure else { return };
         if !self.waiting.is_empty() {
             tracing::error!(error = %failure, "the raft log failed; this manager no longer accepts writes");

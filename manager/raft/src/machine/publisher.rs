@@ -7,20 +7,20 @@ use arc_swap::ArcSwap;
 use cluster_state::{Applied, State, View};
 use tokio::sync::broadcast;
 
-use super::feed::{Feed, Subscription};
+use super::subscription::{StateUpdate, Subscription};
 
 /// The number of entries that a subscriber can fall behind before it must resync.
-const BACKLOG: usize = 4096;
+const MAX_SUBSCRIBER_LAG: usize = 4096;
 
 /// Holds the latest view and the channel to subscribers.
 pub struct Publisher {
     view: ArcSwap<View>,
-    feed: broadcast::Sender<Feed>,
+    feed: broadcast::Sender<StateUpdate>,
 }
 
 impl Default for Publisher {
     fn default() -> Self {
-        Self { view: ArcSwap::from_pointee(State::new().view()), feed: broadcast::Sender::new(BACKLOG) }
+        Self { view: ArcSwap::from_pointee(State::new().view()), feed: broadcast::Sender::new(MAX_SUBSCRIBER_LAG) }
     }
 }
 
@@ -47,13 +47,13 @@ impl Publisher {
         self.view.store(Arc::new(view));
         for entry in entries {
             // An error only means that there are no subscribers.
-            let _ = self.feed.send(Feed::Applied(entry));
+            let _ = self.feed.send(StateUpdate::Applied(entry));
         }
     }
 
     /// Publishes a view that was not produced by events, and makes all subscribers resync.
     pub(crate) fn replace(&self, view: View) {
         self.view.store(Arc::new(view));
-        let _ = self.feed.send(Feed::Resync);
+        let _ = self.feed.send(StateUpdate::Resync);
     }
 }

@@ -10,33 +10,33 @@ use std::sync::Arc;
 
 use cluster_state::State;
 
-use content::Content;
-pub use content::Fresh;
+use content::SnapshotReader;
+pub use content::SnapshotWriter;
 
 use crate::disk::{Disk, DiskFile};
-use crate::seal::Seals;
+use crate::encryption::KeySet;
 use crate::types::SnapshotMeta;
 
 const MAGIC: &[u8; 8] = b"CLSNAP01";
-const SUM: usize = 4;
+const CHECKSUM_LEN: usize = 4;
 
 /// An open snapshot file. It stays readable after a newer snapshot replaces it.
 #[derive(Debug, Clone)]
 pub struct SnapshotFile {
-    content: Content,
+    content: SnapshotReader,
     /// Set while the file has a temporary name. The file is then removed when the last handle is
     /// dropped.
-    pub(crate) temporary: Option<Arc<Temporary>>,
+    pub(crate) temporary: Option<Arc<TempFile>>,
 }
 
 /// A file that is removed on drop, unless it has been renamed.
 #[derive(Debug)]
-pub struct Temporary {
+pub struct TempFile {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) name: String,
 }
 
-impl Drop for Temporary {
+impl Drop for TempFile {
     fn drop(&mut self) {
         // This fails harmlessly if the file has become the current snapshot.
         let _ = self.disk.remove(&self.name);
@@ -45,25 +45,25 @@ impl Drop for Temporary {
 
 impl SnapshotFile {
     /// Opens the file of the current snapshot.
-    pub(crate) fn open(file: Box<dyn DiskFile>, seals: &Seals) -> io::Result<Self> {
-        Ok(Self { content: Content::open(file.into(), seals)?, temporary: None })
+    pub(crate) fn open(file: Box<dyn DiskFile>, seals: &KeySet) -> io::Result<Self> {
+        Ok(Self { content: SnapshotReader::open(file.into(), seals)?, temporary: None })
     }
 
     /// Syncs a newly written snapshot and opens it for reading.
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn finish(fresh: Fresh, temporary: Temporary) -> io::Result<Self> {
+    pub fn finish(fresh: SnapshotWriter, temporary: TempFile) -> io::Result<Self> {
         Ok(Self { content: fresh.finish()?, temporary: Some(Arc::new(temporary)) })
     }
 
     /// Returns whether the file is encrypted the way a new snapshot would be.
-    pub(crate) fn has_newest_seal(&self, seals: &Seals) -> bool {
+    pub(crate) fn uses_newest_key(&self, seals: &KeySet) -> bool {
         seals.is_newest(self.content.key())
     }
 
     /// Returns a handle to the same file, for use after it got its permanent name.
-    pub(crate) fn kept(&self) -> Self {
+    pub(crate) fn as_permanent(&self) -> Self {
         Self { content: self.content.clone(), temporary: None }
     }
 
@@ -77,7 +77,7 @@ impl SnapshotFile {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn piece(&self, offset: u64, size: usize) -> io::Result<Vec<u8>> {
+    pub fn read_chunk(&self, offset: u64, size: usize) -> io::Result<Vec<u8>> {
         self.content.read(offset, size)
     }
 
@@ -86,7 +86,7 @@ impl SnapshotFile {
     /// # Errors
     /// Returns any I/O error.
     pub fn bytes(&self) -> io::Result<Vec<u8>> {
-        self.piece(0, usize::MAX)
+        self.read_chunk(0, usize::MAX)
     }
 
     /// Reads the snapshot's Raft metadata.
@@ -104,7 +104,7 @@ impl SnapshotFile {
     pub fn state(&self) -> io::Result<State> {
         let bytes = self.bytes()?;
         let (_, state) = parse(&bytes)?;
-        State::decode(state).map_err(damaged)
+        State::decode(state).map_err(corrupt)
     }
 }
 
@@ -112,7 +112,7 @@ impl SnapshotFile {
 ///
 /// # Errors
 /// Fails if the metadata cannot be encoded, which does not happen with our types.
-pub fn compose(meta: &SnapshotMeta, state: &State) -> io::Result<Vec<u8>> {
+pub fn encode(meta: &SnapshotMeta, state: &State) -> io::Result<Vec<u8>> {
     let meta = rmp_serde::to_vec(meta).map_err(io::Error::other)?;
     let length = u32::try_from(meta.len()).map_err(io::Error::other)?;
     let mut bytes = [MAGIC.as_slice(), &length.to_le_bytes(), &meta, &state.encode()].concat();
@@ -123,18 +123,18 @@ pub fn compose(meta: &SnapshotMeta, state: &State) -> io::Result<Vec<u8>> {
 
 /// Verifies the checksum, and splits the file into the metadata and the encoded state.
 fn parse(bytes: &[u8]) -> io::Result<(SnapshotMeta, &[u8])> {
-    let (content, sum) = bytes.split_last_chunk::<SUM>().ok_or_else(|| damaged("it is truncated"))?;
+    let (content, sum) = bytes.split_last_chunk::<CHECKSUM_LEN>().ok_or_else(|| corrupt("it is truncated"))?;
     if crc32c::crc32c(content) != u32::from_le_bytes(*sum) {
-        return Err(damaged("checksum mismatch"));
+        return Err(corrupt("checksum mismatch"));
     }
-    let rest = content.strip_prefix(MAGIC).ok_or_else(|| damaged("unrecognized file format"))?;
-    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(|| damaged("it is truncated"))?;
-    let (meta, state) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(|| damaged("it is truncated"))?;
-    let meta = rmp_serde::from_slice(meta).map_err(damaged)?;
+    let rest = content.strip_prefix(MAGIC).ok_or_else(|| corrupt("unrecognized file format"))?;
+    let (length, rest) = rest.split_first_chunk::<4>().ok_or_else(|| corrupt("it is truncated"))?;
+    let (meta, state) = rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(|| corrupt("it is truncated"))?;
+    let meta = rmp_serde::from_slice(meta).map_err(corrupt)?;
     Ok((meta, state))
 }
 
-fn damaged(why: impl std::fmt::Display) -> io::Error {
+fn corrupt(why: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!("the snapshot is corrupt: {why}. Remove this manager from the cluster, empty its state directory and join it again"),

@@ -27,30 +27,30 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use super::contact::Contact;
 use super::dial::Dial;
-use super::matched::Matched;
-use super::pipeline::{self, Appended, Beats, Row};
-use super::wire::{Label, MESSAGE_BYTES, PIECE_BYTES, read};
+use super::log_reversion::ReversionDetector;
+use super::peer_health::PeerHealth;
+use super::pipeline::{self, AppendResults, AppendStream, HeartbeatStream};
+use super::wire::{MAX_MESSAGE_BYTES, Recipient, SNAPSHOT_CHUNK_BYTES, decode_payload};
 use crate::machine::FileSnapshot;
 use crate::machine::snapshot::SnapshotFile;
 use crate::raft::config::RaftConfig;
-use crate::raft::vigil::Vigil;
-use crate::types::{Types, Vote};
+use crate::raft::leader_watch::LeaderWatch;
+use crate::types::{TypeConfig, Vote};
 
 /// The slowest tolerated snapshot transfer rate. It determines the time allowed in addition to
 /// [`SNAPSHOT_BASE_TIMEOUT`].
-const SNAPSHOT_RATE: u64 = 1 << 20;
+const MIN_SNAPSHOT_BYTES_PER_SEC: u64 = 1 << 20;
 /// The timeout for sending an empty snapshot.
-const SNAPSHOT_START: Duration = Duration::from_secs(30);
+const SNAPSHOT_BASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates clients for openraft. All clients for one peer share a channel, except that snapshots
 /// get their own, so that they do not delay heartbeats.
-pub struct Network {
+pub struct NetworkFactory {
     peers: Peers,
-    vigil: Arc<Vigil>,
-    matched: Matched,
-    contacts: Mutex<HashMap<u64, Contact>>,
+    vigil: Arc<LeaderWatch>,
+    matched: ReversionDetector,
+    contacts: Mutex<HashMap<u64, PeerHealth>>,
     append_deadline: Duration,
 }
 
@@ -71,22 +71,28 @@ impl Peers {
     }
 
     /// Returns a gRPC stub for an address, and the recipient to put in messages for `target`.
-    pub(crate) fn stub(&self, target: u64, address: SocketAddr) -> (RaftClient<Channel>, Label) {
-        (stub(self.channel(address)), Label { cluster: self.cluster, target })
+    pub(crate) fn stub(&self, target: u64, address: SocketAddr) -> (RaftClient<Channel>, Recipient) {
+        (stub(self.channel(address)), Recipient { cluster: self.cluster, target })
     }
 }
 
 fn stub(channel: Channel) -> RaftClient<Channel> {
-    RaftClient::new(channel).max_decoding_message_size(MESSAGE_BYTES).max_encoding_message_size(MESSAGE_BYTES)
+    RaftClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-impl Network {
+impl NetworkFactory {
     /// Creates the factory for the manager in `config`. Its vote requests include the leader that
     /// `vigil` has found to be down.
-    pub fn new(config: &RaftConfig, vigil: Arc<Vigil>) -> Self {
+    pub fn new(config: &RaftConfig, vigil: Arc<LeaderWatch>) -> Self {
         let (id, cluster, dial) = (config.raft_id, config.cluster_id, config.dial.clone());
         let peers = Peers { id, cluster, dial, channels: Arc::default() };
-        Self { peers, vigil, matched: Matched::default(), contacts: Mutex::default(), append_deadline: config.timing.append_deadline() }
+        Self {
+            peers,
+            vigil,
+            matched: ReversionDetector::default(),
+            contacts: Mutex::default(),
+            append_deadline: config.timing.append_deadline(),
+        }
     }
 
     /// Returns the channels, for calls that do not come from openraft.
@@ -94,10 +100,10 @@ impl Network {
         self.peers.clone()
     }
 
-    fn client(&self, target: u64, node: &BasicNode, channel: Option<Channel>) -> Client {
-        Client {
+    fn client(&self, target: u64, node: &BasicNode, channel: Option<Channel>) -> PeerClient {
+        PeerClient {
             id: self.peers.id,
-            label: Label { cluster: self.peers.cluster, target },
+            label: Recipient { cluster: self.peers.cluster, target },
             address: node.addr.clone(),
             client: channel.map(stub),
             vigil: self.vigil.clone(),
@@ -110,45 +116,45 @@ impl Network {
     }
 }
 
-impl RaftNetworkFactory<Types> for Network {
-    type Network = Client;
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+    type Network = PeerClient;
 
-    async fn new_client(&mut self, target: u64, node: &BasicNode) -> Client {
+    async fn new_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
         let channel = node.addr.parse().ok().map(|address| self.peers.channel(address));
         self.client(target, node, channel)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> Client {
-        Client { is_for_heartbeats: true, ..self.new_client(target, node).await }
+    async fn new_heartbeat_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
+        PeerClient { is_for_heartbeats: true, ..self.new_client(target, node).await }
     }
 
-    async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> Client {
+    async fn new_snapshot_client(&mut self, target: u64, node: &BasicNode) -> PeerClient {
         let channel = node.addr.parse().ok().map(|address| self.peers.dial.dial(address));
         self.client(target, node, channel)
     }
 }
 
 /// The client for one peer.
-pub struct Client {
+pub struct PeerClient {
     id: u64,
-    label: Label,
+    label: Recipient,
     address: String,
     /// `None` if the address cannot be parsed.
     client: Option<RaftClient<Channel>>,
-    vigil: Arc<Vigil>,
-    matched: Matched,
-    contact: Contact,
+    vigil: Arc<LeaderWatch>,
+    matched: ReversionDetector,
+    contact: PeerHealth,
     is_for_heartbeats: bool,
     /// The stream that is reused for all heartbeats. openraft would otherwise open one per
     /// heartbeat.
-    beats: Option<Beats>,
+    beats: Option<HeartbeatStream>,
     append_deadline: Duration,
 }
 
 /// An openraft RPC error that carries no remote error.
-type CallError = RPCError<Types>;
+type CallError = RPCError<TypeConfig>;
 
-impl Client {
+impl PeerClient {
     /// Sends one request and decodes the response, within `deadline`.
     async fn call<Q, A, F, Fut>(&self, action: RPCTypes, deadline: Duration, content: &Q, send: F) -> Result<A, CallError>
     where
@@ -158,23 +164,23 @@ impl Client {
         Fut: Future<Output = Result<Response<RaftMessage>, Status>>,
     {
         let client = self.connected()?;
-        let message = self.label.message(content).map_err(|status| self.failed(&status))?;
+        let message = self.label.encode(content).map_err(|status| self.rpc_error(&status))?;
         match tokio::time::timeout(deadline, send(client, message)).await {
-            Ok(Ok(answer)) => read(answer.get_ref()).map_err(|status| self.failed(&status)),
-            Ok(Err(status)) => Err(self.failed(&status)),
-            Err(_) => Err(self.late(action, deadline).into()),
+            Ok(Ok(answer)) => decode_payload(answer.get_ref()).map_err(|status| self.rpc_error(&status)),
+            Ok(Err(status)) => Err(self.rpc_error(&status)),
+            Err(_) => Err(self.timeout_error(action, deadline).into()),
         }
     }
 
-    fn connected(&self) -> Result<RaftClient<Channel>, Unreachable<Types>> {
+    fn connected(&self) -> Result<RaftClient<Channel>, Unreachable<TypeConfig>> {
         self.client.clone().ok_or_else(|| Unreachable::from_string(format!("`{}` is not a valid address", self.address)))
     }
 
-    fn late(&self, action: RPCTypes, timeout: Duration) -> Timeout<Types> {
+    fn timeout_error(&self, action: RPCTypes, timeout: Duration) -> Timeout<TypeConfig> {
         Timeout { action, id: self.id, target: self.label.target, timeout }
     }
 
-    fn failed(&self, status: &Status) -> CallError {
+    fn rpc_error(&self, status: &Status) -> CallError {
         let text = format!("{}: {}", self.address, status.message());
         match status.code() {
             // The peer is up but overloaded or busy, so retry without a backoff.
@@ -184,13 +190,16 @@ impl Client {
     }
 
     /// Reports a follower that lost entries as unreachable, and logs changes in the peer's health.
-    fn checked(&self, answer: Result<StreamAppendResult<Types>, CallError>) -> Result<StreamAppendResult<Types>, CallError> {
+    fn check_response(
+        &self,
+        answer: Result<StreamAppendResult<TypeConfig>, CallError>,
+    ) -> Result<StreamAppendResult<TypeConfig>, CallError> {
         let (manager, address) = (self.label.target, &self.address);
-        let answer = answer.inspect_err(|error| self.contact.lost(manager, address, error))?;
+        let answer = answer.inspect_err(|error| self.contact.record_failure(manager, address, error))?;
         match self.matched.check(manager, &answer) {
-            Ok(()) => self.contact.well(manager, address),
+            Ok(()) => self.contact.record_success(manager, address),
             Err(reverted) => {
-                self.contact.reverted(manager, address, reverted);
+                self.contact.record_reversion(manager, address, reverted);
                 return Err(Unreachable::new(&reverted).into());
             }
         }
@@ -198,58 +207,62 @@ impl Client {
     }
 
     /// Sends one heartbeat.
-    async fn beat(&mut self, beat: AppendEntriesRequest<Types>, deadline: Duration) -> Result<StreamAppendResult<Types>, CallError> {
-        self.matched.lead(self.label.target, beat.vote.leader_id.term);
-        let answer = tokio::time::timeout(deadline, Beats::send(self.beats.take(), self.label, self.connected()?, beat)).await;
-        let answer = answer.map_err(|_| self.late(RPCTypes::AppendEntries, deadline).into());
-        let (answer, beats) = match answer.and_then(|answer| answer.map_err(|status| self.failed(&status))) {
+    async fn send_heartbeat(
+        &mut self,
+        beat: AppendEntriesRequest<TypeConfig>,
+        deadline: Duration,
+    ) -> Result<StreamAppendResult<TypeConfig>, CallError> {
+        self.matched.set_term(self.label.target, beat.vote.leader_id.term);
+        let answer = tokio::time::timeout(deadline, HeartbeatStream::send(self.beats.take(), self.label, self.connected()?, beat)).await;
+        let answer = answer.map_err(|_| self.timeout_error(RPCTypes::AppendEntries, deadline).into());
+        let (answer, beats) = match answer.and_then(|answer| answer.map_err(|status| self.rpc_error(&status))) {
             Ok((answer, beats)) => (Ok(answer), beats),
             Err(error) => (Err(error), None),
         };
         self.beats = beats;
-        self.checked(answer)
+        self.check_response(answer)
     }
 
     /// Opens an append stream. Waits for the first request before connecting, because openraft
     /// applies its backoff by delaying that request.
-    async fn open_row<S>(&self, mut requests: S, deadline: Duration) -> Result<Option<Row>, CallError>
+    async fn open_append_stream<S>(&self, mut requests: S, deadline: Duration) -> Result<Option<AppendStream>, CallError>
     where
-        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let Some(first) = requests.next().await else { return Ok(None) };
         let (matched, target) = (self.matched.clone(), self.label.target);
         let requests =
-            futures::stream::iter([first]).chain(requests).inspect(move |request| matched.lead(target, request.vote.leader_id.term));
+            futures::stream::iter([first]).chain(requests).inspect(move |request| matched.set_term(target, request.vote.leader_id.term));
         let opened = pipeline::open(self.label, self.connected()?, requests);
-        let opened = tokio::time::timeout(deadline, opened).await.map_err(|_| self.late(RPCTypes::AppendEntries, deadline))?;
-        opened.map(Some).map_err(|status| self.failed(&status))
+        let opened = tokio::time::timeout(deadline, opened).await.map_err(|_| self.timeout_error(RPCTypes::AppendEntries, deadline))?;
+        opened.map(Some).map_err(|status| self.rpc_error(&status))
     }
 
-    async fn send_snapshot(&self, vote: Vote, snapshot: FileSnapshot) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+    async fn send_snapshot(&self, vote: Vote, snapshot: FileSnapshot) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let mut client = self.connected()?;
-        let head = self.label.message(&(vote, &snapshot.meta)).map_err(|status| self.failed(&status))?;
+        let head = self.label.encode(&(vote, &snapshot.meta)).map_err(|status| self.rpc_error(&status))?;
         let (sender, receiver) = tokio::sync::mpsc::channel(2);
         let file = snapshot.snapshot;
-        let deadline = SNAPSHOT_START + Duration::from_secs(file.length() / SNAPSHOT_RATE);
-        let reader = tokio::task::spawn_blocking(move || read_pieces(head, &file, &sender));
+        let deadline = SNAPSHOT_BASE_TIMEOUT + Duration::from_secs(file.length() / MIN_SNAPSHOT_BYTES_PER_SEC);
+        let reader = tokio::task::spawn_blocking(move || read_chunks(head, &file, &sender));
         let answer = tokio::time::timeout(deadline, client.snapshot(ReceiverStream::new(receiver))).await;
         match answer {
-            Ok(Ok(answer)) => read(answer.get_ref()).map_err(|status| self.failed(&status).into()),
+            Ok(Ok(answer)) => decode_payload(answer.get_ref()).map_err(|status| self.rpc_error(&status).into()),
             Ok(Err(status)) => {
                 let unread = reader.await.ok().and_then(Result::err);
-                unread.map_or_else(|| Err(self.failed(&status).into()), |error| Err(NetworkError::new(&error).into()))
+                unread.map_or_else(|| Err(self.rpc_error(&status).into()), |error| Err(NetworkError::new(&error).into()))
             }
-            Err(_) => Err(self.late(RPCTypes::InstallSnapshot, deadline).into()),
+            Err(_) => Err(self.timeout_error(RPCTypes::InstallSnapshot, deadline).into()),
         }
     }
 }
 
 /// Sends a snapshot into a channel in chunks. Stops if the receiver is dropped.
-fn read_pieces(head: RaftMessage, file: &SnapshotFile, sender: &tokio::sync::mpsc::Sender<SnapshotPiece>) -> std::io::Result<()> {
+fn read_chunks(head: RaftMessage, file: &SnapshotFile, sender: &tokio::sync::mpsc::Sender<SnapshotPiece>) -> std::io::Result<()> {
     let mut head = Some(head);
     let mut offset = 0;
     while offset < file.length() {
-        let data = file.piece(offset, PIECE_BYTES)?;
+        let data = file.read_chunk(offset, SNAPSHOT_CHUNK_BYTES)?;
         offset += data.len() as u64;
         if sender.blocking_send(SnapshotPiece { head: head.take(), data }).is_err() {
             break;
@@ -258,45 +271,46 @@ fn read_pieces(head: RaftMessage, file: &SnapshotFile, sender: &tokio::sync::mps
     Ok(())
 }
 
-impl RaftNetworkV2<Types> for Client {
+impl RaftNetworkV2<TypeConfig> for PeerClient {
     type SnapshotData = SnapshotFile;
 
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, CallError> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
         // The peer responds only after syncing. openraft's timeout is one heartbeat interval, which
         // is too short for a busy disk.
         let deadline = option.hard_ttl().max(self.append_deadline);
         self.call(RPCTypes::AppendEntries, deadline, &request, |mut client, message| async move { client.append(message).await }).await
     }
 
-    fn stream_append<'s, S>(&'s mut self, mut requests: S, option: RPCOption) -> BoxFuture<'s, Result<Appended<'s>, CallError>>
+    fn stream_append<'s, S>(&'s mut self, mut requests: S, option: RPCOption) -> BoxFuture<'s, Result<AppendResults<'s>, CallError>>
     where
-        S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let deadline = option.hard_ttl().max(self.append_deadline);
         Box::pin(async move {
             if self.is_for_heartbeats {
                 let Some(beat) = requests.next().await else { return Ok(futures::stream::empty().boxed()) };
-                let answer = self.beat(beat, deadline).await;
+                let answer = self.send_heartbeat(beat, deadline).await;
                 return Ok(futures::stream::iter([answer]).boxed());
             }
-            let opened = self.open_row(requests, deadline).await;
-            let opened = opened.inspect_err(|error| self.contact.lost(self.label.target, &self.address, error))?;
+            let opened = self.open_append_stream(requests, deadline).await;
+            let opened = opened.inspect_err(|error| self.contact.record_failure(self.label.target, &self.address, error))?;
             let Some(row) = opened else { return Ok(futures::stream::empty().boxed()) };
-            let answers = row.appended(deadline, self.late(RPCTypes::AppendEntries, deadline), |status| self.failed(status));
-            Ok(answers.map(|answer| self.checked(answer)).boxed())
+            let answers =
+                row.into_results(deadline, self.timeout_error(RPCTypes::AppendEntries, deadline), |status| self.rpc_error(status));
+            Ok(answers.map(|answer| self.check_response(answer)).boxed())
         })
     }
 
-    async fn vote(&mut self, request: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, CallError> {
-        let request = (request, self.vigil.gone());
+    async fn vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, CallError> {
+        let request = (request, self.vigil.dead_leader());
         self.call(RPCTypes::Vote, option.soft_ttl(), &request, |mut client, message| async move { client.vote(message).await }).await
     }
 
-    async fn pre_vote(&mut self, request: VoteRequest<Types>, option: RPCOption) -> Result<VoteResponse<Types>, CallError> {
+    async fn pre_vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, CallError> {
         self.call(RPCTypes::Vote, option.soft_ttl(), &request, |mut client, message| async move { client.pre_vote(message).await }).await
     }
 
@@ -306,7 +320,7 @@ impl RaftNetworkV2<Types> for Client {
         snapshot: FileSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
-    ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             sent = self.send_snapshot(vote, snapshot) => sent,
             closed = cancel => Err(closed.into()),
@@ -315,9 +329,9 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn transfer_leader(
         &mut self,
-        request: TransferLeaderRequest<Types>,
+        request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<Types>, CallError> {
+    ) -> Result<TransferLeaderResponse<TypeConfig>, CallError> {
         let deadline = option.soft_ttl();
         self.call(RPCTypes::TransferLeader, deadline, &request, |mut client, message| async move { client.transfer_leader(message).await })
             .await

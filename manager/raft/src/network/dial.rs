@@ -15,9 +15,9 @@ pub trait Dial: Send + Sync + 'static {
 
 /// Opens unencrypted connections, for tests and benchmarks on one machine.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct PlainDial;
+pub struct PlaintextDial;
 
-impl Dial for PlainDial {
+impl Dial for PlaintextDial {
     fn dial(&self, address: SocketAddr) -> Channel {
         // A socket address always forms a valid URI.
         Endpoint::from_shared(format!("http://{address}"))

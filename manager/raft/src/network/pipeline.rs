@@ -18,79 +18,79 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use super::service::stopped;
-use super::wire::{Label, read};
-use crate::machine::Machine;
-use crate::types::Types;
+use super::service::stopped_error;
+use super::wire::{Recipient, decode_payload};
+use crate::machine::StateMachine;
+use crate::types::TypeConfig;
 
 /// The stream of responses that the server sends.
-pub(crate) type Answers = Pin<Box<dyn Stream<Item = Result<RaftMessage, Status>> + Send>>;
+pub(crate) type ResponseStream = Pin<Box<dyn Stream<Item = Result<RaftMessage, Status>> + Send>>;
 
 /// The stream of append results that openraft reads.
-pub(crate) type Appended<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>;
+pub(crate) type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// The server side: passes appends to Raft and streams back its responses. A message that is
 /// misaddressed or cannot be decoded ends the stream with that error.
-pub(super) fn answer(label: Label, raft: &openraft::Raft<Types, Machine>, messages: Streaming<RaftMessage>) -> Answers {
+pub(super) fn serve(label: Recipient, raft: &openraft::Raft<TypeConfig, StateMachine>, messages: Streaming<RaftMessage>) -> ResponseStream {
     let failure = Arc::<Mutex<Option<Status>>>::default();
     let keeper = failure.clone();
     let requests = tokio_stream::StreamExt::map_while(messages, move |message| {
-        let request = message.and_then(|message| label.open::<AppendEntriesRequest<Types>>(&message));
+        let request = message.and_then(|message| label.decode::<AppendEntriesRequest<TypeConfig>>(&message));
         request.map_err(|status| *keeper.lock().unwrap_or_else(PoisonError::into_inner) = Some(status)).ok()
     });
-    let results = raft.stream_append(requests).map(move |result| label.message(&result.map_err(stopped)?));
+    let results = raft.stream_append(requests).map(move |result| label.encode(&result.map_err(stopped_error)?));
     let ending = futures::stream::once(async move { failure.lock().unwrap_or_else(PoisonError::into_inner).take() });
     Box::pin(results.chain(ending.filter_map(|failure| async move { failure.map(Err) })))
 }
 
 /// The client side of an open append stream.
-pub(super) struct Row {
+pub(super) struct AppendStream {
     answers: Streaming<RaftMessage>,
     /// The number of appends that await a response.
     open: Arc<AtomicUsize>,
 }
 
 /// Opens an append stream that sends each append as `requests` yields it.
-pub(super) async fn open<S>(label: Label, mut client: RaftClient<Channel>, requests: S) -> Result<Row, Status>
+pub(super) async fn open<S>(label: Recipient, mut client: RaftClient<Channel>, requests: S) -> Result<AppendStream, Status>
 where
-    S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + 'static,
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + 'static,
 {
     let open = Arc::<AtomicUsize>::default();
     let sent = open.clone();
     // An encoding failure would end the stream, but openraft's messages can always be encoded.
     let messages = tokio_stream::StreamExt::map_while(requests, move |request| {
         sent.fetch_add(1, Ordering::Relaxed);
-        label.message(&request).ok()
+        label.encode(&request).ok()
     });
     let answers = client.append_stream(messages).await?.into_inner();
-    Ok(Row { answers, open })
+    Ok(AppendStream { answers, open })
 }
 
-impl Row {
+impl AppendStream {
     /// Returns the results for openraft. Yields `late` if an outstanding append gets no response
     /// within `deadline`. An idle stream does not time out.
-    pub(super) fn appended<'s>(
+    pub(super) fn into_results<'s>(
         self,
         deadline: Duration,
-        late: Timeout<Types>,
-        failed: impl Fn(&Status) -> RPCError<Types> + Send + 's,
-    ) -> Appended<'s> {
+        late: Timeout<TypeConfig>,
+        failed: impl Fn(&Status) -> RPCError<TypeConfig> + Send + 's,
+    ) -> AppendResults<'s> {
         let answers = futures::stream::unfold(Some((self, late, failed)), move |row| async move {
             let (mut row, late, failed) = row?;
             match row.next(deadline).await {
-                Ok(Some(Ok(message))) => match read::<StreamAppendResult<Types>>(&message) {
+                Ok(Some(Ok(message))) => match decode_payload::<StreamAppendResult<TypeConfig>>(&message) {
                     Ok(result) => Some((Ok(result), Some((row, late, failed)))),
                     Err(status) => Some((Err(failed(&status)), None)),
                 },
                 Ok(Some(Err(status))) => Some((Err(failed(&status)), None)),
                 Ok(None) => None,
-                Err(Late) => Some((Err(late.into()), None)),
+                Err(TimedOut) => Some((Err(late.into()), None)),
             }
         });
         Box::pin(answers)
     }
 
-    async fn next(&mut self, deadline: Duration) -> Result<Option<Result<RaftMessage, Status>>, Late> {
+    async fn next(&mut self, deadline: Duration) -> Result<Option<Result<RaftMessage, Status>>, TimedOut> {
         loop {
             let waits = self.open.load(Ordering::Relaxed) > 0;
             match tokio::time::timeout(deadline, self.answers.next()).await {
@@ -98,7 +98,7 @@ impl Row {
                     self.open.fetch_sub(1, Ordering::Relaxed);
                     return Ok(answer);
                 }
-                Err(_) if waits => return Err(Late),
+                Err(_) if waits => return Err(TimedOut),
                 Err(_) => {}
             }
         }
@@ -107,20 +107,20 @@ impl Row {
 
 /// An append stream for heartbeats, with no request in flight. Abandoning a heartbeat drops the
 /// stream, so that its response cannot be mistaken for that of a later one.
-pub(super) struct Beats {
-    requests: mpsc::Sender<AppendEntriesRequest<Types>>,
+pub(super) struct HeartbeatStream {
+    requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
     answers: Streaming<RaftMessage>,
 }
 
-impl Beats {
+impl HeartbeatStream {
     /// Sends a heartbeat on the given stream, or on a new one. Returns the stream for reuse, unless
     /// the peer rejected the heartbeat and therefore closes it.
     pub(super) async fn send(
         row: Option<Self>,
-        label: Label,
+        label: Recipient,
         client: RaftClient<Channel>,
-        beat: AppendEntriesRequest<Types>,
-    ) -> Result<(StreamAppendResult<Types>, Option<Self>), Status> {
+        beat: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<(StreamAppendResult<TypeConfig>, Option<Self>), Status> {
         let ended = || Status::unavailable("the heartbeat stream was closed");
         let mut row = match row {
             Some(row) => row.requests.try_send(beat).map(|()| row).map_err(|_| ended())?,
@@ -132,11 +132,11 @@ impl Beats {
                 Self { requests, answers: open(label, client, all).await?.answers }
             }
         };
-        let answer: StreamAppendResult<Types> = read(&row.answers.message().await?.ok_or_else(ended)?)?;
+        let answer: StreamAppendResult<TypeConfig> = decode_payload(&row.answers.message().await?.ok_or_else(ended)?)?;
         let row = answer.is_ok().then_some(row);
         Ok((answer, row))
     }
 }
 
 /// An append got no response in time.
-struct Late;
+struct TimedOut;

@@ -8,26 +8,26 @@ use serde::de::DeserializeOwned;
 use tonic::Status;
 
 /// The size of one snapshot chunk.
-pub const PIECE_BYTES: usize = 512 << 10;
+pub const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 
 /// The maximum size of a message on either side: the cluster's message limit plus the envelope.
-pub const MESSAGE_BYTES: usize = cluster_types::limits::MESSAGE_BYTES + (64 << 10);
+pub const MAX_MESSAGE_BYTES: usize = cluster_types::limits::MAX_MESSAGE_BYTES + (64 << 10);
 
 /// The intended recipient of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Label {
+pub struct Recipient {
     /// The cluster id.
     pub cluster: ClusterId,
     /// The recipient's Raft id.
     pub target: u64,
 }
 
-impl Label {
+impl Recipient {
     /// Encodes a message for this recipient.
     ///
     /// # Errors
     /// Returns `Internal` if encoding fails, which does not happen with openraft's messages.
-    pub fn message<T: Serialize>(self, content: &T) -> Result<RaftMessage, Status> {
+    pub fn encode<T: Serialize>(self, content: &T) -> Result<RaftMessage, Status> {
         let payload = rmp_serde::to_vec(content).map_err(|error| Status::internal(error.to_string()))?;
         Ok(RaftMessage { cluster_id: self.cluster.to_string(), target: self.target, payload })
     }
@@ -37,7 +37,7 @@ impl Label {
     /// # Errors
     /// Returns `FailedPrecondition` if it is for another recipient, or `InvalidArgument` if it
     /// cannot be decoded.
-    pub fn open<T: DeserializeOwned>(self, message: &RaftMessage) -> Result<T, Status> {
+    pub fn decode<T: DeserializeOwned>(self, message: &RaftMessage) -> Result<T, Status> {
         if message.cluster_id != self.cluster.to_string() {
             return Err(Status::failed_precondition(format!("this manager belongs to cluster {}", self.cluster)));
         }
@@ -45,7 +45,7 @@ impl Label {
             let (meant, is) = (message.target, self.target);
             return Err(Status::failed_precondition(format!("this manager has raft id {is}, not {meant}")));
         }
-        read(message)
+        decode_payload(message)
     }
 }
 
@@ -53,6 +53,6 @@ impl Label {
 ///
 /// # Errors
 /// Returns `InvalidArgument` if it cannot be decoded.
-pub fn read<T: DeserializeOwned>(message: &RaftMessage) -> Result<T, Status> {
+pub fn decode_payload<T: DeserializeOwned>(message: &RaftMessage) -> Result<T, Status> {
     rmp_serde::from_slice(&message.payload).map_err(|error| Status::invalid_argument(format!("failed to decode a raft message: {error}")))
 }

@@ -9,16 +9,16 @@ use cluster_types::ClusterId;
 use openraft::{Config, SnapshotPolicy};
 
 use super::error::StartError;
+use crate::encryption::KeySet;
 use crate::network::dial::Dial;
-use crate::seal::Seals;
 
 /// The number of entries between snapshots.
-const SNAPSHOT_ENTRIES: u64 = 10_000;
+const SNAPSHOT_INTERVAL_ENTRIES: u64 = 10_000;
 /// The number of entries kept after a snapshot covers them, so that a follower that was briefly
 /// unreachable needs no snapshot.
-const KEPT_ENTRIES: u64 = 1_000;
+const TRAILING_ENTRIES: u64 = 1_000;
 /// The maximum number of entries in one message. The log store limits their total size.
-const MESSAGE_ENTRIES: u64 = 1_024;
+const MAX_ENTRIES_PER_MESSAGE: u64 = 1_024;
 
 /// The configuration of a manager's Raft instance.
 #[derive(Clone)]
@@ -37,7 +37,7 @@ pub struct RaftConfig {
     /// The heartbeat interval and the timeouts.
     pub timing: Timing,
     /// The keys that encrypt the log and the snapshots.
-    pub seals: Seals,
+    pub seals: KeySet,
 }
 
 /// The heartbeat interval and the timeouts of the Raft group. All managers in a cluster use the
@@ -96,11 +96,11 @@ impl Timing {
             // A restarted leader must win a new election, because its state may be older than what
             // it acknowledged.
             enable_leader_restore: Some(false),
-            max_payload_entries: MESSAGE_ENTRIES,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-            max_in_snapshot_log_to_keep: KEPT_ENTRIES,
-            purge_batch_size: KEPT_ENTRIES / 4,
-            replication_lag_threshold: 2 * SNAPSHOT_ENTRIES,
+            max_payload_entries: MAX_ENTRIES_PER_MESSAGE,
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_INTERVAL_ENTRIES),
+            max_in_snapshot_log_to_keep: TRAILING_ENTRIES,
+            purge_batch_size: TRAILING_ENTRIES / 4,
+            replication_lag_threshold: 2 * SNAPSHOT_INTERVAL_ENTRIES,
             backoff: "50ms 100ms 200ms ...500ms".to_owned(),
             ..Config::default()
         };

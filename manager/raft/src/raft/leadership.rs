@@ -7,9 +7,9 @@ use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
 use tokio::sync::watch;
 
 use super::Raft;
-use crate::machine::Machine;
+use crate::machine::StateMachine;
 use crate::platform::Platform;
-use crate::types::Types;
+use crate::types::TypeConfig;
 
 /// The current leader and term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -32,7 +32,7 @@ impl Raft {
 }
 
 /// Keeps the leadership up to date until Raft stops.
-pub(super) async fn follow(raft: openraft::Raft<Types, Machine>, sender: watch::Sender<Leadership>) {
+pub(super) async fn track(raft: openraft::Raft<TypeConfig, StateMachine>, sender: watch::Sender<Leadership>) {
     let mut server = raft.server_metrics();
     let mut data = raft.data_metrics();
     loop {
@@ -56,7 +56,7 @@ pub(super) async fn follow(raft: openraft::Raft<Types, Machine>, sender: watch::
 impl Leadership {
     /// Derives the leadership from openraft's metrics.
     #[must_use]
-    pub fn of<P: Platform>(server: &RaftServerMetrics<Types<P>>, data: &RaftDataMetrics<Types<P>>) -> Self {
+    pub fn of<P: Platform>(server: &RaftServerMetrics<TypeConfig<P>>, data: &RaftDataMetrics<TypeConfig<P>>) -> Self {
         let leader = server.current_leader.and_then(|id| {
             let node = server.membership_config.membership().get_node(&id)?;
             Some((id, node.addr.parse().ok()?))
@@ -67,7 +67,7 @@ impl Leadership {
 
 /// Returns whether this manager is the leader and has applied an entry of its own term, which
 /// implies that it has applied all earlier entries.
-fn is_ready<P: Platform>(server: &RaftServerMetrics<Types<P>>, data: &RaftDataMetrics<Types<P>>) -> bool {
+fn is_ready<P: Platform>(server: &RaftServerMetrics<TypeConfig<P>>, data: &RaftDataMetrics<TypeConfig<P>>) -> bool {
     server.state.is_leader()
         && server.vote.committed
         && data.last_applied.is_some_and(|applied| applied.leader_id.term == server.vote.leader_id.term)

@@ -13,11 +13,11 @@ use openraft::{BasicNode, ChangeMembers};
 
 use super::Raft;
 use super::error::MembershipError;
-use crate::types::Types;
+use crate::types::TypeConfig;
 
 /// The timeout of a membership change. A change needs two commits, and a new member may have to
 /// receive a snapshot first.
-const CHANGE: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A member of the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl Raft {
     ///
     /// # Errors
     /// See [`MembershipError`].
-    pub async fn move_to(&self, id: u64, address: SocketAddr) -> Result<(), MembershipError> {
+    pub async fn update_address(&self, id: u64, address: SocketAddr) -> Result<(), MembershipError> {
         let change = ChangeMembers::SetNodes(BTreeMap::from([(id, BasicNode::new(address.to_string()))]));
         self.change(self.inner.raft.change_membership(change, true)).await
     }
@@ -103,17 +103,17 @@ impl Raft {
 
     async fn change<F>(&self, change: F) -> Result<(), MembershipError>
     where
-        F: Future<Output = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>>,
+        F: Future<Output = Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>>,
     {
-        match tokio::time::timeout(CHANGE, change).await {
+        match tokio::time::timeout(CHANGE_TIMEOUT, change).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(refusal(error)),
+            Ok(Err(error)) => Err(membership_error(error)),
             Err(_) => Err(MembershipError::Timeout),
         }
     }
 }
 
-fn refusal(error: RaftError<Types, ClientWriteError<Types>>) -> MembershipError {
+fn membership_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> MembershipError {
     match error {
         RaftError::Fatal(fatal) => MembershipError::Stopped(fatal.to_string()),
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {

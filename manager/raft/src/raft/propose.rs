@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cluster_types::limits::ENTRY_BYTES;
+use cluster_types::limits::MAX_ENTRY_BYTES;
 use cluster_types::{Entry, Rejection, Version};
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
@@ -14,10 +14,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Raft;
 use super::error::ProposeError;
-use crate::types::{Command, Types};
+use crate::types::{Command, TypeConfig};
 
 /// The interval between attempts while there is no leader.
-const RETRY: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A committed and applied entry. Every later view on this manager includes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,9 +29,9 @@ pub struct Committed {
 }
 
 /// How to proceed after a failed attempt.
-enum Failed {
+enum RetryDecision {
     /// Retry, because this manager may soon be the leader.
-    Again,
+    Retry,
     /// Return the error, because retrying on this manager cannot succeed.
     GiveUp(ProposeError),
 }
@@ -43,7 +43,7 @@ impl Raft {
     /// See [`ProposeError`]. Each variant documents whether the entry may have been applied.
     pub async fn propose(&self, entry: &Entry) -> Result<Committed, ProposeError> {
         let command = Command::encode(entry).map_err(|error| ProposeError::Unavailable(error.to_string()))?;
-        let (size, limit) = (command.size(), ENTRY_BYTES);
+        let (size, limit) = (command.size(), MAX_ENTRY_BYTES);
         if size > limit {
             return Err(ProposeError::TooLarge { size, limit });
         }
@@ -57,10 +57,10 @@ impl Raft {
         loop {
             match timeout_at(deadline, self.inner.raft.client_write(command.clone())).await {
                 Ok(Ok(written)) => return written.data.0.ok_or_else(|| ProposeError::Unavailable("raft returned no result".into())),
-                Ok(Err(error)) => self.after_write(error, deadline, &mut tried)?,
+                Ok(Err(error)) => self.handle_write_error(error, deadline, &mut tried)?,
                 Err(_) => return Err(ProposeError::Timeout),
             }
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
@@ -76,24 +76,26 @@ impl Raft {
         loop {
             match timeout_at(deadline, self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
                 Ok(Ok(read)) => return Ok(Version(read.index())),
-                Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => match self.forwarded(&forward) {
-                    Failed::GiveUp(error) => return Err(error),
-                    Failed::Again if Instant::now() + RETRY >= deadline => return Err(ProposeError::NotLeader { leader: None }),
-                    Failed::Again => {}
+                Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => match self.handle_forward(&forward) {
+                    RetryDecision::GiveUp(error) => return Err(error),
+                    RetryDecision::Retry if Instant::now() + RETRY_INTERVAL >= deadline => {
+                        return Err(ProposeError::NotLeader { leader: None });
+                    }
+                    RetryDecision::Retry => {}
                 },
                 Ok(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) => {}
                 Ok(Err(RaftError::Fatal(fatal))) => return Err(ProposeError::Unavailable(format!("raft has stopped: {fatal}"))),
                 Err(_) => return Err(ProposeError::Timeout),
             }
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 
     /// Returns `Ok` if a failed write should be retried. `tried` records that an earlier attempt
     /// may have been committed.
-    fn after_write(
+    fn handle_write_error(
         &self,
-        error: RaftError<Types, ClientWriteError<Types>>,
+        error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
         deadline: Instant,
         tried: &mut bool,
     ) -> Result<(), ProposeError> {
@@ -108,21 +110,21 @@ impl Raft {
                 return Err(ProposeError::Unavailable(error.to_string()));
             }
         };
-        match self.forwarded(&forward) {
-            Failed::GiveUp(error) => Err(error),
-            Failed::Again if Instant::now() + RETRY < deadline => Ok(()),
-            Failed::Again if *tried => Err(ProposeError::Timeout),
-            Failed::Again => Err(ProposeError::NotLeader { leader: None }),
+        match self.handle_forward(&forward) {
+            RetryDecision::GiveUp(error) => Err(error),
+            RetryDecision::Retry if Instant::now() + RETRY_INTERVAL < deadline => Ok(()),
+            RetryDecision::Retry if *tried => Err(ProposeError::Timeout),
+            RetryDecision::Retry => Err(ProposeError::NotLeader { leader: None }),
         }
     }
 
-    fn forwarded(&self, forward: &ForwardToLeader<Types>) -> Failed {
+    fn handle_forward(&self, forward: &ForwardToLeader<TypeConfig>) -> RetryDecision {
         match (forward.leader_id, &forward.leader_node) {
             (Some(leader), Some(node)) if leader != self.inner.config.raft_id => {
-                Failed::GiveUp(ProposeError::NotLeader { leader: node.addr.parse().ok() })
+                RetryDecision::GiveUp(ProposeError::NotLeader { leader: node.addr.parse().ok() })
             }
             // There is no leader, or this manager is the leader and is waiting for its lease.
-            _ => Failed::Again,
+            _ => RetryDecision::Retry,
         }
     }
 }

@@ -10,7 +10,7 @@ use super::Raft;
 
 /// The status of this manager's Raft instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress {
+pub struct RaftStatus {
     /// The current term.
     pub term: u64,
     /// Index of the last entry in the log.
@@ -47,12 +47,12 @@ pub struct Progress {
 impl Raft {
     /// Returns the status of this manager's Raft instance.
     #[must_use]
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> RaftStatus {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let stats = self.inner.log.stats();
         let members = metrics.replication.iter().flatten().map(|(id, matched)| (*id, matched.map(|id| id.index))).collect();
-        Progress {
+        RaftStatus {
             term: metrics.current_term,
             last: metrics.last_log_index,
             committed: metrics.local_committed.map(|id| id.index),

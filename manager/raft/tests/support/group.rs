@@ -12,7 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cluster_api::pb::{SeatRequest, SeatResponse};
-use cluster_raft::{Committed, Dial, Key, ProposeError, Raft, RaftConfig, Remains, Seals, Seats, StartError, Timing, refound};
+use cluster_raft::{
+    Committed, Dial, EncryptionKey, KeySet, MembershipHandler, ProposeError, Raft, RaftConfig, RecoveredState, StartError, Timing,
+    force_new_cluster,
+};
 use cluster_types::{
     Change, ClusterId, Entry, EntryMode, Meta, Node, NodeDescription, NodeId, NodeSpec, NodeStatus, Object, RequestId, Timestamp,
 };
@@ -25,14 +28,14 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
 /// The timeout for something that must happen. It is far longer than needed.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bits(0xC1);
 
-pub(crate) struct NoSeats;
+pub(crate) struct NoMembershipHandler;
 
 #[tonic::async_trait]
-impl Seats for NoSeats {
+impl MembershipHandler for NoMembershipHandler {
     async fn seat(&self, _: Request<SeatRequest>) -> Result<Response<SeatResponse>, Status> {
         Err(Status::unimplemented("this test does not support membership requests"))
     }
@@ -46,7 +49,7 @@ fn dials() -> MutexGuard<'static, BTreeMap<SocketAddr, u64>> {
 }
 
 /// Returns the number of connection attempts to a manager.
-pub(crate) fn dialled(address: SocketAddr) -> u64 {
+pub(crate) fn dial_count(address: SocketAddr) -> u64 {
     dials().get(&address).copied().unwrap_or(0)
 }
 
@@ -76,16 +79,16 @@ pub(crate) struct Manager {
 
 /// Returns a keyring with one key, or an empty one if `UNSEALED` is set to measure the cost of
 /// encryption (`examples/commit.rs`).
-fn seals() -> Seals {
-    let seals = Seals::default();
+fn keyring() -> KeySet {
+    let seals = KeySet::default();
     if std::env::var_os("UNSEALED").is_none() {
-        seals.replace([Key::new(1, &[1; 32])], true);
+        seals.replace([EncryptionKey::new(1, &[1; 32])], true);
     }
     seals
 }
 
 pub(crate) fn config(id: u64, address: SocketAddr, dir: &Path, timing: Timing) -> RaftConfig {
-    RaftConfig { dir: dir.to_owned(), raft_id: id, cluster_id: CLUSTER, address, dial: Arc::new(CountedDial), timing, seals: seals() }
+    RaftConfig { dir: dir.to_owned(), raft_id: id, cluster_id: CLUSTER, address, dial: Arc::new(CountedDial), timing, seals: keyring() }
 }
 
 impl Manager {
@@ -123,19 +126,19 @@ impl Manager {
 
     /// Restarts the manager at the same address with an empty directory and a new id, as an
     /// operator would after losing its disk.
-    pub(crate) fn renew(&mut self, id: u64) {
+    pub(crate) fn restart_empty(&mut self, id: u64) {
         self.id = id;
         self.dir = TempDir::new().expect("a directory");
         self.restart();
     }
 
     /// Restarts the manager as the only member of a new group that has its state.
-    pub(crate) fn refound(&mut self, id: u64) {
+    pub(crate) fn force_new_cluster(&mut self, id: u64) {
         // The killed manager's log writer may still hold the directory lock.
-        let read = || Remains::read(self.dir.path(), &seals()).map_err(|_| std::thread::sleep(Duration::from_millis(10))).ok();
+        let read = || RecoveredState::read(self.dir.path(), &keyring()).map_err(|_| std::thread::sleep(Duration::from_millis(10))).ok();
         let remains = (0..1000).find_map(|_| read()).expect("the recovered state");
         let dir = TempDir::new().expect("a directory");
-        refound(&config(id, self.address, dir.path(), self.timing), &remains.state, remains.term).expect("a new log");
+        force_new_cluster(&config(id, self.address, dir.path(), self.timing), &remains.state, remains.term).expect("a new log");
         (self.id, self.dir) = (id, dir);
         self.restart();
     }
@@ -152,7 +155,7 @@ impl Manager {
                 let stream = stream?;
                 stream.set_nodelay(true).map(|()| stream)
             });
-            let service = raft.service(Arc::new(NoSeats));
+            let service = raft.service(Arc::new(NoMembershipHandler));
             tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
             raft
         });
@@ -210,13 +213,13 @@ impl Group {
         let group = Self { managers: managers.await.expect("managers") };
         group.leader().await;
         for manager in &group.managers[1..] {
-            group.seat(manager).await;
+            group.add_voter(manager).await;
         }
         group
     }
 
     /// Adds a manager as a voter.
-    pub(crate) async fn seat(&self, manager: &Manager) {
+    pub(crate) async fn add_voter(&self, manager: &Manager) {
         let leader = self.leader().await;
         leader.raft().add_learner(manager.id, manager.address).await.expect("a learner");
         leader.raft().promote(manager.id).await.expect("a voter");
@@ -233,7 +236,7 @@ impl Group {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.expect("no leader")
+        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.expect("no leader")
     }
 
     /// Proposes an entry on the current leader, and retries until it is committed.
@@ -247,14 +250,14 @@ impl Group {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, trying).await.expect("not committed")
+        tokio::time::timeout(WAIT_TIMEOUT, trying).await.expect("not committed")
     }
 
     /// Creates node `number` and waits until every manager has it.
-    pub(crate) async fn settle(&self, number: u64) {
+    pub(crate) async fn replicate_to_all(&self, number: u64) {
         self.propose(&node(number, 0)).await;
         for manager in &self.managers {
-            shows(manager.raft(), "the newest node", |view| view.node(node_id(number)).is_some()).await;
+            wait_for_view(manager.raft(), "the newest node", |view| view.node(node_id(number)).is_some()).await;
         }
     }
 
@@ -302,7 +305,7 @@ impl Drop for Group {
 }
 
 /// Waits until a manager's view satisfies `wanted`.
-pub(crate) async fn shows(raft: &Raft, what: &str, wanted: impl Fn(&cluster_state::View) -> bool) {
+pub(crate) async fn wait_for_view(raft: &Raft, what: &str, wanted: impl Fn(&cluster_state::View) -> bool) {
     let waiting = async {
         let (view, mut feed) = raft.subscribe();
         let mut view = view;
@@ -311,7 +314,7 @@ pub(crate) async fn shows(raft: &Raft, what: &str, wanted: impl Fn(&cluster_stat
             view = raft.view();
         }
     };
-    tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
+    tokio::time::timeout(WAIT_TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
 }
 
 pub(crate) fn node_id(number: u64) -> NodeId {

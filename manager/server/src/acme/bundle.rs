@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use cluster_types::Timestamp;
-use cluster_types::certificate::Issued;
+use cluster_types::certificate::IssuedCertificate;
 use instant_acme::CertificateIdentifier;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -15,13 +15,13 @@ use x509_parser::prelude::{GeneralName, X509Certificate};
 /// The maximum size of a chain and its key.
 const MAX_BUNDLE_BYTES: usize = 64 << 10;
 /// How far the issuing CA's clock may be ahead of ours.
-const SKEW: Duration = Duration::from_secs(300);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 /// Parses and validates a PEM chain and key. `key` may be empty if `chain` contains the key.
 ///
 /// # Errors
 /// Returns the reason why clients would reject the certificate.
-pub(crate) fn read(chain: &str, key: &str, now: Timestamp) -> Result<Issued, String> {
+pub(crate) fn parse(chain: &str, key: &str, now: Timestamp) -> Result<IssuedCertificate, String> {
     let bundle = format!("{}\n{key}", chain.trim_end()).into_bytes();
     if bundle.len() > MAX_BUNDLE_BYTES {
         return Err(format!("it is larger than {MAX_BUNDLE_BYTES} bytes"));
@@ -33,19 +33,19 @@ pub(crate) fn read(chain: &str, key: &str, now: Timestamp) -> Result<Issued, Str
         PrivateKeyDer::from_pem_slice(&bundle).map_err(|_| "there is no private key in PEM format, or the key is password-protected")?;
     let paired = CertifiedKey::from_der(chain.clone(), key, &rustls::crypto::aws_lc_rs::default_provider());
     paired.map_err(|error| format!("the key does not match the first certificate in the chain, or is too weak ({error})"))?;
-    let (life, names) = (leaf.validity(), names(&leaf));
-    let until = moment(life.not_after.timestamp());
-    if until <= now || moment(life.not_before.timestamp()) > now.plus(SKEW) {
+    let (life, names) = (leaf.validity(), alt_names(&leaf));
+    let until = from_unix_seconds(life.not_after.timestamp());
+    if until <= now || from_unix_seconds(life.not_before.timestamp()) > now.plus(MAX_CLOCK_SKEW) {
         return Err(format!("it is not currently valid: its validity period is {} to {}", life.not_before, life.not_after));
     }
     if names.is_empty() {
         return Err("it has no subjectAltName, which clients require".to_owned());
     }
     let signer = leaf.issuer().iter_common_name().find_map(|name| name.as_str().ok()).map_or_else(|| leaf.issuer().to_string(), Into::into);
-    Ok(Issued { bundle: bundle.into(), names, signer, since: now, until, renewal: None })
+    Ok(IssuedCertificate { bundle: bundle.into(), names, signer, since: now, until, renewal: None })
 }
 
-fn names(leaf: &X509Certificate<'_>) -> Vec<String> {
+fn alt_names(leaf: &X509Certificate<'_>) -> Vec<String> {
     let all = leaf.subject_alternative_name().ok().flatten().into_iter().flat_map(|names| &names.value.general_names);
     let name = |name: &GeneralName<'_>| match name {
         GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
@@ -56,12 +56,12 @@ fn names(leaf: &X509Certificate<'_>) -> Vec<String> {
 }
 
 /// Returns the identifier by which the ACME server knows the certificate.
-pub(super) fn identifier(issued: &Issued) -> Option<CertificateIdentifier<'static>> {
+pub(super) fn identifier(issued: &IssuedCertificate) -> Option<CertificateIdentifier<'static>> {
     CertificateIdentifier::try_from(&CertificateDer::from_pem_slice(issued.bundle.bytes()).ok()?).ok()
 }
 
-pub(super) fn moment(seconds: i64) -> Timestamp {
-    Timestamp::of(Duration::from_secs(seconds.try_into().unwrap_or_default()))
+pub(super) fn from_unix_seconds(seconds: i64) -> Timestamp {
+    Timestamp::from_unix(Duration::from_secs(seconds.try_into().unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -73,15 +73,15 @@ mod tests {
     #[test]
     fn what_no_client_would_take_is_refused() {
         let (key, now) =
-            (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), moment(date_time_ymd(2030, 6, 1).unix_timestamp()));
+            (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), from_unix_seconds(date_time_ymd(2030, 6, 1).unix_timestamp()));
         let made = |names: &[&str], year| {
             let mut params = CertificateParams::new(names.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap();
             (params.not_before, params.not_after) = (date_time_ymd(year, 1, 1), date_time_ymd(year + 1, 1, 1));
             params.self_signed(&key).unwrap().pem()
         };
         let (good, own) = (made(&["*.Shop.example", "10.0.0.1"], 2030), key.serialize_pem());
-        assert_eq!(read(&good, &own, now).unwrap().names, ["*.shop.example", "10.0.0.1"]);
-        assert!(read(&format!("{own}{good}"), "", now).is_ok());
+        assert_eq!(parse(&good, &own, now).unwrap().names, ["*.shop.example", "10.0.0.1"]);
+        assert!(parse(&format!("{own}{good}"), "", now).is_ok());
         for (chain, key, why) in [
             (made(&["a"], 2028), own.clone(), "not currently valid"),
             (made(&["a"], 2031), own.clone(), "not currently valid"),
@@ -90,7 +90,7 @@ mod tests {
             (good, String::new(), "no private key"),
             ("hello".to_owned(), own, "BEGIN CERTIFICATE"),
         ] {
-            assert!(read(&chain, &key, now).unwrap_err().contains(why), "{why}");
+            assert!(parse(&chain, &key, now).unwrap_err().contains(why), "{why}");
         }
     }
 }

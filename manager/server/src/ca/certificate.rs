@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use cluster_api::identity::serial;
-use cluster_types::{CaRoot, ClusterId, Edition, NodeId, Role, Timestamp};
+use cluster_types::{CaRoot, ClusterId, NodeId, Role, StateVersion, Timestamp};
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
     PublicKeyData, SanType, SerialNumber, SubjectPublicKeyInfo,
@@ -35,7 +35,7 @@ pub struct NodeCertificate {
     /// `manager.cluster`, which clients verify.
     pub role: Role,
     /// The state version that the certificate is based on. It is encoded in the serial number.
-    pub edition: Edition,
+    pub edition: StateVersion,
     /// The wall-clock time of issuance.
     pub now: Timestamp,
     /// The time from `now` until the certificate expires.
@@ -66,8 +66,8 @@ impl NodeCertificate {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        params.not_before = moment(self.now)? - BACKDATE;
-        params.not_after = moment(self.now)? + self.lifetime;
+        params.not_before = to_x509_time(self.now)? - BACKDATE;
+        params.not_after = to_x509_time(self.now)? + self.lifetime;
         Ok(params)
     }
 
@@ -100,7 +100,7 @@ impl NodeCertificate {
 ///
 /// # Errors
 /// Fails if the system's random number generator fails.
-pub fn key_and_request() -> Result<(String, String), CaError> {
+pub fn generate_key_and_csr() -> Result<(String, String), CaError> {
     let failed = |error: rcgen::Error| CaError::Request(error.to_string());
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     let mut params = CertificateParams::default();
@@ -132,7 +132,7 @@ fn key_of(request: &[u8]) -> Result<SubjectPublicKeyInfo, CaError> {
 }
 
 /// Converts a timestamp to an X.509 time.
-pub(super) fn moment(at: Timestamp) -> Result<OffsetDateTime, CaError> {
+pub(super) fn to_x509_time(at: Timestamp) -> Result<OffsetDateTime, CaError> {
     let seconds = i64::try_from(at.0 / 1000).unwrap_or(i64::MAX);
     OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| CaError::Root(format!("the system time {} ms is out of range", at.0)))
 }

@@ -13,43 +13,43 @@ use cluster_api::status::ApiError;
 use cluster_api::{FieldError, pb};
 use tokio::sync::Semaphore;
 
-use super::service::admitted;
-use crate::core::{Core, in_cluster};
-use crate::prober::{Heard, Probe, Prober};
+use super::service::check_join_token;
+use crate::core::{Core, require_cluster};
+use crate::prober::{Probe, ProbeResult, Prober};
 
 /// The maximum number of nodes that are probed concurrently.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_PROBES: usize = 16;
 /// How long a probe waits for a free slot.
-const WAIT: Duration = Duration::from_secs(2);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time allowed for a new join token to reach a follower.
-const LAG: Duration = Duration::from_millis(500);
+const REPLICATION_LAG: Duration = Duration::from_millis(500);
 
 /// Handles probe requests and limits their concurrency.
 #[derive(Clone)]
-pub(crate) struct Probes {
+pub(crate) struct ProbeHandler {
     prober: Option<Arc<dyn Prober>>,
     turns: Arc<Semaphore>,
 }
 
-impl Probes {
+impl ProbeHandler {
     pub(crate) fn new(prober: Option<Arc<dyn Prober>>) -> Self {
-        Self { prober, turns: Arc::new(Semaphore::new(AT_ONCE)) }
+        Self { prober, turns: Arc::new(Semaphore::new(MAX_CONCURRENT_PROBES)) }
     }
 
     /// Handles a probe request from `caller`.
-    pub(super) async fn answer(
+    pub(super) async fn handle(
         &self,
         core: &Core,
         caller: Option<IpAddr>,
         request: pb::ProbeRequest,
     ) -> Result<pb::ProbeResponse, ApiError> {
         check_token(core, &request).await?;
-        let pool = in_cluster(&core.raft.view())?.network;
+        let pool = require_cluster(&core.raft.view())?.network;
         let mut answer = pb::ProbeResponse { pool: Some((&pool).into()), ..pb::ProbeResponse::default() };
         match self.probe(pool.data_port, caller, &request, &mut answer).await {
             Ok(()) => {}
-            Err(Stop::Unchecked(reason)) => answer.not_checked = reason,
-            Err(Stop::Refused(error)) => return Err(error),
+            Err(ProbeError::Skipped(reason)) => answer.not_checked = reason,
+            Err(ProbeError::Refused(error)) => return Err(error),
         }
         Ok(answer)
     }
@@ -62,40 +62,40 @@ impl Probes {
         caller: Option<IpAddr>,
         request: &pb::ProbeRequest,
         answer: &mut pb::ProbeResponse,
-    ) -> Result<(), Stop> {
-        let unable = |reason: String| Stop::Unchecked(format!("the manager cannot run the probe: {reason}"));
-        let prober = self.prober.as_ref().ok_or_else(|| Stop::Unchecked("the manager is not part of an overlay network".to_owned()))?;
-        let peer = peer(caller, &request.address).map_err(Stop::Unchecked)?;
-        let stand = prober.stand().await.map_err(unable)?;
+    ) -> Result<(), ProbeError> {
+        let unable = |reason: String| ProbeError::Skipped(format!("the manager cannot run the probe: {reason}"));
+        let prober = self.prober.as_ref().ok_or_else(|| ProbeError::Skipped("the manager is not part of an overlay network".to_owned()))?;
+        let peer = probe_target(caller, &request.address).map_err(ProbeError::Skipped)?;
+        let stand = prober.source().await.map_err(unable)?;
         (answer.address, answer.mtu) = (stand.address.to_string(), stand.mtu);
         if request.nonce.is_empty() {
             return Ok(());
         }
-        let wrong = |_| Stop::Refused(FieldError::new("nonce", "must be 16 bytes long").into());
+        let wrong = |_| ProbeError::Refused(FieldError::new("nonce", "must be 16 bytes long").into());
         let nonce = request.nonce.as_slice().try_into().map_err(wrong)?;
-        let Ok(Ok(turn)) = tokio::time::timeout(WAIT, Arc::clone(&self.turns).acquire_owned()).await else {
-            return Err(Stop::Unchecked("the manager is busy probing other nodes".to_owned()));
+        let Ok(Ok(turn)) = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.turns).acquire_owned()).await else {
+            return Err(ProbeError::Skipped("the manager is busy probing other nodes".to_owned()));
         };
-        let Heard { small, full, trouble } = prober.exchange(Probe { peer, port, nonce, turn }).await.map_err(unable)?;
+        let ProbeResult { small, full, trouble } = prober.exchange(Probe { peer, port, nonce, turn }).await.map_err(unable)?;
         (answer.small_arrived, answer.full_arrived, answer.trouble) = (small, full, trouble.unwrap_or_default());
         Ok(())
     }
 }
 
 /// The reason why a probe did not run.
-enum Stop {
+enum ProbeError {
     /// The probe is not possible, but the node may still join.
-    Unchecked(String),
+    Skipped(String),
     Refused(ApiError),
 }
 
 /// Applies the same token check as `Issue`. A follower retries once, because it may not have
 /// received a new token yet.
 async fn check_token(core: &Core, request: &pb::ProbeRequest) -> Result<(), ApiError> {
-    let check = || admitted(core, &core.raft.view(), &request.token, &request.address);
+    let check = || check_join_token(core, &core.raft.view(), &request.token, &request.address);
     let mut checked = check();
     if checked.is_err() && core.term().is_none() {
-        tokio::time::sleep(LAG).await;
+        tokio::time::sleep(REPLICATION_LAG).await;
         checked = check();
     }
     checked.map(|_| ())
@@ -103,7 +103,7 @@ async fn check_token(core: &Core, request: &pb::ProbeRequest) -> Result<(), ApiE
 
 /// Returns the caller's address if it is also the node's overlay address. Otherwise returns the
 /// reason for skipping the probe.
-fn peer(caller: Option<IpAddr>, address: &str) -> Result<Ipv4Addr, String> {
+fn probe_target(caller: Option<IpAddr>, address: &str) -> Result<Ipv4Addr, String> {
     match caller.map(|caller| caller.to_canonical()) {
         Some(IpAddr::V4(caller)) if address.parse() == Ok(caller) => Ok(caller),
         Some(caller) => Err(format!("this host connects from {caller}, but advertises {address}")),
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn probes_go_to_the_caller_alone() {
-        let found = |caller: Option<&str>, address| peer(caller.map(|caller| caller.parse().unwrap()), address);
+        let found = |caller: Option<&str>, address| probe_target(caller.map(|caller| caller.parse().unwrap()), address);
         assert_eq!(found(Some("10.0.0.7"), "10.0.0.7"), Ok(Ipv4Addr::new(10, 0, 0, 7)));
         assert_eq!(found(Some("::ffff:10.0.0.7"), "10.0.0.7"), Ok(Ipv4Addr::new(10, 0, 0, 7)));
         for (caller, address) in [(Some("10.0.0.7"), "10.0.0.8"), (Some("10.0.0.7"), ""), (Some("fd00::7"), "fd00::7"), (None, "10.0.0.7")]

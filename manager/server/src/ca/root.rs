@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::pem::Pem;
 
 use super::CaError;
-use super::certificate::{BACKDATE, moment};
+use super::certificate::{BACKDATE, to_x509_time};
 
 /// The validity period of the root certificate: 20 years, as in Swarm.
 const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
@@ -17,7 +17,7 @@ const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
 ///
 /// # Errors
 /// Fails if the system's random number generator fails.
-pub fn make_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaError> {
+pub fn generate_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaError> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(root_error)?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -25,8 +25,8 @@ pub fn make_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaError> 
     params.distinguished_name.push(DnType::CommonName, "cluster-ca");
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.not_before = moment(now)? - BACKDATE;
-    params.not_after = moment(now)? + ROOT_LIFETIME;
+    params.not_before = to_x509_time(now)? - BACKDATE;
+    params.not_after = to_x509_time(now)? + ROOT_LIFETIME;
     let certificate = params.self_signed(&key).map_err(root_error)?;
     Ok(CaRoot { certificate: certificate.pem(), key: key.serialize_pem() })
 }

@@ -7,65 +7,65 @@ use std::time::Duration;
 
 use cluster_api::incoming::Peer;
 use cluster_api::pb::ca_server::Ca;
-use cluster_api::status::{ApiError, Kind, code};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{Caller, Identity, pb};
 use cluster_state::View;
 use cluster_types::{Change, JoinToken, Meta, Node, NodeId, NodeNetwork, NodeSpec, NodeStatus, Object, Role, Timestamp};
 use sha2::{Digest as _, Sha256};
 use tonic::{Request, Response, Status};
 
-use super::{CaError, NodeCertificate, Probes, certificate, token};
+use super::{CaError, NodeCertificate, ProbeHandler, certificate, token};
 use crate::clock::{Clock as _, SystemClock};
-use crate::core::{Core, in_cluster, manager_addresses};
-use crate::described;
-use crate::request::Key;
+use crate::core::{Core, manager_addresses, require_cluster};
+use crate::node_description;
+use crate::request::IdempotencyKey;
 
 /// The CA service of one manager.
 #[derive(Clone)]
 pub(crate) struct CaService {
     pub(crate) core: Arc<Core>,
-    pub(crate) probes: Probes,
+    pub(crate) probes: ProbeHandler,
 }
 
 #[tonic::async_trait]
 impl Ca for CaService {
     async fn get_root(&self, _: Request<pb::GetRootRequest>) -> Result<Response<pb::GetRootResponse>, Status> {
         let view = self.core.raft.view();
-        let cluster = in_cluster(&view)?;
+        let cluster = require_cluster(&view)?;
         let (certificate_pem, incarnation) = (cluster.ca.certificate.clone(), cluster.incarnation);
         Ok(Response::new(pb::GetRootResponse { certificate_pem, now_ms: self.core.clock.wall().0, incarnation }))
     }
 
     async fn issue(&self, request: Request<pb::IssueRequest>) -> Result<Response<pb::IssueResponse>, Status> {
-        let from = from(&request);
+        let from = peer_address(&request);
         Ok(Response::new(issue(&self.core, request.into_inner(), from).await?))
     }
 
     async fn probe(&self, request: Request<pb::ProbeRequest>) -> Result<Response<pb::ProbeResponse>, Status> {
-        let from = from(&request);
-        Ok(Response::new(self.probes.answer(&self.core, from, request.into_inner()).await?))
+        let from = peer_address(&request);
+        Ok(Response::new(self.probes.handle(&self.core, from, request.into_inner()).await?))
     }
 
     async fn renew(&self, request: Request<pb::RenewRequest>) -> Result<Response<pb::IssueResponse>, Status> {
-        let own = own(&request)?;
-        self.core.term().ok_or_else(|| self.core.not_leading())?;
+        let own = peer_identity(&request)?;
+        self.core.term().ok_or_else(|| self.core.not_leader_error())?;
         let view = self.core.read_current().await?;
         let node = view.node(own.node).ok_or_else(ApiError::removed)?;
         // Authorization used the local state, which may be stale. Check again with this view, which
         // includes all writes before the request.
-        if own.is_outlived(node.status.certified) {
-            return Err(ApiError::outlived().into());
+        if own.is_superseded(node.status.certified) {
+            return Err(ApiError::superseded().into());
         }
         if own.ended {
             let hostname = &node.description.hostname;
             tracing::warn!(node = %node.id, hostname, "a node reconnected with an expired certificate; issuing a new one");
         }
-        Ok(Response::new(self.core.certify(&view, node, &request.get_ref().csr_pem, from(&request))?))
+        Ok(Response::new(self.core.issue_certificate(&view, node, &request.get_ref().csr_pem, peer_address(&request))?))
     }
 }
 
 /// Returns the IP address of the connection's peer.
-fn from<T>(request: &Request<T>) -> Option<IpAddr> {
+fn peer_address<T>(request: &Request<T>) -> Option<IpAddr> {
     match request.extensions().get::<Peer>() {
         Some(Peer::Network { address, .. }) => Some(address.ip()),
         Some(Peer::Socket) | None => None,
@@ -74,13 +74,13 @@ fn from<T>(request: &Request<T>) -> Option<IpAddr> {
 
 /// Returns the identity of the connection's peer. A node can only renew its own certificate. Not
 /// even a manager can do so for another node, so renewals are never forwarded.
-fn own<T>(request: &Request<T>) -> Result<Identity, Status> {
+fn peer_identity<T>(request: &Request<T>) -> Result<Identity, Status> {
     let shown = match request.extensions().get::<Peer>() {
         Some(Peer::Network { identity, .. }) => identity.clone(),
         Some(Peer::Socket) | None => None,
     };
     let shown = shown.ok_or_else(|| Status::unauthenticated("renewal requires the node's existing certificate"))?;
-    if Caller::of(request)?.node != Some(shown.node) {
+    if Caller::from_request(request)?.node != Some(shown.node) {
         return Err(ApiError::denied("a certificate can only be renewed by the node that presents it, not on that node's behalf").into());
     }
     Ok(shown)
@@ -90,12 +90,12 @@ fn own<T>(request: &Request<T>) -> Result<Identity, Status> {
 async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
     // Check the token against the local state first, so that only plausible callers can trigger a
     // quorum read.
-    admitted(core, &core.raft.view(), &request.token, &request.advertise_address)?;
+    check_join_token(core, &core.raft.view(), &request.token, &request.advertise_address)?;
     let id = node_id(&request.csr_pem)?;
     let view = core.read_current().await?;
-    let role = admitted(core, &view, &request.token, &request.advertise_address)?;
+    let role = check_join_token(core, &view, &request.token, &request.advertise_address)?;
     let node = new_node(id, role, &request)?;
-    if !node.knows(view.format()) {
+    if !node.supports(view.format()) {
         let message = format!(
             "this host runs version {} of cluster, which does not support all features that this cluster uses",
             node.description.version
@@ -105,22 +105,22 @@ async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> 
         );
     }
     if view.was_removed(id) {
-        return Err(departed());
+        return Err(removed_node_error());
     }
     let view = match view.node(id) {
         Some(_) => view,
-        None => core.propose(admission(id), vec![Change::Create(Object::Node(Arc::new(node)))]).await?,
+        None => core.propose(admission_key(id), vec![Change::Create(Object::Node(Arc::new(node)))]).await?,
     };
-    let node = view.node(id).ok_or_else(departed)?;
+    let node = view.node(id).ok_or_else(removed_node_error)?;
     tracing::info!(node = %id, ?role, hostname = node.description.hostname, "admitted a node");
-    core.certify(&view, node, &request.csr_pem, from)
+    core.issue_certificate(&view, node, &request.csr_pem, from)
 }
 
 /// Validates a join token and returns the role that it grants. `address` is only used for logging.
-pub(super) fn admitted(core: &Core, view: &View, token: &str, address: &str) -> Result<Role, ApiError> {
-    let invalid = |message: String| ApiError::new(Kind::Denied, code::TOKEN, message);
+pub(super) fn check_join_token(core: &Core, view: &View, token: &str, address: &str) -> Result<Role, ApiError> {
+    let invalid = |message: String| ApiError::new(ApiErrorKind::Denied, code::TOKEN, message);
     let wanted: JoinToken = token.parse().map_err(|error: cluster_types::token::InvalidToken| invalid(error.to_string()))?;
-    token::check(in_cluster(view)?, &wanted, core.clock.wall()).map_err(|refused| {
+    token::check(require_cluster(view)?, &wanted, core.clock.wall()).map_err(|refused| {
         tracing::warn!(%refused, address, "rejected a join request");
         invalid(refused.to_string())
     })
@@ -129,27 +129,27 @@ pub(super) fn admitted(core: &Core, view: &View, token: &str, address: &str) -> 
 /// Derives the node id from the public key, so that retrying after a lost response does not create
 /// a second node.
 fn node_id(request_pem: &str) -> Result<NodeId, ApiError> {
-    let key = certificate::requested_key(request_pem).map_err(refused)?;
+    let key = certificate::requested_key(request_pem).map_err(api_error)?;
     let digest = Sha256::digest(rcgen::PublicKeyData::subject_public_key_info(&key));
     let (first, _) = digest.split_at(16);
     Ok(NodeId::from_bits(first.iter().fold(0, |bits, byte| bits << 8 | u128::from(*byte))))
 }
 
 /// Returns the idempotency key for creating a node, which is the same for every retry.
-fn admission(id: NodeId) -> Key {
-    Key::hashed(&["Issue", &id.to_string()])
+fn admission_key(id: NodeId) -> IdempotencyKey {
+    IdempotencyKey::hashed(&["Issue", &id.to_string()])
 }
 
-fn departed() -> ApiError {
+fn removed_node_error() -> ApiError {
     ApiError::denied("this key belongs to a removed node; generate a new key and join again")
 }
 
 fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, ApiError> {
     let missing = || cluster_api::FieldError::new("description", "is missing");
     let description = request.description.clone().ok_or_else(missing)?;
-    let description = described::read(description).map_err(|error| error.within("description"))?;
-    if request.advertise_address.len() > described::TEXT_BYTES {
-        let reason = format!("is longer than {} bytes", described::TEXT_BYTES);
+    let description = node_description::parse(description).map_err(|error| error.within("description"))?;
+    if request.advertise_address.len() > node_description::TEXT_BYTES {
+        let reason = format!("is longer than {} bytes", node_description::TEXT_BYTES);
         return Err(cluster_api::FieldError::new("advertise_address", reason).into());
     }
     let status = NodeStatus {
@@ -163,7 +163,7 @@ fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, 
 
 impl Core {
     /// Issues a certificate for a node in its current role.
-    fn certify(&self, view: &View, node: &Node, request_pem: &str, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
+    fn issue_certificate(&self, view: &View, node: &Node, request_pem: &str, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
         let issued = sign(view, (node, from), request_pem, self.clock.wall(), self.certificate_lifetime)?;
         let seat = pb::HeldSeat { raft_id: node.manager.as_ref().map_or(0, |seat| seat.raft_id) };
         Ok(pb::IssueResponse { seat: Some(seat), ..issued })
@@ -176,9 +176,9 @@ impl Core {
 ///
 /// # Errors
 /// Fails if the root in the state is unusable, or if the system's random number generator fails.
-pub fn certify_own(view: &View, own: NodeId, lifetime: Duration) -> Result<Option<(pb::IssueResponse, String)>, ApiError> {
+pub fn issue_own_certificate(view: &View, own: NodeId, lifetime: Duration) -> Result<Option<(pb::IssueResponse, String)>, ApiError> {
     let Some(node) = view.node(own).filter(|node| node.role() == Role::Manager) else { return Ok(None) };
-    let (key_pem, request_pem) = certificate::key_and_request().map_err(refused)?;
+    let (key_pem, request_pem) = certificate::generate_key_and_csr().map_err(api_error)?;
     let address = node.manager.as_ref().map(|seat| seat.address.ip());
     Ok(Some((sign(view, (node, address), &request_pem, SystemClock::default().wall(), lifetime)?, key_pem)))
 }
@@ -192,10 +192,10 @@ fn sign(
     now: Timestamp,
     lifetime: Duration,
 ) -> Result<pb::IssueResponse, ApiError> {
-    let cluster = in_cluster(view)?;
+    let cluster = require_cluster(view)?;
     let role = node.role();
     let certificate = NodeCertificate { cluster: cluster.id, node: node.id, role, edition: view.edition(), now, lifetime, address };
-    let leaf = certificate.issue(&cluster.ca, request_pem).map_err(refused)?;
+    let leaf = certificate.issue(&cluster.ca, request_pem).map_err(api_error)?;
     Ok(pb::IssueResponse {
         node_id: node.id.to_string(),
         cluster_id: cluster.id.to_string(),
@@ -207,7 +207,7 @@ fn sign(
     })
 }
 
-fn refused(error: CaError) -> ApiError {
+fn api_error(error: CaError) -> ApiError {
     match error {
         CaError::Request(_) | CaError::KeyKind => cluster_api::FieldError::new("csr_pem", error.to_string()).into(),
         CaError::Root(_) => ApiError::internal(error.to_string()),

@@ -7,7 +7,7 @@ use super::{CaError, digest};
 /// The reason why a join token is rejected. The messages reveal nothing that the token's holder may
 /// not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TokenRefused {
+pub enum JoinTokenError {
     /// The token's digest does not match this cluster's root certificate.
     #[error("the join token belongs to another cluster; get one with `cluster join-token worker` on a manager of this cluster")]
     OtherCluster,
@@ -44,16 +44,16 @@ pub fn join_secret(bits: u128, expires: Option<Timestamp>) -> JoinSecret {
 }
 
 /// Checks that `token` is valid at `now`, and returns its role.
-pub(super) fn check(cluster: &Cluster, token: &JoinToken, now: Timestamp) -> Result<Role, TokenRefused> {
+pub(super) fn check(cluster: &Cluster, token: &JoinToken, now: Timestamp) -> Result<Role, JoinTokenError> {
     if digest(&cluster.ca.certificate).ok() != Some(token.ca_digest) {
-        return Err(TokenRefused::OtherCluster);
+        return Err(JoinTokenError::OtherCluster);
     }
     let secret = secret(cluster, token.role);
-    if !same(secret.bits(), token.secret) {
-        return Err(TokenRefused::Wrong);
+    if !constant_time_eq(secret.bits(), token.secret) {
+        return Err(JoinTokenError::Wrong);
     }
     match secret.expires {
-        Some(expires) if expires <= now => Err(TokenRefused::Expired { expired_ms: expires.0, now_ms: now.0 }),
+        Some(expires) if expires <= now => Err(JoinTokenError::Expired { expired_ms: expires.0, now_ms: now.0 }),
         Some(_) | None => Ok(token.role),
     }
 }
@@ -66,20 +66,20 @@ fn secret(cluster: &Cluster, role: Role) -> &JoinSecret {
 }
 
 /// Compares in constant time: all bits are combined before the result is tested.
-fn same(left: u128, right: u128) -> bool {
+fn constant_time_eq(left: u128, right: u128) -> bool {
     std::hint::black_box(left ^ right) == 0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ca::make_root;
+    use crate::ca::generate_root;
     use cluster_types::{ClusterId, JoinSecrets, Meta, NetworkPool};
 
     fn cluster(expires: Option<Timestamp>) -> Cluster {
         let id = ClusterId::from_bits(1);
         let join = JoinSecrets { worker: join_secret(7 << 64 | 5, expires), manager: join_secret(9, None) };
-        let ca = make_root(id, Timestamp(1_700_000_000_000)).unwrap();
+        let ca = generate_root(id, Timestamp(1_700_000_000_000)).unwrap();
         Cluster {
             meta: Meta::default(),
             id,
@@ -87,7 +87,7 @@ mod tests {
             incarnation: 1,
             ca,
             join,
-            network: NetworkPool::standard(),
+            network: NetworkPool::large(),
             given_up: Vec::new(),
             sealing: None,
             node_timeout: None,
@@ -102,7 +102,7 @@ mod tests {
             assert_eq!(check(&cluster, &token, Timestamp(1)), Ok(role));
         }
         let forged = JoinToken { role: Role::Manager, ..join_token(&cluster, Role::Worker).unwrap() };
-        assert_eq!(check(&cluster, &forged, Timestamp(1)), Err(TokenRefused::Wrong));
+        assert_eq!(check(&cluster, &forged, Timestamp(1)), Err(JoinTokenError::Wrong));
     }
 
     #[test]
@@ -110,10 +110,10 @@ mod tests {
         let cluster = cluster(None);
         let token = join_token(&cluster, Role::Worker).unwrap();
         let other = JoinToken { ca_digest: [0; 32], ..token.clone() };
-        assert_eq!(check(&cluster, &other, Timestamp(1)), Err(TokenRefused::OtherCluster));
+        assert_eq!(check(&cluster, &other, Timestamp(1)), Err(JoinTokenError::OtherCluster));
         for bit in 0..128 {
             let wrong = JoinToken { secret: token.secret ^ (1 << bit), ..token.clone() };
-            assert_eq!(check(&cluster, &wrong, Timestamp(1)), Err(TokenRefused::Wrong));
+            assert_eq!(check(&cluster, &wrong, Timestamp(1)), Err(JoinTokenError::Wrong));
         }
     }
 
@@ -122,6 +122,6 @@ mod tests {
         let cluster = cluster(Some(Timestamp(100)));
         let token = join_token(&cluster, Role::Worker).unwrap();
         assert_eq!(check(&cluster, &token, Timestamp(99)), Ok(Role::Worker));
-        assert_eq!(check(&cluster, &token, Timestamp(100)), Err(TokenRefused::Expired { expired_ms: 100, now_ms: 100 }));
+        assert_eq!(check(&cluster, &token, Timestamp(100)), Err(JoinTokenError::Expired { expired_ms: 100, now_ms: 100 }));
     }
 }

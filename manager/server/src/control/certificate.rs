@@ -3,27 +3,37 @@
 
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::{certificates, validate};
-use cluster_types::{Certificate, Content, Issuer, NamedKind};
+use cluster_types::{Certificate, Issuer, NamedContent, NamedKind};
 
-use super::by::By;
-use super::{named, needed, reference};
+use super::caller::Requester;
+use super::{named, reference, required};
 use crate::acme::{self, bundle};
 use crate::core::{Core, Freshness};
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// Stores an imported certificate under its first name, replacing any certificate with that name.
-pub(super) async fn import(core: &Core, key: Key, by: &By, request: pb::ImportCertificateRequest) -> Result<pb::Named, ApiError> {
-    let issued = bundle::read(&request.chain, &request.key, core.clock.wall()).map_err(|why| FieldError::new("certificate", why))?;
+pub(super) async fn import(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::ImportCertificateRequest,
+) -> Result<pb::Named, ApiError> {
+    let issued = bundle::parse(&request.chain, &request.key, core.clock.wall()).map_err(|why| FieldError::new("certificate", why))?;
     let name = issued.names.first().cloned().unwrap_or_default();
-    let content = Content::Certificate(Certificate { issued: Some(issued), ..Certificate::default() }.into());
-    named::sound(validate::content(&name, &content))?;
+    let content = NamedContent::Certificate(Certificate { issued: Some(issued), ..Certificate::default() }.into());
+    named::reject_problems(validate::content(&name, &content))?;
     let view = core.read_current().await?;
     let known = view.named_by_name(NamedKind::Certificate, &name).map(|known| &**known);
-    Ok((&*core.keep(key, known, &name, by.author(String::new())?, content).await?).into())
+    Ok((&*core.upsert_named(key, known, &name, by.author(String::new())?, content).await?).into())
 }
 
 /// Schedules an immediate renewal, regardless of any backoff.
-pub(super) async fn renew(core: &Core, key: Key, by: &By, request: pb::RenewCertificateRequest) -> Result<pb::Named, ApiError> {
+pub(super) async fn renew(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::RenewCertificateRequest,
+) -> Result<pb::Named, ApiError> {
     let (view, now) = (core.read_current().await?, core.clock.wall());
     let known = reference::named(&view, NamedKind::Certificate, &request.reference)?;
     let mut certificate = known.content.certificate().cloned().unwrap_or_default();
@@ -35,10 +45,13 @@ pub(super) async fn renew(core: &Core, key: Key, by: &By, request: pb::RenewCert
         (renewal.at, renewal.ask_at) = (now, renewal.ask_at.map(|at| at.max(now)));
     }
     certificate.setback.iter_mut().for_each(|setback| setback.retry_at = now);
-    Ok((&*core.keep(key, Some(known), &known.name, by.author(String::new())?, Content::Certificate(certificate.into())).await?).into())
+    Ok((&*core
+        .upsert_named(key, Some(known), &known.name, by.author(String::new())?, NamedContent::Certificate(certificate.into()))
+        .await?)
+        .into())
 }
 
-pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
     named::remove(core, key, NamedKind::Certificate, request).await
 }
 
@@ -48,12 +61,17 @@ pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(
 
 /// Sets the primary or the fallback issuer. The ACME account is kept if the directory URL and the
 /// email address are unchanged.
-pub(super) async fn set_issuer(core: &Core, key: Key, by: &By, request: pb::SetIssuerRequest) -> Result<pb::SetIssuerResponse, ApiError> {
-    let mut issuer = Issuer::try_from(needed("issuer", request.issuer)?)?;
+pub(super) async fn set_issuer(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::SetIssuerRequest,
+) -> Result<pb::SetIssuerResponse, ApiError> {
+    let mut issuer = Issuer::try_from(required("issuer", request.issuer)?)?;
     issuer.binding = issuer.binding.map(|(id, _)| (id, request.binding_key.into()));
     issuer.directory.parse::<http::Uri>().map_err(|error| FieldError::new("directory", error.to_string()))?;
-    named::sound(validate::content(issuer.name(), &Content::Issuer(issuer.clone().into())))?;
-    let warnings = acme::reach(&issuer)
+    named::reject_problems(validate::content(issuer.name(), &NamedContent::Issuer(issuer.clone().into())))?;
+    let warnings = acme::check_reachable(&issuer)
         .await
         .err()
         .map(|why| format!("the leader cannot currently reach the ACME server: {why}"))
@@ -63,11 +81,15 @@ pub(super) async fn set_issuer(core: &Core, key: Key, by: &By, request: pb::SetI
     let same = certificates::issuers(&view).into_iter().find(|old| (&old.directory, &old.email) == (&issuer.directory, &issuer.email));
     issuer.account = same.and_then(|old| old.account);
     let known = view.named_by_name(NamedKind::Issuer, issuer.name()).map(|known| &**known);
-    core.keep(key, known, issuer.name(), by.author(String::new())?, Content::Issuer(issuer.into())).await?;
+    core.upsert_named(key, known, issuer.name(), by.author(String::new())?, NamedContent::Issuer(issuer.into())).await?;
     Ok(pb::SetIssuerResponse { warnings })
 }
 
-pub(super) async fn remove_issuer(core: &Core, key: Key, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+pub(super) async fn remove_issuer(
+    core: &Core,
+    key: IdempotencyKey,
+    request: pb::RemoveNamedRequest,
+) -> Result<pb::RemoveNamedResponse, ApiError> {
     named::remove(core, key, NamedKind::Issuer, request).await
 }
 

@@ -6,18 +6,18 @@ use std::time::Duration;
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::liveness;
 use cluster_state::View;
-use cluster_types::{Change, Cluster, JoinSecrets, Object, Role, Sealing, UnlockKey};
+use cluster_types::{Change, Cluster, EncryptionConfig, JoinSecrets, Object, Role, UnlockKey};
 
 use crate::ca;
-use crate::core::{Core, Freshness, Managers, in_cluster, manager_addresses};
-use crate::request::Key;
+use crate::core::{Core, Freshness, ManagerPresence, manager_addresses, require_cluster};
+use crate::request::IdempotencyKey;
 
 /// Returns the cluster's identity, settings and object counts.
 pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::GetClusterResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
-    let cluster = in_cluster(&view)?;
+    let cluster = require_cluster(&view)?;
     let leadership = *core.raft.leadership().borrow();
-    let managers = Managers::of(core, &view, freshness).await;
+    let managers = ManagerPresence::of(core, &view, freshness).await;
     let digest = ca::digest(&cluster.ca.certificate).map_err(|error| ApiError::internal(error.to_string()))?;
     let response = pb::GetClusterResponse {
         id: cluster.id.to_string(),
@@ -35,7 +35,7 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         ca_digest: digest.iter().map(|byte| format!("{byte:02x}")).collect(),
         network: Some((&cluster.network).into()),
         encryption: encryption(cluster).into(),
-        node_timeout_ms: u64::try_from(liveness::Timing::of(&view).grace.as_millis()).unwrap_or(u64::MAX),
+        node_timeout_ms: u64::try_from(liveness::HeartbeatTiming::of(&view).grace.as_millis()).unwrap_or(u64::MAX),
     };
     Ok((response, freshness))
 }
@@ -43,27 +43,31 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
 fn encryption(cluster: &Cluster) -> pb::Encryption {
     match cluster.sealing {
         None => pb::Encryption::None,
-        Some(Sealing { unlock: None }) => pb::Encryption::KeyOnDisk,
-        Some(Sealing { unlock: Some(_) }) => pb::Encryption::Autolock,
+        Some(EncryptionConfig { unlock: None }) => pb::Encryption::KeyOnDisk,
+        Some(EncryptionConfig { unlock: Some(_) }) => pb::Encryption::Autolock,
     }
 }
 
 /// Changes the settings that the request names. Unless it names only the node timeout, the managers
 /// encrypt their disks from then on.
-pub(super) async fn update(core: &Core, key: Key, request: pb::UpdateClusterRequest) -> Result<pb::UpdateClusterResponse, ApiError> {
+pub(super) async fn update(
+    core: &Core,
+    key: IdempotencyKey,
+    request: pb::UpdateClusterRequest,
+) -> Result<pb::UpdateClusterResponse, ApiError> {
     let view = core.read_current().await?;
-    let mut wanted = Cluster::clone(in_cluster(&view)?);
+    let mut wanted = Cluster::clone(require_cluster(&view)?);
     if let Some(millis) = request.node_timeout_ms {
         wanted.node_timeout = node_timeout(millis)?;
     }
     let mut unlock_key = String::new();
     if request.autolock.is_some() || request.node_timeout_ms.is_none() {
         let unlock = match request.autolock {
-            None => unlock(&wanted),
+            None => current_unlock_key(&wanted),
             Some(false) => None,
-            Some(true) => unlock(&wanted).or_else(|| Some(new_key())),
+            Some(true) => current_unlock_key(&wanted).or_else(|| Some(new_key())),
         };
-        (wanted.sealing, unlock_key) = (Some(Sealing { unlock }), text(unlock));
+        (wanted.sealing, unlock_key) = (Some(EncryptionConfig { unlock }), format_key(unlock));
     }
     replace(core, key, &view, wanted).await?;
     Ok(pb::UpdateClusterResponse { unlock_key })
@@ -80,19 +84,23 @@ fn node_timeout(millis: u64) -> Result<Option<Duration>, FieldError> {
 }
 
 /// Returns the managers' unlock key, after rotating it if requested.
-pub(super) async fn unlock_key(core: &Core, key: Key, request: pb::GetUnlockKeyRequest) -> Result<pb::GetUnlockKeyResponse, ApiError> {
+pub(super) async fn unlock_key(
+    core: &Core,
+    key: IdempotencyKey,
+    request: pb::GetUnlockKeyRequest,
+) -> Result<pb::GetUnlockKeyResponse, ApiError> {
     let mut view = core.read_current().await?;
-    if unlock(in_cluster(&view)?).is_none() {
+    if current_unlock_key(require_cluster(&view)?).is_none() {
         let error = ApiError::precondition("this cluster has no unlock key because autolock is disabled");
         return Err(error.hint("enable autolock: cluster update --autolock"));
     }
     if request.rotate {
-        view = seal(core, key, &view, Some(new_key())).await?;
+        view = set_unlock_key(core, key, &view, Some(new_key())).await?;
     }
-    Ok(pb::GetUnlockKeyResponse { unlock_key: text(unlock(in_cluster(&view)?)) })
+    Ok(pb::GetUnlockKeyResponse { unlock_key: format_key(current_unlock_key(require_cluster(&view)?)) })
 }
 
-fn unlock(cluster: &Cluster) -> Option<UnlockKey> {
+fn current_unlock_key(cluster: &Cluster) -> Option<UnlockKey> {
     cluster.sealing.as_ref().and_then(|sealing| sealing.unlock)
 }
 
@@ -100,19 +108,19 @@ fn new_key() -> UnlockKey {
     UnlockKey::new(rand::random())
 }
 
-fn text(key: Option<UnlockKey>) -> String {
+fn format_key(key: Option<UnlockKey>) -> String {
     key.map(|key| key.to_string()).unwrap_or_default()
 }
 
 /// Makes all managers encrypt their data on disk, and protect their own keys with `unlock`. Each
 /// manager does so when it applies the change.
-async fn seal(core: &Core, key: Key, view: &Arc<View>, unlock: Option<UnlockKey>) -> Result<Arc<View>, ApiError> {
-    replace(core, key, view, Cluster { sealing: Some(Sealing { unlock }), ..Cluster::clone(in_cluster(view)?) }).await
+async fn set_unlock_key(core: &Core, key: IdempotencyKey, view: &Arc<View>, unlock: Option<UnlockKey>) -> Result<Arc<View>, ApiError> {
+    replace(core, key, view, Cluster { sealing: Some(EncryptionConfig { unlock }), ..Cluster::clone(require_cluster(view)?) }).await
 }
 
 /// Stores the cluster object, unless it is unchanged.
-async fn replace(core: &Core, key: Key, view: &Arc<View>, wanted: Cluster) -> Result<Arc<View>, ApiError> {
-    let cluster = in_cluster(view)?;
+async fn replace(core: &Core, key: IdempotencyKey, view: &Arc<View>, wanted: Cluster) -> Result<Arc<View>, ApiError> {
+    let cluster = require_cluster(view)?;
     if wanted == **cluster {
         return Ok(Arc::clone(view));
     }
@@ -120,21 +128,25 @@ async fn replace(core: &Core, key: Key, view: &Arc<View>, wanted: Cluster) -> Re
 }
 
 /// Returns the join token for a role, after rotating it if requested.
-pub(super) async fn join_token(core: &Core, key: Key, request: pb::GetJoinTokenRequest) -> Result<pb::GetJoinTokenResponse, ApiError> {
+pub(super) async fn join_token(
+    core: &Core,
+    key: IdempotencyKey,
+    request: pb::GetJoinTokenRequest,
+) -> Result<pb::GetJoinTokenResponse, ApiError> {
     let role = Role::from(request.role());
     let mut view = core.read_current().await?;
     if request.rotate {
-        let cluster = in_cluster(&view)?;
-        let change = Change::Update { object: Object::Cluster(Arc::new(rotated(cluster, role))), expect: cluster.meta.version };
+        let cluster = require_cluster(&view)?;
+        let change = Change::Update { object: Object::Cluster(Arc::new(with_rotated_secret(cluster, role))), expect: cluster.meta.version };
         view = core.propose(key, vec![change]).await?;
     }
-    let token = ca::join_token(in_cluster(&view)?, role).map_err(|error| ApiError::internal(error.to_string()))?;
+    let token = ca::join_token(require_cluster(&view)?, role).map_err(|error| ApiError::internal(error.to_string()))?;
     Ok(pb::GetJoinTokenResponse { token: token.to_string(), addresses: manager_addresses(&view) })
 }
 
 /// Returns the cluster with a new join secret for one role. The secret does not expire, and is
 /// valid until it is rotated.
-fn rotated(cluster: &Cluster, role: Role) -> Cluster {
+fn with_rotated_secret(cluster: &Cluster, role: Role) -> Cluster {
     let secret = ca::join_secret(rand::random(), None);
     let join = match role {
         Role::Worker => JoinSecrets { worker: secret, manager: cluster.join.manager.clone() },

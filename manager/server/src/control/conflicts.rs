@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_state::View;
 use cluster_types::{Node, NodeState, Protocol, Service, ServiceId};
 
-use super::network::some_of;
+use super::network::join_truncated;
 
 /// The maximum number of hosts listed in one warning.
-const HOSTS_NAMED: usize = 10;
+const MAX_HOSTS_LISTED: usize = 10;
 
 /// The problems of hosts that affect services, by host name.
 pub(super) struct Conflicts<'v> {
@@ -30,7 +30,7 @@ impl<'v> Conflicts<'v> {
         }
         let mut failing: BTreeMap<_, Vec<&str>> = BTreeMap::new();
         for node in view.nodes().filter(|node| node.network_fault().is_some()) {
-            let tasks = view.tasks_on_node(node.id).filter(|task| task.is_wanted() && task.holds_resources());
+            let tasks = view.tasks_on_node(node.id).filter(|task| task.should_run() && task.holds_resources());
             for service in tasks.map(|task| task.service).collect::<BTreeSet<_>>() {
                 failing.entry(service).or_default().push(node.description.hostname.as_str());
             }
@@ -41,10 +41,10 @@ impl<'v> Conflicts<'v> {
     /// Returns the warnings for a service.
     pub(super) fn of_service(&self, service: &Service) -> Vec<String> {
         let words = |(published, protocol): (u16, Protocol)| {
-            let hosts = some_of(self.ports.get(&(published, protocol))?, HOSTS_NAMED)?;
-            Some(format!("port {published}/{} is not open on {hosts}: another process is using it", protocol.word()))
+            let hosts = join_truncated(self.ports.get(&(published, protocol))?, MAX_HOSTS_LISTED)?;
+            Some(format!("port {published}/{} is not open on {hosts}: another process is using it", protocol.as_str()))
         };
-        let failing = self.failing.get(&service.id).and_then(|hosts| some_of(hosts, HOSTS_NAMED));
+        let failing = self.failing.get(&service.id).and_then(|hosts| join_truncated(hosts, MAX_HOSTS_LISTED));
         let failing = failing.map(|hosts| format!("{} on {hosts}, where it has tasks: run `cluster doctor NODE`", Node::FAULT_WARNING));
         service.endpoint.ports.iter().filter_map(|port| words((port.published, port.protocol))).chain(failing).collect()
     }

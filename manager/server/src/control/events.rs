@@ -8,36 +8,40 @@ use std::sync::Arc;
 
 use cluster_api::pb::events_request::Since;
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::news::{self, News};
+use cluster_decide::events::{self, UserEvent};
 use cluster_types::{ObjectKind, Timestamp, Version};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::chronicle::{Chapter, Chronicle, Item, Place};
-use crate::core::{Core, Freshness, Leader, Term};
+use crate::core::{Core, Freshness, LeaderLocation, LeaderTerm};
+use crate::event_history::{EventCursor, EventHistory, EventPage, RecordedEvent};
 
 /// The number of filtered-out events after which the client is sent its new cursor anyway.
-const UNWANTED: usize = 256;
+const MAX_SKIPPED_EVENTS: usize = 256;
 
 /// The response stream. Its first message carries the starting cursor.
-pub(super) type Read = BoxStream<'static, Result<pb::EventsResponse, Status>>;
+pub(super) type EventStream = BoxStream<'static, Result<pb::EventsResponse, Status>>;
 
 /// Opens an event stream.
-pub(super) async fn open(core: &Arc<Core>, chronicle: &Arc<Chronicle>, request: pb::EventsRequest) -> Result<(Read, Freshness), ApiError> {
+pub(super) async fn open(
+    core: &Arc<Core>,
+    chronicle: &Arc<EventHistory>,
+    request: pb::EventsRequest,
+) -> Result<(EventStream, Freshness), ApiError> {
     let filter = request.filter.unwrap_or_default();
-    known("type", &filter.types, news::TYPES)?;
-    known("event", &filter.actions, news::ACTIONS)?;
+    validate_filter("type", &filter.types, events::TYPES)?;
+    validate_filter("event", &filter.actions, events::ACTIONS)?;
     let term = core.term();
     let (_, freshness) = core.read().await;
     // Record all entries applied before the request, so that a stream that ends in the past does
     // not miss them.
-    chronicle.caught_up().await;
-    let reader = Reader {
+    chronicle.flush().await;
+    let reader = EventReader {
         core: Arc::clone(core),
-        growth: chronicle.growth(),
-        place: begin(chronicle, request.since),
+        growth: chronicle.subscribe(),
+        place: start_cursor(chronicle, request.since),
         chronicle: Arc::clone(chronicle),
         term,
         until: request.until_ms.map(Timestamp),
@@ -50,7 +54,7 @@ pub(super) async fn open(core: &Arc<Core>, chronicle: &Arc<Chronicle>, request: 
 }
 
 /// Rejects unknown filter values, because a client would otherwise wait forever for a match.
-fn known(what: &str, words: &[String], all: &[&str]) -> Result<(), ApiError> {
+fn validate_filter(what: &str, words: &[String], all: &[&str]) -> Result<(), ApiError> {
     match words.iter().find(|word| !all.contains(&word.as_str())) {
         Some(word) => Err(FieldError::new(what, format!("unknown value `{}`: use one of {}", word.escape_debug(), all.join(", "))).into()),
         None => Ok(()),
@@ -58,45 +62,45 @@ fn known(what: &str, words: &[String], all: &[&str]) -> Result<(), ApiError> {
 }
 
 /// Returns the position after which the stream starts.
-fn begin(chronicle: &Chronicle, since: Option<Since>) -> Place {
-    let past = chronicle.past();
+fn start_cursor(chronicle: &EventHistory, since: Option<Since>) -> EventCursor {
+    let past = chronicle.buffer();
     match since {
         None => past.end(),
-        Some(Since::SinceMs(at)) => past.before(Timestamp(at)),
-        Some(Since::After(place)) => Place { index: Version(place.index), event: place.event },
+        Some(Since::SinceMs(at)) => past.cursor_before(Timestamp(at)),
+        Some(Since::After(place)) => EventCursor { index: Version(place.index), event: place.event },
     }
 }
 
-struct Reader {
+struct EventReader {
     core: Arc<Core>,
-    chronicle: Arc<Chronicle>,
+    chronicle: Arc<EventHistory>,
     growth: watch::Receiver<()>,
     /// The term during which this manager leads and so has all events. `None` if there was no
     /// leader.
-    term: Option<Term>,
-    place: Place,
+    term: Option<LeaderTerm>,
+    place: EventCursor,
     until: Option<Timestamp>,
     /// Whether the stream ends after the recorded events, because the requested time range is over.
     is_over: bool,
     filter: pb::EventFilter,
 }
 
-type Step = Option<(Result<pb::EventsResponse, Status>, Option<Reader>)>;
+type NextResponse = Option<(Result<pb::EventsResponse, Status>, Option<EventReader>)>;
 
-impl Reader {
+impl EventReader {
     /// Returns the next response, and the reader if the stream continues.
-    async fn next(mut self) -> Step {
+    async fn next(mut self) -> NextResponse {
         let mut unwanted = 0;
         loop {
             self.growth.mark_unchanged();
-            let Chapter { missed, end, items } = self.chronicle.past().after(self.place);
+            let EventPage { missed, end, items } = self.chronicle.buffer().page_after(self.place);
             self.place = end;
             let in_time = items.iter().take_while(|item| self.until.is_none_or(|until| item.at <= until)).count();
-            let wanted = items.iter().take(in_time).filter(|item| wants(&self.filter, &item.news));
-            let events: Vec<pb::Event> = wanted.map(|item| event(item)).collect();
+            let wanted = items.iter().take(in_time).filter(|item| matches_filter(&self.filter, &item.news));
+            let events: Vec<pb::Event> = wanted.map(|item| event_message(item)).collect();
             self.is_over |= in_time < items.len();
             unwanted += in_time - events.len();
-            if missed.is_some() || !events.is_empty() || unwanted >= UNWANTED {
+            if missed.is_some() || !events.is_empty() || unwanted >= MAX_SKIPPED_EVENTS {
                 let response = pb::EventsResponse { missed_until_ms: missed.map(|at| at.0), events, place: Some(self.place.into()) };
                 return Some((Ok(response), Some(self)));
             }
@@ -118,28 +122,28 @@ impl Reader {
             // This cannot fail, because the reader keeps the history alive.
             _ = self.growth.changed() => {}
             () = tokio::time::sleep(due.unwrap_or_default()), if due.is_some() => {
-                self.chronicle.caught_up().await;
+                self.chronicle.flush().await;
                 self.is_over = true;
             }
-            () = is_behind(&self.core, self.term.as_ref()) => return Err(self.core.not_leading()),
+            () = leadership_changed(&self.core, self.term.as_ref()) => return Err(self.core.not_leader_error()),
         }
         Ok(())
     }
 }
 
 /// Waits until this manager stops leading or, if there was no leader, until there is one.
-async fn is_behind(core: &Core, term: Option<&Term>) {
+async fn leadership_changed(core: &Core, term: Option<&LeaderTerm>) {
     let Some(term) = term else {
         let mut leadership = core.raft.leadership();
-        while core.leader() == Leader::Nobody && leadership.changed().await.is_ok() {}
+        while core.leader() == LeaderLocation::Unknown && leadership.changed().await.is_ok() {}
         return;
     };
     term.ended.cancelled().await;
 }
 
 /// Returns whether an event matches at least one value of every non-empty filter list.
-fn wants(filter: &pb::EventFilter, news: &News) -> bool {
-    let concerns = |kind, names: &[String]| names.is_empty() || names.iter().any(|name| news.concerns(kind, name));
+fn matches_filter(filter: &pb::EventFilter, news: &UserEvent) -> bool {
+    let concerns = |kind, names: &[String]| names.is_empty() || names.iter().any(|name| news.relates_to(kind, name));
     let is_one = |word: &str, words: &[String]| words.is_empty() || words.iter().any(|wanted| wanted == word);
     is_one(news.noun, &filter.types)
         && is_one(news.action, &filter.actions)
@@ -149,8 +153,8 @@ fn wants(filter: &pb::EventFilter, news: &News) -> bool {
         && concerns(ObjectKind::Network, &filter.networks)
 }
 
-fn event(item: &Item) -> pb::Event {
-    let News { about, noun, name, action, words, facts } = &item.news;
+fn event_message(item: &RecordedEvent) -> pb::Event {
+    let UserEvent { about, noun, name, action, words, facts } = &item.news;
     pb::Event {
         place: Some(item.place.into()),
         at_ms: item.at.0,
@@ -163,8 +167,8 @@ fn event(item: &Item) -> pb::Event {
     }
 }
 
-impl From<Place> for pb::EventPlace {
-    fn from(place: Place) -> Self {
+impl From<EventCursor> for pb::EventPlace {
+    fn from(place: EventCursor) -> Self {
         Self { index: place.index.0, event: place.event }
     }
 }

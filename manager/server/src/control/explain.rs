@@ -6,30 +6,30 @@ use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::routes;
-use cluster_decide::schedule::{Score, Subject, Table, Verdict, why};
+use cluster_decide::schedule::{Explanation, NodeVerdict, Score, Subject, why};
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
 
-use super::reference::{self, Meant};
+use super::reference::{self, ServiceOrTask};
 use crate::core::{Core, Freshness};
 
 /// Explains the placement of a service or task, or of the service behind a route's hostname.
 pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<(pb::ExplainResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let subject = match reference::service_or_task(&view, &request.reference) {
-        Ok(Meant::Service(service)) => Subject::Service(service.id),
-        Ok(Meant::Task(task)) => Subject::Task(task.id),
-        Err(error) => Subject::Service(routes::leads_to(&view, &request.reference).ok_or(error)?.id),
+        Ok(ServiceOrTask::Service(service)) => Subject::Service(service.id),
+        Ok(ServiceOrTask::Task(task)) => Subject::Task(task.id),
+        Err(error) => Subject::Service(routes::service_for(&view, &request.reference).ok_or(error)?.id),
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
-    let routes = view.service(table.service).map(|service| routes::why(&view, service, core.clock.wall())).unwrap_or_default();
-    Ok((message(&view, &table, routes), freshness))
+    let routes = view.service(table.service).map(|service| routes::explain(&view, service, core.clock.wall())).unwrap_or_default();
+    Ok((explain_response(&view, &table, routes), freshness))
 }
 
-fn message(view: &View, table: &Table, routes: Vec<String>) -> pb::ExplainResponse {
+fn explain_response(view: &View, table: &Explanation, routes: Vec<String>) -> pb::ExplainResponse {
     let task = table.task.and_then(|id| view.task(id));
     let nodes = table.rows.iter().map(|row| {
-        let (rank, mut verdict) = words(view, &row.verdict);
+        let (rank, mut verdict) = describe_verdict(view, &row.verdict);
         if let Some(fault) = view.node(row.node).and_then(|node| node.network_fault()) {
             let _ = write!(verdict, "; its network is failing{}: {fault}", if rank > 0 { ", so it is the last choice" } else { "" });
         }
@@ -46,12 +46,12 @@ fn message(view: &View, table: &Table, routes: Vec<String>) -> pb::ExplainRespon
         nodes: nodes.collect(),
         remedies: table.remedies.clone(),
         routes,
-        failure: failure(view, table).unwrap_or_default(),
+        failure: last_failure(view, table).unwrap_or_default(),
     }
 }
 
 /// Describes the most recent task failure, unless a newer task is serving in the same slot.
-fn failure(view: &View, table: &Table) -> Option<String> {
+fn last_failure(view: &View, table: &Explanation) -> Option<String> {
     let of = table.task.and_then(|id| view.task(id));
     let is_meant = |task: &&Arc<Task>| of.is_none_or(|of| task.slot == of.slot && (task.slot > 0 || task.node == of.node));
     let tasks = || view.tasks_of_service(table.service).filter(is_meant);
@@ -70,17 +70,17 @@ pub(super) fn hostname(view: &View, node: NodeId) -> String {
 }
 
 /// Returns a node's rank, or 0 if it is not eligible, and the explanation.
-fn words(view: &View, verdict: &Verdict) -> (u64, String) {
+fn describe_verdict(view: &View, verdict: &NodeVerdict) -> (u64, String) {
     match verdict {
-        Verdict::Fits(score) => (score.place, fits(score)),
-        Verdict::Refused(refusal) => (0, refusal.to_string()),
-        Verdict::HasOne => (0, "already has a task of this service".to_owned()),
-        Verdict::Bound(node) => (0, format!("the task is bound to {}", hostname(view, *node))),
+        NodeVerdict::Fits(score) => (score.place, describe_score(score)),
+        NodeVerdict::Refused(refusal) => (0, refusal.to_string()),
+        NodeVerdict::HasOne => (0, "already has a task of this service".to_owned()),
+        NodeVerdict::Bound(node) => (0, format!("the task is bound to {}", hostname(view, *node))),
     }
 }
 
 /// Describes the factors that rank an eligible node, most significant first.
-fn fits(score: &Score) -> String {
+fn describe_score(score: &Score) -> String {
     let mut text = "fits".to_owned();
     if score.failures > 0 {
         let times = if score.failures == 1 { "once".to_owned() } else { format!("{} times", score.failures) };

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_decide::stack::{Wish, ephemeral_paths};
+use cluster_decide::stack::{StackSpec, ephemeral_paths};
 use cluster_types::{ImageRef, Service, ServiceSpec};
 use futures::future::join_all;
 
@@ -11,9 +11,9 @@ use crate::core::Core;
 
 /// Inspects each image of a stack once, except those in `unbuilt`. Returns a warning for each image
 /// that cannot be inspected.
-pub(super) async fn inspect(core: &Core, wish: &mut Wish, unbuilt: &BTreeSet<String>) -> Vec<String> {
+pub(super) async fn inspect(core: &Core, wish: &mut StackSpec, unbuilt: &BTreeSet<String>) -> Vec<String> {
     let images: BTreeSet<String> = wish.services.iter().map(|service| service.spec.task.container.image.clone()).collect();
-    let inspected = images.difference(unbuilt).map(async |image| (image.clone(), declared(core, image).await));
+    let inspected = images.difference(unbuilt).map(async |image| (image.clone(), declared_volumes(core, image).await));
     let inspected: BTreeMap<String, Result<Vec<String>, String>> = join_all(inspected).await.into_iter().collect();
     for service in &mut wish.services {
         service.image_volumes = inspected.get(&service.spec.task.container.image).and_then(|paths| paths.clone().ok());
@@ -35,7 +35,7 @@ pub(super) async fn warning(core: &Core, spec: &ServiceSpec, old: Option<&Servic
     if old.is_some_and(|old| old.image == container.image && old.mounts == container.mounts) {
         return None;
     }
-    let paths = ephemeral_paths(container, &declared(core, &container.image).await.unwrap_or_default());
+    let paths = ephemeral_paths(container, &declared_volumes(core, &container.image).await.unwrap_or_default());
     let (name, first) = (&spec.name, paths.first()?);
     Some(format!(
         "{name} has an anonymous volume at {}: its data is lost whenever a container is replaced. To \
@@ -44,7 +44,7 @@ pub(super) async fn warning(core: &Core, spec: &ServiceSpec, old: Option<&Servic
     ))
 }
 
-async fn declared(core: &Core, image: &str) -> Result<Vec<String>, String> {
+async fn declared_volumes(core: &Core, image: &str) -> Result<Vec<String>, String> {
     match (&core.tags, image.parse::<ImageRef>()) {
         (Some(tags), Ok(image)) => tags.volumes(&image).await,
         _ => Ok(Vec::new()),

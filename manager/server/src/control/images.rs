@@ -1,8 +1,8 @@
 //! The gRPC service for cluster images, used by the nodes' registries and by users.
 //! `decide::images` determines which caller may change what.
 
-mod adopt;
 mod login;
+mod mirror;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,50 +11,50 @@ use cluster_api::callers::CallerKind;
 use cluster_api::pb::images_server::Images;
 use cluster_api::pb::list_own_images_request::What;
 use cluster_api::status::{ApiError, code};
-use cluster_api::{Caller, FieldError, Kind, pb};
-use cluster_decide::images::{self, Foreign, Overview, Publication, Wanted, Word};
+use cluster_api::{ApiErrorKind, Caller, FieldError, pb};
+use cluster_decide::images::{self, ImageActor, ManifestPush, ManifestRef, NotOwnerError, TagOverview};
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::{Change, Manifest, Named, NamedKind, NodeId, Object};
 use tonic::{Request, Response, Status};
 
-use super::by::By;
-use super::{ControlService, answer, named, page};
+use super::caller::Requester;
+use super::{ControlService, named, page, response_with_freshness};
 use crate::core::Core;
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// How many times a change is retried after a conflict with a concurrent write.
-const TRIES: u32 = 5;
+const MAX_CONFLICT_RETRIES: u32 = 5;
 /// The maximum number of missing blobs in one response. The node requests the rest later.
-const MISSING: usize = 2_000;
+const MAX_MISSING_BLOBS: usize = 2_000;
 
 #[tonic::async_trait]
 impl Images for ControlService {
     async fn find_image(&self, request: Request<pb::FindImageRequest>) -> Result<Response<pb::FindImageResponse>, Status> {
         let pb::FindImageRequest { repository, tag, digest, vouched } = request.into_inner();
         let (view, freshness) = self.core.read().await;
-        let find = if vouched { images::find_vouched } else { images::find };
-        let manifest = find(&view, &repository, &wanted(tag, digest)?).map(Into::into);
-        Ok(answer((pb::FindImageResponse { manifest }, freshness)))
+        let find = if vouched { images::find_verified } else { images::find };
+        let manifest = find(&view, &repository, &tag_or_digest(tag, digest)?).map(Into::into);
+        Ok(response_with_freshness((pb::FindImageResponse { manifest }, freshness)))
     }
 
     async fn list_own_images(&self, request: Request<pb::ListOwnImagesRequest>) -> Result<Response<pb::ListOwnImagesResponse>, Status> {
         let (view, freshness) = self.core.read().await;
-        Ok(answer((list(&view, request.get_ref()), freshness)))
+        Ok(response_with_freshness((list(&view, request.get_ref()), freshness)))
     }
 
     async fn show_images(&self, _: Request<pb::ShowImagesRequest>) -> Result<Response<pb::ShowImagesResponse>, Status> {
         let (view, freshness) = self.core.read().await;
-        let images = images::overview(&view).map(|kept| show(&kept)).collect();
-        Ok(answer((pb::ShowImagesResponse { images }, freshness)))
+        let images = images::overview(&view).map(|kept| image_summary(&kept)).collect();
+        Ok(response_with_freshness((pb::ShowImagesResponse { images }, freshness)))
     }
 
     async fn prune_own_images(&self, request: Request<pb::PruneOwnImagesRequest>) -> Result<Response<pb::PruneOwnImagesResponse>, Status> {
-        let by = By::of(&self.core, &request)?;
-        let key = Key::added("PruneOwnImages", request.metadata());
+        let by = Requester::of(&self.core, &request)?;
+        let key = IdempotencyKey::from_header("PruneOwnImages", request.metadata());
         let now = self.core.clock.now();
         let before = self.core.read_current().await?;
-        change(&self.core, key, |view| Ok(images::prune(view, now))).await?;
+        propose_with_retry(&self.core, key, |view| Ok(images::prune(view, now))).await?;
         let after = self.core.read().await.0;
         let is_gone = |manifest: &&Named| after.named_by_name(NamedKind::Manifest, &manifest.name).is_none();
         let gone: Vec<String> = images::unused(&before, now).into_iter().filter(is_gone).map(|manifest| manifest.name.clone()).collect();
@@ -63,13 +63,13 @@ impl Images for ControlService {
     }
 
     async fn publish_image(&self, request: Request<pb::PublishImageRequest>) -> Result<Response<pb::PublishImageResponse>, Status> {
-        let (word, by) = (word(&request, request.get_ref().by_operator)?, By::of(&self.core, &request)?);
-        let key = Key::added("PublishImage", request.metadata());
+        let (word, by) = (change_source(&request, request.get_ref().by_operator)?, Requester::of(&self.core, &request)?);
+        let key = IdempotencyKey::from_header("PublishImage", request.metadata());
         let asked = publication(request.into_inner())?;
         let author = by.author(String::new())?;
-        change(&self.core, key, |view| {
-            let mut ids = (1..).map(|number| key.again(number).made());
-            images::publish(view, &asked, word, &author, || ids.next().unwrap_or_else(|| key.made()))
+        propose_with_retry(&self.core, key, |view| {
+            let mut ids = (1..).map(|number| key.for_attempt(number).object_id());
+            images::publish(view, &asked, word, &author, || ids.next().unwrap_or_else(|| key.object_id()))
         })
         .await?;
         tracing::info!(target: "audit", method = "PublishImage", caller = %by, repository = asked.repository, tags = ?asked.tags, "images");
@@ -77,40 +77,40 @@ impl Images for ControlService {
     }
 
     async fn adopt_image(&self, request: Request<pb::AdoptImageRequest>) -> Result<Response<pb::AdoptImageResponse>, Status> {
-        let (key, by) = (Key::added("AdoptImage", request.metadata()), By::of(&self.core, &request)?);
-        let manifest = adopt::adopt(&self.core, key, &by, request.into_inner()).await?;
+        let (key, by) = (IdempotencyKey::from_header("AdoptImage", request.metadata()), Requester::of(&self.core, &request)?);
+        let manifest = mirror::mirror(&self.core, key, &by, request.into_inner()).await?;
         Ok(Response::new(pb::AdoptImageResponse { manifest }))
     }
 
     async fn set_login(&self, request: Request<pb::SetLoginRequest>) -> Result<Response<pb::SetLoginResponse>, Status> {
-        let by = By::of(&self.core, &request)?;
-        let key = Key::of("SetLogin", &request);
+        let by = Requester::of(&self.core, &request)?;
+        let key = IdempotencyKey::of("SetLogin", &request);
         let token_server = login::set(&self.core, key, &by, request.into_inner()).await?.unwrap_or_default();
         Ok(Response::new(pb::SetLoginResponse { token_server }))
     }
 
     async fn remove_login(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        let by = By::of(&self.core, &request)?;
-        let key = Key::of("RemoveLogin", &request);
+        let by = Requester::of(&self.core, &request)?;
+        let key = IdempotencyKey::of("RemoveLogin", &request);
         tracing::info!(target: "audit", method = "RemoveLogin", caller = %by, registry = request.get_ref().reference, "images");
-        Ok(Response::new(named::remove(&self.core, key, NamedKind::Login, request.into_inner()).await?))
+        Ok(Response::new(named::remove(&self.core, key, NamedKind::Credentials, request.into_inner()).await?))
     }
 
     async fn list_logins(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
-        Ok(answer(named::list(&self.core, NamedKind::Login, request.into_inner()).await?))
+        Ok(response_with_freshness(named::list(&self.core, NamedKind::Credentials, request.into_inner()).await?))
     }
 
     async fn find_login(&self, request: Request<pb::FindLoginRequest>) -> Result<Response<pb::FindLoginResponse>, Status> {
         let (view, freshness) = self.core.read().await;
-        Ok(answer((login::find(&view, &request.get_ref().registry), freshness)))
+        Ok(response_with_freshness((login::find(&view, &request.get_ref().registry), freshness)))
     }
 
     async fn withdraw_image(&self, request: Request<pb::WithdrawImageRequest>) -> Result<Response<pb::WithdrawImageResponse>, Status> {
-        let (word, by) = (word(&request, request.get_ref().by_operator)?, By::of(&self.core, &request)?);
-        let key = Key::added("WithdrawImage", request.metadata());
+        let (word, by) = (change_source(&request, request.get_ref().by_operator)?, Requester::of(&self.core, &request)?);
+        let key = IdempotencyKey::from_header("WithdrawImage", request.metadata());
         let pb::WithdrawImageRequest { repository, tag, digest, .. } = request.into_inner();
-        let wanted = wanted(tag, digest)?;
-        let found = change(&self.core, key, |view| images::withdraw(view, &repository, &wanted, word)).await?;
+        let wanted = tag_or_digest(tag, digest)?;
+        let found = propose_with_retry(&self.core, key, |view| images::delete(view, &repository, &wanted, word)).await?;
         tracing::info!(target: "audit", method = "WithdrawImage", caller = %by, repository, found, "images");
         Ok(Response::new(pb::WithdrawImageResponse { found }))
     }
@@ -123,25 +123,26 @@ impl Images for ControlService {
             address: address.to_string(),
             is_manager: is_manager(node),
         };
-        let keepers = images::keepers(&view).map(keeper);
+        let keepers = images::blob_holders(&view).map(keeper);
         let root_pem = view.cluster().map(|cluster| cluster.ca.certificate.clone()).unwrap_or_default();
-        Ok(answer((pb::ListKeepersResponse { keepers: keepers.collect(), root_pem }, freshness)))
+        Ok(response_with_freshness((pb::ListKeepersResponse { keepers: keepers.collect(), root_pem }, freshness)))
     }
 
     async fn review_content(&self, request: Request<pb::ReviewContentRequest>) -> Result<Response<pb::ReviewContentResponse>, Status> {
-        let node = Caller::of(&request)?.node.ok_or_else(|| Status::permission_denied("only a node can reconcile its image content"))?;
+        let node =
+            Caller::from_request(&request)?.node.ok_or_else(|| Status::permission_denied("only a node can reconcile its image content"))?;
         if request.get_ref().is_short {
-            let (now, key) = (self.core.clock.now(), Key::added("ReviewContent", request.metadata()));
-            change(&self.core, key, |view| Ok(images::prune(view, now))).await?;
+            let (now, key) = (self.core.clock.now(), IdempotencyKey::from_header("ReviewContent", request.metadata()));
+            propose_with_retry(&self.core, key, |view| Ok(images::prune(view, now))).await?;
         }
         let has: BTreeSet<String> = request.into_inner().has.into_iter().collect();
-        let review = images::review(&*self.core.read_current().await?, node, &has);
-        let missing = review.missing.iter().take(MISSING).map(Into::into).collect();
+        let review = images::reconcile_blobs(&*self.core.read_current().await?, node, &has);
+        let missing = review.missing.iter().take(MAX_MISSING_BLOBS).map(Into::into).collect();
         Ok(Response::new(pb::ReviewContentResponse { missing, unneeded: review.unneeded, foreign: review.foreign }))
     }
 }
 
-fn show(kept: &Overview<'_>) -> pb::KeptImage {
+fn image_summary(kept: &TagOverview<'_>) -> pb::KeptImage {
     let (tag, manifest) = (kept.tag.content.tag(), kept.manifest.content.manifest());
     pb::KeptImage {
         name: kept.tag.name.clone(),
@@ -157,61 +158,67 @@ fn show(kept: &Overview<'_>) -> pb::KeptImage {
 
 /// Returns whether a change is made by a user or by a node. As elsewhere, a manager's daemon may
 /// act on behalf of any user who can open its socket.
-fn word<T>(request: &Request<T>, by_operator: bool) -> Result<Word, Status> {
-    let caller = Caller::of(request)?;
+fn change_source<T>(request: &Request<T>, by_operator: bool) -> Result<ImageActor, Status> {
+    let caller = Caller::from_request(request)?;
     match (caller.kind, caller.node) {
-        (CallerKind::Operator | CallerKind::Deployer, _) => Ok(Word::User),
-        (CallerKind::Manager, _) if by_operator => Ok(Word::User),
-        (_, Some(node)) => Ok(Word::Node(node)),
+        (CallerKind::Operator | CallerKind::Deployer, _) => Ok(ImageActor::User),
+        (CallerKind::Manager, _) if by_operator => Ok(ImageActor::User),
+        (_, Some(node)) => Ok(ImageActor::Node(node)),
         (_, None) => Err(Status::permission_denied("this change requires a user or node identity")),
     }
 }
 
 /// Computes changes from the current state and proposes them, retrying if the state changed in the
 /// meantime. Returns whether there was anything to change.
-async fn change(core: &Core, key: Key, decide: impl Fn(&View) -> Result<Vec<Change>, Foreign>) -> Result<bool, ApiError> {
+async fn propose_with_retry(
+    core: &Core,
+    key: IdempotencyKey,
+    decide: impl Fn(&View) -> Result<Vec<Change>, NotOwnerError>,
+) -> Result<bool, ApiError> {
     for times in 0.. {
         let changes = decide(&*core.read_current().await?).map_err(|foreign| denied(&foreign))?;
         if changes.is_empty() {
             return Ok(times > 0);
         }
-        check(&changes)?;
-        match core.propose(key.again(times), changes).await {
+        validate_changes(&changes)?;
+        match core.propose(key.for_attempt(times), changes).await {
             // In the meantime, a manifest may have been removed, or an untagged one may have been
             // tagged.
-            Err(error) if matches!(error.kind, Kind::Conflict | Kind::NotFound | Kind::Precondition) && times < TRIES => {}
+            Err(error)
+                if matches!(error.kind, ApiErrorKind::Conflict | ApiErrorKind::NotFound | ApiErrorKind::Precondition)
+                    && times < MAX_CONFLICT_RETRIES => {}
             proposed => return proposed.map(|_| true),
         }
     }
     Ok(false)
 }
 
-fn check(changes: &[Change]) -> Result<(), ApiError> {
+fn validate_changes(changes: &[Change]) -> Result<(), ApiError> {
     let written = changes.iter().filter_map(|change| match change {
         Change::Create(Object::Named(named)) | Change::Update { object: Object::Named(named), .. } => Some(named),
         _ => None,
     });
-    named::sound(written.flat_map(|named| validate::named(named)).collect())
+    named::reject_problems(written.flat_map(|named| validate::named(named)).collect())
 }
 
-fn denied(foreign: &Foreign) -> ApiError {
-    let error = ApiError::new(Kind::Denied, code::DENIED, foreign.to_string());
+fn denied(foreign: &NotOwnerError) -> ApiError {
+    let error = ApiError::new(ApiErrorKind::Denied, code::DENIED, foreign.to_string());
     error.hint("create a token on a manager and use it as the password for `docker login`: cluster token create --role deploy NAME")
 }
 
-fn wanted(tag: String, digest: String) -> Result<Wanted, FieldError> {
+fn tag_or_digest(tag: String, digest: String) -> Result<ManifestRef, FieldError> {
     match (tag.is_empty(), digest.is_empty()) {
-        (false, true) => Ok(Wanted::Tag(tag)),
-        (true, false) => Ok(Wanted::Digest(digest)),
+        (false, true) => Ok(ManifestRef::Tag(tag)),
+        (true, false) => Ok(ManifestRef::Digest(digest)),
         _ => Err(FieldError::new("tag", "exactly one of tag and digest is required")),
     }
 }
 
-fn publication(request: pb::PublishImageRequest) -> Result<Publication, FieldError> {
+fn publication(request: pb::PublishImageRequest) -> Result<ManifestPush, FieldError> {
     let manifest = request.manifest.ok_or_else(|| FieldError::new("manifest", "is missing"))?.into();
     // Managers fetch from the origin, so only they may set it.
     let manifest = Manifest { origin: None, ..manifest };
-    Ok(Publication { repository: request.repository, tags: request.tags, digest: request.digest, manifest })
+    Ok(ManifestPush { repository: request.repository, tags: request.tags, digest: request.digest, manifest })
 }
 
 fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesResponse {
@@ -233,9 +240,9 @@ fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesRes
     let all = || view.named_of(kind, &after).map(|named| &**named).take_while(|named| named.name.starts_with(&front)).filter(speaks);
     // A lookup by blob is used to get the blob's size, which a node may have misreported. Prefer
     // verified manifests.
-    let is_settled = !request.content.is_empty() && all().any(images::is_vouched);
-    let all = all().filter(|named| !is_settled || images::is_vouched(named));
-    let page = page::cut(all.map(|named| (named.name.clone(), pb::Named::from(named))));
+    let is_settled = !request.content.is_empty() && all().any(images::is_verified);
+    let all = all().filter(|named| !is_settled || images::is_verified(named));
+    let page = page::first_page(all.map(|named| (named.name.clone(), pb::Named::from(named))));
     let more = !page.next.is_empty() || page.items.len() > most;
     let items = page.items.into_iter().take(most).collect();
     pb::ListOwnImagesResponse { items, repositories: Vec::new(), more }
@@ -251,6 +258,6 @@ fn repositories(view: &View, after: &str, most: usize) -> pb::ListOwnImagesRespo
     };
     let first = if after.is_empty() { next(&String::new()) } else { next(&after.to_owned()) };
     let mut names = std::iter::successors(first, next);
-    let repositories: Vec<String> = names.by_ref().take(most.min(cluster_types::limits::PAGE_OBJECTS)).collect();
+    let repositories: Vec<String> = names.by_ref().take(most.min(cluster_types::limits::MAX_PAGE_OBJECTS)).collect();
     pb::ListOwnImagesResponse { items: Vec::new(), more: names.next().is_some(), repositories }
 }

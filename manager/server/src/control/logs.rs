@@ -4,31 +4,31 @@
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::stack::is_of;
+use cluster_decide::stack::belongs_to;
 use cluster_state::View;
 use cluster_types::{Service, Task, TaskId};
 use tonic::Status;
 
-use super::reference::{self, Meant};
+use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
-use crate::logs::{Broker, Followed, Read, Wanted, has_container};
+use crate::logs::{LogBroker, LogQuery, LogStream, TaskSelector, has_container};
 
 /// Opens a log stream for all tasks of services and stacks, or for individual tasks.
-pub(super) async fn open(core: &Arc<Core>, broker: &Arc<Broker>, request: &pb::LogsRequest) -> Result<Read, Status> {
-    let term = core.term().ok_or_else(|| core.not_leading())?;
+pub(super) async fn open(core: &Arc<Core>, broker: &Arc<LogBroker>, request: &pb::LogsRequest) -> Result<LogStream, Status> {
+    let term = core.term().ok_or_else(|| core.not_leader_error())?;
     let view = core.read_current().await?;
     let (mut of, mut tasks) = (Vec::new(), Vec::new());
     for text in std::iter::once(&request.reference).chain(&request.more) {
-        let found = meant(&view, text)?;
+        let found = resolve_target(&view, text)?;
         of.extend(found.0);
         tasks.extend(found.1);
     }
-    let routed = if request.requests { routed(&view, &of, &request.reference)? } else { Vec::new() };
-    broker.read(core, term, Wanted { tasks, of, routed, follow: request.follow, tail: request.tail, since_ms: request.since_ms })
+    let routed = if request.requests { routed_services(&view, &of, &request.reference)? } else { Vec::new() };
+    broker.read(core, term, LogQuery { tasks, of, routed, follow: request.follow, tail: request.tail, since_ms: request.since_ms })
 }
 
 /// Returns the names of the selected services that have routes.
-fn routed(view: &View, of: &[Followed], text: &str) -> Result<Vec<String>, ApiError> {
+fn routed_services(view: &View, of: &[TaskSelector], text: &str) -> Result<Vec<String>, ApiError> {
     let services = of.iter().filter(|of| of.place.is_none()).filter_map(|of| view.service(of.service));
     let names: Vec<String> = services.filter(|service| !service.spec.routes.is_empty()).map(|service| service.spec.name.clone()).collect();
     if names.is_empty() {
@@ -41,29 +41,29 @@ fn routed(view: &View, of: &[Followed], text: &str) -> Result<Vec<String>, ApiEr
 
 /// Resolves a reference. A service name takes precedence over a stack name, and a stack name over
 /// an id prefix.
-fn meant(view: &View, text: &str) -> Result<(Vec<Followed>, Vec<TaskId>), ApiError> {
-    let stack: Vec<&Arc<Service>> = view.services().filter(|service| is_of(service, text)).collect();
+fn resolve_target(view: &View, text: &str) -> Result<(Vec<TaskSelector>, Vec<TaskId>), ApiError> {
+    let stack: Vec<&Arc<Service>> = view.services().filter(|service| belongs_to(service, text)).collect();
     if !stack.is_empty() && view.service_by_name(text).is_none() {
-        return Ok(all(view, &stack));
+        return Ok(service_targets(view, &stack));
     }
     match reference::service_or_task(view, text)? {
-        Meant::Service(service) => Ok(all(view, &[service])),
-        Meant::Task(task) => one(view, task, text),
+        ServiceOrTask::Service(service) => Ok(service_targets(view, &[service])),
+        ServiceOrTask::Task(task) => task_target(view, task, text),
     }
 }
 
-fn all(view: &View, services: &[&Arc<Service>]) -> (Vec<Followed>, Vec<TaskId>) {
-    let of = services.iter().map(|service| Followed { service: service.id, place: None }).collect();
+fn service_targets(view: &View, services: &[&Arc<Service>]) -> (Vec<TaskSelector>, Vec<TaskId>) {
+    let of = services.iter().map(|service| TaskSelector { service: service.id, place: None }).collect();
     (of, services.iter().flat_map(|service| view.tasks_of_service(service.id)).map(|task| task.id).collect())
 }
 
 /// Resolves a task reference. For a slot such as `web.3`, selects the newest task that has run,
 /// because a task that has not started has no logs. Following a slot continues with its next task.
-fn one<'v>(view: &'v View, mut task: &'v Arc<Task>, text: &str) -> Result<(Vec<Followed>, Vec<TaskId>), ApiError> {
+fn task_target<'v>(view: &'v View, mut task: &'v Arc<Task>, text: &str) -> Result<(Vec<TaskSelector>, Vec<TaskId>), ApiError> {
     let is_place = text.matches('.').count() == 1;
-    let of = Followed { service: task.service, place: Some((task.slot, task.node)) };
+    let of = TaskSelector { service: task.service, place: Some((task.slot, task.node)) };
     if is_place && !has_container(task) {
-        let ran = view.tasks_of_slot(task.service, task.slot).filter(|other| of.has(other) && has_container(other));
+        let ran = view.tasks_of_slot(task.service, task.slot).filter(|other| of.matches(other) && has_container(other));
         task = ran.max_by_key(|other| other.meta.created).unwrap_or(task);
     }
     match task.node {

@@ -4,66 +4,66 @@ use std::sync::Arc;
 
 use cluster_api::convert::FieldError;
 use cluster_api::status::code;
-use cluster_api::{ApiError, Kind, pb};
+use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_decide::validate;
 use cluster_types::{Availability, Change, Node, NodeId, NodeSpec, NodeState, Object, Role, Version};
 
 use super::{page, reference};
-use crate::core::{Core, Freshness, Managers};
-use crate::request::Key;
-use crate::seat;
+use crate::core::{Core, Freshness, ManagerPresence};
+use crate::membership;
+use crate::request::IdempotencyKey;
 
 /// Lists all nodes, ordered by id, or the one that the request refers to.
 pub(super) async fn list(core: &Core, request: pb::ListNodesRequest) -> Result<(pb::ListNodesResponse, Freshness), ApiError> {
-    let after = page::after::<NodeId>(&request.page_token)?;
+    let after = page::parse_token::<NodeId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
-    let managers = Managers::of(core, &view, freshness).await;
-    let message = |node: &Arc<Node>| (node.id, message(node, &managers));
+    let managers = ManagerPresence::of(core, &view, freshness).await;
+    let message = |node: &Arc<Node>| (node.id, node_message(node, &managers));
     let page = if request.reference.is_empty() {
-        page::cut(view.nodes().skip_while(|node| after.is_some_and(|after| node.id <= after)).map(message))
+        page::first_page(view.nodes().skip_while(|node| after.is_some_and(|after| node.id <= after)).map(message))
     } else {
-        page::cut(std::iter::once(message(reference::node(&view, &request.reference)?)))
+        page::first_page(std::iter::once(message(reference::node(&view, &request.reference)?)))
     };
     Ok((pb::ListNodesResponse { nodes: page.items, next_page_token: page.next }, freshness))
 }
 
 /// The maximum number of attempts for an update without an expected version. The node's own status
 /// reports can conflict with it.
-const TRIES: u32 = 8;
+const MAX_ATTEMPTS: u32 = 8;
 
 /// Updates a node's role, availability or labels.
-pub(super) async fn update(core: &Core, key: Key, request: pb::UpdateNodeRequest) -> Result<pb::UpdateNodeResponse, ApiError> {
-    for tries in 0..TRIES - 1 {
+pub(super) async fn update(core: &Core, key: IdempotencyKey, request: pb::UpdateNodeRequest) -> Result<pb::UpdateNodeResponse, ApiError> {
+    for tries in 0..MAX_ATTEMPTS - 1 {
         // Outcomes are cached by idempotency key, so each attempt needs its own key. A retry of the
         // whole request derives the same keys.
-        match update_once(core, key.again(tries), &request).await {
+        match update_once(core, key.for_attempt(tries), &request).await {
             Err(error) if error.code == code::CHANGED && request.expect == 0 => {}
             answer => return answer,
         }
     }
-    update_once(core, key.again(TRIES - 1), &request).await
+    update_once(core, key.for_attempt(MAX_ATTEMPTS - 1), &request).await
 }
 
-async fn update_once(core: &Core, key: Key, request: &pb::UpdateNodeRequest) -> Result<pb::UpdateNodeResponse, ApiError> {
+async fn update_once(core: &Core, key: IdempotencyKey, request: &pb::UpdateNodeRequest) -> Result<pb::UpdateNodeResponse, ApiError> {
     let view = core.read_current().await?;
     let node = reference::node(&view, &request.reference)?;
-    let spec = changed(&node.spec, request)?;
+    let spec = updated_spec(&node.spec, request)?;
     if node.spec.role == Role::Manager && spec.role == Role::Worker {
-        seat::demotable(core, &view, node)?;
+        membership::check_demotable(core, &view, node)?;
     }
     let expect = if request.expect == 0 { node.meta.version } else { Version(request.expect) };
     let (id, object) = (node.id, Object::Node(Arc::new(Node { spec, ..Node::clone(node) })));
     let view = core.propose(key, vec![Change::Update { object, expect }]).await?;
     let node = view.node(id).ok_or_else(|| ApiError::not_found("node", &id.to_string()))?;
-    Ok(pb::UpdateNodeResponse { node: Some(message(node, &Managers::current(core, &view))) })
+    Ok(pb::UpdateNodeResponse { node: Some(node_message(node, &ManagerPresence::current(core, &view))) })
 }
 
 /// Removes a node permanently. Its certificate is no longer accepted afterward.
-pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNodeRequest) -> Result<pb::RemoveNodeResponse, ApiError> {
+pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNodeRequest) -> Result<pb::RemoveNodeResponse, ApiError> {
     let view = core.read_current().await?;
     let node = match reference::node(&view, &request.reference) {
         Ok(node) => node,
-        Err(error) if error.kind == Kind::NotFound && view.request(key.request()).is_some() => {
+        Err(error) if error.kind == ApiErrorKind::NotFound && view.request(key.request()).is_some() => {
             return Ok(pb::RemoveNodeResponse { id: request.reference });
         }
         Err(error) => return Err(error),
@@ -73,12 +73,12 @@ pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNodeRequest
             .hint("stop the node, run `cluster leave` on it, or use --force"));
     }
     let id = node.id;
-    seat::discard(core, key, &view, node, request.force).await?;
+    membership::remove_node(core, key, &view, node, request.force).await?;
     Ok(pb::RemoveNodeResponse { id: id.to_string() })
 }
 
 /// Returns the node spec with the requested changes applied, after validating it.
-fn changed(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<NodeSpec, ApiError> {
+fn updated_spec(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<NodeSpec, ApiError> {
     let mut spec = spec.clone();
     if let Some(role) = request.role {
         let role = pb::Role::try_from(role).map_err(|_| FieldError::new("role", format!("{role} is not a known value")))?;
@@ -107,6 +107,6 @@ fn changed(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<NodeSpec,
 
 /// Builds the API message for a node, with its leader and reachability status, which are not in the
 /// replicated state.
-fn message(node: &Node, managers: &Managers) -> pb::Node {
+fn node_message(node: &Node, managers: &ManagerPresence) -> pb::Node {
     pb::Node { leader: managers.leader == Some(node.id), reachable: managers.present.contains(&node.id), ..node.into() }
 }

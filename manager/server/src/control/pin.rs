@@ -7,16 +7,16 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::pb::Resolve;
-use cluster_api::status::{ApiError, Kind, code};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::images;
 use cluster_state::View;
 use cluster_types::image::without_pin;
-use cluster_types::{Format, ImageRef, Platform, REGISTRY_PORT, Service, ServiceSpec};
+use cluster_types::{FormatVersion, ImageRef, Platform, REGISTRY_PORT, Service, ServiceSpec};
 use futures::future::join_all;
 use tokio::sync::OnceCell;
 
 use crate::core::Core;
-use crate::tags::{LookupFailure, Meaning};
+use crate::tag_resolver::{LookupFailure, TagResolution};
 
 /// Pins the spec of a new service, or the next spec of the service `of`. A failed lookup is
 /// returned as a warning, as in Docker.
@@ -46,7 +46,7 @@ pub(super) async fn pin_stack(
         return Ok(distinct(failed.into_iter().flatten().map(|failed| failed.warning)));
     }
     let hint = "fix the cause and try again, or keep the services' current images with --resolve-image changed";
-    Err(ApiError::new(Kind::Precondition, code::IMAGE, refusals.join("; ")).hint(hint))
+    Err(ApiError::new(ApiErrorKind::Precondition, code::IMAGE, refusals.join("; ")).hint(hint))
 }
 
 /// Copies the image's platforms from the current spec if the image is unchanged, because clients do
@@ -90,7 +90,7 @@ impl<T: Clone> Memo<T> {
 struct Resolver<'c> {
     core: &'c Core,
     view: Arc<View>,
-    meanings: Memo<Meaning>,
+    meanings: Memo<TagResolution>,
     platforms: Memo<Vec<Platform>>,
 }
 
@@ -108,7 +108,7 @@ impl<'c> Resolver<'c> {
             named.digest.is_none() && old.is_ok_and(|old| ImageRef { digest: None, ..old } == named)
         };
         let same = of.filter(has_tag);
-        if how == Resolve::Always || (how == Resolve::Changed && same.is_none()) || images::meaning(&self.view, &named).is_some() {
+        if how == Resolve::Always || (how == Resolve::Changed && same.is_none()) || images::resolve_tag(&self.view, &named).is_some() {
             return self.pin(spec, of).await;
         }
         if let Some(old) = same {
@@ -121,7 +121,7 @@ impl<'c> Resolver<'c> {
     async fn pin(&self, spec: &mut ServiceSpec, of: Option<&Service>) -> Option<Unresolved> {
         let failed = self.resolve(&mut spec.task.container.image, of.map(image_of)).await;
         // Older versions cannot read the platforms.
-        if !keep_platforms(spec, of) && failed.is_none() && self.view.nodes().all(|node| node.knows(Format::SERVERS)) {
+        if !keep_platforms(spec, of) && failed.is_none() && self.view.nodes().all(|node| node.supports(FormatVersion::SERVERS)) {
             spec.task.placement.image_platforms = self.platforms_of(&spec.task.container.image).await.unwrap_or_default();
         }
         failed
@@ -130,8 +130,8 @@ impl<'c> Resolver<'c> {
     async fn platforms_of(&self, image: &str) -> Option<Vec<Platform>> {
         let mut image: ImageRef = image.parse().ok()?;
         // The name of a private image must not reach Docker Hub.
-        if images::is_homemade(&self.view, &image, image.digest.as_deref()?) {
-            image = ImageRef { registry: format!("localhost:{REGISTRY_PORT}"), repository: image.own_repository(), ..image };
+        if images::is_cluster_built(&self.view, &image, image.digest.as_deref()?) {
+            image = ImageRef { registry: format!("localhost:{REGISTRY_PORT}"), repository: image.cluster_repository(), ..image };
         }
         Some(self.platforms.get(&image, self.core.tags.as_ref()?.platforms(&image)).await)
     }
@@ -140,16 +140,16 @@ impl<'c> Resolver<'c> {
     async fn resolve(&self, image: &mut String, old: Option<&str>) -> Option<Unresolved> {
         let named: ImageRef = image.parse().ok().filter(|named: &ImageRef| named.digest.is_none())?;
         let pinned = |digest| ImageRef { digest: Some(digest), ..named.clone() }.familiar();
-        let meaning = match images::meaning(&self.view, &named) {
-            Some(digest) => Meaning::Content(digest),
-            None => self.meanings.get(&named, self.core.tags.as_ref()?.look_up(&named)).await,
+        let meaning = match images::resolve_tag(&self.view, &named) {
+            Some(digest) => TagResolution::Digest(digest),
+            None => self.meanings.get(&named, self.core.tags.as_ref()?.resolve(&named)).await,
         };
         let (failure, reason, here) = match meaning {
-            Meaning::Content(digest) => {
+            TagResolution::Digest(digest) => {
                 *image = pinned(digest);
                 return None;
             }
-            Meaning::Unknown { failure, reason, here } => (failure, reason, here),
+            TagResolution::Unresolved { failure, reason, here } => (failure, reason, here),
         };
         let tag = named.familiar();
         let before = old.filter(|old| *old != tag && without_pin(old) == tag);
@@ -159,22 +159,22 @@ impl<'c> Resolver<'c> {
             (None, None) => (image.clone(), "each host will resolve the tag itself, so hosts may run different images"),
         };
         *image = next;
-        if let Some(node) = images::unvouched(&self.view, &named).and_then(|node| self.view.node(node)) {
-            return Some(Unresolved { warning: unvouched(&tag, &node.description.hostname, so), refusal: None });
+        if let Some(node) = images::unverified_tag_owner(&self.view, &named).and_then(|node| self.view.node(node)) {
+            return Some(Unresolved { warning: unverified_warning(&tag, &node.description.hostname, so), refusal: None });
         }
         let substitute = image.split_once('@').map(|(_, digest)| digest);
         let is_fatal = match failure {
             LookupFailure::Unreachable => false,
             LookupFailure::NotFound => substitute.is_none(),
             // Docker Hub responds with 401 to a repository that it does not know.
-            LookupFailure::Refused => !substitute.is_some_and(|digest| images::is_homemade(&self.view, &named, digest)),
+            LookupFailure::Refused => !substitute.is_some_and(|digest| images::is_cluster_built(&self.view, &named, digest)),
         };
         let refusal = is_fatal.then(|| format!("cannot resolve image {tag}: {reason}"));
         Some(Unresolved { warning: format!("could not resolve image {tag} ({reason}): {so}"), refusal })
     }
 }
 
-fn unvouched(tag: &str, host: &str, so: &str) -> String {
+fn unverified_warning(tag: &str, host: &str, so: &str) -> String {
     let own = format!("localhost:{REGISTRY_PORT}/{tag}");
     format!(
         "{tag} is unverified, because it was pushed without credentials by {host}, which is not a \

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::preview::{FieldChange, Preview, Wish};
+use cluster_decide::preview::{FieldChange, Preview, ProposedChange};
 use cluster_state::View;
 use cluster_types::NodeId;
 
@@ -17,29 +17,29 @@ use crate::core::{Core, Freshness};
 /// Previews the creation or update of a service.
 pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> Result<(pb::PreviewServiceResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
-    let mut spec = service::spec(&view, request.spec)?;
+    let mut spec = service::parse_spec(&view, request.spec)?;
     let wish = if request.reference.is_empty() {
-        service::accept(&view, &mut spec, None)?;
+        service::prepare_spec(&view, &mut spec, None)?;
         pin(core, &mut spec, None, request.resolve).await;
-        Wish::Create(spec)
+        ProposedChange::Create(spec)
     } else {
         let old = reference::service(&view, &request.reference)?;
-        service::accept(&view, &mut spec, Some(old))?;
+        service::prepare_spec(&view, &mut spec, Some(old))?;
         pin(core, &mut spec, Some(old), request.resolve).await;
-        Wish::Update(old.id, spec)
+        ProposedChange::Update(old.id, spec)
     };
     let now = core.clock.now();
     // Several passes over a large service would block an executor thread for too long.
-    let computed = tokio::task::spawn_blocking(move || Preview::of(&view, now, &wish).map(|preview| message(&view, &preview)));
+    let computed = tokio::task::spawn_blocking(move || Preview::of(&view, now, &wish).map(|preview| preview_response(&view, &preview)));
     let answer = computed.await.map_err(|error| ApiError::internal(format!("the preview was aborted: {error}")))?;
     Ok((answer?, freshness))
 }
 
-pub(super) fn field(change: &FieldChange) -> pb::FieldChange {
+pub(super) fn field_change_message(change: &FieldChange) -> pb::FieldChange {
     pb::FieldChange { field: change.field.clone(), before: change.before.clone(), after: change.after.clone() }
 }
 
-fn message(view: &View, preview: &Preview) -> pb::PreviewServiceResponse {
+fn preview_response(view: &View, preview: &Preview) -> pb::PreviewServiceResponse {
     let nodes: BTreeSet<NodeId> = preview.starts.keys().chain(preview.stops.keys()).copied().collect();
     let node = |node: &NodeId| pb::NodeChange {
         node: node.to_string(),
@@ -49,7 +49,7 @@ fn message(view: &View, preview: &Preview) -> pb::PreviewServiceResponse {
     };
     pb::PreviewServiceResponse {
         version: preview.version.map_or(0, |version| version.0),
-        fields: preview.fields.iter().map(field).collect(),
+        fields: preview.fields.iter().map(field_change_message).collect(),
         nodes: nodes.iter().map(node).collect(),
         kept: preview.kept,
         waiting: preview.waits.iter().map(|(reason, tasks)| pb::Waiting { reason: reason.clone(), tasks: *tasks }).collect(),

@@ -9,22 +9,22 @@ use cluster_types::Change;
 use super::explain::hostname;
 use super::reference;
 use crate::core::{Core, Freshness};
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// Plans the task moves that balance one service or all services, and applies them unless this is a
 /// dry run.
-pub(super) async fn rebalance(core: &Core, key: Key, request: pb::RebalanceRequest) -> Result<pb::RebalanceResponse, ApiError> {
+pub(super) async fn rebalance(core: &Core, key: IdempotencyKey, request: pb::RebalanceRequest) -> Result<pb::RebalanceResponse, ApiError> {
     let view = core.read_current().await?;
     let only = if request.service.is_empty() { None } else { Some(reference::service(&view, &request.service)?.id) };
     let moves = rebalance::plan(&view, core.clock.now(), only);
-    let answer = pb::RebalanceResponse { moves: moves.iter().map(|step| message(&view, step)).collect() };
+    let answer = pb::RebalanceResponse { moves: moves.iter().map(|step| move_message(&view, step)).collect() };
     if !request.dry_run && !moves.is_empty() {
         core.propose(key, moves.iter().map(Move::change).collect::<Vec<Change>>()).await?;
     }
     Ok(answer)
 }
 
-fn message(view: &View, step: &Move) -> pb::Move {
+fn move_message(view: &View, step: &Move) -> pb::Move {
     let name = view.service(step.service).map(|service| service.spec.name.clone()).unwrap_or_default();
     pb::Move {
         task: step.task.to_string(),

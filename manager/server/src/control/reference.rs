@@ -5,14 +5,14 @@
 
 use std::sync::Arc;
 
-use cluster_api::status::{ApiError, Kind, code};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_state::View;
-use cluster_types::{Content, Named, NamedKind, Network, Node, Service, Task, TaskId};
+use cluster_types::{Named, NamedContent, NamedKind, Network, Node, Service, Task, TaskId};
 
 /// The maximum number of candidates listed for an ambiguous reference.
-const CANDIDATES: usize = 5;
+const MAX_CANDIDATES: usize = 5;
 /// The maximum length of a reference that is repeated in an error, in characters.
-const REFERENCE_CHARACTERS: usize = 128;
+const MAX_REFERENCE_CHARS: usize = 128;
 
 /// Finds a service by id, name or unique id prefix.
 pub(crate) fn service<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Service>, ApiError> {
@@ -20,7 +20,7 @@ pub(crate) fn service<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Ser
     let whole = reference.text.parse().ok().and_then(|id| view.service(id)).or_else(|| view.service_by_name(reference.text));
     match whole {
         Some(service) => Ok(service),
-        None => reference.only(view.services_by_prefix(reference.prefix()?), |service| service.id.short()),
+        None => reference.single_match(view.services_by_prefix(reference.prefix()?), |service| service.id.short()),
     }
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn network<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Net
     let candidate = |network: &Arc<Network>| format!("{} ({})", network.id.short(), network.spec.name);
     match whole {
         Some(network) => Ok(network),
-        None => reference.only(view.networks_by_prefix(reference.prefix()?), candidate),
+        None => reference.single_match(view.networks_by_prefix(reference.prefix()?), candidate),
     }
 }
 
@@ -41,7 +41,8 @@ pub(crate) fn named<'v>(view: &'v View, kind: NamedKind, text: &str) -> Result<&
     let by_id = || text.parse().ok().and_then(|id| view.named(id)).filter(|named| named.content.kind() == kind);
     match by_id().or_else(|| view.named_by_name(kind, text)) {
         Some(named) => Ok(named),
-        None => reference.only(view.named_by_prefix(kind, reference.prefix()?), |named| format!("{} ({})", named.id.short(), named.name)),
+        None => reference
+            .single_match(view.named_by_prefix(kind, reference.prefix()?), |named| format!("{} ({})", named.id.short(), named.name)),
     }
 }
 
@@ -50,7 +51,7 @@ pub(crate) fn named<'v>(view: &'v View, kind: NamedKind, text: &str) -> Result<&
 pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, ApiError> {
     if let Some((name, host)) = text.split_once('@') {
         let node = node(view, host)?.id;
-        let is_there = |named: &&Arc<Named>| matches!(&named.content, Content::Volume(volume) if volume.node == Some(node));
+        let is_there = |named: &&Arc<Named>| matches!(&named.content, NamedContent::Volume(volume) if volume.node == Some(node));
         return view.volumes_named(name).find(is_there).ok_or_else(|| ApiError::not_found("volume", text));
     }
     let found: Vec<&Arc<Named>> = view.volumes_named(text).take(2).collect();
@@ -58,7 +59,7 @@ pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, A
         [] => named(view, NamedKind::Volume, text),
         [one] => Ok(one),
         _ => {
-            let error = ApiError::new(Kind::Invalid, code::AMBIGUOUS, format!("several nodes have a volume named `{text}`"));
+            let error = ApiError::new(ApiErrorKind::Invalid, code::AMBIGUOUS, format!("several nodes have a volume named `{text}`"));
             Err(error.hint(format!("specify the node as {text}@HOSTNAME; `cluster volume ls` lists all volumes")))
         }
     }
@@ -71,8 +72,8 @@ pub(crate) fn node<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Node>,
         return Ok(node);
     }
     let candidate = |node: &Arc<Node>| format!("{} ({} at {})", node.id.short(), node.description.hostname, node.status.address);
-    match reference.only(view.nodes_by_hostname(reference.text), candidate) {
-        Err(error) if error.kind == Kind::NotFound => reference.only(view.nodes_by_prefix(reference.prefix()?), candidate),
+    match reference.single_match(view.nodes_by_hostname(reference.text), candidate) {
+        Err(error) if error.kind == ApiErrorKind::NotFound => reference.single_match(view.nodes_by_prefix(reference.prefix()?), candidate),
         found => found,
     }
 }
@@ -81,40 +82,40 @@ pub(crate) fn node<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Node>,
 /// `web.<node>` for a global service, or `web.3.<id>`.
 pub(crate) fn task<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Task>, ApiError> {
     let reference = Reference { noun: "task", text: reference };
-    let whole = reference.text.parse().ok().and_then(|id: TaskId| view.task(id)).or_else(|| by_name(view, reference.text));
+    let whole = reference.text.parse().ok().and_then(|id: TaskId| view.task(id)).or_else(|| task_by_name(view, reference.text));
     match whole {
         Some(task) => Ok(task),
-        None => reference.only(view.tasks_by_prefix(reference.prefix()?), |task| task.id.short()),
+        None => reference.single_match(view.tasks_by_prefix(reference.prefix()?), |task| task.id.short()),
     }
 }
 
 /// The result of resolving a reference that may be a service or a task.
-pub(crate) enum Meant<'v> {
+pub(crate) enum ServiceOrTask<'v> {
     Service(&'v Arc<Service>),
     Task(&'v Arc<Task>),
 }
 
 /// Finds a service (`web`), or else a task (`web.3`).
-pub(crate) fn service_or_task<'v>(view: &'v View, reference: &str) -> Result<Meant<'v>, ApiError> {
+pub(crate) fn service_or_task<'v>(view: &'v View, reference: &str) -> Result<ServiceOrTask<'v>, ApiError> {
     match service(view, reference) {
-        Err(error) if error.kind == Kind::NotFound => {}
-        found => return found.map(Meant::Service),
+        Err(error) if error.kind == ApiErrorKind::NotFound => {}
+        found => return found.map(ServiceOrTask::Service),
     }
     match task(view, reference) {
-        Err(error) if error.kind == Kind::NotFound => Err(ApiError::not_found("service or task", reference)),
-        found => found.map(Meant::Task),
+        Err(error) if error.kind == ApiErrorKind::NotFound => Err(ApiError::not_found("service or task", reference)),
+        found => found.map(ServiceOrTask::Task),
     }
 }
 
 /// Finds a task by name. Service names are DNS labels, so the first dot ends the service name.
-fn by_name<'v>(view: &'v View, name: &str) -> Option<&'v Arc<Task>> {
+fn task_by_name<'v>(view: &'v View, name: &str) -> Option<&'v Arc<Task>> {
     let (name, rest) = name.split_once('.')?;
     let service = view.service_by_name(name)?.id;
     if let Some((_, id)) = rest.split_once('.') {
         return id.parse().ok().and_then(|id| view.task(id)).filter(|task| task.service == service);
     }
     let newest =
-        |left: &&Arc<Task>, right: &&Arc<Task>| (left.is_wanted(), left.meta.created).cmp(&(right.is_wanted(), right.meta.created));
+        |left: &&Arc<Task>, right: &&Arc<Task>| (left.should_run(), left.meta.created).cmp(&(right.should_run(), right.meta.created));
     if let Some(slot) = rest.parse().ok().filter(|slot| *slot > 0) {
         return view.tasks_of_slot(service, slot).max_by(newest);
     }
@@ -132,29 +133,33 @@ struct Reference<'a> {
 impl<'a> Reference<'a> {
     /// Returns the text as an id prefix. An empty reference matches nothing rather than everything.
     fn prefix(self) -> Result<&'a str, ApiError> {
-        if self.text.is_empty() { Err(self.missing()) } else { Ok(self.text) }
+        if self.text.is_empty() { Err(self.not_found()) } else { Ok(self.text) }
     }
 
     /// Returns the only match, or an error if there are none or several.
-    fn only<'v, T>(self, matches: impl Iterator<Item = &'v Arc<T>>, name: impl Fn(&Arc<T>) -> String) -> Result<&'v Arc<T>, ApiError> {
-        let found: Vec<&Arc<T>> = matches.take(CANDIDATES).collect();
+    fn single_match<'v, T>(
+        self,
+        matches: impl Iterator<Item = &'v Arc<T>>,
+        name: impl Fn(&Arc<T>) -> String,
+    ) -> Result<&'v Arc<T>, ApiError> {
+        let found: Vec<&Arc<T>> = matches.take(MAX_CANDIDATES).collect();
         match found.as_slice() {
-            [] => Err(self.missing()),
+            [] => Err(self.not_found()),
             [one] => Ok(one),
             several => {
                 let candidates: Vec<String> = several.iter().map(|one| name(one)).collect();
                 let message =
-                    format!("`{}` is ambiguous because it matches several {}s: {}", self.shown(), self.noun, candidates.join(", "));
-                Err(ApiError::new(Kind::Invalid, code::AMBIGUOUS, message).hint("use a longer id prefix"))
+                    format!("`{}` is ambiguous because it matches several {}s: {}", self.truncated(), self.noun, candidates.join(", "));
+                Err(ApiError::new(ApiErrorKind::Invalid, code::AMBIGUOUS, message).hint("use a longer id prefix"))
             }
         }
     }
 
-    fn missing(self) -> ApiError {
-        ApiError::not_found(self.noun, &self.shown())
+    fn not_found(self) -> ApiError {
+        ApiError::not_found(self.noun, &self.truncated())
     }
 
-    fn shown(self) -> String {
-        self.text.chars().take(REFERENCE_CHARACTERS).collect()
+    fn truncated(self) -> String {
+        self.text.chars().take(MAX_REFERENCE_CHARS).collect()
     }
 }

@@ -4,20 +4,25 @@
 use cluster_api::{ApiError, pb};
 use cluster_decide::{routes, validate};
 use cluster_state::View;
-use cluster_types::{Content, Named, NamedKind, Routing};
+use cluster_types::{Named, NamedContent, NamedKind, RoutingConfig};
 
-use super::by::By;
-use super::{named, needed};
+use super::caller::Requester;
+use super::{named, required};
 use crate::core::{Core, Freshness};
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 pub(super) async fn get(core: &Core, _: pb::GetRoutingRequest) -> Result<(pb::GetRoutingResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     Ok((pb::GetRoutingResponse { routing: Some(routes::routing(&view).into()), version: version(&view) }, freshness))
 }
 
-pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetRoutingRequest) -> Result<pb::SetRoutingResponse, ApiError> {
-    let routing = Routing::try_from(needed("routing", request.routing)?)?;
+pub(super) async fn set(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::SetRoutingRequest,
+) -> Result<pb::SetRoutingResponse, ApiError> {
+    let routing = RoutingConfig::try_from(required("routing", request.routing)?)?;
     let view = core.read_current().await?;
     if version(&view) != request.expect && view.request(key.request()).is_none() {
         return Err(ApiError::conflict("the route settings were changed by another request").hint("run the command again"));
@@ -27,16 +32,16 @@ pub(super) async fn set(core: &Core, key: Key, by: &By, request: pb::SetRoutingR
         return Err(ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name))
             .hint("remove it from that route first"));
     }
-    let content = Content::Routing(routing);
-    named::sound(validate::content(Routing::NAME, &content))?;
-    core.keep(key, known(&view), Routing::NAME, by.author(String::new())?, content).await?;
+    let content = NamedContent::Routing(routing);
+    named::reject_problems(validate::content(RoutingConfig::NAME, &content))?;
+    core.upsert_named(key, stored_routing(&view), RoutingConfig::NAME, by.author(String::new())?, content).await?;
     Ok(pb::SetRoutingResponse {})
 }
 
-fn known(view: &View) -> Option<&Named> {
-    view.named_by_name(NamedKind::Routing, Routing::NAME).map(|known| &**known)
+fn stored_routing(view: &View) -> Option<&Named> {
+    view.named_by_name(NamedKind::Routing, RoutingConfig::NAME).map(|known| &**known)
 }
 
 fn version(view: &View) -> u64 {
-    known(view).map_or(0, |known| known.meta.version.0)
+    stored_routing(view).map_or(0, |known| known.meta.version.0)
 }

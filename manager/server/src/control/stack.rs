@@ -4,45 +4,50 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_api::status::{ApiError, Kind, code};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
 use cluster_decide::images;
-use cluster_decide::stack::{self, Deed, Plan, ServiceWish, Step, Wish};
+use cluster_decide::stack::{self, Plan, PlanStep, StackService, StackSpec, StepAction};
 use cluster_decide::validate::Problem;
 use cluster_state::View;
-use cluster_types::{ImageRef, NamedAttachment, NetworkSpec, STACK_LABEL, Service, ValueKind, Version};
+use cluster_types::{FileKind, ImageRef, NamedAttachment, NetworkSpec, STACK_LABEL, Service, Version};
 
-use super::by::By;
+use super::caller::Requester;
 use super::pin::pin_stack;
 use super::{image_volumes, named, network, preview, service};
 use crate::core::Core;
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// The maximum number of services named in an error.
-const NAMED: usize = 10;
+const MAX_SERVICES_IN_ERROR: usize = 10;
 
 /// Deploys a stack, or only returns the plan if the request asks for that.
-pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeployStackRequest) -> Result<pb::DeployStackResponse, ApiError> {
+pub(super) async fn deploy(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::DeployStackRequest,
+) -> Result<pb::DeployStackResponse, ApiError> {
     if request.name.is_empty() {
         return Err(FieldError::new("name", "is missing").into());
     }
     let view = core.read_current().await?;
     if view.request(key.request()).is_some() {
-        return Ok(answer(view.index(), &Plan::default(), Vec::new()));
+        return Ok(deploy_response(view.index(), &Plan::default(), Vec::new()));
     }
     let author = by.author(request.message.clone())?;
     let index = view.index();
-    let decide = |view: &View, wish: &Wish| {
-        unchanged(view, &request.name, Version(request.seen))?;
-        permitted(by, view, wish)?;
-        stack::plan(view, wish, &author, key.request().bits()).map_err(refused)
+    let decide = |view: &View, wish: &StackSpec| {
+        check_unchanged(view, &request.name, Version(request.seen))?;
+        authorize(by, view, wish)?;
+        stack::plan(view, wish, &author, key.request().bits()).map_err(validation_error)
     };
-    let (view, written) = stack::with_values(&view, &values(&request)?, key.request().bits()).map_err(refused)?;
-    let mut wish = read(&view, &request)?;
-    let mut warnings = wish.honour_labels(&view).map_err(refused)?;
+    let (view, written) = stack::with_versioned_files(&view, &planned_files(&request)?, key.request().bits()).map_err(validation_error)?;
+    let mut wish = parse_request(&view, &request)?;
+    let mut warnings = wish.apply_labels(&view).map_err(validation_error)?;
     // Validate first, so that an invalid request causes no registry lookups.
     decide(&view, &wish)?;
-    let unbuilt = unbuilt(&view, &request, &wish);
+    let unbuilt = unbuilt_images(&view, &request, &wish);
     let how = request.resolve.map_or(pb::Resolve::Always, |_| request.resolve());
     warnings.extend(pin_all(core, &view, &mut wish, how, &unbuilt).await?);
     warnings.extend(image_volumes::inspect(core, &mut wish, &unbuilt).await);
@@ -54,56 +59,62 @@ pub(super) async fn deploy(core: &Core, key: Key, by: &By, request: pb::DeploySt
         // Serialize deploys and plan again, because two independent plans would produce a mix of
         // both stacks.
         let _turn = core.deploys.lock().await;
-        let view = core.read_settled().await?;
+        let view = core.read_after_writes().await?;
         if view.request(key.request()).is_some() {
-            return Ok(answer(view.index(), &Plan::default(), warnings));
+            return Ok(deploy_response(view.index(), &Plan::default(), warnings));
         }
         let plan = decide(&view, &wish)?;
         if !plan.changes.is_empty()
             && let Err(error) = core.propose(key, plan.changes.clone()).await
         {
             // Report a conflict if a service was changed after the state was read.
-            unchanged(&*core.read_current().await?, &request.name, view.index())?;
+            check_unchanged(&*core.read_current().await?, &request.name, view.index())?;
             return Err(error);
         }
         plan
     };
     plan.steps.splice(0..0, written);
-    Ok(answer(index, &plan, warnings))
+    Ok(deploy_response(index, &plan, warnings))
 }
 
 /// Checks that the caller is authorized for both the existing and the requested service specs.
-fn permitted(by: &By, view: &View, wish: &Wish) -> Result<(), ApiError> {
-    let old = wish.services.iter().filter_map(|service| known(view, wish, service)).map(|service| &*service.spec);
-    wish.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.may_touch(spec))
+fn authorize(by: &Requester, view: &View, wish: &StackSpec) -> Result<(), ApiError> {
+    let old = wish.services.iter().filter_map(|service| existing_service(view, wish, service)).map(|service| &*service.spec);
+    wish.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.authorize_spec(spec))
 }
 
 /// Returns the existing service of the stack with the same name.
-fn known<'v>(view: &'v View, wish: &Wish, service: &ServiceWish) -> Option<&'v Service> {
-    view.service_by_name(&service.spec.name).filter(|known| stack::is_of(known, &wish.name)).map(|known| &**known)
+fn existing_service<'v>(view: &'v View, wish: &StackSpec, service: &StackService) -> Option<&'v Service> {
+    view.service_by_name(&service.spec.name).filter(|known| stack::belongs_to(known, &wish.name)).map(|known| &**known)
 }
 
 /// Returns the images that the stack builds itself and that the cluster does not have yet. Their
 /// names are private, so they are never looked up in a registry.
-fn unbuilt(view: &View, request: &pb::DeployStackRequest, wish: &Wish) -> BTreeSet<String> {
+fn unbuilt_images(view: &View, request: &pb::DeployStackRequest, wish: &StackSpec) -> BTreeSet<String> {
     let built = request.services.iter().zip(&wish.services).filter(|(asked, _)| asked.is_built);
-    let is_missing = |image: &&String| image.parse::<ImageRef>().is_ok_and(|image| images::meaning(view, &image).is_none());
+    let is_missing = |image: &&String| image.parse::<ImageRef>().is_ok_and(|image| images::resolve_tag(view, &image).is_none());
     built.map(|(_, service)| &service.spec.task.container.image).filter(is_missing).cloned().collect()
 }
 
-async fn pin_all(core: &Core, view: &View, wish: &mut Wish, how: pb::Resolve, unbuilt: &BTreeSet<String>) -> Result<Vec<String>, ApiError> {
-    let known: Vec<Option<&Service>> = wish.services.iter().map(|service| known(view, wish, service)).collect();
+async fn pin_all(
+    core: &Core,
+    view: &View,
+    wish: &mut StackSpec,
+    how: pb::Resolve,
+    unbuilt: &BTreeSet<String>,
+) -> Result<Vec<String>, ApiError> {
+    let known: Vec<Option<&Service>> = wish.services.iter().map(|service| existing_service(view, wish, service)).collect();
     let specs = wish.services.iter_mut().map(|service| &mut service.spec).zip(known);
     pin_stack(core, specs.filter(|(spec, _)| !unbuilt.contains(&spec.task.container.image)).collect(), how).await
 }
 
-fn refused(problems: Vec<Problem>) -> ApiError {
-    ApiError::invalid(problems.into_iter().map(named::field).collect())
+fn validation_error(problems: Vec<Problem>) -> ApiError {
+    ApiError::invalid(problems.into_iter().map(named::field_error).collect())
 }
 
 /// Returns the secrets and configs that will be written before the deploy. Only a plan may rely on
 /// them.
-fn values(request: &pb::DeployStackRequest) -> Result<Vec<(ValueKind, String)>, ApiError> {
+fn planned_files(request: &pb::DeployStackRequest) -> Result<Vec<(FileKind, String)>, ApiError> {
     if !request.plan_only && !request.values.is_empty() {
         return Err(FieldError::new("values", "are only allowed in a plan: write the secrets and configs before deploying").into());
     }
@@ -116,28 +127,28 @@ fn values(request: &pb::DeployStackRequest) -> Result<Vec<(ValueKind, String)>, 
 
 /// Checks that the stack has not changed since index `seen`, so that a deploy applies exactly the
 /// plan that the user reviewed.
-fn unchanged(view: &View, name: &str, seen: Version) -> Result<(), ApiError> {
+fn check_unchanged(view: &View, name: &str, seen: Version) -> Result<(), ApiError> {
     let changed = if seen == Version::default() { Vec::new() } else { stack::changed_since(view, name, seen) };
     let changed: Vec<&str> = changed.iter().map(String::as_str).collect();
-    let Some(changed) = network::some_of(&changed, NAMED) else { return Ok(()) };
+    let Some(changed) = network::join_truncated(&changed, MAX_SERVICES_IN_ERROR) else { return Ok(()) };
     let message = format!("stack {name} was changed by another request after the plan was made: {changed}");
-    Err(ApiError::new(Kind::Conflict, code::CHANGED, message).hint("review the new plan: cluster plan"))
+    Err(ApiError::new(ApiErrorKind::Conflict, code::CHANGED, message).hint("review the new plan: cluster plan"))
 }
 
-fn read(view: &View, request: &pb::DeployStackRequest) -> Result<Wish, ApiError> {
+fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackSpec, ApiError> {
     let labels: BTreeMap<String, String> = [(STACK_LABEL.to_owned(), request.name.clone())].into();
     let network = |spec: &pb::NetworkSpec| -> Result<NetworkSpec, FieldError> {
         let mut spec = NetworkSpec::try_from(spec.clone())?;
         spec.labels.extend(labels.clone());
         Ok(spec)
     };
-    let service = |wanted: &pb::StackService| -> Result<ServiceWish, ApiError> {
-        let mut spec = service::spec(view, wanted.spec.clone())?;
+    let service = |wanted: &pb::StackService| -> Result<StackService, ApiError> {
+        let mut spec = service::parse_spec(view, wanted.spec.clone())?;
         spec.labels.extend(labels.clone());
         let networks = wanted.networks.iter().cloned().map(NamedAttachment::try_from).collect::<Result<_, _>>()?;
-        Ok(ServiceWish { spec, networks, keeps_scale: wanted.keep_scale, image_volumes: None })
+        Ok(StackService { spec, networks, keeps_scale: wanted.keep_scale, image_volumes: None })
     };
-    Ok(Wish {
+    Ok(StackSpec {
         name: request.name.clone(),
         networks: request.networks.iter().map(network).collect::<Result<_, _>>()?,
         services: request.services.iter().map(service).collect::<Result<_, _>>()?,
@@ -146,15 +157,15 @@ fn read(view: &View, request: &pb::DeployStackRequest) -> Result<Wish, ApiError>
 }
 
 /// Builds the response. `index` is the log index of the state that the plan is based on.
-fn answer(index: Version, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
-    pb::DeployStackResponse { steps: plan.steps.iter().map(step).collect(), index: index.0, warnings }
+fn deploy_response(index: Version, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
+    pb::DeployStackResponse { steps: plan.steps.iter().map(step_message).collect(), index: index.0, warnings }
 }
 
-fn step(step: &Step) -> pb::StackStep {
+fn step_message(step: &PlanStep) -> pb::StackStep {
     let (deed, fields) = match &step.deed {
-        Deed::Create => (pb::stack_step::Deed::Create, Vec::new()),
-        Deed::Update(fields) => (pb::stack_step::Deed::Update, fields.iter().map(preview::field).collect()),
-        Deed::Remove => (pb::stack_step::Deed::Remove, Vec::new()),
+        StepAction::Create => (pb::stack_step::Deed::Create, Vec::new()),
+        StepAction::Update(fields) => (pb::stack_step::Deed::Update, fields.iter().map(preview::field_change_message).collect()),
+        StepAction::Remove => (pb::stack_step::Deed::Remove, Vec::new()),
     };
     pb::StackStep { deed: deed.into(), noun: step.noun.to_owned(), name: step.name.clone(), fields }
 }

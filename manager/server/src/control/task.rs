@@ -11,22 +11,22 @@ use crate::core::{Core, Freshness};
 
 /// Lists the tasks that match all given filters, ordered by id.
 pub(super) async fn list(core: &Core, request: pb::ListTasksRequest) -> Result<(pb::ListTasksResponse, Freshness), ApiError> {
-    let after = page::after::<TaskId>(&request.page_token)?;
+    let after = page::parse_token::<TaskId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
-    let service = named(&request.service, |text| reference::service(&view, text).map(|service| service.id))?;
-    let node = named(&request.node, |text| reference::node(&view, text).map(|node| node.id))?;
-    let mut tasks = match named(&request.reference, |text| reference::task(&view, text))? {
+    let service = resolve_if_set(&request.service, |text| reference::service(&view, text).map(|service| service.id))?;
+    let node = resolve_if_set(&request.node, |text| reference::node(&view, text).map(|node| node.id))?;
+    let mut tasks = match resolve_if_set(&request.reference, |text| reference::task(&view, text))? {
         Some(task) => vec![task],
-        None => chosen(&view, service, node),
+        None => candidate_tasks(&view, service, node),
     };
     tasks.retain(|task| service.is_none_or(|id| task.service == id) && node.is_none_or(|id| task.node == Some(id)));
     tasks.retain(|task| after.is_none_or(|after| task.id > after));
-    let page = page::cut(tasks.into_iter().map(|task| (task.id, message(&view, task))));
+    let page = page::first_page(tasks.into_iter().map(|task| (task.id, task_message(&view, task))));
     Ok((pb::ListTasksResponse { tasks: page.items, next_page_token: page.next }, freshness))
 }
 
 /// Returns the tasks to filter, ordered by id, using the narrowest index.
-fn chosen(view: &View, service: Option<ServiceId>, node: Option<NodeId>) -> Vec<&Arc<Task>> {
+fn candidate_tasks(view: &View, service: Option<ServiceId>, node: Option<NodeId>) -> Vec<&Arc<Task>> {
     match (service, node) {
         (Some(service), _) => {
             let mut tasks: Vec<_> = view.tasks_of_service(service).collect();
@@ -38,13 +38,13 @@ fn chosen(view: &View, service: Option<ServiceId>, node: Option<NodeId>) -> Vec<
     }
 }
 
-fn named<T>(reference: &str, resolve: impl FnOnce(&str) -> Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+fn resolve_if_set<T>(reference: &str, resolve: impl FnOnce(&str) -> Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     if reference.is_empty() { Ok(None) } else { resolve(reference).map(Some) }
 }
 
 /// Builds the API message for a task, with its service name, hostname, image and ports.
-fn message(view: &View, task: &Arc<Task>) -> pb::Task {
-    let explained = view.explained(task);
+fn task_message(view: &View, task: &Arc<Task>) -> pb::Task {
+    let explained = view.with_pending_reason(task);
     let task = &*explained;
     let spec = view.spec_of(task);
     let open: Vec<pb::PublishedPort> =

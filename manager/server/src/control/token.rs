@@ -4,30 +4,35 @@
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_types::{AccessToken, Content, NamedKind, Permit, Timestamp, limits};
+use cluster_types::{AccessToken, NamedContent, NamedKind, Timestamp, TokenRecord, limits};
 use sha2::{Digest as _, Sha256};
 
-use super::by::By;
+use super::caller::Requester;
 use super::named;
 use crate::ca;
-use crate::core::{Core, Freshness, in_cluster};
-use crate::register;
-use crate::request::Key;
+use crate::core::{Core, Freshness, require_cluster};
+use crate::identities;
+use crate::request::IdempotencyKey;
 
 /// Creates a token and returns its text. Only a digest of the secret is stored.
-pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateTokenRequest) -> Result<pb::CreateTokenResponse, ApiError> {
+pub(super) async fn create(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::CreateTokenRequest,
+) -> Result<pb::CreateTokenResponse, ApiError> {
     let access = pb::Access::try_from(request.access).map_err(|_| FieldError::new("access", "is not a known value"))?.into();
     let life = request.life_ms.map(Duration::from_millis);
-    if life.is_some_and(|life| life > limits::DURATION_MAX || life.is_zero()) {
+    if life.is_some_and(|life| life > limits::MAX_DURATION || life.is_zero()) {
         return Err(FieldError::new("life_ms", "must be greater than 0 and at most 1 year").into());
     }
     let view = core.read_current().await?;
-    let authority = &in_cluster(&view)?.ca;
-    let secret = secret(&authority.key, key);
+    let authority = &require_cluster(&view)?.ca;
+    let secret = derive_secret(&authority.key, key);
     let ca_digest = ca::digest(&authority.certificate).map_err(|error| ApiError::internal(error.to_string()))?;
     let expires = life.map(|life| Timestamp(core.clock.wall().0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))));
-    let permit = Permit { access, digest: register::digest(secret), expires };
-    let token = named::create(core, key, &request.name, by.author(String::new())?, Content::Token(permit)).await?;
+    let permit = TokenRecord { access, digest: identities::digest(secret), expires };
+    let token = named::create(core, key, &request.name, by.author(String::new())?, NamedContent::Token(permit)).await?;
     // This barrier propagates the commit to the other managers before the token's holder can
     // contact them.
     core.read_current().await?;
@@ -36,7 +41,7 @@ pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateTo
 
 /// Derives the token's secret from the request id and the CA key, which only managers have. A
 /// retried request therefore returns the same token.
-fn secret(authority: &str, key: Key) -> u128 {
+fn derive_secret(authority: &str, key: IdempotencyKey) -> u128 {
     let mut hash = Sha256::new();
     for text in ["access token", authority, &key.request().to_string()] {
         hash.update(text.len().to_be_bytes());
@@ -45,7 +50,7 @@ fn secret(authority: &str, key: Key) -> u128 {
     hash.finalize().iter().take(16).fold(0, |bits, byte| bits << 8 | u128::from(*byte))
 }
 
-pub(super) async fn remove(core: &Core, key: Key, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
     named::remove(core, key, NamedKind::Token, request).await
 }
 

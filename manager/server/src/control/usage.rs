@@ -6,25 +6,25 @@ use std::sync::Arc;
 
 use cluster_api::pb;
 use cluster_state::View;
-use cluster_types::{Content, NamedKind, NodeId, Task, TaskState};
+use cluster_types::{NamedContent, NamedKind, NodeId, Task, TaskState};
 use tonic::Status;
 
-use super::reference::{self, Meant};
+use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
-use crate::usage::{self, Answers};
+use crate::usage::{self, UsageStream};
 
 /// Opens a stream of the responses from the nodes that a request concerns.
-pub(super) async fn open(core: &Arc<Core>, request: &pb::UsageRequest) -> Result<Answers, Status> {
-    core.term().ok_or_else(|| core.not_leading())?;
+pub(super) async fn open(core: &Arc<Core>, request: &pb::UsageRequest) -> Result<UsageStream, Status> {
+    core.term().ok_or_else(|| core.not_leader_error())?;
     let view = core.read_current().await?;
-    usage::ask(core, wanted(&view, request)?)
+    usage::query(core, queries_by_node(&view, request)?)
 }
 
 /// Returns a query for each node that stores local volumes, with the names of those volumes.
-fn volumes(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
+fn volume_queries(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
     let mut wanted: BTreeMap<NodeId, pb::UsageWanted> = BTreeMap::new();
     for named in view.named_of(NamedKind::Volume, "") {
-        let Content::Volume(volume) = &named.content else { continue };
+        let NamedContent::Volume(volume) = &named.content else { continue };
         if let Some(node) = volume.node.filter(|_| volume.options.is_empty()) {
             wanted.entry(node).or_default().volumes.push(named.name.clone());
         }
@@ -33,12 +33,12 @@ fn volumes(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
 }
 
 /// Returns the query for each node.
-fn wanted(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<NodeId, pb::UsageWanted>, Status> {
+fn queries_by_node(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<NodeId, pb::UsageWanted>, Status> {
     if request.volumes {
-        return Ok(volumes(view));
+        return Ok(volume_queries(view));
     }
     if request.routes {
-        return Ok(usage::of_routers(view, request.references.clone()));
+        return Ok(usage::router_queries(view, request.references.clone()));
     }
     if request.nodes {
         return Ok(view.nodes().map(|node| (node.id, pb::UsageWanted::default())).collect());
@@ -51,8 +51,8 @@ fn wanted(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<NodeId, pb
     }
     for text in &request.references {
         let tasks: Vec<&Arc<Task>> = match reference::service_or_task(view, text)? {
-            Meant::Service(service) => view.tasks_of_service(service.id).filter(runs).collect(),
-            Meant::Task(task) => vec![task],
+            ServiceOrTask::Service(service) => view.tasks_of_service(service.id).filter(runs).collect(),
+            ServiceOrTask::Task(task) => vec![task],
         };
         for (node, task) in tasks.into_iter().filter_map(|task| Some((task.node?, task.id))) {
             wanted.entry(node).or_default().tasks.push(task.to_string());

@@ -2,43 +2,48 @@
 //! the volume is removed from the state. An interrupted removal can therefore be repeated, and data
 //! is only ever deleted on explicit request.
 
-pub(crate) mod moving;
+pub(crate) mod migration;
 
 use std::sync::Arc;
 
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_api::status::{ApiError, Kind, code};
-use cluster_decide::validate::names_volume;
+use cluster_api::status::{ApiError, ApiErrorKind, code};
+use cluster_decide::validate::may_use_volume;
 use cluster_state::View;
-use cluster_types::reach::volume_reach;
-use cluster_types::{Change, Content, Meta, Named, NamedId, NamedKind, NamedStep, Node, NodeId, NodeState, Object, Task, Volume};
+use cluster_types::privileges::volume_host_access;
+use cluster_types::{Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, Node, NodeId, NodeState, Object, Task, Volume};
 
-use super::by::By;
-use super::{ControlService, named, page, reference, summon};
+use super::caller::Requester;
+use super::{ControlService, connect_back, named, page, reference};
 use crate::core::{Core, Freshness};
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// Creates a volume. If no node is given, the volume is placed on the node of the first task that
 /// uses it.
-pub(super) async fn create(core: &Core, key: Key, by: &By, request: pb::CreateVolumeRequest) -> Result<pb::CreateVolumeResponse, ApiError> {
+pub(super) async fn create(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::CreateVolumeRequest,
+) -> Result<pb::CreateVolumeResponse, ApiError> {
     let view = core.read_current().await?;
     let node = if request.node.is_empty() { None } else { Some(reference::node(&view, &request.node)?.id) };
     let volume = Volume { node, each_node: false, options: request.options.into_iter().collect(), ..Volume::default() };
-    by.may_reach(volume_reach(&request.name, &volume.options))?;
-    let (id, labels, author) = (key.made(), request.labels.into_iter().collect(), by.author(String::new())?);
-    let made = Named { meta: Meta::default(), id, name: request.name, labels, author, content: Content::Volume(volume) };
-    named::free(&view, &made)?;
+    by.authorize_host_access(volume_host_access(&request.name, &volume.options))?;
+    let (id, labels, author) = (key.object_id(), request.labels.into_iter().collect(), by.author(String::new())?);
+    let made = Named { meta: Meta::default(), id, name: request.name, labels, author, content: NamedContent::Volume(volume) };
+    named::validate_new(&view, &made)?;
     let view = core.propose(key, vec![Change::Create(Object::Named(Arc::new(made)))]).await?;
     let made = view.named(id).ok_or_else(|| ApiError::not_found("volume", &id.to_string()))?;
-    Ok(pb::CreateVolumeResponse { volume: Some(message(&view, made)) })
+    Ok(pb::CreateVolumeResponse { volume: Some(volume_message(&view, made)) })
 }
 
 /// Removes an unused volume and its data. With `only_forget`, removes only the record and leaves
 /// the data in place.
 pub(super) async fn remove(
     control: &ControlService,
-    key: Key,
+    key: IdempotencyKey,
     request: pb::RemoveVolumeRequest,
 ) -> Result<pb::RemoveNamedResponse, ApiError> {
     let _no_move_begins = control.moves.removals.read().await;
@@ -46,11 +51,11 @@ pub(super) async fn remove(
     let (mut reference, mut is_deleted) = (request.reference, false);
     if let Ok(named) = reference::volume(&view, &reference) {
         if let Some(task) = view.volume_user(named.id) {
-            return Err(in_use(&view, named, task));
+            return Err(in_use_error(&view, named, task));
         }
-        rests(named)?;
-        for node in holders(&view, named).filter(|_| !request.only_forget) {
-            delete(control, node, named).await?;
+        check_not_moving(named)?;
+        for node in nodes_with_data(&view, named).filter(|_| !request.only_forget) {
+            delete_data(control, node, named).await?;
             is_deleted = true;
         }
         reference = named.id.to_string();
@@ -58,7 +63,7 @@ pub(super) async fn remove(
     let request = pb::RemoveNamedRequest { reference, request_id: String::new() };
     named::remove(&control.core, key, NamedKind::Volume, request).await.map_err(|error| match error.kind {
         // A task started using the volume after the state was read.
-        Kind::Precondition if is_deleted => {
+        ApiErrorKind::Precondition if is_deleted => {
             ApiError { message: format!("the volume's data was deleted, but the volume could not be removed: {}", error.message), ..error }
         }
         _ => error,
@@ -67,7 +72,7 @@ pub(super) async fn remove(
 
 /// Returns the nodes that store the volume in a local directory: its own node, and any that still
 /// have a stale copy from a move.
-fn holders<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'v Arc<Node>> + use<'v> {
+fn nodes_with_data<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'v Arc<Node>> + use<'v> {
     let own = named.content.volume().filter(|volume| volume.options.is_empty());
     let nodes: Vec<NodeId> = own.into_iter().flat_map(|volume| volume.node.iter().chain(&volume.remains)).copied().collect();
     nodes.into_iter().filter_map(|node| view.node(node))
@@ -76,7 +81,7 @@ fn holders<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'v Arc<No
 /// Resolves the volume of an export or import request, and rewrites the request with the volume's
 /// name and node. An import into a volume that has no node yet assigns one. Returns a description
 /// of the volume for messages.
-pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String, ApiError> {
+pub(super) async fn resolve_relay_target(core: &Core, errand: &mut pb::Errand) -> Result<String, ApiError> {
     let (name, comes) = match &mut errand.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),
         Some(What::ImportVolume(wanted)) => (&mut wanted.name, true),
@@ -84,21 +89,21 @@ pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String,
     };
     let view = core.read_current().await?;
     let named = reference::volume(&view, &errand.reference)?;
-    let Content::Volume(volume) = &named.content else { return Err(ApiError::not_found("volume", &errand.reference)) };
+    let NamedContent::Volume(volume) = &named.content else { return Err(ApiError::not_found("volume", &errand.reference)) };
     name.clone_from(&named.name);
     if !volume.options.is_empty() {
         let why = format!("volume `{}` has driver options, so the cluster does not manage its data", named.name);
         return Err(ApiError::precondition(why).hint("copy the data at its source, or through a container with `cluster cp`"));
     }
     if let Some(task) = view.volume_user(named.id).filter(|_| comes) {
-        return Err(in_use(&view, named, task));
+        return Err(in_use_error(&view, named, task));
     }
     if comes {
-        rests(named)?;
+        check_not_moving(named)?;
     }
     let node = match volume.node {
         Some(node) => node,
-        None if comes => settle(core, &view, named.id).await?,
+        None if comes => assign_node(core, &view, named.id).await?,
         None => return Err(ApiError::precondition(format!("volume `{}` has no data yet", named.name))),
     };
     errand.reference = node.to_string();
@@ -106,28 +111,28 @@ pub(super) async fn find(core: &Core, errand: &mut pb::Errand) -> Result<String,
 }
 
 /// Assigns a volume that has no node to the available node with the fewest tasks.
-async fn settle(core: &Core, view: &View, volume: NamedId) -> Result<NodeId, ApiError> {
-    let tasks = |node: &Node| view.loads().find(|(id, _)| *id == node.id).map_or(0, |(_, load)| load.tasks);
-    let least = view.nodes().filter(|node| node.takes_tasks()).min_by_key(|node| (tasks(node), node.id));
+async fn assign_node(core: &Core, view: &View, volume: NamedId) -> Result<NodeId, ApiError> {
+    let tasks = |node: &Node| view.node_usage().find(|(id, _)| *id == node.id).map_or(0, |(_, load)| load.tasks);
+    let least = view.nodes().filter(|node| node.is_schedulable()).min_by_key(|node| (tasks(node), node.id));
     let node =
         least.ok_or_else(|| ApiError::precondition("no node is available for the volume").hint("check the nodes: cluster node ls"))?.id;
-    core.propose(Key::random(), vec![Change::Named(volume, NamedStep::Place(node))]).await?;
+    core.propose(IdempotencyKey::random(), vec![Change::Named(volume, NamedStep::Place(node))]).await?;
     Ok(node)
 }
 
 /// Fails if the volume is being moved to another node.
-fn rests(named: &Named) -> Result<(), ApiError> {
-    let moves = matches!(&named.content, Content::Volume(volume) if volume.moving.is_some());
+fn check_not_moving(named: &Named) -> Result<(), ApiError> {
+    let moves = matches!(&named.content, NamedContent::Volume(volume) if volume.moving.is_some());
     let moving =
         || ApiError::precondition(format!("volume `{}` is being moved to another node", named.name)).hint("wait for the move to finish");
     if moves { Err(moving()) } else { Ok(()) }
 }
 
-fn in_use(view: &View, named: &Named, task: &Task) -> ApiError {
+fn in_use_error(view: &View, named: &Named, task: &Task) -> ApiError {
     let service = view.service(task.service).map(|service| service.spec.name.clone()).unwrap_or_default();
     let message = format!("volume `{}` is used by {}", named.name, task.name(&service));
     let lost = task.node.and_then(|node| view.node(node)).filter(|node| node.status.state == NodeState::Down);
-    let error = ApiError::new(Kind::Precondition, code::PRECONDITION, message);
+    let error = ApiError::new(ApiErrorKind::Precondition, code::PRECONDITION, message);
     match lost {
         Some(node) => {
             let hostname = &node.description.hostname;
@@ -142,10 +147,10 @@ fn in_use(view: &View, named: &Named, task: &Task) -> ApiError {
     }
 }
 
-async fn delete(control: &ControlService, node: &Node, named: &Named) -> Result<(), ApiError> {
+async fn delete_data(control: &ControlService, node: &Node, named: &Named) -> Result<(), ApiError> {
     let (name, hostname) = (&named.name, &node.description.hostname);
     let forget = format!("run the command again when {hostname} is back, or abandon the data: cluster volume rm --force {name}");
-    let done = summon::run(control, node, What::RemoveVolume(name.clone())).await;
+    let done = connect_back::run(control, node, What::RemoveVolume(name.clone())).await;
     done.map_err(|error| {
         ApiError { message: format!("failed to delete volume `{name}` on {hostname}: {}", error.message), ..error }.hint(forget)
     })
@@ -155,27 +160,27 @@ async fn delete(control: &ControlService, node: &Node, named: &Named) -> Result<
 /// that use them.
 pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
-    let item = |named: &Arc<Named>| (named.key(), message(&view, named));
+    let item = |named: &Arc<Named>| (named.key(), volume_message(&view, named));
     let page = if request.reference.is_empty() {
-        page::cut(view.named_of(NamedKind::Volume, &request.page_token).map(item))
+        page::first_page(view.named_of(NamedKind::Volume, &request.page_token).map(item))
     } else {
-        page::cut(std::iter::once(item(reference::volume(&view, &request.reference)?)))
+        page::first_page(std::iter::once(item(reference::volume(&view, &request.reference)?)))
     };
     Ok((pb::ListNamedResponse { items: page.items, next_page_token: page.next }, freshness))
 }
 
-fn message(view: &View, named: &Named) -> pb::Named {
+fn volume_message(view: &View, named: &Named) -> pb::Named {
     let mut message = pb::Named::from(named);
-    if let (Some(pb::named::Content::Volume(told)), Content::Volume(volume)) = (&mut message.content, &named.content) {
+    if let (Some(pb::named::Content::Volume(told)), NamedContent::Volume(volume)) = (&mut message.content, &named.content) {
         let node = volume.node.and_then(|node| view.node(node));
         told.node_hostname = node.map(|node| node.description.hostname.clone()).unwrap_or_default();
         let to = volume.moving.as_ref().and_then(|moving| view.node(moving.to));
         told.moves_to = to.map(|node| node.description.hostname.clone()).unwrap_or_default();
-        let uses = |task: &&Arc<Task>| task.volumes.contains(&named.id) && task.is_wanted() && task.holds_resources();
+        let uses = |task: &&Arc<Task>| task.volumes.contains(&named.id) && task.should_run() && task.holds_resources();
         let name = |task: &Arc<Task>| view.service(task.service).map(|service| task.name(&service.spec.name));
         told.users = view.tasks().filter(uses).filter_map(name).collect();
         told.users.sort();
-        let names = view.services().filter(|service| names_volume(&service.spec, &named.name));
+        let names = view.services().filter(|service| may_use_volume(&service.spec, &named.name));
         told.services = names.map(|service| service.spec.name.clone()).collect();
     }
     message

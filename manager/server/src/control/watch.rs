@@ -4,21 +4,21 @@
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_raft::{Feed, Subscription};
+use cluster_raft::{StateUpdate, Subscription};
 use cluster_types::{Event, ServiceId};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use tonic::Status;
 
 use super::reference;
-use crate::core::{Core, Term};
+use crate::core::{Core, LeaderTerm};
 
 /// Opens a stream that starts with the current index and ends when this manager stops leading.
 pub(super) async fn open(
     core: &Arc<Core>,
     request: &pb::WatchRequest,
 ) -> Result<BoxStream<'static, Result<pb::WatchResponse, Status>>, Status> {
-    let term = core.term().ok_or_else(|| core.not_leading())?;
+    let term = core.term().ok_or_else(|| core.not_leader_error())?;
     let fresh = core.read_current().await?;
     let service = match request.service.as_str() {
         "" => None,
@@ -33,26 +33,26 @@ pub(super) async fn open(
 
 struct Watcher {
     core: Arc<Core>,
-    term: Term,
+    term: LeaderTerm,
     feed: Subscription,
     /// The service to watch, or `None` to watch everything.
     service: Option<ServiceId>,
 }
 
-type Step = Option<(Result<pb::WatchResponse, Status>, Option<Watcher>)>;
+type NextResponse = Option<(Result<pb::WatchResponse, Status>, Option<Watcher>)>;
 
 impl Watcher {
     /// Returns the next relevant change, and the watcher if the stream continues. The stream ends
     /// with an error when leadership is lost.
-    async fn next(mut self) -> Step {
+    async fn next(mut self) -> NextResponse {
         loop {
             let message = tokio::select! {
-                () = self.term.ended.cancelled() => return Some((Err(self.core.not_leading()), None)),
+                () = self.term.ended.cancelled() => return Some((Err(self.core.not_leader_error()), None)),
                 message = self.feed.next() => message?,
             };
-            let mut matters = self.matters(&message);
+            let mut matters = self.is_relevant(&message);
             while let Some(message) = self.feed.next().now_or_never() {
-                matters |= self.matters(&message?);
+                matters |= self.is_relevant(&message?);
             }
             if matters {
                 let index = self.core.raft.view().index().0;
@@ -61,10 +61,10 @@ impl Watcher {
         }
     }
 
-    fn matters(&self, message: &Feed) -> bool {
+    fn is_relevant(&self, message: &StateUpdate) -> bool {
         match message {
-            Feed::Applied(applied) => self.service.is_none_or(|service| applied.events.iter().any(|event| concerns(event, service))),
-            Feed::Resync => true,
+            StateUpdate::Applied(applied) => self.service.is_none_or(|service| applied.events.iter().any(|event| concerns(event, service))),
+            StateUpdate::Resync => true,
         }
     }
 }

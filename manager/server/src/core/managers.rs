@@ -13,19 +13,19 @@ use cluster_types::{Node, NodeId, NodeState};
 use super::{Core, Freshness};
 
 /// The timeout for probing another manager.
-const PROBE: Duration = Duration::from_millis(200);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// A member that has not responded for this long counts as unreachable.
-const SILENCE: Duration = Duration::from_secs(2);
+const MAX_HEARTBEAT_AGE: Duration = Duration::from_secs(2);
 
 /// The leader and the available managers at one point in time.
-pub(crate) struct Managers {
+pub(crate) struct ManagerPresence {
     /// The leader's node.
     pub(crate) leader: Option<NodeId>,
     /// The managers that are up, including the leader.
     pub(crate) present: BTreeSet<NodeId>,
 }
 
-impl Managers {
+impl ManagerPresence {
     /// Derives the presence from the state.
     pub(crate) fn current(core: &Core, view: &View) -> Self {
         let leader = core.leader_node(view).map(|node| node.id);
@@ -39,7 +39,7 @@ impl Managers {
             Freshness::Current => Self::current(core, view),
             // The status of the other managers in the state dates from when there was last a
             // quorum.
-            Freshness::Stale => Self { leader: None, present: core.managers_that_answer(view).await },
+            Freshness::Stale => Self { leader: None, present: core.probe_managers(view).await },
         }
     }
 }
@@ -54,21 +54,21 @@ pub(crate) fn manager_addresses(view: &View) -> Vec<String> {
 
 impl Core {
     /// Returns the Raft ids of the members that respond to the leader, including the leader itself.
-    pub(crate) fn reachable(&self) -> BTreeSet<u64> {
+    pub(crate) fn reachable_members(&self) -> BTreeSet<u64> {
         let heard = self.raft.progress().heard.into_iter();
-        let answering = heard.filter(|(_, ago)| ago.is_some_and(|ago| ago <= SILENCE)).map(|(id, _)| id);
+        let answering = heard.filter(|(_, ago)| ago.is_some_and(|ago| ago <= MAX_HEARTBEAT_AGE)).map(|(id, _)| id);
         answering.chain(self.raft.leadership().borrow().leader.map(|(id, _)| id)).collect()
     }
 
     /// Probes all managers and returns those that respond.
-    pub(super) async fn managers_that_answer(&self, view: &View) -> BTreeSet<NodeId> {
+    pub(super) async fn probe_managers(&self, view: &View) -> BTreeSet<NodeId> {
         let seats = view.nodes().filter_map(|node| Some((node.id, node.manager.as_ref()?.address)));
-        let probes = seats.map(async |(node, address)| (node == self.node || self.answers(address).await).then_some(node));
+        let probes = seats.map(async |(node, address)| (node == self.node || self.probe_manager(address).await).then_some(node));
         futures::future::join_all(probes).await.into_iter().flatten().collect()
     }
 
-    async fn answers(&self, address: SocketAddr) -> bool {
+    async fn probe_manager(&self, address: SocketAddr) -> bool {
         let Ok(channel) = self.channel(address) else { return false };
-        tokio::time::timeout(PROBE, CaClient::new(channel).get_root(GetRootRequest {})).await.is_ok_and(|answer| answer.is_ok())
+        tokio::time::timeout(PROBE_TIMEOUT, CaClient::new(channel).get_root(GetRootRequest {})).await.is_ok_and(|answer| answer.is_ok())
     }
 }

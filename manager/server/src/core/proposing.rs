@@ -3,28 +3,28 @@
 
 use std::sync::Arc;
 
-use cluster_api::status::{ApiError, Kind, code};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_raft::ProposeError;
 use cluster_state::View;
-use cluster_types::{Author, Change, Cluster, Content, Entry, EntryMode, Meta, Named, Object, Rejection, RequestId, Sealing};
+use cluster_types::{Author, Change, Cluster, EncryptionConfig, Entry, EntryMode, Meta, Named, NamedContent, Object, Rejection, RequestId};
 
 use super::Core;
-use crate::request::Key;
+use crate::request::IdempotencyKey;
 
 /// The maximum number of hosts named in an error.
-const NAMED: usize = 10;
+const MAX_HOSTS_IN_ERROR: usize = 10;
 
 impl Core {
     /// Proposes a request atomically, and returns a view that includes it.
     ///
     /// # Errors
     /// Returns the first rejection, or the reason why the entry could not be committed.
-    pub(crate) async fn propose(&self, key: Key, changes: Vec<Change>) -> Result<Arc<View>, ApiError> {
-        readable(&self.raft.view(), &changes)?;
+    pub(crate) async fn propose(&self, key: IdempotencyKey, changes: Vec<Change>) -> Result<Arc<View>, ApiError> {
+        check_format_supported(&self.raft.view(), &changes)?;
         let entry = Entry { request: key.request(), at: self.clock.now(), mode: EntryMode::Atomic, changes };
         let committed = match self.raft.propose(&entry).await {
             Ok(committed) => committed,
-            Err(error) => return Err(self.refused(error).await),
+            Err(error) => return Err(self.propose_error(error).await),
         };
         let refused = committed.outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
         match refused.min_by_key(|rejection| **rejection == Rejection::Aborted) {
@@ -35,15 +35,15 @@ impl Core {
 
     /// Replaces the named object `known`, or creates a new one. The object may contain a private
     /// key, so this also enables encryption at rest if it is not enabled yet.
-    pub(crate) async fn keep(
+    pub(crate) async fn upsert_named(
         &self,
-        key: Key,
+        key: IdempotencyKey,
         known: Option<&Named>,
         name: &str,
         author: Author,
-        content: Content,
+        content: NamedContent,
     ) -> Result<Arc<Named>, ApiError> {
-        let (id, noun) = (known.map_or_else(|| key.made(), |known| known.id), content.kind().noun());
+        let (id, noun) = (known.map_or_else(|| key.object_id(), |known| known.id), content.kind().noun());
         let object =
             Object::Named(Arc::new(Named { meta: Meta::default(), id, name: name.to_owned(), labels: [].into(), author, content }));
         let mut changes = vec![match known {
@@ -51,7 +51,7 @@ impl Core {
             None => Change::Create(object),
         }];
         if let Some(open) = self.raft.view().cluster().filter(|cluster| cluster.sealing.is_none()) {
-            let sealed = Cluster { sealing: Some(Sealing::default()), ..Cluster::clone(open) };
+            let sealed = Cluster { sealing: Some(EncryptionConfig::default()), ..Cluster::clone(open) };
             changes.push(Change::Update { object: Object::Cluster(Arc::new(sealed)), expect: open.meta.version });
         }
         self.propose(key, changes).await?.named(id).cloned().ok_or_else(|| ApiError::not_found(noun, name))
@@ -74,45 +74,49 @@ impl Core {
         let entry = Entry { request, at: self.clock.now(), mode: EntryMode::Each, changes: Vec::new() };
         match self.raft.propose(&entry).await {
             Ok(committed) => Ok(committed.index.0),
-            Err(error) => Err(self.refused(error).await),
+            Err(error) => Err(self.propose_error(error).await),
         }
     }
 
     /// Returns a view that includes all of this manager's earlier proposals, even those that timed
     /// out. Entries are applied in order, so committing one more entry is enough.
-    pub(crate) async fn read_settled(&self) -> Result<Arc<View>, ApiError> {
+    pub(crate) async fn read_after_writes(&self) -> Result<Arc<View>, ApiError> {
         self.unique_index().await?;
         Ok(self.raft.view())
     }
 
     /// Returns whether a majority of the voters has responded recently.
-    fn hears_majority(&self) -> bool {
-        let (voters, reachable) = (self.raft.membership().voters, self.reachable());
+    fn has_quorum(&self) -> bool {
+        let (voters, reachable) = (self.raft.membership().voters, self.reachable_members());
         voters.iter().filter(|voter| reachable.contains(&voter.id)).count() > voters.len() / 2
     }
 
     /// Converts a proposal error into an error for the client.
-    pub(crate) async fn refused(&self, error: ProposeError) -> ApiError {
+    pub(crate) async fn propose_error(&self, error: ProposeError) -> ApiError {
         match error {
-            ProposeError::NotLeader { .. } => self.no_leader().await,
+            ProposeError::NotLeader { .. } => self.no_leader_error().await,
             ProposeError::Unavailable(reason) => ApiError::unavailable(reason),
-            ProposeError::Timeout if !self.hears_majority() => {
-                let error = self.no_leader().await;
+            ProposeError::Timeout if !self.has_quorum() => {
+                let error = self.no_leader_error().await;
                 ApiError { message: format!("{}; the request may still be applied when the managers are back", error.message), ..error }
             }
-            ProposeError::Timeout => ApiError::new(Kind::Unavailable, code::TIMEOUT, error.to_string())
+            ProposeError::Timeout => ApiError::new(ApiErrorKind::Unavailable, code::TIMEOUT, error.to_string())
                 .hint("too few managers are responding, or a disk is slow; see `cluster node ls`"),
-            ProposeError::TooLarge { .. } => ApiError::new(Kind::Invalid, code::INVALID, error.to_string()),
+            ProposeError::TooLarge { .. } => ApiError::new(ApiErrorKind::Invalid, code::INVALID, error.to_string()),
         }
     }
 }
 
 /// Checks that every node supports the storage format of the changes. During an upgrade, some nodes
 /// may not.
-fn readable(view: &View, changes: &[Change]) -> Result<(), ApiError> {
+fn check_format_supported(view: &View, changes: &[Change]) -> Result<(), ApiError> {
     let format = changes.iter().map(Change::format).max().unwrap_or_default();
-    let older: Vec<&str> =
-        view.nodes().filter(|node| !node.knows(format)).map(|node| node.description.hostname.as_str()).take(NAMED).collect();
+    let older: Vec<&str> = view
+        .nodes()
+        .filter(|node| !node.supports(format))
+        .map(|node| node.description.hostname.as_str())
+        .take(MAX_HOSTS_IN_ERROR)
+        .collect();
     if older.is_empty() {
         return Ok(());
     }

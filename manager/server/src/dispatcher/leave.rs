@@ -5,12 +5,12 @@ use cluster_api::ApiError;
 use cluster_types::NodeId;
 
 use crate::core::Core;
-use crate::request::Key;
-use crate::seat;
+use crate::membership;
+use crate::request::IdempotencyKey;
 
 /// Removes the calling node. Succeeds if the node has already been removed.
 pub(super) async fn leave(core: &Core, id: NodeId, force: bool) -> Result<(), ApiError> {
     let view = core.read_current().await?;
     let Some(own) = view.node(id) else { return Ok(()) };
-    seat::discard(core, Key::random(), &view, own, force).await
+    membership::remove_node(core, IdempotencyKey::random(), &view, own, force).await
 }

@@ -10,23 +10,23 @@ use std::time::Duration;
 
 use cluster_api::envelope::Envelope;
 use cluster_api::pb::manager_message::Item;
-use cluster_api::{ApiError, pb, pieces};
-use cluster_decide::{assignment, liveness, values};
+use cluster_api::{ApiError, chunking, pb};
+use cluster_decide::{assignment, liveness, versioned_files};
 use cluster_types::{
-    Assignments, Change, Delivery, ImageAhead, Items, Node, NodeNetwork, NodeState, NodeStatus, NodeStep, NodeValue, Role, SessionStamp,
-    Version,
+    Assignments, Change, FileContent, ImagePrefetch, Node, NodeNetwork, NodeState, NodeStatus, NodeStep, Role, SessionStamp, SyncSet,
+    SyncUpdate, Version,
 };
 use futures::future::OptionFuture;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use super::Visitor;
-use crate::core::{Core, Term};
-use crate::described;
-use crate::looks::Look;
-use crate::sessions::Handle;
-use network::Shown;
+use super::AgentPeer;
+use crate::core::{Core, LeaderTerm};
+use crate::node_description;
+use crate::sessions::SessionHandle;
+use crate::view_rounds::ViewRound;
+use network::SentNetworkView;
 
 /// The queue of messages to the agent.
 pub(crate) type Outbox = mpsc::Sender<Result<pb::ManagerMessage, Status>>;
@@ -34,26 +34,26 @@ pub(crate) type Outbox = mpsc::Sender<Result<pb::ManagerMessage, Status>>;
 /// An open session, and what has been sent to its agent so far.
 pub(crate) struct Session {
     core: Arc<Core>,
-    term: Term,
-    handle: Arc<Handle>,
+    term: LeaderTerm,
+    handle: Arc<SessionHandle>,
     outbox: Outbox,
     /// The agent's connection details. The role is the one in its certificate, or the one that it
     /// was last asked to renew for.
-    peer: Visitor,
+    peer: AgentPeer,
     /// Whether the node is assumed to be a Raft member.
     seated: bool,
     stamp: SessionStamp,
     /// The task assignments last sent.
     sent: Option<Assignments>,
     /// The secrets and configs last sent.
-    given: Option<Items<NodeValue>>,
+    given: Option<SyncSet<FileContent>>,
     /// The route certificates last sent.
-    certified: Option<Arc<Items<NodeValue>>>,
+    certified: Option<Arc<SyncSet<FileContent>>>,
     /// Encrypts secrets and certificates for the agent. `None` if the node runs an earlier version.
     envelope: Option<Envelope>,
     /// The images to prefetch that were last sent.
-    ahead: Option<Items<ImageAhead>>,
-    shown: Shown,
+    ahead: Option<SyncSet<ImagePrefetch>>,
+    shown: SentNetworkView,
     /// The network status that the node last reported.
     described: Option<NodeNetwork>,
     received: u64,
@@ -62,11 +62,18 @@ pub(crate) struct Session {
 
 /// The result of a session step. An error ends the session for a reason other than the agent
 /// disconnecting.
-type Ended = Result<(), Status>;
+type SessionResult = Result<(), Status>;
 
 impl Session {
     /// Creates a session in which nothing has been sent yet.
-    pub(crate) fn new(core: Arc<Core>, term: Term, handle: Arc<Handle>, outbox: Outbox, peer: Visitor, hello: &pb::Hello) -> Self {
+    pub(crate) fn new(
+        core: Arc<Core>,
+        term: LeaderTerm,
+        handle: Arc<SessionHandle>,
+        outbox: Outbox,
+        peer: AgentPeer,
+        hello: &pb::Hello,
+    ) -> Self {
         let stamp = SessionStamp { incarnation: term.incarnation, term: term.number, sequence: 0 };
         Self {
             core,
@@ -81,9 +88,9 @@ impl Session {
             sent: None,
             given: None,
             certified: None,
-            envelope: Envelope::of(&hello.value_key),
+            envelope: Envelope::from_key(&hello.value_key),
             ahead: None,
-            shown: Shown::to(hello),
+            shown: SentNetworkView::for_agent(hello),
             described: None,
             received: 0,
             acknowledged: 0,
@@ -92,7 +99,7 @@ impl Session {
 
     /// Runs the session until it ends, then marks the node as disconnected.
     pub(crate) async fn run(mut self, description: Option<pb::NodeDescription>, mut inbox: Streaming<pb::AgentMessage>) {
-        let ended = match self.arrive(description).await {
+        let ended = match self.start(description).await {
             Ok(()) => self.serve(&mut inbox).await,
             Err(status) => Err(status),
         };
@@ -101,7 +108,7 @@ impl Session {
             Err(status) => status.message(),
         };
         tracing::info!(node = %self.handle.node, reason, "session ended");
-        self.leave(reason);
+        self.mark_disconnected(reason);
         if let Err(status) = ended {
             // Ignore the result, because the agent may be gone.
             drop(self.outbox.try_send(Err(status)));
@@ -110,58 +117,58 @@ impl Session {
 
     /// Records the node's description and status, and sends the welcome message and any pending
     /// messages.
-    async fn arrive(&mut self, description: Option<pb::NodeDescription>) -> Ended {
+    async fn start(&mut self, description: Option<pb::NodeDescription>) -> SessionResult {
         let node = self.handle.node;
         let view = self.core.raft.view();
         let known = view.node(node).ok_or_else(ApiError::removed)?;
         if let Some(description) = description {
-            let description = described::read(description).map_err(|error| Status::from(error.within("hello.description")))?;
+            let description = node_description::parse(description).map_err(|error| Status::from(error.within("hello.description")))?;
             if known.description != description {
-                self.core.reports.node(Change::Node(node, NodeStep::Describe(description)));
+                self.core.reports.push_node_change(Change::Node(node, NodeStep::Describe(description)));
             }
         }
         let NodeStatus { state, address, certified, .. } = &known.status;
         if *state != NodeState::Ready || *address != self.peer.address || *certified < self.peer.certified {
-            self.core.reports.node(self.status(NodeState::Ready, "connected"));
+            self.core.reports.push_node_change(self.status_change(NodeState::Ready, "connected"));
         }
         self.send(Item::Welcome(super::welcome(&view))).await?;
-        self.catch_up().await
+        self.flush_pending().await
     }
 
-    async fn serve(&mut self, inbox: &mut Streaming<pb::AgentMessage>) -> Ended {
+    async fn serve(&mut self, inbox: &mut Streaming<pb::AgentMessage>) -> SessionResult {
         let (core, handle) = (Arc::clone(&self.core), Arc::clone(&self.handle));
         let term = self.term.clone();
         let (mut turn, mut heard) = (None, Instant::now());
         loop {
             if turn.is_none() && handle.take_change() {
-                turn = Some(core.looks.turn());
+                turn = Some(core.looks.next_round());
             }
             let silence = self.grace();
             tokio::select! {
                 biased;
                 () = handle.end.cancelled() => return Err(Status::aborted("the session was replaced by a newer one, or the node was removed")),
-                () = term.ended.cancelled() => return Err(self.core.not_leading()),
+                () = term.ended.cancelled() => return Err(self.core.not_leader_error()),
                 message = tokio::time::timeout_at(heard + silence, inbox.message()) => match message {
                     Err(_) => return Err(Status::deadline_exceeded(format!("no heartbeat for {} ms", silence.as_millis()))),
                     Ok(Ok(Some(message))) => {
-                        self.hear(message).await?;
+                        self.handle_message(message).await?;
                         heard = Instant::now();
                     }
                     Ok(Ok(None) | Err(_)) => return Ok(()),
                 },
-                () = handle.woken() => self.catch_up().await?,
-                () = self.due(), if turn.is_none() => handle.look(),
+                () = handle.woken() => self.flush_pending().await?,
+                () = self.wait_for_drain_deadline(), if turn.is_none() => handle.mark_changed(),
                 Some(look) = OptionFuture::from(turn.as_mut()) => {
                     turn = None;
-                    self.look(&*look.map_err(|_| core.not_leading())?).await?;
+                    self.sync_state(&*look.map_err(|_| core.not_leader_error())?).await?;
                 }
             }
         }
     }
 
     /// Handles one message from the agent.
-    async fn hear(&mut self, message: pb::AgentMessage) -> Ended {
-        self.handle.hear(self.core.clock.now());
+    async fn handle_message(&mut self, message: pb::AgentMessage) -> SessionResult {
+        self.handle.record_message(self.core.clock.now());
         match message.item {
             Some(pb::agent_message::Item::Heartbeat(pb::Heartbeat {})) => self.send(Item::HeartbeatPeriodMs(self.period_ms())).await,
             Some(pb::agent_message::Item::Report(report)) => {
@@ -169,11 +176,11 @@ impl Session {
                 Ok(())
             }
             Some(pb::agent_message::Item::NetworkApplied(pb::NetworkApplied { version })) => {
-                self.applied(Version(version));
+                self.handle_view_applied(Version(version));
                 Ok(())
             }
             Some(pb::agent_message::Item::Answering(answering)) => {
-                self.answering(answering);
+                self.handle_busy_addresses(answering);
                 Ok(())
             }
             Some(pb::agent_message::Item::Network(network)) => {
@@ -181,18 +188,18 @@ impl Session {
                 Ok(())
             }
             Some(pb::agent_message::Item::Usage(usage)) => {
-                self.core.questions.answer(self.handle.node, usage);
+                self.core.questions.deliver(self.handle.node, usage);
                 Ok(())
             }
             Some(pb::agent_message::Item::Hello(_)) => Err(Status::invalid_argument("hello is only allowed as the first message")),
-            Some(pb::agent_message::Item::Farewell(pb::Farewell {})) => Err(self.part().await),
+            Some(pb::agent_message::Item::Farewell(pb::Farewell {})) => Err(self.handle_farewell().await),
             // Ignore unknown messages from a newer agent, which does not depend on a response.
             None => Ok(()),
         }
     }
 
     /// Sends the queued messages and the pending acknowledgment.
-    async fn catch_up(&mut self) -> Ended {
+    async fn flush_pending(&mut self) -> SessionResult {
         for message in self.handle.take_messages() {
             self.send(message).await?;
         }
@@ -201,47 +208,47 @@ impl Session {
 
     /// Sends the node whatever has changed for it. The network view goes first, before the tasks
     /// that use it.
-    async fn look(&mut self, look: &Look) -> Ended {
+    async fn sync_state(&mut self, look: &ViewRound) -> SessionResult {
         let view = self.core.raft.view();
         let node = view.node(self.handle.node).ok_or_else(ApiError::removed)?;
-        if self.stands_otherwise(node) {
+        if self.needs_renewal(node) {
             self.send(Item::RenewNow(pb::RenewNow {})).await?;
         }
-        self.certify(look.fabric.certificates(node)).await?;
-        self.show(look).await?;
-        let held = self.held(&look.view);
-        let mut wanted = assignment::wanted(&look.view, self.handle.node, &held);
+        self.send_certificates(look.fabric.certificates(node)).await?;
+        self.send_network_view(look).await?;
+        let held = self.draining_tasks(&look.view);
+        let mut wanted = assignment::for_node(&look.view, self.handle.node, &held);
         if let Some(sent) = &self.sent {
-            wanted.retain(|task, assignment| sent.contains_key(task) || self.shows_networks(assignment));
+            wanted.retain(|task, assignment| sent.contains_key(task) || self.has_sent_networks(assignment));
         }
-        let values = values::wanted(&look.view, self.handle.node, &wanted);
-        let values = Delivery::next(&mut self.given, values);
-        self.confide(&values, Item::Values).await?;
-        for piece in pieces::assignments(&Delivery::next(&mut self.sent, wanted)) {
+        let values = versioned_files::for_node(&look.view, self.handle.node, &wanted);
+        let values = SyncUpdate::next(&mut self.given, values);
+        self.send_encrypted(&values, Item::Values).await?;
+        for piece in chunking::assignments(&SyncUpdate::next(&mut self.sent, wanted)) {
             self.stamp.sequence += 1;
             self.send(Item::Assignments(piece)).await?;
         }
-        let ahead = self.core.ahead().wanted(self.handle.node);
-        for piece in pieces::ahead(&Delivery::next(&mut self.ahead, ahead)) {
+        let ahead = self.core.prefetch().images_for(self.handle.node);
+        for piece in chunking::prefetches(&SyncUpdate::next(&mut self.ahead, ahead)) {
             self.send(Item::Ahead(piece)).await?;
         }
         Ok(())
     }
 
     /// Sends the route certificates if they changed. Usually they are the same shared value.
-    async fn certify(&mut self, wanted: Arc<Items<NodeValue>>) -> Ended {
+    async fn send_certificates(&mut self, wanted: Arc<SyncSet<FileContent>>) -> SessionResult {
         let delivery = match self.certified.replace(Arc::clone(&wanted)) {
             Some(sent) if Arc::ptr_eq(&sent, &wanted) => return Ok(()),
-            Some(sent) => Delivery::between(&sent, &wanted),
-            None => Delivery::whole(&wanted),
+            Some(sent) => SyncUpdate::between(&sent, &wanted),
+            None => SyncUpdate::full(&wanted),
         };
-        self.confide(&delivery, Item::Certificates).await
+        self.send_encrypted(&delivery, Item::Certificates).await
     }
 
     /// Sends secret data, encrypted for the agent if it supports that.
-    async fn confide(&self, delivery: &Delivery<NodeValue>, item: fn(pb::ValuePiece) -> Item) -> Ended {
-        for piece in pieces::values(delivery) {
-            self.send(item(self.envelope.iter().fold(piece, |piece, envelope| envelope.seal(piece)))).await?;
+    async fn send_encrypted(&self, delivery: &SyncUpdate<FileContent>, item: fn(pb::ValuePiece) -> Item) -> SessionResult {
+        for piece in chunking::files(delivery) {
+            self.send(item(self.envelope.iter().fold(piece, |piece, envelope| envelope.encrypt(piece)))).await?;
         }
         Ok(())
     }
@@ -249,14 +256,14 @@ impl Session {
     /// Returns whether the node must renew its certificate, which also tells it its current role.
     /// That is the case if its role changed or it lost its Raft membership. The latter covers a
     /// node that was demoted and promoted again between two checks.
-    fn stands_otherwise(&mut self, node: &Node) -> bool {
+    fn needs_renewal(&mut self, node: &Node) -> bool {
         let (role, seated) = (node.role(), node.manager.is_some());
         let otherwise = role != self.peer.role || (role == Role::Manager && self.seated && !seated);
         (self.peer.role, self.seated) = (role, seated);
         otherwise
     }
 
-    async fn acknowledge(&mut self) -> Ended {
+    async fn acknowledge(&mut self) -> SessionResult {
         let committed = self.handle.committed_statuses();
         if committed <= self.acknowledged {
             return Ok(());
@@ -267,7 +274,7 @@ impl Session {
 
     /// Sends a message, stamped like the last chunk of assignments. Fails if the agent does not
     /// read its messages in time.
-    async fn send(&self, item: Item) -> Ended {
+    async fn send(&self, item: Item) -> SessionResult {
         let message = pb::ManagerMessage { stamp: Some((&self.stamp).into()), item: Some(item) };
         let sending = self.outbox.send(Ok(message));
         match tokio::time::timeout(self.grace(), sending).await {
@@ -279,9 +286,9 @@ impl Session {
 
     /// Handles a clean shutdown of the agent's daemon. The status is committed before the session
     /// ends, because this manager may be running in that same daemon.
-    async fn part(&self) -> Status {
+    async fn handle_farewell(&self) -> Status {
         let reason = "its daemon was stopped cleanly and is expected back soon";
-        if self.core.sessions.closed(&self.handle) {
+        if self.core.sessions.close(&self.handle) {
             let status = NodeStatus { restarting: true, ..self.status_of(NodeState::Disconnected, reason) };
             let change = Change::Node(self.handle.node, NodeStep::Status(status));
             if let Err(error) = self.core.propose_each(vec![change]).await {
@@ -293,13 +300,13 @@ impl Session {
 
     /// Marks the node as disconnected, unless another session has replaced this one or leadership
     /// was lost.
-    fn leave(&self, reason: &str) {
-        if self.core.sessions.closed(&self.handle) && !self.term.ended.is_cancelled() {
-            self.core.reports.node(self.status(NodeState::Disconnected, reason));
+    fn mark_disconnected(&self, reason: &str) {
+        if self.core.sessions.close(&self.handle) && !self.term.ended.is_cancelled() {
+            self.core.reports.push_node_change(self.status_change(NodeState::Disconnected, reason));
         }
     }
 
-    fn status(&self, state: NodeState, message: &str) -> Change {
+    fn status_change(&self, state: NodeState, message: &str) -> Change {
         Change::Node(self.handle.node, NodeStep::Status(self.status_of(state, message)))
     }
 
@@ -310,11 +317,11 @@ impl Session {
     }
 
     fn grace(&self) -> Duration {
-        liveness::Timing::of(&self.core.raft.view()).grace
+        liveness::HeartbeatTiming::of(&self.core.raft.view()).grace
     }
 
     fn period_ms(&self) -> u64 {
-        let period = liveness::Timing::of(&self.core.raft.view()).period;
+        let period = liveness::HeartbeatTiming::of(&self.core.raft.view()).period;
         u64::try_from(period.as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -9,49 +9,49 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_decide::{Dirty, Plan, liveness};
-use cluster_raft::{Feed, Subscription};
-use cluster_state::{Entries, View};
+use cluster_raft::{StateUpdate, Subscription};
+use cluster_state::{EntryBatches, View};
 use cluster_types::{Change, Timestamp};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
-use super::overload::Overload;
-use super::stall::Listening;
+use super::overload::OverloadDetector;
+use super::stall::StallDetector;
 use crate::core::Core;
 
 /// The longest sleep without an event. It bounds the delay that a missed wake-up can cause.
-const LOOK_AGAIN: Duration = Duration::from_secs(30);
+const MAX_IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay after a plan could not be proposed.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The maximum delay after a pass that found nothing to do. The delay equals the duration of that
 /// pass, so that bursts of events, such as thousands of reports, are batched and the loop never
 /// uses more than half a CPU. In an idle cluster, the delay is negligible.
-const REST_MAX: Duration = Duration::from_millis(50);
+const MAX_PASS_DELAY: Duration = Duration::from_millis(50);
 /// The timeout of a pass and its proposal. A leader that exceeds it is considered stuck.
-const WEDGED: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The information, other than heartbeats, that determines whether a silent node is down.
-pub(super) struct Signs {
-    pub(super) listening: Arc<Listening>,
-    pub(super) overload: Arc<Overload>,
+pub(super) struct LivenessSignals {
+    pub(super) listening: Arc<StallDetector>,
+    pub(super) overload: Arc<OverloadDetector>,
     /// How long agents may need to find this leader.
     pub(super) search: Duration,
 }
 
 /// Runs the loop until the future is dropped. Returns if the loop cannot continue, and the caller
 /// must then give up leadership.
-pub(super) async fn run(core: &Core, signs: &Signs) {
+pub(super) async fn run(core: &Core, signs: &LivenessSignals) {
     let (_, mut feed) = core.raft.subscribe();
     let mut dirty = Dirty::all();
-    while drain(&mut feed, &mut dirty) {
+    while drain_updates(&mut feed, &mut dirty) {
         let begun = Instant::now();
-        let step = tokio::time::timeout(WEDGED, step(core, signs, std::mem::take(&mut dirty)));
+        let step = tokio::time::timeout(STEP_TIMEOUT, step(core, signs, std::mem::take(&mut dirty)));
         let Ok(Some(next)) = step.await else { return };
         dirty = next.carry;
         if let Some(sleep) = next.sleep {
-            tokio::time::sleep(begun.elapsed().min(REST_MAX)).await;
-            if !wait(&mut feed, &mut dirty, sleep).await {
+            tokio::time::sleep(begun.elapsed().min(MAX_PASS_DELAY)).await;
+            if !wait_for_update(&mut feed, &mut dirty, sleep).await {
                 return;
             }
         }
@@ -59,39 +59,39 @@ pub(super) async fn run(core: &Core, signs: &Signs) {
 }
 
 /// The result of one iteration.
-struct Next {
+struct StepOutcome {
     carry: Dirty,
     /// How long to sleep unless an event arrives, or `None` if the next pass must run immediately.
     sleep: Option<Duration>,
 }
 
 /// Runs one pass and proposes its plan. Returns `None` if the pass failed.
-async fn step(core: &Core, signs: &Signs, dirty: Dirty) -> Option<Next> {
+async fn step(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> Option<StepOutcome> {
     let plan = pass(core, signs, dirty).await?;
     for note in &plan.notes {
         tracing::debug!(about = %note.about, "{}", note.text);
     }
-    let cut = Entries::of(plan.changes);
-    for object in cut.refused() {
+    let cut = EntryBatches::split(plan.changes);
+    for object in cut.oversized_keys() {
         tracing::error!(about = %object, "skipping a planned change that is too large for the log");
     }
     if cut.entries.is_empty() {
-        let sleep = plan.wake_at.map_or(LOOK_AGAIN, |at| at.since(core.clock.now())).min(LOOK_AGAIN);
-        return Some(Next { carry: plan.carry, sleep: Some(sleep) });
+        let sleep = plan.wake_at.map_or(MAX_IDLE_INTERVAL, |at| at.since(core.clock.now())).min(MAX_IDLE_INTERVAL);
+        return Some(StepOutcome { carry: plan.carry, sleep: Some(sleep) });
     }
     if propose(core, cut.entries).await {
-        return Some(Next { carry: plan.carry, sleep: None });
+        return Some(StepOutcome { carry: plan.carry, sleep: None });
     }
-    settle(core).await;
-    Some(Next { carry: Dirty::all(), sleep: None })
+    wait_for_pending_proposals(core).await;
+    Some(StepOutcome { carry: Dirty::all(), sleep: None })
 }
 
 /// Waits until a plan whose proposal failed is either applied or discarded. It may still be in the
 /// log, and applying it together with a new plan would fill slots twice. Entries are applied in
 /// order, so committing an empty entry is enough. If this takes too long, the step times out.
-async fn settle(core: &Core) {
+async fn wait_for_pending_proposals(core: &Core) {
     loop {
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
         if core.propose_each(Vec::new()).await.is_ok() {
             return;
         }
@@ -99,9 +99,9 @@ async fn settle(core: &Core) {
 }
 
 /// Adds all pending events to the dirty set. Returns false if the subscription has ended.
-fn drain(feed: &mut Subscription, dirty: &mut Dirty) -> bool {
+fn drain_updates(feed: &mut Subscription, dirty: &mut Dirty) -> bool {
     while let Some(message) = feed.next().now_or_never() {
-        if !note(message, dirty) {
+        if !mark_dirty(message, dirty) {
             return false;
         }
     }
@@ -110,17 +110,17 @@ fn drain(feed: &mut Subscription, dirty: &mut Dirty) -> bool {
 
 /// Waits up to `sleep` for an event and adds it to the dirty set. Returns false if the subscription
 /// has ended.
-async fn wait(feed: &mut Subscription, dirty: &mut Dirty, sleep: Duration) -> bool {
+async fn wait_for_update(feed: &mut Subscription, dirty: &mut Dirty, sleep: Duration) -> bool {
     match tokio::time::timeout(sleep, feed.next()).await {
-        Ok(message) => note(message, dirty),
+        Ok(message) => mark_dirty(message, dirty),
         Err(_) => true,
     }
 }
 
-fn note(message: Option<Feed>, dirty: &mut Dirty) -> bool {
+fn mark_dirty(message: Option<StateUpdate>, dirty: &mut Dirty) -> bool {
     match message {
-        Some(Feed::Applied(applied)) => applied.events.iter().for_each(|event| dirty.note(event)),
-        Some(Feed::Resync) => *dirty = Dirty::all(),
+        Some(StateUpdate::Applied(applied)) => applied.events.iter().for_each(|event| dirty.note(event)),
+        Some(StateUpdate::Resync) => *dirty = Dirty::all(),
         None => return false,
     }
     true
@@ -128,7 +128,7 @@ fn note(message: Option<Feed>, dirty: &mut Dirty) -> bool {
 
 /// Runs one pass on a blocking thread, because it can take milliseconds and must not delay
 /// heartbeats.
-fn pass(core: &Core, signs: &Signs, dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
+fn pass(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
     let view = core.raft.view();
     let now = core.clock.now();
     let presence = presence(core, &view, signs, now);
@@ -139,9 +139,9 @@ fn pass(core: &Core, signs: &Signs, dirty: Dirty) -> impl Future<Output = Option
 
 /// Returns when each node was last heard from. A node that may still be searching for this leader
 /// counts as alive.
-fn presence(core: &Core, view: &View, signs: &Signs, now: Timestamp) -> liveness::Presence {
-    let (grace, leader_since, search) = (liveness::Timing::of(view).grace, signs.listening.since(now), signs.search);
-    let mut sessions = core.sessions.heard();
+fn presence(core: &Core, view: &View, signs: &LivenessSignals, now: Timestamp) -> liveness::Presence {
+    let (grace, leader_since, search) = (liveness::HeartbeatTiming::of(view).grace, signs.listening.running_since(now), signs.search);
+    let mut sessions = core.sessions.last_heard();
     let found = leader_since.plus(search);
     if !search.is_zero() && now < found.plus(2 * grace) {
         for node in view.nodes() {
@@ -149,7 +149,7 @@ fn presence(core: &Core, view: &View, signs: &Signs, now: Timestamp) -> liveness
         }
     }
     let mut presence = liveness::Presence { leader_since, sessions, grace };
-    signs.overload.excuse(view, &mut presence);
+    signs.overload.extend_presence(view, &mut presence);
     presence
 }
 

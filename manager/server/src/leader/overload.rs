@@ -16,21 +16,21 @@ use tokio::time::timeout;
 use crate::core::Core;
 
 /// The maximum number of nodes probed at once. Each probe uses a file descriptor.
-const PROBES: usize = 256;
+const MAX_CONCURRENT_PROBES: usize = 256;
 
 /// When the port of each silent node last accepted a connection.
 #[derive(Debug, Default)]
-pub(super) struct Overload(Mutex<BTreeMap<NodeId, Timestamp>>);
+pub(super) struct OverloadDetector(Mutex<BTreeMap<NodeId, Timestamp>>);
 
-impl Overload {
+impl OverloadDetector {
     /// Probes the silent nodes once per heartbeat interval, until the future is dropped.
     pub(super) async fn probe(&self, core: &Core, leader_since: Timestamp) {
         loop {
             let (view, now) = (core.raft.view(), core.clock.now());
-            let period = liveness::Timing::of(&view).period;
-            let heard = core.sessions.heard();
+            let period = liveness::HeartbeatTiming::of(&view).period;
+            let heard = core.sessions.last_heard();
             let is_silent = |(node, _): &(NodeId, SocketAddr)| now.since(heard.get(node).copied().unwrap_or(leader_since)) > 2 * period;
-            let ports: Vec<(NodeId, SocketAddr)> = images::keepers(&view).filter(is_silent).take(PROBES).collect();
+            let ports: Vec<(NodeId, SocketAddr)> = images::blob_holders(&view).filter(is_silent).take(MAX_CONCURRENT_PROBES).collect();
             self.lock().retain(|node, _| ports.iter().any(|(silent, _)| silent == node));
             drop(view);
             let connect = async |(node, port): (NodeId, SocketAddr)| {
@@ -43,7 +43,7 @@ impl Overload {
     }
 
     /// Counts the accepted connections as signs of life in `presence`.
-    pub(super) fn excuse(&self, view: &View, presence: &mut liveness::Presence) {
+    pub(super) fn extend_presence(&self, view: &View, presence: &mut liveness::Presence) {
         for (node, accepted) in self.lock().iter() {
             // A node that this leader has never heard from is first marked as disconnected, so that
             // it gets no new tasks.

@@ -10,29 +10,29 @@ use cluster_types::Timestamp;
 use crate::clock::Clock;
 
 /// The interval between ticks.
-const TICK: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// A gap between ticks longer than this counts as a stall.
-const LATE: Duration = Duration::from_millis(1_200);
+const STALL_THRESHOLD: Duration = Duration::from_millis(1_200);
 
 /// Tracks since when this leader has been running without a stall.
 #[derive(Debug)]
-pub(super) struct Listening(Mutex<Span>);
+pub(super) struct StallDetector(Mutex<UninterruptedSpan>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Span {
+struct UninterruptedSpan {
     since: Timestamp,
     last: Timestamp,
 }
 
-impl Listening {
+impl StallDetector {
     /// Starts tracking at the beginning of a term.
     pub(super) fn new(since: Timestamp) -> Self {
-        Self(Mutex::new(Span { since, last: since }))
+        Self(Mutex::new(UninterruptedSpan { since, last: since }))
     }
 
     /// Returns since when the leader has been running without a stall, as of `now`. Call this
     /// before drawing conclusions from missing heartbeats.
-    pub(super) fn since(&self, now: Timestamp) -> Timestamp {
+    pub(super) fn running_since(&self, now: Timestamp) -> Timestamp {
         let mut span = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         *span = span.at(now);
         span.since
@@ -41,15 +41,15 @@ impl Listening {
     /// Ticks until the future is dropped.
     pub(super) async fn tick(&self, clock: &dyn Clock) {
         loop {
-            self.since(clock.now());
-            tokio::time::sleep(TICK).await;
+            self.running_since(clock.now());
+            tokio::time::sleep(TICK_INTERVAL).await;
         }
     }
 }
 
-impl Span {
+impl UninterruptedSpan {
     fn at(self, now: Timestamp) -> Self {
-        let stalled = now.since(self.last) > LATE;
+        let stalled = now.since(self.last) > STALL_THRESHOLD;
         if stalled {
             tracing::warn!(for_ms = now.since(self.last).as_millis(), "this manager was stalled; restarting the grace period of all nodes");
         }
@@ -63,11 +63,11 @@ mod tests {
 
     #[test]
     fn a_stall_moves_the_beginning_and_nothing_else_does() {
-        let listening = Listening::new(Timestamp(1_000));
+        let listening = StallDetector::new(Timestamp(1_000));
         for now in [1_000, 1_300, 2_000, 1_900, 2_700] {
-            assert_eq!(listening.since(Timestamp(now)), Timestamp(1_000), "at {now}");
+            assert_eq!(listening.running_since(Timestamp(now)), Timestamp(1_000), "at {now}");
         }
-        assert_eq!(listening.since(Timestamp(7_700)), Timestamp(7_700));
-        assert_eq!(listening.since(Timestamp(7_900)), Timestamp(7_700));
+        assert_eq!(listening.running_since(Timestamp(7_700)), Timestamp(7_700));
+        assert_eq!(listening.running_since(Timestamp(7_900)), Timestamp(7_700));
     }
 }

@@ -11,25 +11,25 @@ use cluster_types::{NodeId, TaskId};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
-use super::{Broker, Line, Subscription};
+use super::{LogBroker, Subscription, TimedLine};
 use crate::core::Core;
 
-impl Broker {
+impl LogBroker {
     /// Receives a node's log lines until its stream ends or the reader disconnects.
     pub(crate) async fn publish(&self, core: &Core, node: NodeId, mut lines: Streaming<pb::PublishLogsRequest>) -> Result<(), Status> {
         let Some(first) = lines.message().await? else { return Ok(()) };
         let request = first.subscription.clone();
-        let found = self.of_request(&request).and_then(|subscription| Some((subscription.begins(node, &request)?, subscription)));
+        let found = self.of_request(&request).and_then(|subscription| Some((subscription.take_sender(node, &request)?, subscription)));
         let Some((way, subscription)) = found else {
             return Err(Status::not_found("no reader is waiting for these logs from this node"));
         };
-        let answer = Answer { subscription, node, way };
+        let answer = Publication { subscription, node, way };
         let mut next = Some(first);
         while let Some(message) = next {
             if message.subscription != request {
                 return Err(Status::invalid_argument("a stream must respond to a single request"));
             }
-            if !answer.pass_on(core, message).await? {
+            if !answer.forward(core, message).await? {
                 return Ok(());
             }
             next = tokio::select! {
@@ -42,15 +42,15 @@ impl Broker {
 }
 
 /// A node's response to one log request, while its stream is open.
-struct Answer {
+struct Publication {
     subscription: Arc<Subscription>,
     node: NodeId,
-    way: mpsc::Sender<Line>,
+    way: mpsc::Sender<TimedLine>,
 }
 
-impl Answer {
+impl Publication {
     /// Forwards a message to the reader. Returns whether the reader is still connected.
-    async fn pass_on(&self, core: &Core, message: pb::PublishLogsRequest) -> Result<bool, Status> {
+    async fn forward(&self, core: &Core, message: pb::PublishLogsRequest) -> Result<bool, Status> {
         let view = core.raft.view();
         let (node, hostname) = (self.node.to_string(), view.node(self.node).map(|node| node.description.hostname.clone()));
         let hostname = hostname.unwrap_or_default();
@@ -62,19 +62,19 @@ impl Answer {
                 // separately.
                 (format!("{task}@{node}"), (task, false))
             } else {
-                let id = self.own(&view, &task)?;
-                (task, names.entry(id).or_insert_with(|| name(&view, id)).clone())
+                let id = self.authorize_task(&view, &task)?;
+                (task, names.entry(id).or_insert_with(|| display_name(&view, id)).clone())
             };
             let (node, node_hostname) = (node.clone(), hostname.clone());
             let line = pb::LogLine { task, task_name, node, node_hostname, at_ns, stderr, text, partial, shares_name };
-            if self.way.send(Line(line)).await.is_err() {
+            if self.way.send(TimedLine(line)).await.is_err() {
                 return Ok(false);
             }
         }
         for notice in message.notices {
-            let (name, _) = name(&view, self.own(&view, &notice.task)?);
+            let (name, _) = display_name(&view, self.authorize_task(&view, &notice.task)?);
             let expected = notice.gone && self.subscription.of_service;
-            if !expected && !self.subscription.notice(hostname.clone(), format!("{name}: {}", notice.text)).await {
+            if !expected && !self.subscription.send_notice(hostname.clone(), format!("{name}: {}", notice.text)).await {
                 return Ok(false);
             }
         }
@@ -82,16 +82,16 @@ impl Answer {
     }
 
     /// Parses a task id from a node, and checks that the task is on that node and was requested.
-    fn own(&self, view: &View, task: &str) -> Result<TaskId, Status> {
+    fn authorize_task(&self, view: &View, task: &str) -> Result<TaskId, Status> {
         let id: Option<TaskId> = task.parse().ok();
         let is_own = |id: &TaskId| view.task(*id).is_none_or(|task| task.node == Some(self.node));
-        let own = id.filter(|id| self.subscription.was_asked(self.node, *id) && is_own(id));
+        let own = id.filter(|id| self.subscription.was_requested(self.node, *id) && is_own(id));
         own.ok_or_else(|| Status::permission_denied("a node may only publish the requested logs of its own tasks"))
     }
 }
 
 /// Returns a task's name, and whether other tasks have the same name.
-fn name(view: &View, id: TaskId) -> (String, bool) {
+fn display_name(view: &View, id: TaskId) -> (String, bool) {
     let Some(task) = view.task(id) else { return (id.short(), false) };
     let name = view.spec_of(task).map(|spec| task.name(&spec.name)).unwrap_or_default();
     let in_place = view.tasks_of_slot(task.service, task.slot).filter(|other| task.slot > 0 || other.node == task.node);

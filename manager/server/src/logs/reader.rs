@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use cluster_api::merge::Merge;
+use cluster_api::merge::LogMerger;
 use cluster_api::pb;
 use cluster_api::pb::logs_response::Item as Answered;
 use cluster_api::pb::manager_message::Item;
-use cluster_raft::Feed;
+use cluster_raft::StateUpdate;
 use cluster_state::View;
 use cluster_types::{NodeId, NodeState, Object, ServiceId, Task, TaskId, TaskState};
 use futures::stream::BoxStream;
@@ -18,16 +18,16 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{ANSWER, Asked, Broker, HOLD, LINES, LOOK, Lines, Subscription};
-use crate::core::{Core, Term};
+use super::{FIRST_RESPONSE_TIMEOUT, LineStream, LogBroker, MERGE_DELAY, NodeRequests, POLL_INTERVAL, READER_BUFFER_LINES, Subscription};
+use crate::core::{Core, LeaderTerm};
 
 /// The logs that a client requests.
-pub(crate) struct Wanted {
+pub(crate) struct LogQuery {
     /// The selected tasks that already exist.
     pub(crate) tasks: Vec<TaskId>,
     /// The services or slots that these and future tasks belong to. Empty if only individual tasks
     /// were selected.
-    pub(crate) of: Vec<Followed>,
+    pub(crate) of: Vec<TaskSelector>,
     /// The services whose HTTP access logs are requested instead of the tasks' output.
     pub(crate) routed: Vec<String>,
     pub(crate) follow: bool,
@@ -37,49 +37,49 @@ pub(crate) struct Wanted {
 
 /// Selects the current and future tasks of a service, or of one of its slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Followed {
+pub(crate) struct TaskSelector {
     pub(crate) service: ServiceId,
     /// The slot, and for a global service the node.
     pub(crate) place: Option<(u64, Option<NodeId>)>,
 }
 
-impl Followed {
+impl TaskSelector {
     /// Returns whether the selector matches a task.
-    pub(crate) fn has(self, task: &Task) -> bool {
+    pub(crate) fn matches(self, task: &Task) -> bool {
         let in_place = |(slot, node): (u64, Option<NodeId>)| task.slot == slot && (slot > 0 || task.node == node);
         task.service == self.service && self.place.is_none_or(in_place)
     }
 }
 
 /// The stream of log responses to the client.
-pub(crate) type Read = BoxStream<'static, Result<pb::LogsResponse, Status>>;
+pub(crate) type LogStream = BoxStream<'static, Result<pb::LogsResponse, Status>>;
 
-impl Broker {
+impl LogBroker {
     /// Opens a log stream. The lines of all tasks are merged in timestamp order.
-    pub(crate) fn read(self: &Arc<Self>, core: &Arc<Core>, term: Term, wanted: Wanted) -> Result<Read, Status> {
-        let (lines, received) = mpsc::channel(LINES);
+    pub(crate) fn read(self: &Arc<Self>, core: &Arc<Core>, term: LeaderTerm, wanted: LogQuery) -> Result<LogStream, Status> {
+        let (lines, received) = mpsc::channel(READER_BUFFER_LINES);
         let id = cluster_types::RequestId::from_bits(rand::random()).to_string();
         let of_service = !wanted.of.is_empty();
         let subscription = Arc::new(Subscription { id, lines, nodes: Mutex::default(), of_service, routed: wanted.routed.clone() });
         self.add(&subscription)?;
-        tokio::spawn(Reader { core: Arc::clone(core), broker: Arc::clone(self), term, subscription, wanted }.run());
+        tokio::spawn(LogReader { core: Arc::clone(core), broker: Arc::clone(self), term, subscription, wanted }.run());
         Ok(ReceiverStream::new(received).boxed())
     }
 }
 
-struct Reader {
+struct LogReader {
     core: Arc<Core>,
-    broker: Arc<Broker>,
-    term: Term,
+    broker: Arc<LogBroker>,
+    term: LeaderTerm,
     subscription: Arc<Subscription>,
-    wanted: Wanted,
+    wanted: LogQuery,
 }
 
-impl Reader {
+impl LogReader {
     async fn run(self) {
         tokio::select! {
             () = self.subscription.lines.closed() => {},
-            () = self.term.ended.cancelled() => drop(self.subscription.lines.send(Err(self.core.not_leading())).await),
+            () = self.term.ended.cancelled() => drop(self.subscription.lines.send(Err(self.core.not_leader_error())).await),
             () = self.collect() => {},
         }
         self.broker.remove(&self.subscription.id);
@@ -87,7 +87,7 @@ impl Reader {
         // because their receivers are dropped.
         let asked = std::mem::take(&mut *self.subscription.nodes());
         for (node, asked) in asked {
-            let Some(session) = self.core.sessions.of(node) else { continue };
+            let Some(session) = self.core.sessions.get(node) else { continue };
             for (request, _) in asked.requests.into_iter().filter(|(_, way)| way.is_some()) {
                 session.send(Item::LogsDone(request));
             }
@@ -102,24 +102,24 @@ impl Reader {
         // A task that was named explicitly gets a notice if it has no logs. For a service, such
         // tasks are skipped.
         let tasks: Vec<Arc<Task>> = tasks.filter(|task| self.wanted.of.is_empty() || has_container(task)).collect();
-        let mut lines = Merge::new(if self.wanted.follow { HOLD } else { ANSWER });
-        let goes_on = self.goes_on();
+        let mut lines = LogMerger::new(if self.wanted.follow { MERGE_DELAY } else { FIRST_RESPONSE_TIMEOUT });
+        let goes_on = self.follows_new_tasks();
         if !goes_on {
             self.await_sessions(&view, &tasks).await;
         }
-        self.ask(&view, &tasks, &mut lines).await;
+        self.request_logs(&view, &tasks, &mut lines).await;
         let is_there = || self.wanted.of.iter().any(|of| self.core.raft.view().service(of.service).is_some());
-        let patience = tokio::time::sleep(ANSWER);
+        let patience = tokio::time::sleep(FIRST_RESPONSE_TIMEOUT);
         tokio::pin!(patience);
         let mut waiting = true;
-        let mut looks = tokio::time::interval(LOOK);
+        let mut looks = tokio::time::interval(POLL_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while (goes_on && is_there()) || !lines.is_empty() {
             tokio::select! {
                 line = lines.next(), if !lines.is_empty() => {
                     let mut next = line;
                     while let Some(line) = next {
-                        if !self.subscription.tell(Answered::Line(line.0)).await {
+                        if !self.subscription.send(Answered::Line(line.0)).await {
                             return;
                         }
                         next = lines.next().now_or_never().flatten();
@@ -127,15 +127,15 @@ impl Reader {
                 },
                 () = &mut patience, if waiting => {
                     waiting = false;
-                    self.name_silent().await;
+                    self.report_unresponsive_nodes().await;
                 }
-                _ = looks.tick(), if goes_on => if let Some(node) = self.returned() {
-                    let text = format!("{} has reconnected; request the logs again", name(&self.core.raft.view(), node));
+                _ = looks.tick(), if goes_on => if let Some(node) = self.reconnected_node() {
+                    let text = format!("{} has reconnected; request the logs again", node_name(&self.core.raft.view(), node));
                     drop(self.subscription.lines.send(Err(Status::unavailable(text))).await);
                     return;
                 },
                 message = feed.next(), if goes_on => match message {
-                    Some(message) => self.follow(message, &mut lines).await,
+                    Some(message) => self.add_new_tasks(message, &mut lines).await,
                     None => return,
                 },
             }
@@ -143,7 +143,7 @@ impl Reader {
     }
 
     /// Returns whether the reader waits for new tasks. An individual task has no successors.
-    fn goes_on(&self) -> bool {
+    fn follows_new_tasks(&self) -> bool {
         self.wanted.follow && !self.wanted.of.is_empty()
     }
 
@@ -153,20 +153,20 @@ impl Reader {
         let may_come = |node: &NodeId| view.node(*node).is_some_and(|node| node.status.state != NodeState::Down);
         let nodes: BTreeSet<NodeId> = tasks.iter().filter_map(|task| task.node).filter(may_come).collect();
         let all_there = async {
-            while nodes.iter().any(|node| self.core.sessions.of(*node).is_none()) {
-                sleep(LOOK).await;
+            while nodes.iter().any(|node| self.core.sessions.get(*node).is_none()) {
+                sleep(POLL_INTERVAL).await;
             }
         };
         // A node that is still not connected is reported when its logs are requested.
-        let _ = timeout(ANSWER, all_there).await;
+        let _ = timeout(FIRST_RESPONSE_TIMEOUT, all_there).await;
     }
 
     /// Requests the logs of tasks from their nodes. Removed nodes are skipped.
-    async fn ask(&self, view: &View, tasks: &[Arc<Task>], lines: &mut Merge<Lines>) {
+    async fn request_logs(&self, view: &View, tasks: &[Arc<Task>], lines: &mut LogMerger<LineStream>) {
         let mut nodes: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
         let is_of_tasks = self.wanted.routed.is_empty();
         if !is_of_tasks {
-            nodes.extend(view.nodes().filter(|node| node.spec.routes()).map(|node| (node.id, Vec::new())));
+            nodes.extend(view.nodes().filter(|node| node.spec.serves_routes()).map(|node| (node.id, Vec::new())));
         }
         for task in tasks.iter().filter(|_| is_of_tasks) {
             if let Some(node) = task.node.filter(|node| view.node(*node).is_some()) {
@@ -174,14 +174,14 @@ impl Reader {
             }
         }
         for (node, tasks) in nodes {
-            let session = self.core.sessions.of(node).map(|session| session.number);
-            let Some((request, new, answer)) = self.subscription.ask(node, session, tasks) else { continue };
-            if self.send(node, request, &new) {
+            let session = self.core.sessions.get(node).map(|session| session.number);
+            let Some((request, new, answer)) = self.subscription.add_request(node, session, tasks) else { continue };
+            if self.send_request(node, request, &new) {
                 lines.push(answer);
             } else {
-                self.subscription.give_up(node);
-                let end = if self.goes_on() { "will follow once it connects" } else { "are missing" };
-                self.subscription.notice(name(view, node), format!("the node is not connected: its logs {end}")).await;
+                self.subscription.abandon_requests(node);
+                let end = if self.follows_new_tasks() { "will follow once it connects" } else { "are missing" };
+                self.subscription.send_notice(node_name(view, node), format!("the node is not connected: its logs {end}")).await;
             }
         }
     }
@@ -189,13 +189,14 @@ impl Reader {
     /// Returns a node that has connected or reconnected since the first request, and so does not
     /// have that request. Only the client knows which of the node's lines it has received, so the
     /// client must resume the stream.
-    fn returned(&self) -> Option<NodeId> {
+    fn reconnected_node(&self) -> Option<NodeId> {
         let nodes = self.subscription.nodes();
-        let is_new = |node: NodeId, asked: &Asked| self.core.sessions.of(node).is_some_and(|session| asked.session != Some(session.number));
+        let is_new =
+            |node: NodeId, asked: &NodeRequests| self.core.sessions.get(node).is_some_and(|session| asked.session != Some(session.number));
         nodes.iter().find(|(node, asked)| is_new(**node, asked)).map(|(node, _)| *node)
     }
 
-    fn send(&self, node: NodeId, subscription: String, tasks: &[TaskId]) -> bool {
+    fn send_request(&self, node: NodeId, subscription: String, tasks: &[TaskId]) -> bool {
         let wanted = pb::LogsWanted {
             subscription,
             tasks: tasks.iter().map(ToString::to_string).collect(),
@@ -204,38 +205,38 @@ impl Reader {
             since_ms: self.wanted.since_ms,
             requests: self.wanted.routed.clone(),
         };
-        self.core.sessions.of(node).is_some_and(|session| session.send(Item::LogsWanted(wanted)))
+        self.core.sessions.get(node).is_some_and(|session| session.send(Item::LogsWanted(wanted)))
     }
 
-    async fn name_silent(&self) {
+    async fn report_unresponsive_nodes(&self) {
         let view = self.core.raft.view();
         // When following, keep the request open, so that late lines are still delivered.
         let end = if self.wanted.follow { "will follow once it responds" } else { "are missing" };
-        for node in self.subscription.silent() {
+        for node in self.subscription.unresponsive_nodes() {
             if !self.wanted.follow {
-                self.subscription.give_up(node);
+                self.subscription.abandon_requests(node);
             }
-            let text = format!("the node did not respond within {} s: its logs {end}", ANSWER.as_secs());
-            self.subscription.notice(name(&view, node), text).await;
+            let text = format!("the node did not respond within {} s: its logs {end}", FIRST_RESPONSE_TIMEOUT.as_secs());
+            self.subscription.send_notice(node_name(&view, node), text).await;
         }
     }
 
     /// Requests the logs of new matching tasks once they have a container.
-    async fn follow(&self, message: Feed, lines: &mut Merge<Lines>) {
+    async fn add_new_tasks(&self, message: StateUpdate, lines: &mut LogMerger<LineStream>) {
         let view = self.core.raft.view();
         let tasks: Vec<Arc<Task>> = match message {
-            Feed::Applied(applied) => applied.events.iter().filter_map(|event| self.followed(&event.object)).collect(),
-            Feed::Resync => {
+            StateUpdate::Applied(applied) => applied.events.iter().filter_map(|event| self.selected_task(&event.object)).collect(),
+            StateUpdate::Resync => {
                 let all = self.wanted.of.iter().flat_map(|of| view.tasks_of_service(of.service));
-                all.filter_map(|task| self.followed(&Object::Task(Arc::clone(task)))).collect()
+                all.filter_map(|task| self.selected_task(&Object::Task(Arc::clone(task)))).collect()
             }
         };
-        self.ask(&view, &tasks, lines).await;
+        self.request_logs(&view, &tasks, lines).await;
     }
 
-    fn followed(&self, object: &Object) -> Option<Arc<Task>> {
+    fn selected_task(&self, object: &Object) -> Option<Arc<Task>> {
         match object {
-            Object::Task(task) if self.wanted.of.iter().any(|of| of.has(task)) && has_container(task) => Some(Arc::clone(task)),
+            Object::Task(task) if self.wanted.of.iter().any(|of| of.matches(task)) && has_container(task) => Some(Arc::clone(task)),
             _ => None,
         }
     }
@@ -249,6 +250,6 @@ pub(crate) fn has_container(task: &Task) -> bool {
 }
 
 /// Returns a node's hostname, or its short id if the node was removed.
-fn name(view: &View, node: NodeId) -> String {
+fn node_name(view: &View, node: NodeId) -> String {
     view.node(node).map_or_else(|| node.short(), |node| node.description.hostname.clone())
 }

@@ -12,16 +12,16 @@ use std::time::Duration;
 use cluster_api::{ApiError, Credentials, FieldError};
 use cluster_raft::{ProposeError, Raft};
 use cluster_types::{
-    CaRoot, Change, Cluster, ClusterId, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Edition, Entry, EntryMode, JoinSecrets, ManagerSeat, Meta,
-    Network, NetworkPool, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus, Object, RequestId, Role, Sealing,
-    Timestamp, Version,
+    CaRoot, Change, Cluster, ClusterId, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, EncryptionConfig, Entry, EntryMode, JoinSecrets, Meta,
+    Network, NetworkPool, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus, Object, RaftMember, RequestId,
+    Role, StateVersion, Timestamp, Version,
 };
 
 use crate::ca::{self, CaError, NodeCertificate};
 use crate::clock::Clock;
 
 /// How many times the first entry is proposed again after the two-second proposal timeout.
-const FOUNDING_RETRIES: u32 = 150;
+const FIRST_ENTRY_RETRIES: u32 = 150;
 /// The Raft id of a cluster's first manager.
 pub const FIRST_RAFT_ID: u64 = 1;
 
@@ -30,7 +30,7 @@ const FIRST_INCARNATION: u64 = 1;
 
 /// The first node of a new cluster, and the cluster's initial settings.
 #[derive(Debug, Clone)]
-pub struct Birth {
+pub struct FirstNode {
     /// The cluster's display name.
     pub name: String,
     /// The description of the node's host.
@@ -39,10 +39,10 @@ pub struct Birth {
     pub address: SocketAddr,
     /// The validity period of the node's first certificate.
     pub certificate_lifetime: Duration,
-    /// The cluster's address pool. The default is [`NetworkPool::standard`].
+    /// The cluster's address pool. The default is [`NetworkPool::large`].
     pub network: NetworkPool,
     /// The encryption at rest settings. `None` allows versions without that feature to join.
-    pub sealing: Option<Sealing>,
+    pub sealing: Option<EncryptionConfig>,
 }
 
 /// A cluster that is being created. It contains secrets and is never persisted.
@@ -57,7 +57,7 @@ pub struct NewCluster {
     /// directory.
     pub key_pem: String,
     root: CaRoot,
-    birth: Birth,
+    birth: FirstNode,
 }
 
 impl NewCluster {
@@ -65,12 +65,12 @@ impl NewCluster {
     ///
     /// # Errors
     /// Fails if the system's random number generator or clock is unusable.
-    pub fn make(birth: Birth, clock: &dyn Clock) -> Result<Self, CaError> {
+    pub fn generate(birth: FirstNode, clock: &dyn Clock) -> Result<Self, CaError> {
         let (cluster, node) = (ClusterId::from_bits(rand::random()), NodeId::from_bits(rand::random()));
         let now = clock.wall();
-        let root = ca::make_root(cluster, now)?;
-        let (key_pem, request) = ca::key_and_request()?;
-        let edition = Edition { incarnation: FIRST_INCARNATION, index: Version::default() };
+        let root = ca::generate_root(cluster, now)?;
+        let (key_pem, request) = ca::generate_key_and_csr()?;
+        let edition = StateVersion { incarnation: FIRST_INCARNATION, index: Version::default() };
         let (lifetime, address) = (birth.certificate_lifetime, Some(birth.address.ip()));
         let certificate = NodeCertificate { cluster, node, role: Role::Manager, edition, now, lifetime, address };
         let certificate_pem = certificate.issue(&root, &request)?;
@@ -97,12 +97,12 @@ impl NewCluster {
     /// # Errors
     /// Fails if the entry is not committed in time, if the log already has a cluster, or if the
     /// pool is too small for the default network.
-    pub async fn found(&self, raft: &Raft, clock: &dyn Clock) -> Result<(), ApiError> {
+    pub async fn initialize(&self, raft: &Raft, clock: &dyn Clock) -> Result<(), ApiError> {
         let entry = self.first_entry(clock.now())?;
         let mut proposed = raft.propose(&entry).await;
         // A single voter needs no other manager to be elected or to commit, so both errors mean
         // that the host or its disk is slow.
-        for _ in 0..FOUNDING_RETRIES {
+        for _ in 0..FIRST_ENTRY_RETRIES {
             if !matches!(proposed, Err(ProposeError::Timeout | ProposeError::NotLeader { leader: None })) {
                 break;
             }
@@ -162,7 +162,7 @@ impl NewCluster {
             spec: NodeSpec { role: Role::Manager, ..NodeSpec::default() },
             description: self.birth.description.clone(),
             status: NodeStatus { address: self.birth.address.ip().to_string(), ..NodeStatus::default() },
-            manager: Some(ManagerSeat { raft_id: FIRST_RAFT_ID, address: self.birth.address }),
+            manager: Some(RaftMember { raft_id: FIRST_RAFT_ID, address: self.birth.address }),
             number: None,
             network: NodeNetwork::default(),
         }

@@ -6,22 +6,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_api::ApiError;
-use cluster_raft::Remains;
+use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
 use cluster_types::{
-    Change, Cluster, Entry, EntryMode, ManagerSeat, Meta, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus, NodeStep,
-    Object, RequestId, Role, Timestamp,
+    Change, Cluster, Entry, EntryMode, Meta, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus, NodeStep, Object,
+    RaftMember, RequestId, Role, Timestamp,
 };
 
-use crate::core::in_cluster;
+use crate::core::require_cluster;
 
 /// The number of log indexes to skip. The abandoned managers may have used the next indexes as
 /// object versions and Raft ids.
-const GAP: u64 = 1_000_000;
+const INDEX_GAP: u64 = 1_000_000;
 
 /// The node that continues as the only manager.
 #[derive(Debug, Clone)]
-pub struct Heir {
+pub struct Survivor {
     /// The node's id. If the cluster has no such node, it is added.
     pub node: NodeId,
     /// The address at which other nodes reach the node.
@@ -31,7 +31,7 @@ pub struct Heir {
 }
 
 /// The starting point of a new Raft group.
-pub struct Recovered {
+pub struct RecoveredCluster {
     /// The recovered state.
     pub state: State,
     /// The survivor's Raft id in the new group.
@@ -42,9 +42,9 @@ pub struct Recovered {
 ///
 /// # Errors
 /// Fails if the backup is corrupt or was written by an incompatible version.
-pub fn read_backup(bytes: &[u8]) -> Result<Remains, ApiError> {
+pub fn read_backup(bytes: &[u8]) -> Result<RecoveredState, ApiError> {
     let state = State::decode(bytes).map_err(|error| ApiError::precondition(format!("the backup cannot be used: {error}")))?;
-    Ok(Remains { state, term: 1 })
+    Ok(RecoveredState { state, term: 1 })
 }
 
 /// Makes the survivor the only manager of the cluster. `now` is the wall-clock time and becomes the
@@ -52,19 +52,19 @@ pub fn read_backup(bytes: &[u8]) -> Result<Remains, ApiError> {
 ///
 /// # Errors
 /// Fails if the state contains no cluster.
-pub fn recover(mut state: State, heir: &Heir, now: Timestamp) -> Result<Recovered, ApiError> {
+pub fn recover(mut state: State, heir: &Survivor, now: Timestamp) -> Result<RecoveredCluster, ApiError> {
     let view = state.view();
-    let raft_id = view.index().0 + GAP;
-    let mut changes = vec![reborn(in_cluster(&view)?, &view, heir, now)];
-    changes.extend(view.nodes().filter(|node| node.id != heir.node && node.role() == Role::Manager).flat_map(|node| given_up(node)));
-    changes.extend(seated(&view, heir, ManagerSeat { raft_id, address: heir.address }));
+    let raft_id = view.index().0 + INDEX_GAP;
+    let mut changes = vec![next_incarnation(require_cluster(&view)?, &view, heir, now)];
+    changes.extend(view.nodes().filter(|node| node.id != heir.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
+    changes.extend(make_sole_manager(&view, heir, RaftMember { raft_id, address: heir.address }));
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
     let applied = state.apply(raft_id, &entry);
     applied.outcomes.into_iter().collect::<Result<(), _>>().map_err(ApiError::from)?;
-    Ok(Recovered { state, raft_id })
+    Ok(RecoveredCluster { state, raft_id })
 }
 
-fn reborn(cluster: &Arc<Cluster>, view: &View, heir: &Heir, now: Timestamp) -> Change {
+fn next_incarnation(cluster: &Arc<Cluster>, view: &View, heir: &Survivor, now: Timestamp) -> Change {
     let seats = view.nodes().filter(|node| node.id != heir.node).filter_map(|node| Some(node.manager.as_ref()?.address));
     let given_up = seats.chain(cluster.given_up.iter().copied()).filter(|address| *address != heir.address).collect();
     let incarnation = now.0.max(cluster.incarnation + 1);
@@ -74,7 +74,7 @@ fn reborn(cluster: &Arc<Cluster>, view: &View, heir: &Heir, now: Timestamp) -> C
 
 /// Demotes an abandoned manager. If it comes back, it gets a worker certificate and can be promoted
 /// again.
-fn given_up(node: &Node) -> [Change; 2] {
+fn demote(node: &Node) -> [Change; 2] {
     [with_role(node, Role::Worker), Change::Node(node.id, NodeStep::Seat(None))]
 }
 
@@ -83,7 +83,7 @@ fn with_role(node: &Node, role: Role) -> Change {
     Change::Update { object: Object::Node(Arc::new(Node { spec, ..node.clone() })), expect: node.meta.version }
 }
 
-fn seated(view: &View, heir: &Heir, seat: ManagerSeat) -> Vec<Change> {
+fn make_sole_manager(view: &View, heir: &Survivor, seat: RaftMember) -> Vec<Change> {
     if let Some(node) = view.node(heir.node) {
         return vec![with_role(node, Role::Manager), Change::Node(node.id, NodeStep::Seat(Some(seat)))];
     }
@@ -108,21 +108,21 @@ mod tests {
 
     use super::*;
     use crate::clock::SystemClock;
-    use crate::{Birth, NewCluster};
+    use crate::{FirstNode, NewCluster};
 
     fn address(host: u8) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, host], 4740))
     }
 
-    fn heir(number: u128) -> Heir {
+    fn survivor(number: u128) -> Survivor {
         let host = u8::try_from(number).unwrap();
-        Heir { node: NodeId::from_bits(number), address: address(host), description: NodeDescription::default() }
+        Survivor { node: NodeId::from_bits(number), address: address(host), description: NodeDescription::default() }
     }
 
     /// Returns the state of a new cluster whose first manager is at 10.0.0.9.
-    fn founded() -> State {
-        let (description, network) = (NodeDescription::default(), NetworkPool::standard());
-        let birth = Birth {
+    fn new_cluster_state() -> State {
+        let (description, network) = (NodeDescription::default(), NetworkPool::large());
+        let birth = FirstNode {
             name: "c".into(),
             description,
             address: address(9),
@@ -131,7 +131,7 @@ mod tests {
             sealing: None,
         };
         let mut state = State::new();
-        let entry = NewCluster::make(birth, &SystemClock::default()).unwrap().first_entry(Timestamp(1)).unwrap();
+        let entry = NewCluster::generate(birth, &SystemClock::default()).unwrap().first_entry(Timestamp(1)).unwrap();
         assert!(state.apply(1, &entry).outcomes.iter().all(Result::is_ok));
         state
     }
@@ -142,11 +142,11 @@ mod tests {
 
     #[test]
     fn one_node_is_the_only_manager_and_all_others_stay_as_workers() {
-        let before = founded();
-        let first = recover(before.clone(), &heir(1), Timestamp(1_000)).unwrap();
+        let before = new_cluster_state();
+        let first = recover(before.clone(), &survivor(1), Timestamp(1_000)).unwrap();
         assert_eq!((managers(&first.state), first.state.view().node_count()), (vec![NodeId::from_bits(1)], 2));
         assert_eq!(first.state.view().cluster().unwrap().given_up, [address(9)]);
-        let second = recover(first.state, &heir(2), Timestamp(2_000)).unwrap();
+        let second = recover(first.state, &survivor(2), Timestamp(2_000)).unwrap();
         assert_eq!((managers(&second.state), second.state.view().node_count()), (vec![NodeId::from_bits(2)], 3));
         assert_eq!(second.state.view().cluster().unwrap().given_up, [address(1), address(9)]);
         assert_ne!(first.raft_id, second.raft_id);
@@ -155,9 +155,9 @@ mod tests {
 
     #[test]
     fn of_two_recoveries_of_the_same_state_the_later_one_is_higher() {
-        let before = founded();
+        let before = new_cluster_state();
         let incarnation =
-            |host, now| recover(before.clone(), &heir(host), Timestamp(now)).unwrap().state.view().cluster().unwrap().incarnation;
+            |host, now| recover(before.clone(), &survivor(host), Timestamp(now)).unwrap().state.view().cluster().unwrap().incarnation;
         let (early, late) = (incarnation(1, 5_000), incarnation(2, 5_001));
         assert!(1 < early && early < late);
         assert_eq!(incarnation(1, 0), 2, "a clock that was never set");

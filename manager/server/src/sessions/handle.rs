@@ -6,23 +6,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cluster_api::pb;
-use cluster_decide::admission::{Arrival, Present};
-use cluster_decide::progress::Progress;
+use cluster_decide::admission::{AgentInstance, CurrentSession};
+use cluster_decide::view_acks::ViewAcks;
 use cluster_types::{NodeId, Timestamp, Version};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of messages queued for one session. A node that does not read them is treated
 /// as unresponsive.
-const WAITING_MESSAGES: usize = 64;
+const MAX_QUEUED_MESSAGES: usize = 64;
 
 /// The state shared between a session's task and the code that wakes it or sends through it.
-pub(crate) struct Handle {
+pub(crate) struct SessionHandle {
     /// A number that is unique among this manager's sessions.
     pub(crate) number: u64,
     /// The session's node.
     pub(crate) node: NodeId,
-    pub(super) arrival: Arrival,
+    pub(super) arrival: AgentInstance,
     heard: AtomicU64,
     committed: AtomicU64,
     /// Whether a reported status could not be committed. No later status is acknowledged after
@@ -30,7 +30,7 @@ pub(crate) struct Handle {
     lost: AtomicBool,
     /// Whether the node, its assignments or its network view may have changed.
     changed: AtomicBool,
-    progress: Mutex<Progress>,
+    progress: Mutex<ViewAcks>,
     /// The addresses to which the node sends no new requests, but still has requests in flight.
     answering: Mutex<BTreeSet<Ipv4Addr>>,
     messages: Mutex<VecDeque<pb::manager_message::Item>>,
@@ -39,8 +39,8 @@ pub(crate) struct Handle {
     pub(crate) end: CancellationToken,
 }
 
-impl Handle {
-    pub(super) fn new(number: u64, node: NodeId, arrival: Arrival, now: Timestamp) -> Self {
+impl SessionHandle {
+    pub(super) fn new(number: u64, node: NodeId, arrival: AgentInstance, now: Timestamp) -> Self {
         Self {
             number,
             node,
@@ -57,27 +57,27 @@ impl Handle {
         }
     }
 
-    pub(super) fn present(&self) -> Present {
-        Present { arrival: self.arrival.clone(), heard: self.heard_at() }
+    pub(super) fn present(&self) -> CurrentSession {
+        CurrentSession { arrival: self.arrival.clone(), heard: self.last_heard() }
     }
 
     /// Records that a message was received.
-    pub(crate) fn hear(&self, now: Timestamp) {
+    pub(crate) fn record_message(&self, now: Timestamp) {
         self.heard.store(now.0, Ordering::Relaxed);
     }
 
     /// Returns the time of the last received message.
-    pub(crate) fn heard_at(&self) -> Timestamp {
+    pub(crate) fn last_heard(&self) -> Timestamp {
         Timestamp(self.heard.load(Ordering::Relaxed))
     }
 
     /// Records that one of the reported statuses cannot be committed.
-    pub(crate) fn lose(&self) {
+    pub(crate) fn mark_report_dropped(&self) {
         self.lost.store(true, Ordering::Relaxed);
     }
 
     /// Records how many of the reported statuses are committed, unless one was dropped.
-    pub(crate) fn committed(&self, statuses: u64) {
+    pub(crate) fn set_committed(&self, statuses: u64) {
         if self.lost.load(Ordering::Relaxed) {
             return;
         }
@@ -92,7 +92,7 @@ impl Handle {
 
     /// Makes the session re-evaluate the state. If a change is already pending, the session is not
     /// woken again.
-    pub(crate) fn look(&self) {
+    pub(crate) fn mark_changed(&self) {
         if !self.changed.swap(true, Ordering::AcqRel) {
             self.wake.notify_one();
         }
@@ -104,8 +104,8 @@ impl Handle {
     }
 
     /// Updates the node's network view progress. Returns whether its applied version increased.
-    pub(crate) fn progress(&self, note: impl FnOnce(&mut Progress)) -> bool {
-        let mut progress = self.locked();
+    pub(crate) fn update_progress(&self, note: impl FnOnce(&mut ViewAcks)) -> bool {
+        let mut progress = self.lock_progress();
         let before = progress.applied();
         note(&mut progress);
         progress.applied() > before
@@ -113,24 +113,24 @@ impl Handle {
 
     /// Returns the latest network view version that the node has applied.
     pub(super) fn applied(&self) -> Version {
-        self.locked().applied()
+        self.lock_progress().applied()
     }
 
     /// Sets the addresses to which the node has requests in flight. Returns whether the set
     /// changed.
-    pub(crate) fn set_answering(&self, addresses: BTreeSet<Ipv4Addr>) -> bool {
+    pub(crate) fn set_busy_addresses(&self, addresses: BTreeSet<Ipv4Addr>) -> bool {
         let mut answering = self.answering.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *answering, addresses) != *answering
     }
 
-    pub(super) fn answering(&self) -> BTreeSet<Ipv4Addr> {
+    pub(super) fn busy_addresses(&self) -> BTreeSet<Ipv4Addr> {
         self.answering.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Queues a message for the agent. Returns false if the queue is full.
     pub(crate) fn send(&self, message: pb::manager_message::Item) -> bool {
         let mut messages = self.messages.lock().unwrap_or_else(PoisonError::into_inner);
-        let room = messages.len() < WAITING_MESSAGES;
+        let room = messages.len() < MAX_QUEUED_MESSAGES;
         if room {
             messages.push_back(message);
         }
@@ -149,7 +149,7 @@ impl Handle {
         self.wake.notified().await;
     }
 
-    fn locked(&self) -> MutexGuard<'_, Progress> {
+    fn lock_progress(&self) -> MutexGuard<'_, ViewAcks> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,60 +6,60 @@ use std::time::Duration;
 use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, code};
 use cluster_api::{caller, pb, tls};
-use cluster_types::{AccessToken, Format};
+use cluster_types::{AccessToken, FormatVersion};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, PATIENCE, description, spec};
+use crate::testbed::{TestBed, WAIT_TIMEOUT, description, spec};
 
 /// Returns a channel for a client that has only a token.
-pub(crate) fn channel(bed: &Bed, token: &str) -> Channel {
+pub(crate) fn channel(bed: &TestBed, token: &str) -> Channel {
     let token: AccessToken = token.parse().unwrap();
     tls::connect_pinned(&bed.address.to_string(), token.ca_digest).unwrap()
 }
 
-pub(crate) async fn token(bed: &Bed, name: &str, access: pb::Access, life: Option<Duration>) -> Result<String, Status> {
+pub(crate) async fn token(bed: &TestBed, name: &str, access: pb::Access, life: Option<Duration>) -> Result<String, Status> {
     let life_ms = life.map(|life| u64::try_from(life.as_millis()).unwrap());
     let request = pb::CreateTokenRequest { name: name.into(), access: access.into(), life_ms, request_id: name.into() };
     Ok(bed.control.clone().create_token(request).await?.into_inner().text)
 }
 
 /// Returns a request that is authenticated with a token.
-fn with<T>(token: &str, message: T) -> Request<T> {
+fn request_with_token<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert(caller::TOKEN, token.parse().unwrap());
+    request.metadata_mut().insert(caller::TOKEN_HEADER, token.parse().unwrap());
     request
 }
 
-fn control(bed: &Bed, token: &str) -> pb::control_client::ControlClient<Channel> {
+fn control(bed: &TestBed, token: &str) -> pb::control_client::ControlClient<Channel> {
     pb::control_client::ControlClient::new(channel(bed, token))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_made_once_and_what_it_opened_ends_with_it() {
-    let bed = Bed::new().await;
+async fn a_token_is_created_once_and_removing_it_closes_its_streams() {
+    let bed = TestBed::new().await;
     let text = token(&bed, "ci", pb::Access::Read, None).await.unwrap();
     assert_eq!(token(&bed, "ci", pb::Access::Read, None).await.unwrap(), text, "a retry returns the same token");
     let again = pb::CreateTokenRequest { name: "ci".into(), ..Default::default() };
     assert_eq!(ApiError::from(bed.control.clone().create_token(again).await.unwrap_err()).code, code::NAME_TAKEN);
 
-    let mut watch = control(&bed, &text).watch(with(&text, pb::WatchRequest::default())).await.unwrap().into_inner();
+    let mut watch = control(&bed, &text).watch(request_with_token(&text, pb::WatchRequest::default())).await.unwrap().into_inner();
     bed.create("web", 1).await;
     watch.message().await.unwrap().unwrap();
     let remove = pb::RemoveNamedRequest { reference: "ci".into(), ..Default::default() };
     bed.control.clone().remove_token(remove).await.unwrap();
     let cut = async { while let Ok(Some(_)) = watch.message().await {} };
-    tokio::time::timeout(PATIENCE, cut).await.unwrap();
-    let refused = control(&bed, &text).list_nodes(with(&text, pb::ListNodesRequest::default())).await.unwrap_err();
+    tokio::time::timeout(WAIT_TIMEOUT, cut).await.unwrap();
+    let refused = control(&bed, &text).list_nodes(request_with_token(&text, pb::ListNodesRequest::default())).await.unwrap_err();
     assert_eq!(ApiError::from(refused).code, code::TOKEN);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_ends_by_itself() {
-    let bed = Bed::new().await;
+async fn a_token_expires() {
+    let bed = TestBed::new().await;
     let text = token(&bed, "short", pb::Access::Operate, Some(Duration::from_millis(1_500))).await.unwrap();
-    let nodes = async || control(&bed, &text).list_nodes(with(&text, pb::ListNodesRequest::default())).await;
+    let nodes = async || control(&bed, &text).list_nodes(request_with_token(&text, pb::ListNodesRequest::default())).await;
     nodes().await.unwrap();
     tokio::time::sleep(Duration::from_millis(1_600)).await;
     assert_eq!(ApiError::from(nodes().await.unwrap_err()).code, code::TOKEN);
@@ -67,11 +67,12 @@ async fn a_token_ends_by_itself() {
 
 /// A container with host access would give the deploy role operator privileges.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_deploy_stays_within_containers() {
-    let bed = Bed::new().await;
+async fn the_deploy_role_gets_no_host_access() {
+    let bed = TestBed::new().await;
     let (_, _agent) = Agent::with_tasks(&bed, 1).await;
     let text = token(&bed, "ci", pb::Access::Deploy, None).await.unwrap();
-    let create = |spec: &pb::ServiceSpec| with(&text, pb::CreateServiceRequest { spec: Some(spec.clone()), ..Default::default() });
+    let create =
+        |spec: &pb::ServiceSpec| request_with_token(&text, pb::CreateServiceRequest { spec: Some(spec.clone()), ..Default::default() });
     let made = control(&bed, &text).create_service(create(&spec("plain", 1))).await.unwrap().into_inner().service.unwrap();
     assert_eq!(made.author.unwrap().by, "token ci");
 
@@ -86,7 +87,7 @@ async fn who_may_deploy_stays_within_containers() {
     let request = pb::CreateServiceRequest { spec: Some(reaching.clone()), ..Default::default() };
     bed.control.clone().create_service(request).await.unwrap();
     let update = |spec: &pb::ServiceSpec| {
-        with(&text, pb::UpdateServiceRequest { reference: "agent".into(), spec: Some(spec.clone()), ..Default::default() })
+        request_with_token(&text, pb::UpdateServiceRequest { reference: "agent".into(), spec: Some(spec.clone()), ..Default::default() })
     };
     reaching.mode = Some(pb::service_spec::Mode::Replicas(2));
     control(&bed, &text).update_service(update(&reaching)).await.unwrap();
@@ -99,25 +100,25 @@ async fn who_may_deploy_stays_within_containers() {
     // request.
     for what in [What::Exec(pb::Exec::default()), What::Talk(pb::Talk {}), What::Upgrade(pb::Upgrade::default())] {
         let errand = pb::ToNode { item: Some(pb::to_node::Item::Errand(pb::Errand { reference: "agent".into(), what: Some(what) })) };
-        let refusal = control(&bed, &text).relay(with(&text, tokio_stream::once(errand))).await.unwrap_err();
+        let refusal = control(&bed, &text).relay(request_with_token(&text, tokio_stream::once(errand))).await.unwrap_err();
         assert_eq!(refusal.code(), Code::PermissionDenied, "{refusal}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_older_host_cannot_read_waits_for_its_upgrade() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let join = async |hostname: &str, format| {
         let old = cluster_types::NodeDescription { format, ..description(hostname) };
         bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await
     };
-    join("old", Format::FIRST).await.unwrap();
+    join("old", FormatVersion::FIRST).await.unwrap();
     let error = ApiError::from(token(&bed, "ci", pb::Access::Read, None).await.unwrap_err());
     assert!(error.code == code::PRECONDITION && error.message.ends_with(": old"), "{error}");
     let remove = pb::RemoveNodeRequest { reference: "old".into(), force: true, ..Default::default() };
     bed.control.clone().remove_node(remove).await.unwrap();
     token(&bed, "ci", pb::Access::Read, None).await.unwrap();
-    let error = ApiError::from(join("old", Format::FIRST).await.unwrap_err());
+    let error = ApiError::from(join("old", FormatVersion::FIRST).await.unwrap_err());
     assert_eq!(error.code, code::PRECONDITION, "{error}");
-    join("new", Format::NEWEST).await.unwrap();
+    join("new", FormatVersion::NEWEST).await.unwrap();
 }

@@ -9,20 +9,20 @@ use cluster_api::pb::agent_message::Item as Up;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::pb::manager_message::Item as Down;
 use cluster_api::{Credentials, pb};
-use cluster_types::{ViewDelivery, ViewItem, ViewItems, ViewKey};
+use cluster_types::{ViewItem, ViewItems, ViewKey, ViewUpdate};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::testbed::{Bed, description};
+use crate::testbed::{TestBed, description};
 
 /// The shared record of what an agent has received.
-pub(crate) type Told = Arc<Mutex<Seen>>;
+pub(crate) type SharedAgentState = Arc<Mutex<AgentState>>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct AgentState {
     pub(crate) assignments: BTreeMap<String, pb::TaskAssignment>,
     pub(crate) sequence: u64,
     pub(crate) committed: u64,
@@ -37,7 +37,7 @@ pub(crate) struct Seen {
     /// The number of complete views received.
     pub(crate) views: u32,
     /// The chunks of an incomplete view.
-    pieces: ViewDelivery,
+    pieces: ViewUpdate,
     /// The number of endpoint deltas received.
     pub(crate) turnovers: usize,
     /// Whether views are applied without being acknowledged, as if the host's network setup hung.
@@ -48,7 +48,7 @@ pub(crate) struct Seen {
     pub(crate) surprised: bool,
 }
 
-impl Seen {
+impl AgentState {
     /// Returns the addresses that a service name resolves to on this node.
     pub(crate) fn endpoints(&self, service: &str) -> Vec<Ipv4Addr> {
         let service = self.view.values().find_map(|item| match &**item {
@@ -60,17 +60,17 @@ impl Seen {
 }
 
 /// The nonce that makes an agent behave like a version without endpoint deltas.
-pub(crate) const EARLIER: &str = "earlier";
+pub(crate) const OLD_AGENT_NONCE: &str = "earlier";
 
 pub(crate) struct Agent {
-    pub(crate) told: Told,
+    pub(crate) told: SharedAgentState,
     up: mpsc::Sender<pb::AgentMessage>,
     running: JoinHandle<Result<(), Status>>,
 }
 
 impl Agent {
     /// Starts node `w1` with an agent that runs `tasks` tasks of the service `web`.
-    pub(crate) async fn with_tasks(bed: &Bed, tasks: u64) -> (Credentials, Self) {
+    pub(crate) async fn with_tasks(bed: &TestBed, tasks: u64) -> (Credentials, Self) {
         let own = bed.join("w1").await;
         let agent = Self::start("w1", "n", bed.channel(&own));
         bed.create("web", tasks).await;
@@ -79,14 +79,14 @@ impl Agent {
     }
 
     pub(crate) fn start(hostname: &str, nonce: &str, channel: Channel) -> Self {
-        let (told, (up, messages)) = (Told::default(), mpsc::channel(64));
+        let (told, (up, messages)) = (SharedAgentState::default(), mpsc::channel(64));
         let description = Some((&description(hostname)).into());
         let hello = pb::Hello {
             description,
             nonce: nonce.to_owned(),
             boot_id: "boot".into(),
             value_key: Vec::new(),
-            takes_turnovers: nonce != EARLIER,
+            takes_turnovers: nonce != OLD_AGENT_NONCE,
         };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
         let running = tokio::spawn(run(channel, up.clone(), messages, Arc::clone(&told)));
@@ -94,18 +94,18 @@ impl Agent {
     }
 
     /// Sends an unsolicited message.
-    pub(crate) async fn say(&self, item: Up) {
+    pub(crate) async fn send(&self, item: Up) {
         self.up.send(pb::AgentMessage { item: Some(item) }).await.unwrap();
     }
 
     /// Acknowledges the current view, and acknowledges later views immediately.
-    pub(crate) async fn speak(&self) {
+    pub(crate) async fn resume_acks(&self) {
         let version = {
             let mut seen = self.told.lock().unwrap();
             seen.silent = false;
             seen.version
         };
-        self.say(Up::NetworkApplied(pb::NetworkApplied { version })).await;
+        self.send(Up::NetworkApplied(pb::NetworkApplied { version })).await;
     }
 
     /// Simulates a host failure by dropping the connection.
@@ -115,18 +115,18 @@ impl Agent {
 
     /// Waits for the manager to end the session, and returns the status.
     pub(crate) async fn ended(self) -> Status {
-        tokio::time::timeout(crate::testbed::PATIENCE, self.running).await.unwrap().unwrap().unwrap_err()
+        tokio::time::timeout(crate::testbed::WAIT_TIMEOUT, self.running).await.unwrap().unwrap().unwrap_err()
     }
 }
 
 type Messages = mpsc::Receiver<pb::AgentMessage>;
 
-async fn run(channel: Channel, up: mpsc::Sender<pb::AgentMessage>, messages: Messages, told: Told) -> Result<(), Status> {
+async fn run(channel: Channel, up: mpsc::Sender<pb::AgentMessage>, messages: Messages, told: SharedAgentState) -> Result<(), Status> {
     let down = DispatcherClient::new(channel).session(ReceiverStream::new(messages)).await?.into_inner();
     serve(up, down, &told).await
 }
 
-async fn serve(up: mpsc::Sender<pb::AgentMessage>, mut down: Streaming<pb::ManagerMessage>, told: &Told) -> Result<(), Status> {
+async fn serve(up: mpsc::Sender<pb::AgentMessage>, mut down: Streaming<pb::ManagerMessage>, told: &SharedAgentState) -> Result<(), Status> {
     let mut heartbeat = tokio::time::interval(std::time::Duration::from_millis(250));
     loop {
         let message = tokio::select! {
@@ -136,7 +136,7 @@ async fn serve(up: mpsc::Sender<pb::AgentMessage>, mut down: Streaming<pb::Manag
             }
             message = down.message() => message?.ok_or_else(|| Status::aborted("the stream ended"))?,
         };
-        let answer = take(&mut told.lock().unwrap(), message);
+        let answer = handle_message(&mut told.lock().unwrap(), message);
         if let Some(item) = answer {
             drop(up.send(pb::AgentMessage { item: Some(item) }).await);
         }
@@ -144,7 +144,7 @@ async fn serve(up: mpsc::Sender<pb::AgentMessage>, mut down: Streaming<pb::Manag
 }
 
 /// Records a message and returns the reply, which reports any requested work as done.
-fn take(seen: &mut Seen, message: pb::ManagerMessage) -> Option<Up> {
+fn handle_message(seen: &mut AgentState, message: pb::ManagerMessage) -> Option<Up> {
     let stamp = message.stamp.unwrap();
     match message.item.unwrap() {
         Down::Assignments(piece) => {
@@ -155,7 +155,7 @@ fn take(seen: &mut Seen, message: pb::ManagerMessage) -> Option<Up> {
         }
         Down::Network(piece) => {
             assert_eq!(stamp.sequence, seen.sequence, "views do not advance the sequence");
-            return show(seen, piece);
+            return apply_network_chunk(seen, piece);
         }
         Down::ReportsCommitted(count) => seen.committed = count,
         Down::LogsWanted(wanted) => seen.logs_wanted.push(wanted),
@@ -167,11 +167,11 @@ fn take(seen: &mut Seen, message: pb::ManagerMessage) -> Option<Up> {
     None
 }
 
-fn assign(seen: &mut Seen, piece: pb::Assignments) -> Option<Up> {
+fn assign(seen: &mut AgentState, piece: pb::Assignments) -> Option<Up> {
     for task in piece.remove {
         seen.assignments.remove(&task);
     }
-    let report = pb::Report { tasks: piece.put.iter().map(done).collect() };
+    let report = pb::Report { tasks: piece.put.iter().map(report_for).collect() };
     for assignment in piece.put {
         let networks = assignment.addresses.iter().map(|has| ViewKey::Network(has.network.parse().unwrap()));
         let known = networks.fold(seen.views > 0, |known, key| known && seen.view.contains_key(&key));
@@ -185,10 +185,10 @@ fn assign(seen: &mut Seen, piece: pb::Assignments) -> Option<Up> {
     (!report.tasks.is_empty()).then_some(Up::Report(report))
 }
 
-fn show(seen: &mut Seen, piece: pb::NetworkPiece) -> Option<Up> {
+fn apply_network_chunk(seen: &mut AgentState, piece: pb::NetworkPiece) -> Option<Up> {
     let (more, version) = (piece.more, piece.version);
-    assert_eq!(piece.full, seen.views == 0 && seen.pieces == ViewDelivery::default(), "a session begins with a full view");
-    let whole = seen.pieces.gather(piece.try_into().unwrap(), more)?;
+    assert_eq!(piece.full, seen.views == 0 && seen.pieces == ViewUpdate::default(), "a session begins with a full view");
+    let whole = seen.pieces.accumulate(piece.try_into().unwrap(), more)?;
     assert!(version > seen.version || seen.views == 0, "versions grow");
     seen.turnovers += whole.turnovers.len();
     whole.apply(&mut seen.view).unwrap();
@@ -196,7 +196,7 @@ fn show(seen: &mut Seen, piece: pb::NetworkPiece) -> Option<Up> {
     (!seen.silent).then_some(Up::NetworkApplied(pb::NetworkApplied { version }))
 }
 
-fn done(assignment: &pb::TaskAssignment) -> pb::TaskReport {
+fn report_for(assignment: &pb::TaskAssignment) -> pb::TaskReport {
     let state = match assignment.desired() {
         pb::DesiredState::DesiredReady => pb::TaskState::Ready,
         pb::DesiredState::DesiredRunning => pb::TaskState::Running,

@@ -1,9 +1,9 @@
 //! Tests of the control API: references, errors, versions, idempotency and pagination.
 
 use cluster_api::status::{ApiError, code};
-use cluster_api::{Kind, pb};
+use cluster_api::{ApiErrorKind, pb};
 
-use crate::testbed::{Bed, spec};
+use crate::testbed::{TestBed, spec};
 
 fn create(name: &str, request_id: &str) -> pb::CreateServiceRequest {
     pb::CreateServiceRequest { spec: Some(spec(name, 1)), request_id: request_id.into(), ..Default::default() }
@@ -11,7 +11,7 @@ fn create(name: &str, request_id: &str) -> pb::CreateServiceRequest {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_name_what_is_wrong() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let mut control = bed.control.clone();
     let mut bad = spec("Not A Name", 1);
     bad.task.as_mut().unwrap().container.as_mut().unwrap().image = String::new();
@@ -19,21 +19,21 @@ async fn errors_name_what_is_wrong() {
     let error = ApiError::from(refused);
     let mut fields: Vec<&str> = error.fields.iter().map(|field| field.field.as_str()).collect();
     fields.sort_unstable();
-    assert_eq!((error.kind, fields), (Kind::Invalid, vec!["spec.name", "spec.task.container.image"]));
+    assert_eq!((error.kind, fields), (ApiErrorKind::Invalid, vec!["spec.name", "spec.task.container.image"]));
 
     bed.create("web", 1).await;
     let error = ApiError::from(control.create_service(create("web", "")).await.unwrap_err());
-    assert_eq!((error.kind, error.code.as_str()), (Kind::Conflict, code::NAME_TAKEN));
+    assert_eq!((error.kind, error.code.as_str()), (ApiErrorKind::Conflict, code::NAME_TAKEN));
 
     let missing = pb::RemoveServiceRequest { reference: "nothing".into(), ..Default::default() };
-    assert_eq!(ApiError::from(control.remove_service(missing).await.unwrap_err()).kind, Kind::NotFound);
+    assert_eq!(ApiError::from(control.remove_service(missing).await.unwrap_err()).kind, ApiErrorKind::NotFound);
     let nothing = pb::CreateServiceRequest::default();
     assert_eq!(ApiError::from(control.create_service(nothing).await.unwrap_err()).fields[0].field, "spec");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retried_request_is_applied_once() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let mut control = bed.control.clone();
     let first = control.create_service(create("web", "key")).await.unwrap().into_inner().service.unwrap();
     let second = control.create_service(create("web", "key")).await.unwrap().into_inner().service.unwrap();
@@ -53,7 +53,7 @@ async fn a_retried_request_is_applied_once() {
     let again = control.update_service(update(version, 4, "a")).await.unwrap().into_inner().service.unwrap();
     assert_eq!((updated.wanted, again.wanted, again.spec_version), (4, 4, updated.spec_version));
     let stale = ApiError::from(control.update_service(update(version, 7, "b")).await.unwrap_err());
-    assert_eq!((stale.kind, stale.code.as_str()), (Kind::Conflict, code::CHANGED));
+    assert_eq!((stale.kind, stale.code.as_str()), (ApiErrorKind::Conflict, code::CHANGED));
 
     let remove = pb::RemoveServiceRequest { reference: first.id.clone(), request_id: "c".into() };
     control.remove_service(remove.clone()).await.unwrap();
@@ -62,7 +62,7 @@ async fn a_retried_request_is_applied_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_found_by_id_prefix_and_name() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let service = bed.create("web", 2).await;
     let node = bed.node("m1").await;
     assert_eq!(bed.service(&service.id[..8]).await.id, service.id);
@@ -81,7 +81,7 @@ async fn objects_are_found_by_id_prefix_and_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_list_comes_in_pages() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     bed.create("web", 1_200).await;
     bed.until("all tasks are created", async || {
         let cluster = bed.control.clone().get_cluster(pb::GetClusterRequest {}).await.unwrap().into_inner();
@@ -106,7 +106,7 @@ async fn a_long_list_comes_in_pages() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nodes_labels_and_availability_change() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     bed.join("w1").await;
     let request = pb::UpdateNodeRequest {
         reference: "w1".into(),
@@ -128,7 +128,7 @@ async fn a_nodes_labels_and_availability_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_updates_that_name_no_version_do_not_get_in_each_others_way() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     bed.join("w1").await;
     let add = |number: usize| {
         let labels_set = [(format!("l{number}"), String::new())].into();

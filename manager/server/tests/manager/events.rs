@@ -3,22 +3,22 @@
 
 use cluster_api::pb;
 use cluster_api::pb::events_request::Since;
-use cluster_api::place::OLD;
+use cluster_api::rpc_routing::STALE_HEADER;
 use tonic::{Code, Streaming};
 
 use crate::agent::Agent;
-use crate::members::{persist, three};
-use crate::testbed::Bed;
+use crate::members::{retry_until_leader, three_managers};
+use crate::testbed::TestBed;
 
 /// Selects all events since the cluster was created.
 const ALL: Option<Since> = Some(Since::SinceMs(0));
 
-async fn open(bed: &Bed, request: pb::EventsRequest) -> Streaming<pb::EventsResponse> {
-    persist(async || bed.control.clone().events(request.clone()).await).await.into_inner()
+async fn open(bed: &TestBed, request: pb::EventsRequest) -> Streaming<pb::EventsResponse> {
+    retry_until_leader(async || bed.control.clone().events(request.clone()).await).await.into_inner()
 }
 
 /// Returns all events so far that match a filter.
-async fn past(bed: &Bed, filter: pb::EventFilter) -> Vec<pb::Event> {
+async fn past_events(bed: &TestBed, filter: pb::EventFilter) -> Vec<pb::Event> {
     let mut told = Vec::new();
     let mut stream = open(bed, pb::EventsRequest { since: ALL, past_only: true, filter: Some(filter), ..Default::default() }).await;
     while let Some(response) = stream.message().await.unwrap() {
@@ -41,8 +41,8 @@ async fn until_created(stream: &mut Streaming<pb::EventsResponse>, name: &str, t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_goes_on_at_the_next_leader_without_loss_or_repetition() {
-    let [first, second, third] = three().await;
+async fn a_reader_resumes_on_the_next_leader_without_loss_or_repetition() {
+    let [first, second, third] = three_managers().await;
     let worker = first.join("w1").await;
     let agent = Agent::start("w1", "n", first.channel(&worker));
     let mut told = Vec::new();
@@ -57,11 +57,11 @@ async fn a_follower_goes_on_at_the_next_leader_without_loss_or_repetition() {
     // after the last event that it read.
     while stream.message().await.is_ok() {}
     let create = pb::CreateServiceRequest { spec: Some(crate::testbed::spec("more", 1)), request_id: "1".into(), ..Default::default() };
-    persist(async || second.control.clone().create_service(create.clone()).await).await;
+    retry_until_leader(async || second.control.clone().create_service(create.clone()).await).await;
     let mut stream = open(&third, pb::EventsRequest { since: Some(Since::After(place)), ..Default::default() }).await;
     until_created(&mut stream, "more", &mut told).await;
 
-    let all = past(&second, pb::EventFilter::default()).await;
+    let all = past_events(&second, pb::EventFilter::default()).await;
     let same = |event: &pb::Event| (event.place, event.words.clone());
     assert!(told.is_sorted_by(|one, next| (one.place, &one.id) != (next.place, &next.id)), "{told:#?}");
     assert_eq!(told.iter().map(same).collect::<Vec<_>>(), all.iter().take(told.len()).map(same).collect::<Vec<_>>());
@@ -72,13 +72,13 @@ async fn a_follower_goes_on_at_the_next_leader_without_loss_or_repetition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_is_asked_for_is_told_and_a_word_that_nothing_has_is_refused() {
-    let bed = Bed::new().await;
+async fn events_are_filtered_and_an_unknown_filter_value_is_rejected() {
+    let bed = TestBed::new().await;
     let _agent = Agent::with_tasks(&bed, 2).await;
     bed.create("other", 1).await;
     let words = |list: &[&str]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
     let running = pb::EventFilter { services: words(&["web"]), actions: words(&["running", "failed"]), ..Default::default() };
-    let mut names: Vec<String> = past(&bed, running).await.into_iter().map(|event| event.name).collect();
+    let mut names: Vec<String> = past_events(&bed, running).await.into_iter().map(|event| event.name).collect();
     names.sort();
     assert_eq!(names, ["web.1", "web.2"]);
     let filter = Some(pb::EventFilter { types: words(&["container"]), ..Default::default() });
@@ -88,14 +88,14 @@ async fn only_what_is_asked_for_is_told_and_a_word_that_nothing_has_is_refused()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_leader_the_past_is_told_and_marked() {
-    let [first, second, third] = three().await;
+async fn without_a_leader_past_events_are_served_as_stale() {
+    let [first, second, third] = three_managers().await;
     first.create("web", 1).await;
     second.kill().await;
     third.kill().await;
     let mut answer = None;
     // Retry until the manager notices that it has lost its quorum.
-    while answer.as_ref().is_none_or(|answer: &tonic::Response<_>| !answer.metadata().contains_key(OLD)) {
+    while answer.as_ref().is_none_or(|answer: &tonic::Response<_>| !answer.metadata().contains_key(STALE_HEADER)) {
         let request = pb::EventsRequest { since: ALL, past_only: true, ..Default::default() };
         answer = Some(first.control.clone().events(request).await.unwrap());
     }

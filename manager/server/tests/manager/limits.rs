@@ -13,17 +13,17 @@ use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, PATIENCE};
+use crate::testbed::{TestBed, WAIT_TIMEOUT};
 
-async fn silent(address: SocketAddr, count: usize) -> Vec<TcpStream> {
+async fn idle_connections(address: SocketAddr, count: usize) -> Vec<TcpStream> {
     let connections = futures::stream::iter(0..count).map(|_| TcpStream::connect(address)).buffer_unordered(64);
     connections.filter_map(|connection| std::future::ready(connection.ok())).collect().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_worker_joins_at_once_while_thousands_of_connections_say_nothing() {
-    let bed = Bed::new().await;
-    let silent = silent(bed.address, 3_000).await;
+    let bed = TestBed::new().await;
+    let silent = idle_connections(bed.address, 3_000).await;
     assert!(silent.len() > 2_000, "only {} connections", silent.len());
     let worker = bed.join("w1").await;
     let _agent = Agent::start("w1", "n", bed.channel(&worker));
@@ -32,7 +32,7 @@ async fn a_worker_joins_at_once_while_thousands_of_connections_say_nothing() {
 }
 
 /// Sends a request whose body never ends, and returns the resulting status code.
-async fn endless(channel: tonic::transport::Channel) -> Code {
+async fn send_unfinished_request(channel: tonic::transport::Channel) -> Code {
     let begun = futures::stream::iter([Ok::<_, Status>(http_body::Frame::data(bytes::Bytes::from_static(&[0, 0, 0, 1, 0, 7])))]);
     let body = Body::new(StreamBody::new(begun.chain(futures::stream::pending())));
     let request = http::Request::post("http://manager/cluster.v1.Ca/Issue").header("content-type", "application/grpc");
@@ -42,16 +42,16 @@ async fn endless(channel: tonic::transport::Channel) -> Code {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_never_end_are_ended_and_are_in_nobodys_way() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
     let channel = tls::connect_pinned(&bed.address.to_string(), token.ca_digest).unwrap();
-    let requests: Vec<_> = (0..200).map(|_| tokio::spawn(endless(channel.clone()))).collect();
+    let requests: Vec<_> = (0..200).map(|_| tokio::spawn(send_unfinished_request(channel.clone()))).collect();
     let mut ends = futures::stream::iter(requests).buffer_unordered(200);
     // Each address may have 64 requests at a time, and each further one evicts the oldest. Once
     // this many have ended, all requests have arrived.
     let sent_away: Vec<Code> = ends.by_ref().take(200 - 64).map(Result::unwrap).collect().await;
     assert!(sent_away.iter().all(|code| *code == Code::ResourceExhausted), "{sent_away:?}");
     bed.join("w1").await;
-    let ends = tokio::time::timeout(PATIENCE, ends.map(Result::unwrap).collect::<Vec<Code>>()).await.unwrap();
+    let ends = tokio::time::timeout(WAIT_TIMEOUT, ends.map(Result::unwrap).collect::<Vec<Code>>()).await.unwrap();
     assert!(ends.iter().all(|code| [Code::ResourceExhausted, Code::DeadlineExceeded].contains(code)), "{ends:?}");
 }

@@ -7,12 +7,12 @@ use cluster_types::ViewItem;
 use futures::StreamExt as _;
 
 use crate::agent::Agent;
-use crate::testbed::Bed;
+use crate::testbed::TestBed;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_agents_cost_few_entries() {
     let (nodes, tasks) = (60, 1_200);
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let token = bed.token(cluster_types::Role::Worker).await;
     let (bed_of, token) = (&bed, &token);
     let joins = (0..nodes).map(|number| async move { bed_of.join_with(token, &format!("w{number}")).await.unwrap() });

@@ -7,7 +7,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, PATIENCE, spec};
+use crate::testbed::{TestBed, WAIT_TIMEOUT, spec};
 
 /// Publishes one line for each task in the agent's last log request.
 async fn publish(agent: &Agent, channel: Channel) -> Result<(), tonic::Status> {
@@ -23,16 +23,16 @@ async fn publish_at(agent: &Agent, channel: Channel, times: &[u64]) -> Result<()
     DispatcherClient::new(channel).publish_logs(tokio_stream::once(message)).await.map(drop)
 }
 
-async fn until_asked(agent: &Agent, times: usize) {
+async fn until_requested(agent: &Agent, times: usize) {
     let asked = async {
         while agent.told.lock().unwrap().logs_wanted.len() < times {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, asked).await.unwrap();
+    tokio::time::timeout(WAIT_TIMEOUT, asked).await.unwrap();
 }
 
-fn reader(bed: &Bed, follow: bool) -> impl Future<Output = tonic::Streaming<pb::LogsResponse>> + use<> {
+fn reader(bed: &TestBed, follow: bool) -> impl Future<Output = tonic::Streaming<pb::LogsResponse>> + use<> {
     let mut control = bed.control.clone();
     async move {
         let request = pb::LogsRequest { reference: "web".into(), follow, ..Default::default() };
@@ -42,7 +42,7 @@ fn reader(bed: &Bed, follow: bool) -> impl Future<Output = tonic::Streaming<pb::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lines_come_with_names_and_a_node_without_a_session_is_named() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let (stays, goes) = (Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", "n", bed.channel(&second)));
     bed.until_ready("w1").await;
@@ -53,7 +53,7 @@ async fn lines_come_with_names_and_a_node_without_a_session_is_named() {
     bed.until_state("w2", pb::NodeState::NodeDisconnected).await;
 
     let mut lines = reader(&bed, false).await;
-    until_asked(&stays, 1).await;
+    until_requested(&stays, 1).await;
     publish(&stays, bed.channel(&first)).await.unwrap();
     let (mut text, mut missing) = (Vec::new(), Vec::new());
     while let Some(message) = lines.message().await.unwrap() {
@@ -71,7 +71,7 @@ async fn lines_come_with_names_and_a_node_without_a_session_is_named() {
 /// A stack selects all of its services, and several references are read as one stream.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lines_of_a_stack_are_those_of_its_services() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let own = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&own));
     bed.until_ready("w1").await;
@@ -90,7 +90,7 @@ async fn the_lines_of_a_stack_are_those_of_its_services() {
         let request =
             pb::LogsRequest { reference: reference.into(), more: more.map(Into::into).into_iter().collect(), ..Default::default() };
         let mut lines = bed.control.clone().logs(request).await.unwrap().into_inner();
-        until_asked(&agent, times + 1).await;
+        until_requested(&agent, times + 1).await;
         publish(&agent, bed.channel(&own)).await.unwrap();
         let mut found = Vec::new();
         while let Some(message) = lines.message().await.unwrap() {
@@ -107,7 +107,7 @@ async fn the_lines_of_a_stack_are_those_of_its_services() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lines_of_all_nodes_come_in_the_order_of_their_times() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let (one, other) = (Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", "n", bed.channel(&second)));
     bed.until_ready("w1").await;
@@ -117,8 +117,8 @@ async fn the_lines_of_all_nodes_come_in_the_order_of_their_times() {
     for follow in [false, true] {
         let asked = usize::from(follow) + 1;
         let mut lines = reader(&bed, follow).await;
-        until_asked(&one, asked).await;
-        until_asked(&other, asked).await;
+        until_requested(&one, asked).await;
+        until_requested(&other, asked).await;
         let (left, right) = (bed.channel(&first), bed.channel(&second));
         // Publish and read concurrently, because a node blocks until the reader has taken its
         // lines.
@@ -136,8 +136,8 @@ async fn the_lines_of_all_nodes_come_in_the_order_of_their_times() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_place_the_last_task_that_ran_is_read() {
-    let bed = Bed::new().await;
+async fn a_slot_shows_the_logs_of_its_last_task_that_ran() {
+    let bed = TestBed::new().await;
     let own = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&own));
     let mut spec = crate::testbed::spec("web", 1);
@@ -151,12 +151,12 @@ async fn of_a_place_the_last_task_that_ran_is_read() {
     let container = Some(pb::ContainerStatus { exit_code: Some(1), ..Default::default() });
     let status = pb::TaskStatus { state: pb::TaskState::Failed.into(), container, ..Default::default() };
     let report = pb::Report { tasks: vec![pb::TaskReport { task: crashed.clone(), status: Some(status) }] };
-    agent.say(cluster_api::pb::agent_message::Item::Report(report)).await;
+    agent.send(cluster_api::pb::agent_message::Item::Report(report)).await;
     bed.until("the next task waits", async || bed.tasks("web").await.len() == 2).await;
 
     let request = pb::LogsRequest { reference: "web.1".into(), ..Default::default() };
     let mut lines = bed.control.clone().logs(request).await.unwrap().into_inner();
-    until_asked(&agent, 1).await;
+    until_requested(&agent, 1).await;
     publish(&agent, bed.channel(&own)).await.unwrap();
     let Some(Item::Line(line)) = lines.message().await.unwrap().unwrap().item else { panic!("no line") };
     assert_eq!((line.task, line.shares_name), (crashed, true), "two tasks are web.1");
@@ -165,10 +165,10 @@ async fn of_a_place_the_last_task_that_ran_is_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_publishes_only_what_it_was_asked_for() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let ((own, agent), other) = (Agent::with_tasks(&bed, 1).await, bed.join("w2").await);
     let _lines = reader(&bed, true).await;
-    until_asked(&agent, 1).await;
+    until_requested(&agent, 1).await;
     let refused = publish(&agent, bed.channel(&other)).await.unwrap_err();
     assert_eq!(refused.code(), Code::NotFound);
 
@@ -179,12 +179,12 @@ async fn a_node_publishes_only_what_it_was_asked_for() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_hears_of_new_tasks_and_a_silent_node_is_named() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (_, agent) = Agent::with_tasks(&bed, 1).await;
     let mut lines = reader(&bed, true).await;
-    until_asked(&agent, 1).await;
+    until_requested(&agent, 1).await;
     bed.scale("web", 2).await;
-    until_asked(&agent, 2).await;
+    until_requested(&agent, 2).await;
     let wanted = agent.told.lock().unwrap().logs_wanted.clone();
     assert_ne!(wanted[0].subscription, wanted[1].subscription, "an agent answers each subscription once");
     assert!(wanted.iter().all(|wanted| wanted.follow && wanted.tasks.len() == 1));
@@ -195,7 +195,7 @@ async fn a_follower_hears_of_new_tasks_and_a_silent_node_is_named() {
 /// This happens after a leader change, when the reader reconnects before the nodes do.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (own, agent) = Agent::with_tasks(&bed, 1).await;
     agent.kill();
     bed.until_state("w1", pb::NodeState::NodeDisconnected).await;
@@ -205,7 +205,7 @@ async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
     let agent = Agent::start("w1", "n2", bed.channel(&own));
     assert_eq!(lines.message().await.unwrap_err().code(), Code::Unavailable, "the client must resume the stream");
     let mut lines = reader(&bed, true).await;
-    until_asked(&agent, 1).await;
+    until_requested(&agent, 1).await;
     agent.kill();
     let _agent = Agent::start("w1", "n3", bed.channel(&own));
     assert_eq!(lines.message().await.unwrap_err().code(), Code::Unavailable, "the new session has no log request");
@@ -214,13 +214,13 @@ async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
 /// This happens just after the node's daemon has started.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_lines_of_a_node_that_comes_in_a_moment_are_not_missing() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (own, agent) = Agent::with_tasks(&bed, 1).await;
     agent.kill();
     bed.until_state("w1", pb::NodeState::NodeDisconnected).await;
     let mut lines = reader(&bed, false).await;
     let agent = Agent::start("w1", "n2", bed.channel(&own));
-    until_asked(&agent, 1).await;
+    until_requested(&agent, 1).await;
     publish(&agent, bed.channel(&own)).await.unwrap();
     let message = lines.message().await.unwrap().unwrap();
     assert!(matches!(message.item, Some(Item::Line(_))), "{message:?}");

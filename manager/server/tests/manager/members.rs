@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use cluster_api::status::{ApiError, code};
-use cluster_api::{Kind, pb};
+use cluster_api::{ApiErrorKind, pb};
 use cluster_manager::{Clock, ManagerConfig, SystemClock};
 use cluster_types::Timestamp;
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, PATIENCE};
+use crate::testbed::{TestBed, WAIT_TIMEOUT};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-pub(crate) async fn three() -> [Bed; 3] {
-    three_after(Bed::new().await).await
+pub(crate) async fn three_managers() -> [TestBed; 3] {
+    add_two_managers(TestBed::new().await).await
 }
 
-async fn three_after(first: Bed) -> [Bed; 3] {
+async fn add_two_managers(first: TestBed) -> [TestBed; 3] {
     let (second, third) = (first.join_manager("m2").await, first.join_manager("m3").await);
     // Wait on the followers as well, because they must continue without the leader.
     for bed in [&first, &second, &third] {
@@ -25,13 +25,13 @@ async fn three_after(first: Bed) -> [Bed; 3] {
     [first, second, third]
 }
 
-async fn until_voters(bed: &Bed, count: usize) {
+async fn until_voters(bed: &TestBed, count: usize) {
     let waiting = async {
         while bed.manager.raft().membership().voters.len() != count {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waiting)
+    tokio::time::timeout(WAIT_TIMEOUT, waiting)
         .await
         .unwrap_or_else(|_| panic!("timed out waiting for {count} voters: {:?}", bed.manager.raft().membership()));
 }
@@ -41,22 +41,22 @@ pub(crate) fn role(name: &str, role: pb::Role) -> pb::UpdateNodeRequest {
 }
 
 /// Retries a request while there is no leader, as a client does.
-pub(crate) async fn persist<T, F: AsyncFnMut() -> Result<T, tonic::Status>>(mut request: F) -> T {
+pub(crate) async fn retry_until_leader<T, F: AsyncFnMut() -> Result<T, tonic::Status>>(mut request: F) -> T {
     let trying = async {
         loop {
             match request().await {
                 Ok(answer) => return answer,
-                Err(status) if ApiError::from(&status).kind == Kind::Unavailable => {}
+                Err(status) if ApiError::from(&status).kind == ApiErrorKind::Unavailable => {}
                 Err(status) => panic!("{status}"),
             }
         }
     };
-    tokio::time::timeout(PATIENCE, trying).await.unwrap()
+    tokio::time::timeout(WAIT_TIMEOUT, trying).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn any_manager_takes_requests_and_another_one_follows_a_dead_leader() {
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_managers().await;
     let worker = first.join("w1").await;
     let agent = Agent::start("w1", "n", first.channel(&worker));
     second.create("web", 2).await;
@@ -68,7 +68,7 @@ async fn any_manager_takes_requests_and_another_one_follows_a_dead_leader() {
     first.kill().await;
     drop(agent.ended().await);
     let request = pb::UpdateServiceRequest { reference: "web".into(), spec: Some(crate::testbed::spec("web", 5)), ..Default::default() };
-    let scaled = persist(async || second.control.clone().update_service(request.clone()).await).await;
+    let scaled = retry_until_leader(async || second.control.clone().update_service(request.clone()).await).await;
     assert_eq!(scaled.into_inner().service.unwrap().wanted, 5);
     let leader = if second.manager.raft().leadership().borrow().is_self_and_ready { &second } else { &third };
     let _agent = Agent::start("w1", "n", leader.channel(&worker));
@@ -76,15 +76,15 @@ async fn any_manager_takes_requests_and_another_one_follows_a_dead_leader() {
 }
 
 /// The clock of a host that is one hour ahead.
-struct Ahead(SystemClock);
+struct FastClock(SystemClock);
 
-impl Clock for Ahead {
+impl Clock for FastClock {
     fn now(&self) -> Timestamp {
         self.0.now().plus(HOUR)
     }
 
-    fn reach(&self, at: Timestamp) {
-        self.0.reach(at);
+    fn advance_to(&self, at: Timestamp) {
+        self.0.advance_to(at);
     }
 
     fn wall(&self) -> Timestamp {
@@ -94,25 +94,25 @@ impl Clock for Ahead {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_clusters_time_does_not_go_back_with_a_change_of_leader() {
-    let clock = std::sync::Arc::new(Ahead(SystemClock::default()));
-    let [first, second, third] = three_after(Bed::with(ManagerConfig { clock, ..ManagerConfig::default() }).await).await;
+    let clock = std::sync::Arc::new(FastClock(SystemClock::default()));
+    let [first, second, third] = add_two_managers(TestBed::with(ManagerConfig { clock, ..ManagerConfig::default() }).await).await;
     let before = first.create("web", 1).await.meta.unwrap().created_ms;
     assert!(before > SystemClock::default().wall().0 + 3_000_000, "the first leader is ahead");
     first.kill().await;
     let request = pb::CreateServiceRequest { spec: Some(crate::testbed::spec("more", 1)), request_id: "1".into(), ..Default::default() };
-    let after = persist(async || second.control.clone().create_service(request.clone()).await).await;
+    let after = retry_until_leader(async || second.control.clone().create_service(request.clone()).await).await;
     assert!(after.into_inner().service.unwrap().meta.unwrap().created_ms >= before);
     drop(third);
 }
 
 /// Returns whether a response is marked as stale.
-fn old<T: std::fmt::Debug>(answer: Result<tonic::Response<T>, tonic::Status>) -> bool {
-    answer.unwrap().metadata().contains_key(cluster_api::place::OLD)
+fn is_stale<T: std::fmt::Debug>(answer: Result<tonic::Response<T>, tonic::Status>) -> bool {
+    answer.unwrap().metadata().contains_key(cluster_api::rpc_routing::STALE_HEADER)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_writes_fail_and_reads_are_marked() {
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_managers().await;
     second.create("web", 1).await;
     second.kill().await;
     third.kill().await;
@@ -121,20 +121,20 @@ async fn without_a_quorum_writes_fail_and_reads_are_marked() {
     let refused =
         control.create_service(pb::CreateServiceRequest { spec: Some(crate::testbed::spec("more", 1)), ..Default::default() }).await;
     let error = ApiError::from(refused.unwrap_err());
-    assert_eq!(error.kind, Kind::Unavailable, "{error}");
+    assert_eq!(error.kind, ApiErrorKind::Unavailable, "{error}");
     assert!(started.elapsed() < Duration::from_secs(6));
     assert_eq!(control.list_services(pb::ListServicesRequest::default()).await.unwrap().get_ref().services.len(), 1);
     let web = || "web".to_owned();
     let preview = pb::PreviewServiceRequest { reference: web(), spec: Some(crate::testbed::spec("web", 3)), ..Default::default() };
     let marks = [
-        ("clusters", old(control.get_cluster(pb::GetClusterRequest {}).await)),
-        ("nodes", old(control.list_nodes(pb::ListNodesRequest::default()).await)),
-        ("services", old(control.list_services(pb::ListServicesRequest::default()).await)),
-        ("tasks", old(control.list_tasks(pb::ListTasksRequest::default()).await)),
-        ("networks", old(control.list_networks(pb::ListNetworksRequest::default()).await)),
-        ("explanations", old(control.explain(pb::ExplainRequest { reference: web() }).await)),
-        ("drains", old(control.get_drain(pb::GetDrainRequest { reference: "m1".into() }).await)),
-        ("previews", old(control.preview_service(preview).await)),
+        ("clusters", is_stale(control.get_cluster(pb::GetClusterRequest {}).await)),
+        ("nodes", is_stale(control.list_nodes(pb::ListNodesRequest::default()).await)),
+        ("services", is_stale(control.list_services(pb::ListServicesRequest::default()).await)),
+        ("tasks", is_stale(control.list_tasks(pb::ListTasksRequest::default()).await)),
+        ("networks", is_stale(control.list_networks(pb::ListNetworksRequest::default()).await)),
+        ("explanations", is_stale(control.explain(pb::ExplainRequest { reference: web() }).await)),
+        ("drains", is_stale(control.get_drain(pb::GetDrainRequest { reference: "m1".into() }).await)),
+        ("previews", is_stale(control.preview_service(preview).await)),
     ];
     assert!(marks.iter().all(|(_, marked)| *marked), "{marks:?}");
     let error = ApiError::from(
@@ -146,18 +146,18 @@ async fn without_a_quorum_writes_fail_and_reads_are_marked() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn managers_are_demoted_and_promoted_again_and_the_last_one_stays() {
-    let [first, second, third] = three().await;
-    let demoted = persist(async || first.control.clone().update_node(role("m3", pb::Role::WorkerNode)).await).await;
+    let [first, second, third] = three_managers().await;
+    let demoted = retry_until_leader(async || first.control.clone().update_node(role("m3", pb::Role::WorkerNode)).await).await;
     assert_eq!(demoted.into_inner().node.unwrap().spec.unwrap().role(), pb::Role::WorkerNode);
     first.until("m3 is no longer a raft member", async || first.node("m3").await.manager.is_none()).await;
     until_voters(&first, 2).await;
 
     // Demote the leader itself: it transfers leadership and then leaves the group.
-    persist(async || second.control.clone().update_node(role("m1", pb::Role::WorkerNode)).await).await;
+    retry_until_leader(async || second.control.clone().update_node(role("m1", pb::Role::WorkerNode)).await).await;
     until_voters(&second, 1).await;
     let gone = async || {
         let request = pb::ListNodesRequest { reference: "m1".into(), ..Default::default() };
-        persist(async || second.control.clone().list_nodes(request.clone()).await).await.into_inner().nodes[0].manager.is_none()
+        retry_until_leader(async || second.control.clone().list_nodes(request.clone()).await).await.into_inner().nodes[0].manager.is_none()
     };
     while !gone().await {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -169,12 +169,12 @@ async fn managers_are_demoted_and_promoted_again_and_the_last_one_stays() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promoted_worker_is_told_to_renew_and_gets_a_managers_certificate() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let worker = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&worker));
     bed.until_ready("w1").await;
     let renew = async || {
-        let (_, csr_pem) = cluster_manager::ca::key_and_request().unwrap();
+        let (_, csr_pem) = cluster_manager::ca::generate_key_and_csr().unwrap();
         let mut ca = cluster_api::pb::ca_client::CaClient::new(bed.channel(&worker));
         ca.renew(pb::RenewRequest { csr_pem }).await.unwrap().into_inner().role()
     };
@@ -187,8 +187,8 @@ async fn a_promoted_worker_is_told_to_renew_and_gets_a_managers_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_that_nobody_answers_gets_no_seat() {
-    let bed = Bed::new().await;
+async fn an_unreachable_manager_gets_no_membership() {
+    let bed = TestBed::new().await;
     let token = bed.token(cluster_types::Role::Manager).await;
     let credentials = bed.join_with(&token, "m2").await.unwrap();
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();

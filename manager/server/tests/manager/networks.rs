@@ -2,13 +2,13 @@
 
 use cluster_api::pb::agent_message::Item as Up;
 use cluster_api::status::{ApiError, code};
-use cluster_api::{Kind, pb};
+use cluster_api::{ApiErrorKind, pb};
 use cluster_types::{DEFAULT_NETWORK, NetworkPool, Subnet};
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, spec};
+use crate::testbed::{TestBed, spec};
 
-impl Bed {
+impl TestBed {
     async fn create_network(&self, name: &str, subnet: &str, request_id: &str) -> Result<pb::Network, ApiError> {
         let spec = pb::NetworkSpec { name: name.into(), subnet: subnet.into(), ..Default::default() };
         let request = pb::CreateNetworkRequest { spec: Some(spec), request_id: request_id.into() };
@@ -35,23 +35,23 @@ fn in_network(name: &str, replicas: u64, network: &str) -> pb::ServiceSpec {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_begins_with_a_pool_and_a_default_network() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let cluster = bed.control.clone().get_cluster(pb::GetClusterRequest {}).await.unwrap().into_inner();
-    assert_eq!(NetworkPool::try_from(cluster.network.unwrap()), Ok(NetworkPool::standard()));
+    assert_eq!(NetworkPool::try_from(cluster.network.unwrap()), Ok(NetworkPool::large()));
     let [default] = bed.networks("").await.try_into().unwrap();
     assert_eq!((default.id, default.subnet.as_str()), (DEFAULT_NETWORK.to_string(), "10.196.0.0/14"));
     let error = bed.remove_network("default").await.unwrap_err();
-    assert_eq!(error.kind, Kind::Precondition, "{error}");
+    assert_eq!(error.kind, ApiErrorKind::Precondition, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn networks_are_made_once_each_with_a_subnet_of_its_own() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let made = bed.create_network("back", "", "key").await.unwrap();
     let again = bed.create_network("back", "", "key").await.unwrap();
     assert_eq!((&again.id, &again.subnet), (&made.id, &made.subnet));
     let error = bed.create_network("back", "", "another").await.unwrap_err();
-    assert_eq!((error.kind, error.code.as_str()), (Kind::Conflict, code::NAME_TAKEN));
+    assert_eq!((error.kind, error.code.as_str()), (ApiErrorKind::Conflict, code::NAME_TAKEN));
 
     let together = (0..6).map(|number| {
         let (name, bed) = (format!("n{number}"), &bed);
@@ -62,7 +62,7 @@ async fn networks_are_made_once_each_with_a_subnet_of_its_own() {
     assert_eq!(networks.len(), 8);
     let subnets: Vec<Subnet> = networks.iter().map(|network| network.subnet.parse().unwrap()).collect();
     for (place, subnet) in subnets.iter().enumerate() {
-        assert!(NetworkPool::standard().pool.covers(*subnet), "{subnet}");
+        assert!(NetworkPool::large().pool.covers(*subnet), "{subnet}");
         assert!(!subnets[..place].iter().any(|other| other.overlaps(*subnet)), "{subnets:?}");
     }
     assert_eq!(bed.networks(&made.id[..10]).await[0].id, made.id);
@@ -70,13 +70,13 @@ async fn networks_are_made_once_each_with_a_subnet_of_its_own() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_network_is_refused_with_the_field() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let field = |error: ApiError| (error.kind, error.fields[0].field.clone());
     let name = bed.create_network("Not A Name", "", "").await.unwrap_err();
-    assert_eq!(field(name), (Kind::Invalid, "spec.name".to_owned()));
+    assert_eq!(field(name), (ApiErrorKind::Invalid, "spec.name".to_owned()));
     for subnet in ["10.0.0.1/20", "10.196.0.0/20", "127.0.0.0/24"] {
         let error = bed.create_network("back", subnet, "").await.unwrap_err();
-        assert_eq!(field(error), (Kind::Invalid, "spec.subnet".to_owned()), "{subnet}");
+        assert_eq!(field(error), (ApiErrorKind::Invalid, "spec.subnet".to_owned()), "{subnet}");
     }
     let made = bed.create_network("back", "192.168.64.0/24", "").await.unwrap();
     assert_eq!(made.subnet, "192.168.64.0/24");
@@ -89,7 +89,7 @@ async fn a_wrong_network_is_refused_with_the_field() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_network_is_removed_when_nothing_uses_it() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let _agent = Agent::start("w1", "n", bed.channel(&credentials));
     let network = bed.create_network("back", "", "").await.unwrap();
@@ -108,7 +108,7 @@ async fn a_network_is_removed_when_nothing_uses_it() {
     }
 
     let error = bed.remove_network("back").await.unwrap_err();
-    assert!(error.kind == Kind::Precondition && error.message.contains("web"), "{error}");
+    assert!(error.kind == ApiErrorKind::Precondition && error.message.contains("web"), "{error}");
     let request = pb::RemoveServiceRequest { reference: "web".into(), ..Default::default() };
     bed.control.clone().remove_service(request).await.unwrap();
     bed.until("the network can be removed", async || bed.remove_network("back").await.is_ok()).await;
@@ -117,7 +117,7 @@ async fn a_network_is_removed_when_nothing_uses_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_node_says_of_its_data_path_is_shown_where_it_matters() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&credentials));
     let mut web = spec("web", 1);
@@ -129,17 +129,17 @@ async fn what_a_node_says_of_its_data_path_is_shown_where_it_matters() {
 
     let conflicts = vec![pb::PublishedPort { published: 8080, ..Default::default() }];
     let network = pb::NodeNetwork { conflicts, trouble: Some("x".repeat(10_000)), ..Default::default() };
-    agent.say(Up::Network(network.clone())).await;
+    agent.send(Up::Network(network.clone())).await;
     bed.until("the conflict is known", async || !bed.service("web").await.port_conflicts.is_empty()).await;
     let words = bed.service("web").await.port_conflicts;
     let failing = "the network is failing on w1, where it has tasks: run `cluster doctor NODE`";
     assert_eq!(words, ["port 8080/tcp is not open on w1: another process is using it", failing]);
-    assert_eq!(bed.node("w1").await.network.unwrap().trouble.unwrap().len(), cluster_types::limits::ERROR_BYTES);
+    assert_eq!(bed.node("w1").await.network.unwrap().trouble.unwrap().len(), cluster_types::limits::MAX_ERROR_BYTES);
 
     // Send the same status again, which is not a change, and then a healthy one.
     let before = bed.node("w1").await.meta.unwrap().version;
-    agent.say(Up::Network(network)).await;
-    agent.say(Up::Network(pb::NodeNetwork::default())).await;
+    agent.send(Up::Network(network)).await;
+    agent.send(Up::Network(pb::NodeNetwork::default())).await;
     bed.until("the conflict is over", async || bed.service("web").await.port_conflicts.is_empty()).await;
     let node = bed.node("w1").await;
     assert!(node.meta.unwrap().version > before && node.network.unwrap().trouble.is_none());

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, PATIENCE};
+use crate::testbed::{TestBed, WAIT_TIMEOUT};
 
 type Answer = Result<Streaming<pb::FromNode>, Status>;
 
@@ -21,7 +21,7 @@ struct Caller {
     answer: tokio::task::JoinHandle<Answer>,
 }
 
-fn call(bed: &Bed, reference: &str) -> Caller {
+fn call(bed: &TestBed, reference: &str) -> Caller {
     let (says, said) = mpsc::channel(4);
     let errand = pb::Errand { reference: reference.to_owned(), what: Some(pb::errand::What::Exec(pb::Exec::default())) };
     says.try_send(pb::ToNode { item: Some(Asked::Errand(errand)) }).unwrap();
@@ -30,7 +30,7 @@ fn call(bed: &Bed, reference: &str) -> Caller {
     Caller { says, answer }
 }
 
-pub(crate) async fn summoned(agent: &Agent) -> pb::Summons {
+pub(crate) async fn next_connect_back_request(agent: &Agent) -> pb::Summons {
     let summons = async {
         loop {
             if let Some(summons) = agent.told.lock().unwrap().summons.pop() {
@@ -39,11 +39,11 @@ pub(crate) async fn summoned(agent: &Agent) -> pb::Summons {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, summons).await.unwrap()
+    tokio::time::timeout(WAIT_TIMEOUT, summons).await.unwrap()
 }
 
 /// Connects back as a node for a relay request, and sends the given messages.
-pub(crate) async fn come(bed: &Bed, node: &Credentials, id: &str, words: &[Said]) -> Result<Streaming<pb::ToNode>, Status> {
+pub(crate) async fn connect_back(bed: &TestBed, node: &Credentials, id: &str, words: &[Said]) -> Result<Streaming<pb::ToNode>, Status> {
     let first = Said::Errand(id.to_owned());
     let messages: Vec<_> = std::iter::once(&first).chain(words).map(|item| pb::FromNode { item: Some(item.clone()), takes: 9 }).collect();
     // Keep the stream open, as a real node does.
@@ -52,13 +52,13 @@ pub(crate) async fn come(bed: &Bed, node: &Credentials, id: &str, words: &[Said]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_and_the_node_of_a_task_hear_each_other_and_each_others_end() {
-    let bed = Bed::new().await;
+async fn messages_and_disconnects_are_relayed_between_client_and_node() {
+    let bed = TestBed::new().await;
     let (own, agent) = Agent::with_tasks(&bed, 1).await;
     let caller = call(&bed, "web");
-    let summons = summoned(&agent).await;
+    let summons = next_connect_back_request(&agent).await;
     assert_eq!(summons.manager, bed.address.to_string());
-    let mut heard = come(&bed, &own, &summons.id, &[Said::Output(b"hello".as_slice().into())]).await.unwrap();
+    let mut heard = connect_back(&bed, &own, &summons.id, &[Said::Output(b"hello".as_slice().into())]).await.unwrap();
     let mut answer = caller.answer.await.unwrap().unwrap();
     let first = answer.message().await.unwrap().unwrap();
     let Some(Said::Reached(reached)) = first.item else { panic!("the first message does not identify the target") };
@@ -71,19 +71,19 @@ async fn a_caller_and_the_node_of_a_task_hear_each_other_and_each_others_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_comes_in_the_place_of_the_node_that_was_summoned() {
-    let bed = Bed::new().await;
+async fn only_the_requested_node_may_connect_back() {
+    let bed = TestBed::new().await;
     let ((own, agent), other) = (Agent::with_tasks(&bed, 1).await, bed.join("w2").await);
-    assert_eq!(come(&bed, &own, "guessed", &[]).await.unwrap_err().code(), Code::NotFound);
+    assert_eq!(connect_back(&bed, &own, "guessed", &[]).await.unwrap_err().code(), Code::NotFound);
     let caller = call(&bed, "web.1");
-    let summons = summoned(&agent).await;
-    drop(come(&bed, &other, &summons.id, &[Said::Output(b"trust me".as_slice().into())]).await);
+    let summons = next_connect_back_request(&agent).await;
+    drop(connect_back(&bed, &other, &summons.id, &[Said::Output(b"trust me".as_slice().into())]).await);
     assert_eq!(caller.answer.await.unwrap().unwrap_err().code(), Code::PermissionDenied);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_cannot_be_reached_is_named_at_once() {
-    let bed = Bed::new().await;
+async fn an_unreachable_target_is_reported_immediately() {
+    let bed = TestBed::new().await;
     let (_, agent) = Agent::with_tasks(&bed, 1).await;
     let refused = ApiError::from(call(&bed, "wbe").answer.await.unwrap().unwrap_err());
     assert_eq!(refused.message, "no service or task has the id or name `wbe`");

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster_api::caller::TOKEN;
-use cluster_api::callers::{CallerKind, TABLE, allowed};
+use cluster_api::caller::TOKEN_HEADER;
+use cluster_api::callers::{CallerKind, TABLE, is_allowed};
 use cluster_api::pb::agent_message::Item as Up;
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
@@ -20,7 +20,7 @@ use tower::ServiceExt as _;
 
 use crate::access;
 use crate::agent::Agent;
-use crate::testbed::{Bed, description};
+use crate::testbed::{TestBed, description};
 
 /// The size of a message with no fields.
 const EMPTY: usize = 0;
@@ -28,14 +28,14 @@ const EMPTY: usize = 0;
 const TOO_LARGE: usize = 4 << 20;
 
 /// Sends a message of `size` zero bytes to `path`, and returns the status code.
-async fn knock(channel: Channel, token: &str, path: &str, size: usize) -> Code {
+async fn call_method(channel: Channel, token: &str, path: &str, size: usize) -> Code {
     let mut message = vec![0; 5 + size];
     message[1..5].copy_from_slice(&u32::try_from(size).unwrap().to_be_bytes());
     let body = http_body_util::Full::new(bytes::Bytes::from(message));
     let mut request =
         http::Request::post(format!("http://manager{path}")).header("content-type", "application/grpc").header("te", "trailers");
     if !token.is_empty() {
-        request = request.header(TOKEN, token);
+        request = request.header(TOKEN_HEADER, token);
     }
     let answer = channel.oneshot(request.body(Body::new(body)).unwrap()).await.unwrap();
     if let Some(status) = Status::from_header_map(answer.headers()) {
@@ -48,7 +48,7 @@ async fn knock(channel: Channel, token: &str, path: &str, size: usize) -> Code {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_refuses_every_caller_that_it_is_not_for() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (worker, demoted, removed) = (bed.join("w1").await, former_manager(&bed, "m2").await, former_manager(&bed, "m3").await);
     let remove = pb::RemoveNodeRequest { reference: "m3".into(), force: true, ..Default::default() };
     bed.control.clone().remove_node(remove).await.unwrap();
@@ -61,7 +61,7 @@ async fn every_method_refuses_every_caller_that_it_is_not_for() {
     ];
     for access in [pb::Access::Read, pb::Access::Deploy, pb::Access::Operate] {
         let token = access::token(&bed, &format!("t{}", access as i32), access, None).await.unwrap();
-        callers.push((Some(cluster_types::Access::from(access).into()), access::channel(&bed, &token), token));
+        callers.push((Some(cluster_types::AccessLevel::from(access).into()), access::channel(&bed, &token), token));
     }
     callers.push((Some(CallerKind::Anyone), pinned, String::new()));
     // Skip the services that are only available on a host's local socket.
@@ -71,13 +71,13 @@ async fn every_method_refuses_every_caller_that_it_is_not_for() {
     methods.sort_by_key(|(path, _)| path.ends_with("Dispatcher/Leave"));
     for (path, _) in methods {
         for (kind, channel, token) in &callers {
-            let may = kind.is_some_and(|kind| allowed(path, kind));
+            let may = kind.is_some_and(|kind| is_allowed(path, kind));
             let refusal = if *kind == Some(CallerKind::Anyone) { Code::Unauthenticated } else { Code::PermissionDenied };
-            let code = knock(channel.clone(), token, path, TOO_LARGE).await;
+            let code = call_method(channel.clone(), token, path, TOO_LARGE).await;
             let expected = if may { [Code::ResourceExhausted, Code::OutOfRange] } else { [refusal; 2] };
             assert!(expected.contains(&code), "too large a message to {path} as {kind:?}: {code:?}");
             // Send the empty message last, because it may take effect, as it does for `Leave`.
-            let code = knock(channel.clone(), token, path, EMPTY).await;
+            let code = call_method(channel.clone(), token, path, EMPTY).await;
             // These methods reject an empty message because it has no join token, even from an
             // allowed caller.
             let finds_fault = may && ["Ca/Issue", "Ca/Probe"].iter().any(|end| path.ends_with(end));
@@ -87,7 +87,7 @@ async fn every_method_refuses_every_caller_that_it_is_not_for() {
 }
 
 /// Returns the credentials of a manager that has since been demoted to a worker.
-async fn former_manager(bed: &Bed, hostname: &str) -> Credentials {
+async fn former_manager(bed: &TestBed, hostname: &str) -> Credentials {
     let credentials = bed.join_with(&bed.token(Role::Manager).await, hostname).await.unwrap();
     bed.control.clone().update_node(crate::members::role(hostname, pb::Role::WorkerNode)).await.unwrap();
     credentials
@@ -95,7 +95,7 @@ async fn former_manager(bed: &Bed, hostname: &str) -> Credentials {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_are_checked_and_replaced() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
     for wrong in [JoinToken { secret: token.secret ^ 1, ..token.clone() }, JoinToken { role: Role::Manager, ..token.clone() }] {
         let error = ApiError::from(bed.join_with(&wrong, "w").await.unwrap_err());
@@ -111,9 +111,9 @@ async fn tokens_are_checked_and_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_that_is_tried_again_makes_one_node() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
-    let (_, csr_pem) = cluster_manager::ca::key_and_request().unwrap();
+    let (_, csr_pem) = cluster_manager::ca::generate_key_and_csr().unwrap();
     let request = pb::IssueRequest {
         token: token.to_string(),
         csr_pem,
@@ -132,7 +132,7 @@ async fn a_join_that_is_tried_again_makes_one_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_node_is_cut_off() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&credentials));
     bed.until_ready("w1").await;
@@ -149,7 +149,7 @@ async fn a_removed_node_is_cut_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_cannot_report_anothers_task() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let ((_, _agent), other) = (Agent::with_tasks(&bed, 1).await, bed.join("w2").await);
     let task = bed.tasks("web").await.remove(0);
     let status = pb::TaskStatus { state: pb::TaskState::Failed.into(), ..Default::default() };
@@ -167,7 +167,7 @@ async fn a_node_cannot_report_anothers_task() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copied_agent_is_refused() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let first = Agent::start("w1", "a", bed.channel(&credentials));
     bed.until_ready("w1").await;
@@ -178,13 +178,13 @@ async fn a_copied_agent_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_that_has_ended_is_renewed_when_it_was_the_nodes_last_one() {
+async fn an_expired_certificate_is_renewed_if_it_is_the_nodes_latest() {
     let config = ManagerConfig { certificate_lifetime: Duration::from_secs(1), ..ManagerConfig::default() };
-    let bed = Bed::with(config).await;
+    let bed = TestBed::with(config).await;
     let (old, lost) = (bed.join("w1").await, bed.join("w2").await);
     let until_ended = async |credentials: &Credentials| {
         // A certificate is valid until the end of its last second.
-        let end = Duration::from_millis(credentials.identity().end().0 + 1_000);
+        let end = Duration::from_millis(credentials.identity().expires_at().0 + 1_000);
         tokio::time::sleep(end.saturating_sub(SystemTime::now().duration_since(UNIX_EPOCH).unwrap())).await;
     };
     until_ended(&lost).await;
@@ -192,8 +192,10 @@ async fn a_certificate_that_has_ended_is_renewed_when_it_was_the_nodes_last_one(
     assert_eq!(ended.code(), Code::Unauthenticated, "an expired certificate only allows renewal: {ended}");
     let new = bed.renew(&old).await.unwrap();
     let agent = Agent::start("w1", "n", bed.channel(&new));
-    bed.until("the new one is known", async || bed.view().node(new.identity().node).unwrap().status.certified == new.identity().end())
-        .await;
+    bed.until("the new one is known", async || {
+        bed.view().node(new.identity().node).unwrap().status.certified == new.identity().expires_at()
+    })
+    .await;
     assert_eq!(
         bed.renew(&old).await.unwrap_err().code(),
         Code::PermissionDenied,

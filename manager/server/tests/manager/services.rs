@@ -1,12 +1,12 @@
 //! Tests of services, from creation to the replacement of their tasks.
 
 use crate::agent::Agent;
-use crate::testbed::Bed;
+use crate::testbed::TestBed;
 use cluster_api::pb;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_is_created_dispatched_and_counted() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&credentials));
     let created = bed.create("web", 3).await;
@@ -20,8 +20,8 @@ async fn a_service_is_created_dispatched_and_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_says_too_much_of_itself_is_refused_and_the_others_are_heard() {
-    let bed = Bed::new().await;
+async fn an_oversized_node_description_is_rejected_without_affecting_other_nodes() {
+    let bed = TestBed::new().await;
     let (loud, quiet) = (bed.join("w1").await, bed.join("w2").await);
     let loud = Agent::start(&"w".repeat(1_000_000), "n", bed.channel(&loud));
     let _quiet = Agent::start("w2", "n", bed.channel(&quiet));
@@ -34,8 +34,8 @@ async fn a_node_that_says_too_much_of_itself_is_refused_and_the_others_are_heard
 /// Each update specifies the version that it is based on, as the CLI does, while the previous
 /// update is still rolling out.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_user_is_never_told_that_the_service_changed_meanwhile_and_of_two_one_is() {
-    let bed = Bed::new().await;
+async fn only_concurrent_user_updates_conflict() {
+    let bed = TestBed::new().await;
     let (_, _agent) = Agent::with_tasks(&bed, 3).await;
     let mut control = bed.control.clone();
     for round in 0..150 {
@@ -60,7 +60,7 @@ async fn one_user_is_never_told_that_the_service_changed_meanwhile_and_of_two_on
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_nodes_tasks_run_elsewhere() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let lost = Agent::start("w1", "n", bed.channel(&first));
     bed.create("web", 2).await;

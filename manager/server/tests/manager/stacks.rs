@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_manager::{ManagerConfig, Meaning, Tags};
-use cluster_types::{ImageRef, Login, Manifest};
+use cluster_manager::{ManagerConfig, TagResolution, TagResolver};
+use cluster_types::{ImageRef, Manifest, RegistryCredentials};
 use futures::future::join;
 use tokio::sync::Semaphore;
 
-use crate::members::{persist, three};
-use crate::testbed::{Bed, spec};
+use crate::members::{retry_until_leader, three_managers};
+use crate::testbed::{TestBed, spec};
 
 fn shop(replicas: u64) -> pb::DeployStackRequest {
     stack(&["web"], replicas)
@@ -23,8 +23,8 @@ fn stack(names: &[&str], replicas: u64) -> pb::DeployStackRequest {
 
 /// A plan may assume secrets that are not written yet. They must not hide a concurrent change.
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_seen_a_plan_is_refused_when_somebody_else_came_first() {
-    let bed = Bed::new().await;
+async fn a_deploy_is_rejected_if_the_stack_changed_since_its_plan() {
+    let bed = TestBed::new().await;
     let mut control = bed.control.clone();
     let values = (0..50).map(|n| pb::StackValue { kind: pb::ValueKind::Secret.into(), name: format!("key{n}") }).collect();
     let plan = control.deploy_stack(pb::DeployStackRequest { plan_only: true, values, ..shop(2) }).await.unwrap().into_inner();
@@ -39,8 +39,8 @@ async fn who_has_seen_a_plan_is_refused_when_somebody_else_came_first() {
 /// Two clients repeatedly deploy at the same time, based on the same state. The first round creates
 /// the services, and later rounds update them.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_who_deploy_at_once_one_wins_whole() {
-    let bed = Bed::new().await;
+async fn exactly_one_of_two_concurrent_deploys_succeeds() {
+    let bed = TestBed::new().await;
     let names = ["web", "api", "db"];
     for round in 0..20 {
         let plan = pb::DeployStackRequest { plan_only: true, ..stack(&names, 1) };
@@ -67,7 +67,7 @@ async fn of_two_who_deploy_at_once_one_wins_whole() {
 async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
     let names: Vec<String> = (0..200).map(|number| format!("s{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let [first, second, third] = three().await;
+    let [first, second, third] = three_managers().await;
     let request = pb::DeployStackRequest { request_id: "typed once".into(), ..stack(&names, 1) };
     let (mut control, asked) = (second.control.clone(), request.clone());
     let deploying = tokio::spawn(async move { control.deploy_stack(asked).await.map(drop) });
@@ -78,11 +78,12 @@ async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
     let _ = deploying.await;
     let found = count(&third.view());
     assert!(found == 0 || found == names.len(), "{found} of {} services", names.len());
-    persist(async || third.control.clone().deploy_stack(request.clone()).await).await;
-    persist(async || second.control.clone().deploy_stack(pb::DeployStackRequest { plan_only: true, ..stack(&names, 1) }).await).await;
+    retry_until_leader(async || third.control.clone().deploy_stack(request.clone()).await).await;
+    retry_until_leader(async || second.control.clone().deploy_stack(pb::DeployStackRequest { plan_only: true, ..stack(&names, 1) }).await)
+        .await;
     let made: BTreeSet<String> = second.view().services().map(|service| service.spec.name.clone()).collect();
     assert_eq!(made.len(), names.len());
-    let again = persist(async || third.control.clone().deploy_stack(stack(&names, 1)).await).await.into_inner();
+    let again = retry_until_leader(async || third.control.clone().deploy_stack(stack(&names, 1)).await).await.into_inner();
     assert_eq!(again.steps, []);
 }
 
@@ -90,7 +91,7 @@ async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
 /// running service is affected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deploy_that_broke_off_is_finished_by_the_next_one() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let mut control = bed.control.clone();
     let (kind, request) = (pb::ValueKind::Config.into(), || {
         let mut request = shop(1);
@@ -112,7 +113,7 @@ async fn a_deploy_that_broke_off_is_finished_by_the_next_one() {
 /// Two services swap their ports in one deploy, and each gets its new port shortly afterward.
 #[tokio::test(flavor = "multi_thread")]
 async fn services_of_a_stack_swap_their_ports() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let deploy = async |ports: [u32; 2]| {
         let mut request = stack(&["web", "api"], 1);
         for (service, published) in request.services.iter_mut().zip(ports) {
@@ -131,26 +132,26 @@ async fn services_of_a_stack_swap_their_ports() {
 }
 
 /// Resolves every image, but blocks on images named `slow` until the test releases it.
-struct Slow {
+struct SlowResolver {
     asked: Semaphore,
     answers: Semaphore,
 }
 
 #[tonic::async_trait]
-impl Tags for Slow {
-    async fn look_up(&self, image: &ImageRef) -> Meaning {
+impl TagResolver for SlowResolver {
+    async fn resolve(&self, image: &ImageRef) -> TagResolution {
         if image.familiar().contains("slow") {
             self.asked.add_permits(1);
             self.answers.acquire().await.unwrap().forget();
         }
-        Meaning::Content(format!("sha256:{}", "1".repeat(64)))
+        TagResolution::Digest(format!("sha256:{}", "1".repeat(64)))
     }
 
-    async fn describe(&self, _: &ImageRef) -> Result<Manifest, String> {
+    async fn fetch_manifest(&self, _: &ImageRef) -> Result<Manifest, String> {
         Err("not used in this test".to_owned())
     }
 
-    async fn enter(&self, _: &str, _: &Login) -> Result<Option<String>, String> {
+    async fn verify_login(&self, _: &str, _: &RegistryCredentials) -> Result<Option<String>, String> {
         Err("not used in this test".to_owned())
     }
 }
@@ -166,9 +167,9 @@ fn pair(web: &str, db: &str) -> pb::DeployStackRequest {
 
 /// Each deploy changes a different service. The result must match one of the two requests.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_deploys_at_once_make_no_stack_of_nobodys() {
-    let tags = Arc::new(Slow { asked: Semaphore::new(0), answers: Semaphore::new(0) });
-    let bed = Bed::with(ManagerConfig { tags: Some(tags.clone()), ..ManagerConfig::default() }).await;
+async fn concurrent_deploys_do_not_produce_a_mixed_stack() {
+    let tags = Arc::new(SlowResolver { asked: Semaphore::new(0), answers: Semaphore::new(0) });
+    let bed = TestBed::with(ManagerConfig { tags: Some(tags.clone()), ..ManagerConfig::default() }).await;
     let deploy = |web: &str, db: &str| {
         let (mut control, request) = (bed.control.clone(), pair(web, db));
         async move { control.deploy_stack(request).await.unwrap() }

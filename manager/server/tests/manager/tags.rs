@@ -5,25 +5,27 @@ use std::sync::{Arc, Mutex};
 
 use cluster_api::pb;
 use cluster_api::pb::images_client::ImagesClient;
-use cluster_manager::{LookupFailure, ManagerConfig, Meaning, Tags};
-use cluster_types::{Blob, ImageRef, Login, Manifest, Platform};
+use cluster_manager::{LookupFailure, ManagerConfig, TagResolution, TagResolver};
+use cluster_types::{Blob, ImageRef, Manifest, Platform, RegistryCredentials};
 
-use crate::testbed::{Bed, spec};
+use crate::testbed::{TestBed, spec};
 
 /// Returns the result that the test sets, and counts the lookups.
-struct Teller(Mutex<Meaning>, AtomicUsize);
+struct FakeResolver(Mutex<TagResolution>, AtomicUsize);
 
 #[tonic::async_trait]
-impl Tags for Teller {
-    async fn look_up(&self, _: &ImageRef) -> Meaning {
+impl TagResolver for FakeResolver {
+    async fn resolve(&self, _: &ImageRef) -> TagResolution {
         self.1.fetch_add(1, Ordering::Relaxed);
         self.0.lock().unwrap().clone()
     }
 
-    async fn describe(&self, image: &ImageRef) -> Result<Manifest, String> {
-        match self.look_up(image).await {
-            Meaning::Content(_) => Ok(Manifest { size: 5, blobs: vec![Blob { digest: digest('a'), size: 10 }], ..Manifest::default() }),
-            Meaning::Unknown { reason, .. } => Err(reason),
+    async fn fetch_manifest(&self, image: &ImageRef) -> Result<Manifest, String> {
+        match self.resolve(image).await {
+            TagResolution::Digest(_) => {
+                Ok(Manifest { size: 5, blobs: vec![Blob { digest: digest('a'), size: 10 }], ..Manifest::default() })
+            }
+            TagResolution::Unresolved { reason, .. } => Err(reason),
         }
     }
 
@@ -32,13 +34,13 @@ impl Tags for Teller {
         image.to_string().pop().map(|digit| Platform { os: "linux".to_owned(), arch: digit.to_string() }).into_iter().collect()
     }
 
-    async fn enter(&self, _: &str, _: &Login) -> Result<Option<String>, String> {
+    async fn verify_login(&self, _: &str, _: &RegistryCredentials) -> Result<Option<String>, String> {
         Err("not used in this test".to_owned())
     }
 }
 
-impl Teller {
-    fn say(&self, meaning: Meaning) {
+impl FakeResolver {
+    fn set_result(&self, meaning: TagResolution) {
         *self.0.lock().unwrap() = meaning;
     }
 }
@@ -47,13 +49,13 @@ fn digest(digit: char) -> String {
     format!("sha256:{}", digit.to_string().repeat(64))
 }
 
-fn unknown(here: Option<String>) -> Meaning {
-    Meaning::Unknown { failure: LookupFailure::Unreachable, reason: "it is asleep".to_owned(), here }
+fn unknown(here: Option<String>) -> TagResolution {
+    TagResolution::Unresolved { failure: LookupFailure::Unreachable, reason: "it is asleep".to_owned(), here }
 }
 
 /// Updates the service's image, or another field if `image` is `None`, and returns the resulting
 /// image and the warnings. Retries on a conflict with the cluster's own writes, as any client does.
-async fn update(bed: &Bed, image: Option<&str>, resolve: pb::Resolve) -> (String, Vec<String>) {
+async fn update(bed: &TestBed, image: Option<&str>, resolve: pb::Resolve) -> (String, Vec<String>) {
     loop {
         match try_update(bed, image, resolve).await {
             Err(status) if status.code() == tonic::Code::Aborted => {}
@@ -65,7 +67,7 @@ async fn update(bed: &Bed, image: Option<&str>, resolve: pb::Resolve) -> (String
     }
 }
 
-async fn try_update(bed: &Bed, image: Option<&str>, resolve: pb::Resolve) -> Result<pb::UpdateServiceResponse, tonic::Status> {
+async fn try_update(bed: &TestBed, image: Option<&str>, resolve: pb::Resolve) -> Result<pb::UpdateServiceResponse, tonic::Status> {
     let service = bed.service("web").await;
     let mut spec = service.spec.unwrap();
     let container = spec.task.as_mut().unwrap().container.as_mut().unwrap();
@@ -84,8 +86,8 @@ fn image_of(service: Option<pb::Service>) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tag_is_pinned_when_it_is_named_and_then_only() {
-    let teller = Arc::new(Teller(Mutex::new(Meaning::Content(digest('1'))), AtomicUsize::new(0)));
-    let bed = Bed::with(ManagerConfig { tags: Some(teller.clone()), ..ManagerConfig::default() }).await;
+    let teller = Arc::new(FakeResolver(Mutex::new(TagResolution::Digest(digest('1'))), AtomicUsize::new(0)));
+    let bed = TestBed::with(ManagerConfig { tags: Some(teller.clone()), ..ManagerConfig::default() }).await;
     let create = |name: &str, resolve: pb::Resolve| {
         let request = pb::CreateServiceRequest { spec: Some(spec(name, 1)), resolve: resolve.into(), ..Default::default() };
         let mut control = bed.control.clone();
@@ -95,19 +97,19 @@ async fn a_tag_is_pinned_when_it_is_named_and_then_only() {
     assert_eq!(image_of(create("web", pb::Resolve::Changed).await.service), first);
     assert_eq!(image_of(create("free", pb::Resolve::Never).await.service), "busybox");
 
-    teller.say(Meaning::Content(digest('2')));
+    teller.set_result(TagResolution::Digest(digest('2')));
     assert_eq!(update(&bed, None, pb::Resolve::Changed).await, (first, vec![]), "an unrelated change keeps the digest");
     let second = format!("busybox:latest@{}", digest('2'));
     assert_eq!(update(&bed, Some("busybox"), pb::Resolve::Always).await, (second.clone(), vec![]));
 
-    teller.say(unknown(Some(digest('3'))));
+    teller.set_result(unknown(Some(digest('3'))));
     let (image, warnings) = update(&bed, Some("busybox"), pb::Resolve::Always).await;
     assert_eq!(image, second, "the service's current digest takes precedence");
     assert!(warnings[0].contains("it is asleep") && warnings[0].contains("keeps its current image"), "{warnings:?}");
     let (image, warnings) = update(&bed, Some("busybox:2"), pb::Resolve::Always).await;
     assert_eq!(image, format!("busybox:2@{}", digest('3')));
     assert!(warnings[0].contains("the leader's host"), "{warnings:?}");
-    teller.say(unknown(None));
+    teller.set_result(unknown(None));
     let (image, warnings) = update(&bed, Some("busybox:3"), pb::Resolve::Always).await;
     assert_eq!((image.as_str(), warnings.len()), ("busybox:3", 1));
     assert!(warnings[0].contains("may run different images"), "{warnings:?}");
@@ -117,16 +119,16 @@ async fn a_tag_is_pinned_when_it_is_named_and_then_only() {
 /// A compromised worker publishes a false manifest for a service's external image before the
 /// managers mirror it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_from_outside_needs_what_its_registry_says() {
-    let teller = Arc::new(Teller(Mutex::new(Meaning::Content(digest('1'))), AtomicUsize::new(0)));
-    let bed = Bed::with(ManagerConfig { tags: Some(teller.clone()), ..ManagerConfig::default() }).await;
+async fn an_external_image_uses_the_manifest_from_its_registry() {
+    let teller = Arc::new(FakeResolver(Mutex::new(TagResolution::Digest(digest('1'))), AtomicUsize::new(0)));
+    let bed = TestBed::with(ManagerConfig { tags: Some(teller.clone()), ..ManagerConfig::default() }).await;
     let request = pb::CreateServiceRequest { spec: Some(spec("web", 1)), resolve: pb::Resolve::Changed.into(), ..Default::default() };
     bed.control.clone().create_service(request).await.unwrap();
     let worker = bed.join("w1").await;
     let mut images = ImagesClient::new(bed.channel(&worker));
     let blobs = vec![pb::Blob { digest: digest('b'), size: 1 }, pb::Blob { digest: digest('a'), size: 99 }];
     let manifest = Some(pb::Manifest { size: 7, blobs, ..Default::default() });
-    let repository = "busybox".parse::<ImageRef>().unwrap().own_repository();
+    let repository = "busybox".parse::<ImageRef>().unwrap().cluster_repository();
     let known = pb::PublishImageRequest { repository: repository.clone(), digest: digest('1'), manifest, ..Default::default() };
     images.publish_image(known).await.unwrap();
     let sought = pb::FindImageRequest { repository, digest: digest('1'), vouched: true, ..Default::default() };
@@ -138,22 +140,27 @@ async fn an_image_from_outside_needs_what_its_registry_says() {
         Some(pb::named::Content::Manifest(manifest)) => manifest.blobs.iter().map(|blob| blob.size).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     };
-    teller.say(unknown(None));
+    teller.set_result(unknown(None));
     let adopted = images.adopt_image(asked.clone()).await.unwrap().into_inner();
     assert_eq!(needs(adopted.manifest), [1, 99], "the node's manifest is the fallback");
-    teller.say(Meaning::Content(digest('1')));
+    teller.set_result(TagResolution::Digest(digest('1')));
     let adopted = images.adopt_image(asked).await.unwrap().into_inner();
     assert_eq!(needs(adopted.manifest), [10]);
     assert_eq!(needs(images.find_image(sought).await.unwrap().into_inner().manifest), [10]);
 }
 
-async fn bed_with(meaning: Meaning) -> (Arc<Teller>, Bed) {
-    let teller = Arc::new(Teller(Mutex::new(meaning), AtomicUsize::new(0)));
-    (teller.clone(), Bed::with(ManagerConfig { tags: Some(teller), ..ManagerConfig::default() }).await)
+async fn bed_with(meaning: TagResolution) -> (Arc<FakeResolver>, TestBed) {
+    let teller = Arc::new(FakeResolver(Mutex::new(meaning), AtomicUsize::new(0)));
+    (teller.clone(), TestBed::with(ManagerConfig { tags: Some(teller), ..ManagerConfig::default() }).await)
 }
 
 /// Deploys three services that use one image and have no replicas.
-async fn deploy(bed: &Bed, image: &str, resolve: Option<pb::Resolve>, plan_only: bool) -> Result<pb::DeployStackResponse, tonic::Status> {
+async fn deploy(
+    bed: &TestBed,
+    image: &str,
+    resolve: Option<pb::Resolve>,
+    plan_only: bool,
+) -> Result<pb::DeployStackResponse, tonic::Status> {
     let service = |name| {
         let mut spec = spec(name, 0);
         image.clone_into(&mut spec.task.as_mut().unwrap().container.as_mut().unwrap().image);
@@ -164,17 +171,17 @@ async fn deploy(bed: &Bed, image: &str, resolve: Option<pb::Resolve>, plan_only:
     Ok(bed.control.clone().deploy_stack(request).await?.into_inner())
 }
 
-fn failing(failure: LookupFailure) -> Meaning {
-    Meaning::Unknown { failure, reason: "the registry's cause".to_owned(), here: None }
+fn failing(failure: LookupFailure) -> TagResolution {
+    TagResolution::Unresolved { failure, reason: "the registry's cause".to_owned(), here: None }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_fails_a_deploy_and_an_unreachable_registry_does_not() {
-    let (teller, bed) = bed_with(Meaning::Content(digest('1'))).await;
+    let (teller, bed) = bed_with(TagResolution::Digest(digest('1'))).await;
     deploy(&bed, "app:1", None, false).await.unwrap();
     assert_eq!(teller.1.swap(0, Ordering::Relaxed), 1, "one lookup for three services");
 
-    teller.say(failing(LookupFailure::Refused));
+    teller.set_result(failing(LookupFailure::Refused));
     for resolve in [pb::Resolve::Changed, pb::Resolve::Never] {
         let done = deploy(&bed, "app:1", Some(resolve), false).await.unwrap();
         assert_eq!((done.steps.len(), done.warnings.len(), teller.1.load(Ordering::Relaxed)), (0, 0, 0), "{resolve:?}");
@@ -187,7 +194,7 @@ async fn a_refusal_fails_a_deploy_and_an_unreachable_registry_does_not() {
     assert!(image.ends_with(&digest('1')) && warnings[0].contains("the registry's cause"), "a single service only warns: {warnings:?}");
 
     for failure in [LookupFailure::Unreachable, LookupFailure::NotFound] {
-        teller.say(failing(failure));
+        teller.set_result(failing(failure));
         let done = deploy(&bed, "app:1", None, false).await.unwrap();
         assert!(done.steps.is_empty() && done.warnings.len() == 1 && done.warnings[0].contains("keeps its current image"), "{done:?}");
     }
@@ -198,9 +205,9 @@ async fn a_refusal_fails_a_deploy_and_an_unreachable_registry_does_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_of_the_cluster_is_not_refused_because_docker_hub_does_not_know_it() {
-    let (teller, bed) = bed_with(Meaning::Content(digest('1'))).await;
+    let (teller, bed) = bed_with(TagResolution::Digest(digest('1'))).await;
     deploy(&bed, "untagged:1", None, false).await.unwrap();
-    teller.say(failing(LookupFailure::Refused));
+    teller.set_result(failing(LookupFailure::Refused));
     let mut worker = ImagesClient::new(bed.channel(&bed.join("w1").await));
     for (repository, tags) in [("untagged", vec![]), ("built", vec!["1".to_owned()])] {
         let manifest = Some(pb::Manifest { size: 7, ..Default::default() });
@@ -213,7 +220,7 @@ async fn an_image_of_the_cluster_is_not_refused_because_docker_hub_does_not_know
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_platforms_of_an_image_change_only_with_its_content() {
-    let (teller, bed) = bed_with(Meaning::Content(digest('1'))).await;
+    let (teller, bed) = bed_with(TagResolution::Digest(digest('1'))).await;
     let platforms = || -> Vec<String> {
         bed.view()
             .service_by_name("web")
@@ -231,7 +238,7 @@ async fn the_platforms_of_an_image_change_only_with_its_content() {
     assert_eq!(deploy(&bed, "app:1", None, true).await.unwrap().steps, []);
     update(&bed, None, pb::Resolve::Changed).await;
     assert_eq!(platforms(), ["1"]);
-    teller.say(Meaning::Content(digest('2')));
+    teller.set_result(TagResolution::Digest(digest('2')));
     update(&bed, Some("app:1"), pb::Resolve::Always).await;
     assert_eq!(platforms(), ["2"]);
     update(&bed, Some("app:3"), pb::Resolve::Never).await;

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use cluster_api::guard::GuardLayer;
+use cluster_api::authz::AuthzLayer;
 use cluster_api::incoming::{self, SocketConnection};
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::pb::control_client::ControlClient;
 use cluster_api::pb::raft_client::RaftClient;
 use cluster_api::{Credentials, pb, tls};
-use cluster_manager::{Birth, Clock as _, FIRST_RAFT_ID, Manager, ManagerConfig, NewCluster, SystemClock, TlsDial};
-use cluster_raft::{Raft, RaftConfig, Seals, Timing};
+use cluster_manager::{Clock as _, FIRST_RAFT_ID, FirstNode, Manager, ManagerConfig, NewCluster, SystemClock, TlsDial};
+use cluster_raft::{KeySet, Raft, RaftConfig, Timing};
 use cluster_types::{Entry, EntryMode, JoinToken, NetworkPool, NodeDescription, Platform, RequestId, Reservation, Role};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -29,14 +29,14 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tower::{Layer as _, ServiceExt as _};
 
 /// The timeout for something that must happen.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) struct Bed {
+pub(crate) struct TestBed {
     pub(crate) manager: Manager,
     pub(crate) address: SocketAddr,
     pub(crate) credentials: Credentials,
     pub(crate) control: ControlClient<Channel>,
-    gate: Gate,
+    gate: DeferredServices,
     serving: Vec<JoinHandle<()>>,
     _dir: tempfile::TempDir,
 }
@@ -50,17 +50,17 @@ pub(crate) fn description(hostname: &str) -> NodeDescription {
         data_address: Some(std::net::Ipv4Addr::LOCALHOST),
         generic: Default::default(),
         registry: None,
-        format: cluster_types::Format::NEWEST,
+        format: cluster_types::FormatVersion::NEWEST,
     }
 }
 
 fn raft_config(dir: &Path, raft_id: u64, address: SocketAddr, credentials: &Credentials) -> RaftConfig {
     let dial = Arc::new(TlsDial { credentials: credentials.clone() });
     let cluster_id = credentials.identity().cluster;
-    RaftConfig { dir: dir.join("raft"), raft_id, cluster_id, address, dial, timing: Timing::default(), seals: Seals::default() }
+    RaftConfig { dir: dir.join("raft"), raft_id, cluster_id, address, dial, timing: Timing::default(), seals: KeySet::default() }
 }
 
-impl Bed {
+impl TestBed {
     /// Creates a cluster with one manager, which is the leader.
     pub(crate) async fn new() -> Self {
         Self::with(ManagerConfig::default()).await
@@ -74,12 +74,12 @@ impl Bed {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let certificate_lifetime = Duration::from_secs(3600);
-        let (description, network) = (description("m1"), NetworkPool::standard());
-        let birth = Birth { name: "test".into(), description, address, certificate_lifetime, network, sealing: None };
-        let new = NewCluster::make(birth, config.clock.as_ref()).unwrap();
+        let (description, network) = (description("m1"), NetworkPool::large());
+        let birth = FirstNode { name: "test".into(), description, address, certificate_lifetime, network, sealing: None };
+        let new = NewCluster::generate(birth, config.clock.as_ref()).unwrap();
         let credentials = new.credentials().unwrap();
         let raft = Raft::bootstrap(raft_config(dir.path(), FIRST_RAFT_ID, address, &credentials)).await.unwrap();
-        new.found(&raft, config.clock.as_ref()).await.unwrap();
+        new.initialize(&raft, config.clock.as_ref()).await.unwrap();
         Self::serve(dir, address, open(listener, &credentials), config, raft, credentials)
     }
 
@@ -100,13 +100,13 @@ impl Bed {
     fn serve(
         dir: tempfile::TempDir,
         address: SocketAddr,
-        (gate, port): (Gate, JoinHandle<()>),
+        (gate, port): (DeferredServices, JoinHandle<()>),
         config: ManagerConfig,
         raft: Raft,
         credentials: Credentials,
     ) -> Self {
         let manager = Manager::start(config, raft, credentials.clone());
-        *gate.0.lock().unwrap() = Some((manager.serve(), GuardLayer::new(manager.admit())));
+        *gate.0.lock().unwrap() = Some((manager.serve(), AuthzLayer::new(manager.identity_lookup())));
         let (control, socket) = socket(&dir.path().join("socket"), &manager);
         Self { manager, address, credentials, control, gate, serving: vec![port, socket], _dir: dir }
     }
@@ -135,7 +135,7 @@ impl Bed {
 
     pub(crate) async fn join_as(&self, token: &JoinToken, description: NodeDescription) -> Result<Credentials, Status> {
         let channel = tls::connect_pinned(&self.address.to_string(), token.ca_digest).unwrap();
-        let (key, csr_pem) = cluster_manager::ca::key_and_request().unwrap();
+        let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().unwrap();
         let (token, description) = (token.to_string(), Some((&description).into()));
         let request = pb::IssueRequest { token, csr_pem, description, advertise_address: "127.0.0.1".into() };
         let issued = CaClient::new(channel).issue(request).await?.into_inner();
@@ -144,7 +144,7 @@ impl Bed {
 
     /// Renews a node's certificate.
     pub(crate) async fn renew(&self, credentials: &Credentials) -> Result<Credentials, Status> {
-        let (key, csr_pem) = cluster_manager::ca::key_and_request().unwrap();
+        let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().unwrap();
         let issued = CaClient::new(self.channel(credentials)).renew(pb::RenewRequest { csr_pem }).await?.into_inner();
         Ok(Credentials::from_pem(&issued.certificate_pem, &key, &issued.root_pem).unwrap())
     }
@@ -154,13 +154,13 @@ impl Bed {
     }
 
     /// Writes enough requests to evict all earlier ones from the deduplication cache.
-    pub(crate) async fn forget_requests(&self) {
+    pub(crate) async fn fill_dedup_cache(&self) {
         let write = |number| {
             let request = RequestId::from_bits(0xF0F0 << 64 | number);
             let entry = Entry { request, at: SystemClock::default().now(), mode: EntryMode::Atomic, changes: Vec::new() };
             async move { self.manager.raft().propose(&entry).await.unwrap() }
         };
-        let written = u128::try_from(cluster_state::REQUESTS_KEPT).unwrap();
+        let written = u128::try_from(cluster_state::DEDUP_CAPACITY).unwrap();
         futures::stream::iter(0..=written).map(write).buffer_unordered(500).collect::<Vec<_>>().await;
     }
 
@@ -199,7 +199,7 @@ impl Bed {
                 }
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+        tokio::time::timeout(WAIT_TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
     }
 
     pub(crate) async fn until_state(&self, node: &str, state: pb::NodeState) {
@@ -236,17 +236,17 @@ pub(crate) fn spec(name: &str, replicas: u64) -> pb::ServiceSpec {
 /// The services of a port, which are installed later. The port must be open before a manager
 /// requests Raft membership.
 #[derive(Clone, Default)]
-struct Gate(Arc<Mutex<Option<(Routes, GuardLayer)>>>);
+struct DeferredServices(Arc<Mutex<Option<(Routes, AuthzLayer)>>>);
 
-fn open(listener: TcpListener, credentials: &Credentials) -> (Gate, JoinHandle<()>) {
-    let gate = Gate::default();
+fn open(listener: TcpListener, credentials: &Credentials) -> (DeferredServices, JoinHandle<()>) {
+    let gate = DeferredServices::default();
     let connections = incoming::tls(listener, tls::server_config(credentials).unwrap());
     let routes = Routes::from(Routes::default().into_axum_router().fallback_service(gate.clone()));
     let port = tokio::spawn(async move { drop(incoming::server().add_routes(routes).serve_with_incoming(connections).await) });
     (gate, port)
 }
 
-impl<B> tower::Service<http::Request<B>> for Gate
+impl<B> tower::Service<http::Request<B>> for DeferredServices
 where
     B: http_body_util::BodyExt<Data = bytes::Bytes, Error: Into<tower::BoxError>> + Send + 'static,
 {
@@ -275,7 +275,7 @@ where
 fn socket(path: &Path, manager: &Manager) -> (ControlClient<Channel>, JoinHandle<()>) {
     let listener = UnixListenerStream::new(UnixListener::bind(path).unwrap());
     let connections = listener.map(|stream| stream.map(SocketConnection));
-    let server = Server::builder().layer(GuardLayer::new(manager.admit())).add_routes(manager.control());
+    let server = Server::builder().layer(AuthzLayer::new(manager.identity_lookup())).add_routes(manager.control());
     let serving = tokio::spawn(async move { drop(server.serve_with_incoming(connections).await) });
     let path = path.to_owned();
     let connector = tower::service_fn(move |_| {

@@ -7,9 +7,9 @@ use futures::StreamExt as _;
 use tonic::Code;
 
 use crate::agent::Agent;
-use crate::testbed::{Bed, PATIENCE};
+use crate::testbed::{TestBed, WAIT_TIMEOUT};
 
-fn ask(bed: &Bed, request: pb::UsageRequest) -> tokio::task::JoinHandle<Vec<pb::UsageResponse>> {
+fn request_usage(bed: &TestBed, request: pb::UsageRequest) -> tokio::task::JoinHandle<Vec<pb::UsageResponse>> {
     let mut control = bed.control.clone();
     tokio::spawn(async move {
         let mut answers = control.usage(request).await.unwrap().into_inner();
@@ -22,7 +22,7 @@ fn ask(bed: &Bed, request: pb::UsageRequest) -> tokio::task::JoinHandle<Vec<pb::
     })
 }
 
-pub(crate) async fn wanted(agent: &Agent) -> pb::UsageWanted {
+pub(crate) async fn next_usage_request(agent: &Agent) -> pb::UsageWanted {
     let wanted = async {
         loop {
             if let Some(wanted) = agent.told.lock().unwrap().usage_wanted.pop() {
@@ -31,7 +31,7 @@ pub(crate) async fn wanted(agent: &Agent) -> pb::UsageWanted {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, wanted).await.unwrap()
+    tokio::time::timeout(WAIT_TIMEOUT, wanted).await.unwrap()
 }
 
 fn uses(task: &str, cpu_ns: u64) -> pb::TaskUsage {
@@ -39,26 +39,26 @@ fn uses(task: &str, cpu_ns: u64) -> pb::TaskUsage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_speaks_for_its_own_tasks_and_who_is_silent_is_named() {
-    let bed = Bed::new().await;
+async fn a_node_reports_only_its_own_tasks_and_silent_nodes_are_listed() {
+    let bed = TestBed::new().await;
     let (_, agent) = Agent::with_tasks(&bed, 2).await;
     let silent = Agent::start("w2", "n", bed.channel(&bed.join("w2").await));
     bed.until_ready("w2").await;
     let tasks = bed.tasks("web").await;
-    let asked = ask(&bed, pb::UsageRequest { references: vec!["web.1".into()], ..Default::default() });
-    let question = wanted(&agent).await;
+    let asked = request_usage(&bed, pb::UsageRequest { references: vec!["web.1".into()], ..Default::default() });
+    let question = next_usage_request(&agent).await;
     let first = tasks.iter().find(|task| task.slot == 1).unwrap();
     assert_eq!((&question.tasks, question.all), (&vec![first.id.clone()], false));
     let answer = pb::NodeUsage { question: question.question, tasks: vec![uses(&first.id, 7), uses("foreign", 9)], ..Default::default() };
-    agent.say(Up::Usage(answer)).await;
+    agent.send(Up::Usage(answer)).await;
     let answers = asked.await.unwrap();
     assert_eq!(answers.len(), 1, "only its node was asked");
     let told: Vec<_> = answers[0].tasks.iter().map(|task| (task.task_name.as_str(), task.counters.unwrap().cpu_ns)).collect();
     assert_eq!((answers[0].node_hostname.as_str(), told), ("w1", vec![("web.1", 7)]));
 
-    let asked = ask(&bed, pb::UsageRequest { nodes: true, ..Default::default() });
-    let question = wanted(&agent).await;
-    agent.say(Up::Usage(pb::NodeUsage { question: question.question, disk_size: 5, ..Default::default() })).await;
+    let asked = request_usage(&bed, pb::UsageRequest { nodes: true, ..Default::default() });
+    let question = next_usage_request(&agent).await;
+    agent.send(Up::Usage(pb::NodeUsage { question: question.question, disk_size: 5, ..Default::default() })).await;
     let answers = asked.await.unwrap();
     let told: Vec<_> = answers.iter().map(|answer| (answer.node_hostname.as_str(), answer.silent.as_str(), answer.disk_size)).collect();
     // The test's manager runs no agent.

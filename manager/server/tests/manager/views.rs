@@ -10,13 +10,13 @@ use cluster_api::pb;
 use cluster_manager::{Clock, ManagerConfig, SystemClock};
 use cluster_types::{Timestamp, ViewItem, ViewKey};
 
-use crate::agent::{Agent, EARLIER};
-use crate::testbed::{Bed, spec};
+use crate::agent::{Agent, OLD_AGENT_NONCE};
+use crate::testbed::{TestBed, spec};
 
 /// Starts two workers and their agents. The second agent behaves like an earlier version.
-async fn two(bed: &Bed) -> [Agent; 2] {
+async fn two_workers(bed: &TestBed) -> [Agent; 2] {
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
-    let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", EARLIER, bed.channel(&second))];
+    let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", OLD_AGENT_NONCE, bed.channel(&second))];
     bed.until_ready("w1").await;
     bed.until_ready("w2").await;
     agents
@@ -28,17 +28,17 @@ fn published(name: &str, replicas: u64) -> pb::ServiceSpec {
     spec
 }
 
-async fn create(bed: &Bed, spec: pb::ServiceSpec) {
+async fn create(bed: &TestBed, spec: pb::ServiceSpec) {
     bed.control.clone().create_service(pb::CreateServiceRequest { spec: Some(spec), ..Default::default() }).await.unwrap();
 }
 
-async fn scale(bed: &Bed, spec: pb::ServiceSpec) {
+async fn scale(bed: &TestBed, spec: pb::ServiceSpec) {
     let request = pb::UpdateServiceRequest { reference: spec.name.clone(), spec: Some(spec), ..Default::default() };
     bed.control.clone().update_service(request).await.unwrap();
 }
 
 /// Returns the addresses of the tasks that should be running.
-async fn addresses(bed: &Bed, service: &str) -> BTreeSet<Ipv4Addr> {
+async fn addresses(bed: &TestBed, service: &str) -> BTreeSet<Ipv4Addr> {
     let tasks = bed.tasks(service).await.into_iter().filter(|task| task.desired() == pb::DesiredState::DesiredRunning);
     tasks.flat_map(|task| task.addresses).map(|has| has.address.parse().unwrap()).collect()
 }
@@ -54,8 +54,8 @@ fn told_to_stop(agent: &Agent) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_is_shown_the_endpoints_before_its_own_tasks() {
-    let bed = Bed::new().await;
-    let agents = two(&bed).await;
+    let bed = TestBed::new().await;
+    let agents = two_workers(&bed).await;
     create(&bed, published("web", 4)).await;
     bed.until_running("web", 4).await;
     let wanted = addresses(&bed, "web").await;
@@ -80,8 +80,8 @@ async fn every_node_is_shown_the_endpoints_before_its_own_tasks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_not_shown_what_does_not_concern_it() {
-    let bed = Bed::new().await;
-    let [first, second] = two(&bed).await;
+    let bed = TestBed::new().await;
+    let [first, second] = two_workers(&bed).await;
     let mut pinned = spec("web", 1);
     pinned.task.as_mut().unwrap().placement.as_mut().unwrap().constraints = vec!["node.hostname==w1".into()];
     create(&bed, pinned).await;
@@ -92,14 +92,14 @@ async fn a_node_is_not_shown_what_does_not_concern_it() {
 }
 
 /// A clock that stands still, so that no grace period expires.
-struct Still(SystemClock);
+struct FrozenClock(SystemClock);
 
-impl Clock for Still {
+impl Clock for FrozenClock {
     fn now(&self) -> Timestamp {
         Timestamp(1_000_000)
     }
 
-    fn reach(&self, _: Timestamp) {}
+    fn advance_to(&self, _: Timestamp) {}
 
     fn wall(&self) -> Timestamp {
         self.0.wall()
@@ -108,8 +108,8 @@ impl Clock for Still {
 
 /// Runs a service on two nodes, one of which does not acknowledge views. Then scales it down to one
 /// task and waits until both nodes have received the new view.
-async fn draining(bed: &Bed) -> [Agent; 2] {
-    let agents = two(bed).await;
+async fn draining(bed: &TestBed) -> [Agent; 2] {
+    let agents = two_workers(bed).await;
     create(bed, published("web", 2)).await;
     bed.until_running("web", 2).await;
     agents[1].told.lock().unwrap().silent = true;
@@ -122,18 +122,18 @@ async fn draining(bed: &Bed) -> [Agent; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_task_is_told_to_stop_when_every_node_has_applied_that_it_goes() {
-    let bed = Bed::with(ManagerConfig { clock: Arc::new(Still(SystemClock::default())), ..ManagerConfig::default() }).await;
+    let bed = TestBed::with(ManagerConfig { clock: Arc::new(FrozenClock(SystemClock::default())), ..ManagerConfig::default() }).await;
     let agents = draining(&bed).await;
     // Wait long enough for a manager that did not wait for acknowledgments to stop the task.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(agents.iter().map(told_to_stop).sum::<usize>(), 0, "told before all nodes have applied it");
-    agents[1].speak().await;
+    agents[1].resume_acks().await;
     bed.until("it is told to stop", async || agents.iter().map(told_to_stop).sum::<usize>() == 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_does_not_acknowledge_holds_up_a_task_no_longer_than_the_grace() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let agents = draining(&bed).await;
     bed.until("it is told to stop", async || agents.iter().map(told_to_stop).sum::<usize>() == 1).await;
     assert!(agents[1].told.lock().unwrap().silent);

@@ -13,15 +13,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::agent::Agent;
-use crate::relay::{come, summoned};
-use crate::testbed::{Bed, PATIENCE};
-use crate::usage::wanted;
+use crate::relay::{connect_back, next_connect_back_request};
+use crate::testbed::{TestBed, WAIT_TIMEOUT};
+use crate::usage::next_usage_request;
 
 /// The node has started deleting the data but has not finished, so a copy made now would be
 /// incomplete.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_does_not_leave_while_it_is_being_removed() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let [own, other] = [bed.join("w1").await, bed.join("w2").await];
     let [from, to] = [("w1", &own), ("w2", &other)].map(|(name, node)| Agent::start(name, "n", bed.channel(node)));
     bed.until_ready("w1").await;
@@ -31,25 +31,25 @@ async fn a_volume_does_not_leave_while_it_is_being_removed() {
 
     let request = pb::RemoveVolumeRequest { reference: "db".into(), ..Default::default() };
     let removal = tokio::spawn(async move { remover.remove_volume(request).await });
-    let summons = summoned(&from).await;
+    let summons = next_connect_back_request(&from).await;
     assert_eq!(summons.errand.unwrap().what, Some(What::RemoveVolume("db".into())));
-    let _deletes = come(&bed, &own, &summons.id, &[]).await.unwrap();
+    let _deletes = connect_back(&bed, &own, &summons.id, &[]).await.unwrap();
 
     let request = pb::MoveVolumesRequest { references: vec!["db".into()], node: "w2".into() };
     let mut moving = control.move_volumes(request).await.unwrap().into_inner();
     for agent in [&from, &to] {
-        let question = wanted(agent).await.question;
-        agent.say(Up::Usage(pb::NodeUsage { question, disk_size: 1 << 30, ..Default::default() })).await;
+        let question = next_usage_request(agent).await.question;
+        agent.send(Up::Usage(pb::NodeUsage { question, disk_size: 1 << 30, ..Default::default() })).await;
     }
     let refused = moving.message().await.unwrap_err();
     assert_eq!(refused.message(), "a volume is currently being removed");
     assert!(!removal.is_finished());
 }
 
-type Heard = Streaming<pb::MoveVolumesResponse>;
+type ProgressStream = Streaming<pb::MoveVolumesResponse>;
 
 /// Starts one host per name, with the volume `db` on the first.
-async fn hosts<const N: usize>(bed: &Bed, names: [&str; N]) -> Vec<(Credentials, Agent)> {
+async fn hosts<const N: usize>(bed: &TestBed, names: [&str; N]) -> Vec<(Credentials, Agent)> {
     let mut hosts = Vec::new();
     for name in names {
         let own = bed.join(name).await;
@@ -62,39 +62,39 @@ async fn hosts<const N: usize>(bed: &Bed, names: [&str; N]) -> Vec<(Credentials,
     hosts
 }
 
-async fn move_to(bed: &Bed, node: &str) -> Heard {
+async fn move_to(bed: &TestBed, node: &str) -> ProgressStream {
     let request = pb::MoveVolumesRequest { references: vec!["db".into()], node: node.into() };
     bed.control.clone().move_volumes(request).await.unwrap().into_inner()
 }
 
 /// Responds to a usage query with the host's disk size and volumes.
-async fn says(agent: &Agent, volumes: &[&str]) {
-    let wanted = wanted(agent).await;
+async fn report_volumes(agent: &Agent, volumes: &[&str]) {
+    let wanted = next_usage_request(agent).await;
     assert_eq!(wanted.volumes, ["db"]);
     let volumes = volumes.iter().map(|name| pb::VolumeUsage { name: (*name).to_owned(), ..Default::default() }).collect();
-    agent.say(Up::Usage(pb::NodeUsage { question: wanted.question, disk_size: 1 << 30, volumes, ..Default::default() })).await;
+    agent.send(Up::Usage(pb::NodeUsage { question: wanted.question, disk_size: 1 << 30, volumes, ..Default::default() })).await;
 }
 
 /// Returns the id of a host's newest connect-back request that matches `is_it`.
-async fn errand(agent: &Agent, is_it: fn(&What) -> bool) -> String {
+async fn next_request_id(agent: &Agent, is_it: fn(&What) -> bool) -> String {
     let found = async {
         loop {
-            let summons = summoned(agent).await;
+            let summons = next_connect_back_request(agent).await;
             if summons.errand.and_then(|errand| errand.what).is_some_and(|what| is_it(&what)) {
                 return summons.id;
             }
         }
     };
-    tokio::time::timeout(PATIENCE, found).await.unwrap()
+    tokio::time::timeout(WAIT_TIMEOUT, found).await.unwrap()
 }
 
 /// Connects back for a matching request. The caller sends the result later.
-async fn comes(
-    bed: &Bed,
+async fn accept_request(
+    bed: &TestBed,
     (own, agent): &(Credentials, Agent),
     is_it: fn(&What) -> bool,
 ) -> (mpsc::Sender<pb::FromNode>, Streaming<pb::ToNode>) {
-    let id = errand(agent, is_it).await;
+    let id = next_request_id(agent, is_it).await;
     let (says, said) = mpsc::channel(4);
     says.send(pb::FromNode { item: Some(Said::Errand(id)), takes: 9 }).await.unwrap();
     let heard = DispatcherClient::new(bed.channel(own)).serve(ReceiverStream::new(said)).await.unwrap().into_inner();
@@ -105,11 +105,11 @@ async fn comes(
 /// unrelated data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_does_not_move_to_where_there_is_data_that_nobody_knows() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let hosts = hosts(&bed, ["w1", "w2"]).await;
     let mut moving = move_to(&bed, "w2").await;
-    says(&hosts[0].1, &["db"]).await;
-    says(&hosts[1].1, &["db"]).await;
+    report_volumes(&hosts[0].1, &["db"]).await;
+    report_volumes(&hosts[1].1, &["db"]).await;
     let refused = moving.message().await.unwrap_err();
     assert_eq!(refused.message(), "w2 still has data from an earlier volume named db");
     assert!(hosts[1].1.told.lock().unwrap().summons.is_empty(), "it is left alone");
@@ -119,26 +119,26 @@ async fn a_volume_does_not_move_to_where_there_is_data_that_nobody_knows() {
 /// and leaves a stale copy of its own.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_has_moved_meanwhile_is_copied_from_where_it_is() {
-    let bed = Bed::new().await;
+    let bed = TestBed::new().await;
     let hosts = hosts(&bed, ["w1", "w2", "w3"]).await;
     let [first, second, third] = &hosts[..] else { panic!("three hosts") };
     let given_up = move_to(&bed, "w3").await;
-    says(&first.1, &["db"]).await;
-    says(&third.1, &[]).await;
+    report_volumes(&first.1, &["db"]).await;
+    report_volumes(&third.1, &[]).await;
     let takes = |what: &What| matches!(what, What::ImportVolume(_));
-    drop((comes(&bed, third, takes).await, given_up));
-    let (deletes, _heard) = comes(&bed, third, |what| matches!(what, What::RemoveVolume(_))).await;
+    drop((accept_request(&bed, third, takes).await, given_up));
+    let (deletes, _heard) = accept_request(&bed, third, |what| matches!(what, What::RemoveVolume(_))).await;
 
     let mut late = move_to(&bed, "w3").await;
     let mut early = move_to(&bed, "w2").await;
-    says(&first.1, &["db"]).await;
-    says(&second.1, &[]).await;
-    let (done, mut heard) = comes(&bed, second, takes).await;
+    report_volumes(&first.1, &["db"]).await;
+    report_volumes(&second.1, &[]).await;
+    let (done, mut heard) = accept_request(&bed, second, takes).await;
     // The abandoned move may also have sent this host a request, which no longer has a waiting
     // client.
     let _gives = loop {
-        let gives = errand(&first.1, |what| matches!(what, What::ExportVolume(_))).await;
-        if let Ok(heard) = come(&bed, &first.0, &gives, &[Said::Output(b"all".as_slice().into()), Said::Exited(0)]).await {
+        let gives = next_request_id(&first.1, |what| matches!(what, What::ExportVolume(_))).await;
+        if let Ok(heard) = connect_back(&bed, &first.0, &gives, &[Said::Output(b"all".as_slice().into()), Said::Exited(0)]).await {
             break heard;
         }
     };
@@ -147,9 +147,9 @@ async fn a_volume_that_has_moved_meanwhile_is_copied_from_where_it_is() {
     while !early.message().await.unwrap().unwrap().is_done {}
 
     deletes.send(pb::FromNode { item: Some(Said::Exited(0)), takes: 0 }).await.unwrap();
-    says(&second.1, &["db"]).await;
-    says(&third.1, &[]).await;
-    let _takes = comes(&bed, third, takes).await;
-    errand(&second.1, |what| matches!(what, What::ExportVolume(_))).await;
+    report_volumes(&second.1, &["db"]).await;
+    report_volumes(&third.1, &[]).await;
+    let _takes = accept_request(&bed, third, takes).await;
+    next_request_id(&second.1, |what| matches!(what, What::ExportVolume(_))).await;
     assert!(late.message().await.unwrap().is_some());
 }

@@ -3,7 +3,7 @@
 use cluster_types::*;
 
 use super::samples::*;
-use crate::{REQUESTS_KEPT, State};
+use crate::{DEDUP_CAPACITY, State};
 
 const SERVICE: ServiceId = ServiceId::from_bits(7);
 const NODE: NodeId = NodeId::from_bits(1);
@@ -85,11 +85,11 @@ fn an_update_needs_the_version_that_its_writer_saw() {
 }
 
 #[test]
-fn what_the_cluster_notes_of_a_service_is_in_nobodys_way_and_another_user_is() {
+fn a_spec_update_conflicts_with_other_users_but_not_with_status_changes() {
     let mut state = web();
     let seen = state.view().service(SERVICE).unwrap().meta.version;
     for turn in 0..3 {
-        let unplaced = Unplaced { spec_version: seen, reason: format!("no room, for the {turn}th time"), since: Timestamp(1) };
+        let unplaced = UnschedulableReason { spec_version: seen, reason: format!("no room, for the {turn}th time"), since: Timestamp(1) };
         apply(&mut state, Change::Service(SERVICE, ServiceStep::Unplaced(vec![unplaced]))).unwrap();
     }
     assert!(state.view().service(SERVICE).unwrap().meta.version > seen);
@@ -122,7 +122,7 @@ fn scaling_is_no_revision_to_go_back_to() {
 #[test]
 fn an_update_goes_on_when_its_service_is_scaled() {
     let mut state = web();
-    apply(&mut state, going(UpdateState::Paused, Version(0))).unwrap();
+    apply(&mut state, update_status_change(UpdateState::Paused, Version(0))).unwrap();
     let object = Object::Service(service(7, spec("web", 3, "web:1")));
     apply(&mut state, Change::Update { object, expect: Version(2) }).unwrap();
     let view = state.view();
@@ -189,7 +189,7 @@ fn a_late_report_cannot_undo_an_end() {
 }
 
 #[test]
-fn what_is_wanted_only_grows() {
+fn the_desired_state_only_moves_forward() {
     let mut state = web();
     let waiting = Task { desired: DesiredState::Ready, not_before: Some(Timestamp(9)), ..Task::clone(&task(101, 7, Version(2), 1)) };
     apply(&mut state, Change::Create(Object::Task(waiting.into()))).unwrap();
@@ -227,7 +227,7 @@ fn a_request_is_applied_once_until_it_is_forgotten() {
     assert_eq!(state.apply(1, &create).events.len(), 1);
     let again = state.apply(2, &create);
     assert_eq!((again.outcomes, again.events), (vec![Ok(())], vec![]));
-    for number in 0..REQUESTS_KEPT {
+    for number in 0..DEDUP_CAPACITY {
         state.apply(3 + number as u64, &entry(10 + number as u128, EntryMode::Atomic, Vec::new()));
     }
     let forgotten = state.apply(100_000, &create);
@@ -241,7 +241,7 @@ fn a_removed_node_is_remembered_however_many_requests_follow() {
     state.apply(1, &entry(1, EntryMode::Atomic, vec![Change::Create(Object::Node(node(1)))]));
     assert!(!state.view().was_removed(NODE));
     apply(&mut state, Change::Remove { key: ObjectKey::Node(NODE), expect: None }).unwrap();
-    for number in 0..=REQUESTS_KEPT {
+    for number in 0..=DEDUP_CAPACITY {
         state.apply(10 + number as u64, &entry(10 + number as u128, EntryMode::Atomic, Vec::new()));
     }
     let restored = State::decode(&state.encode()).unwrap();
@@ -313,7 +313,7 @@ fn an_address_is_given_once_from_a_block_of_the_node() {
     assert!(is_refused(&step(&mut state, TaskStep::Assign(NODE, vec![address(9, 33)], GenericGrant::new()))), "no such network");
     assert!(is_refused(&second(&mut state, 2, vec![at(1)])), "the block belongs to another node");
     step(&mut state, TaskStep::Assign(NODE, vec![at(1)], GenericGrant::new())).unwrap();
-    assert_eq!(state.view().address_holder(at(1).address), Some(crate::Holder::Task(TASK)));
+    assert_eq!(state.view().address_holder(at(1).address), Some(crate::AddressHolder::Task(TASK)));
     assert!(is_refused(&second(&mut state, 1, vec![at(1)])), "it is taken");
     step(&mut state, report(TaskState::Failed)).unwrap();
     second(&mut state, 1, vec![at(1)]).unwrap();
@@ -369,7 +369,7 @@ fn services_share_neither_addresses_nor_ports() {
 }
 
 #[test]
-fn networks_do_not_meet_and_keep_their_subnet() {
+fn networks_do_not_overlap_and_keep_their_subnet() {
     let mut state = networked();
     let create = |number, prefix| Change::Create(Object::Network(network(number, prefix)));
     assert!(is_refused(&apply(&mut state, create(3, 27))), "it would contain network 2");
@@ -455,7 +455,7 @@ fn a_rollback_is_a_new_revision_that_keeps_the_number_of_tasks() {
 }
 
 #[test]
-fn a_rollback_goes_by_the_config_of_the_spec_that_it_leaves() {
+fn a_rollback_uses_the_config_of_the_spec_that_it_replaces() {
     let mut state = web();
     let mut next = Service::clone(&service(7, spec("web", 1, "web:2")));
     std::sync::Arc::make_mut(&mut next.spec).rollback.parallelism = 4;
@@ -468,7 +468,7 @@ fn a_rollback_goes_by_the_config_of_the_spec_that_it_leaves() {
     assert_eq!(update.message, "rolling back to revision 1: web.1 failed");
 }
 
-fn going(state: UpdateState, steered: Version) -> Change {
+fn update_status_change(state: UpdateState, steered: Version) -> Change {
     let status = UpdateStatus { state, target: Version(2), steered, failed: 3, ..UpdateStatus::default() };
     Change::Service(SERVICE, ServiceStep::Update(status))
 }
@@ -477,26 +477,26 @@ fn going(state: UpdateState, steered: Version) -> Change {
 fn an_update_is_steered_only_where_that_makes_sense() {
     let mut state = web();
     let steer = |steer| Change::Service(SERVICE, ServiceStep::Steer(Version(2), steer));
-    assert!(apply(&mut state, steer(Steer::Pause)).is_err(), "there is no update");
-    apply(&mut state, going(UpdateState::Updating, Version(0))).unwrap();
-    assert!(apply(&mut state, steer(Steer::Promote)).is_err(), "no canary is waiting");
-    apply(&mut state, steer(Steer::Pause)).unwrap();
+    assert!(apply(&mut state, steer(RolloutAction::Pause)).is_err(), "there is no update");
+    apply(&mut state, update_status_change(UpdateState::Updating, Version(0))).unwrap();
+    assert!(apply(&mut state, steer(RolloutAction::Promote)).is_err(), "no canary is waiting");
+    apply(&mut state, steer(RolloutAction::Pause)).unwrap();
     let update = |state: &State| state.view().service(SERVICE).unwrap().update.clone().unwrap();
     assert_eq!(update(&state).failed, 3);
-    apply(&mut state, steer(Steer::Resume)).unwrap();
+    apply(&mut state, steer(RolloutAction::Resume)).unwrap();
     let resumed = update(&state);
     assert_eq!((resumed.failed, resumed.forgiven, resumed.counted), (0, state.index(), state.index()));
-    apply(&mut state, going(UpdateState::Canary, resumed.steered)).unwrap();
-    apply(&mut state, steer(Steer::Promote)).unwrap();
+    apply(&mut state, update_status_change(UpdateState::Canary, resumed.steered)).unwrap();
+    apply(&mut state, steer(RolloutAction::Promote)).unwrap();
     assert_eq!((update(&state).state, update(&state).promoted), (UpdateState::Updating, true));
 }
 
 #[test]
 fn a_pause_is_not_undone_by_a_rollout_that_has_not_seen_it() {
     let mut state = web();
-    apply(&mut state, going(UpdateState::Updating, Version(0))).unwrap();
-    apply(&mut state, Change::Service(SERVICE, ServiceStep::Steer(Version(2), Steer::Pause))).unwrap();
-    assert!(is_refused(&apply(&mut state, going(UpdateState::Updating, Version(0)))));
+    apply(&mut state, update_status_change(UpdateState::Updating, Version(0))).unwrap();
+    apply(&mut state, Change::Service(SERVICE, ServiceStep::Steer(Version(2), RolloutAction::Pause))).unwrap();
+    assert!(is_refused(&apply(&mut state, update_status_change(UpdateState::Updating, Version(0)))));
     assert_eq!(state.view().service(SERVICE).unwrap().update.as_ref().unwrap().state, UpdateState::Paused);
 }
 
@@ -572,7 +572,7 @@ fn a_run_of_a_job_never_goes_back() {
 }
 
 #[test]
-fn a_node_has_the_image_of_what_got_ready_there_until_its_record_goes() {
+fn a_node_has_the_image_of_a_ready_task_until_the_task_is_removed() {
     let (pinned, same) = (format!("web:1@sha256:{}", "ab".repeat(32)), format!("other@sha256:{}", "ab".repeat(32)));
     let mut state = web();
     let mut service = Service::clone(state.view().service(SERVICE).unwrap());

@@ -98,7 +98,7 @@ fn any_node_step() -> impl Strategy<Value = NodeStep> {
     prop_oneof![
         "[a-c]".prop_map(|hostname| NodeStep::Describe(NodeDescription { hostname, ..NodeDescription::default() })),
         Just(NodeStep::Status(NodeStatus { state: NodeState::Ready, ..NodeStatus::default() })),
-        Just(NodeStep::Seat(Some(ManagerSeat { raft_id: 1, address: ([127, 0, 0, 1], 4740).into() }))),
+        Just(NodeStep::Seat(Some(RaftMember { raft_id: 1, address: ([127, 0, 0, 1], 4740).into() }))),
         (0..4_u16).prop_map(NodeStep::Number),
         (0..2_u64).prop_map(|repairs| NodeStep::Network(NodeNetwork { repairs, ..NodeNetwork::default() })),
     ]
@@ -159,7 +159,7 @@ fn any_change() -> impl Strategy<Value = Change> {
 
 /// Returns entries that create a service and a network with blocks, so that most random steps refer
 /// to existing objects.
-fn start() -> Vec<Entry> {
+fn initial_entries() -> Vec<Entry> {
     let objects = [
         Object::Node(node(0)),
         Object::Node(node(1)),
@@ -180,7 +180,7 @@ fn any_log() -> impl Strategy<Value = Vec<Entry>> {
     proptest::collection::vec(one, 0..40).prop_map(|entries| {
         let mode = |atomic| if atomic { EntryMode::Atomic } else { EntryMode::Each };
         let random = entries.into_iter().map(|(request, atomic, changes)| entry(request, mode(atomic), changes));
-        start().into_iter().chain(random).collect()
+        initial_entries().into_iter().chain(random).collect()
     })
 }
 
@@ -196,7 +196,7 @@ fn content(state: &State) -> Vec<String> {
     let objects = view.cluster().map(|row| format!("{row:?}")).into_iter().chain(view.nodes().map(|row| format!("{row:?}")));
     let objects = objects.chain(view.services().map(|row| format!("{row:?}"))).chain(view.tasks().map(|row| format!("{row:?}")));
     let objects = objects.chain(view.networks().map(|row| format!("{row:?}")));
-    let kinds = [NamedKind::Token, NamedKind::Value(ValueKind::Secret)];
+    let kinds = [NamedKind::Token, NamedKind::File(FileKind::Secret)];
     let objects = objects.chain(kinds.into_iter().flat_map(|kind| view.named_of(kind, "")).map(|row| format!("{row:?}")));
     objects.chain([format!("{:?} {:?} {:?}", state.revisions, state.addresses, state.generics)]).collect()
 }

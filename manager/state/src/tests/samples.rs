@@ -35,7 +35,7 @@ pub(super) fn task(number: u128, service: u128, spec_version: Version, slot: u64
 pub(super) fn network(number: u128, prefix: u8) -> Arc<Network> {
     let base = Ipv4Addr::from(0x0A00_0000 + u32::try_from(number % 8 * 16).unwrap());
     let spec = NetworkSpec { name: format!("net{}", number % 5), ..NetworkSpec::default() };
-    let subnet = Subnet::around(base, prefix).unwrap();
+    let subnet = Subnet::containing(base, prefix).unwrap();
     Arc::new(Network {
         meta: Meta::default(),
         id: NetworkId::from_bits(number),
@@ -47,15 +47,15 @@ pub(super) fn network(number: u128, prefix: u8) -> Arc<Network> {
 }
 
 pub(super) fn token(number: u128, name: &str, expires: u64) -> Arc<Named> {
-    let permit = Permit { access: Access::Read, digest: [7; 32], expires: Some(Timestamp(expires)) };
-    let (name, content) = (name.to_owned(), Content::Token(permit));
+    let permit = TokenRecord { access: AccessLevel::Read, digest: [7; 32], expires: Some(Timestamp(expires)) };
+    let (name, content) = (name.to_owned(), NamedContent::Token(permit));
     let (id, labels, author) = (NamedId::from_bits(number), BTreeMap::new(), Author::default());
     Arc::new(Named { meta: Meta::default(), id, name, labels, author, content })
 }
 
 /// Returns a secret that has no versions yet.
 pub(super) fn secret(number: u128, name: &str) -> Arc<Named> {
-    let content = Content::Value(Values { kind: ValueKind::Secret, is_template: false, versions: Vec::new() });
+    let content = NamedContent::Value(VersionedFile { kind: FileKind::Secret, is_template: false, versions: Vec::new() });
     Arc::new(Named { content, ..Named::clone(&token(number, name, 0)) })
 }
 
@@ -63,10 +63,10 @@ pub(super) fn write(number: u64) -> NamedStep {
     NamedStep::Write { number, author: Author::default(), data: vec![1; 3].into() }
 }
 
-pub(super) fn value_mount(object: u128, number: u64) -> ValueMount {
+pub(super) fn value_mount(object: u128, number: u64) -> FileMount {
     let (name, target) = ("db".to_owned(), "/run/secrets/db".to_owned());
-    ValueMount {
-        kind: ValueKind::Secret,
+    FileMount {
+        kind: FileKind::Secret,
         object: NamedId::from_bits(object),
         name,
         number,
@@ -92,7 +92,7 @@ pub(super) fn cluster(number: u128) -> Arc<Cluster> {
         incarnation: 0,
         ca: CaRoot { certificate: "certificate".to_owned(), key: "key".to_owned() },
         join: JoinSecrets { worker: secret.clone(), manager: secret },
-        network: NetworkPool::standard(),
+        network: NetworkPool::large(),
         given_up: Vec::new(),
         sealing: None,
     })

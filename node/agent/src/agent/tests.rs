@@ -12,11 +12,11 @@ use cluster_api::pb::manager_message::Item;
 use cluster_api::pb::to_node::Item as To;
 use cluster_api::{ApiError, pb};
 use cluster_fake_runtime::FakeRuntime;
-use cluster_types::{ContainerSpec, Delivery, DesiredState, ImageAhead, ServiceId, TaskAssignment, TaskId, TaskSpec, TaskState};
+use cluster_types::{ContainerSpec, DesiredState, ImagePrefetch, ServiceId, SyncUpdate, TaskAssignment, TaskId, TaskSpec, TaskState};
 use tonic::{Code, Status};
 
 use super::*;
-use manager::{FakeManager, Plain};
+use manager::{FakeManager, PlaintextDialer};
 
 fn task(number: u128) -> TaskId {
     TaskId::from_bits(number)
@@ -43,17 +43,17 @@ fn running(number: u128) -> Arc<TaskAssignment> {
     wanted(number, DesiredState::Running, "fake/sleep")
 }
 
-fn full(put: Vec<Arc<TaskAssignment>>) -> Delivery<TaskAssignment> {
-    Delivery { full: true, put, remove: Vec::new() }
+fn full(put: Vec<Arc<TaskAssignment>>) -> SyncUpdate<TaskAssignment> {
+    SyncUpdate { full: true, put, remove: Vec::new() }
 }
 
-fn change(put: Vec<Arc<TaskAssignment>>) -> Delivery<TaskAssignment> {
-    Delivery { put, ..Delivery::default() }
+fn change(put: Vec<Arc<TaskAssignment>>) -> SyncUpdate<TaskAssignment> {
+    SyncUpdate { put, ..SyncUpdate::default() }
 }
 
 fn config(folder: &Path, managers: &[&FakeManager]) -> AgentConfig {
     let addresses = managers.iter().map(|manager| manager.address.clone()).collect();
-    let config = AgentConfig::new(NodeId::from_bits(1), Arc::new(Plain), addresses);
+    let config = AgentConfig::new(NodeId::from_bits(1), Arc::new(PlaintextDialer), addresses);
     AgentConfig { data_dir: Some(folder.join("agent")), boot_id: "first".to_owned(), ..config }
 }
 
@@ -91,7 +91,7 @@ impl Lab {
         let agent = self.agent().await;
         let mut session = self.manager.welcome(1).await;
         session.assign(&full(vec![running(number)])).await;
-        session.until(task(number), TaskState::Running).await;
+        session.wait_for_state(task(number), TaskState::Running).await;
         session.confirm().await;
         eventually("settled", || agent.is_settled()).await;
         agent
@@ -105,18 +105,18 @@ async fn assignments_act_and_are_reported() {
     let mut session = lab.manager.welcome(3).await;
     assert!(!session.hello.nonce.is_empty() && session.hello.boot_id == "first");
     // The full set arrives in two chunks. The first chunk alone has no effect.
-    session.piece(true, &full(vec![running(1)])).await;
-    session.piece(false, &change(vec![running(2), wanted(3, DesiredState::Ready, "fake/sleep")])).await;
-    session.until(task(3), TaskState::Ready).await;
+    session.assign_chunk(true, &full(vec![running(1)])).await;
+    session.assign_chunk(false, &change(vec![running(2), wanted(3, DesiredState::Ready, "fake/sleep")])).await;
+    session.wait_for_state(task(3), TaskState::Ready).await;
     eventually("two tasks are running", || lab.runtime.running() == [task(1), task(2)]).await;
     session.assign(&change(vec![wanted(1, DesiredState::Shutdown, "fake/sleep"), wanted(4, DesiredState::Running, "fake/exit-7")])).await;
-    let failed = session.until(task(4), TaskState::Failed).await;
+    let failed = session.wait_for_state(task(4), TaskState::Failed).await;
     assert_eq!((failed.error.as_deref(), failed.container.unwrap().exit_code), (Some("exit code 7"), Some(7)));
-    session.assign(&Delivery { remove: vec![task(1), task(4)], ..Delivery::default() }).await;
+    session.assign(&SyncUpdate { remove: vec![task(1), task(4)], ..SyncUpdate::default() }).await;
     let runtime = Arc::clone(&lab.runtime);
     eventually("the deleted tasks are removed", || !runtime.has(task(1)) && !runtime.has(task(4))).await;
     assert_eq!(runtime.running(), [task(2)]);
-    let presence = Presence::Open { manager: lab.manager.address.clone(), incarnation: 1, term: 3 };
+    let presence = SessionState::Open { manager: lab.manager.address.clone(), incarnation: 1, term: 3 };
     assert_eq!(agent.status().presence, presence);
 }
 
@@ -126,16 +126,16 @@ async fn a_full_set_counts_only_when_it_is_whole() {
     let _agent = lab.settled(2).await;
     let mut session = lab.manager.welcome(1).await;
     // The running task is in the second chunk.
-    session.piece(true, &full(vec![running(1)])).await;
+    session.assign_chunk(true, &full(vec![running(1)])).await;
     // Once the agent has responded to these requests, it has read the chunk.
     for _ in 0..3 {
         let asked = pb::LogsWanted { subscription: "echo".to_owned(), ..pb::LogsWanted::default() };
-        session.say(Item::LogsWanted(asked)).await;
+        session.send(Item::LogsWanted(asked)).await;
         while lab.manager.log().await.subscription != manager::LOG_ENDED {}
     }
     assert!(!lab.runtime.has(task(1)));
-    session.piece(false, &change(vec![running(2)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.assign_chunk(false, &change(vec![running(2)])).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert_eq!((lab.runtime.running(), lab.runtime.starts(task(2))), (vec![task(1), task(2)], 1));
 }
 
@@ -145,7 +145,7 @@ async fn a_missing_image_is_told_with_its_cause() {
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![wanted(1, DesiredState::Running, "fake/missing")])).await;
-    let status = session.until(task(1), TaskState::Rejected).await;
+    let status = session.wait_for_state(task(1), TaskState::Rejected).await;
     assert_eq!(status.error.as_deref(), Some("image fake/missing: there is no such image"));
 }
 
@@ -160,7 +160,7 @@ async fn a_restarted_agent_takes_its_containers_over_without_a_manager() {
     agent.shutdown().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
-    let status = session.until(task(1), TaskState::Failed).await;
+    let status = session.wait_for_state(task(1), TaskState::Failed).await;
     assert_eq!((status.error.as_deref(), lab.runtime.starts(task(1))), (Some("exit code 5"), 1));
 }
 
@@ -174,13 +174,13 @@ async fn a_reboot_fails_what_ran_once() {
     let agent = Agent::start(config.clone(), Arc::clone(&after) as Arc<dyn Runtime>).await.unwrap();
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    let status = session.until(task(1), TaskState::Failed).await;
+    let status = session.wait_for_state(task(1), TaskState::Failed).await;
     assert!(status.error.unwrap().contains("the host restarted"));
     agent.shutdown().await;
     let _agent = Agent::start(config, Arc::clone(&after) as Arc<dyn Runtime>).await.unwrap();
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1), running(2)])).await;
-    session.until(task(2), TaskState::Running).await;
+    session.wait_for_state(task(2), TaskState::Running).await;
     assert_eq!(after.running(), [task(2)]);
 }
 
@@ -190,13 +190,13 @@ async fn a_gap_in_the_sequence_begins_a_new_session() {
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     session.sequence += 1;
     session.assign(&change(vec![running(2)])).await;
     session.ended().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1), running(3)])).await;
-    session.until(task(3), TaskState::Running).await;
+    session.wait_for_state(task(3), TaskState::Running).await;
     assert_eq!(lab.runtime.running(), [task(1), task(3)]);
     assert_eq!(lab.runtime.starts(task(1)), 1);
 }
@@ -207,7 +207,7 @@ async fn an_old_leader_is_refused_also_after_a_restart() {
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(7).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     agent.shutdown().await;
     let _agent = lab.agent().await;
     let mut old = lab.manager.welcome(6).await;
@@ -215,7 +215,7 @@ async fn an_old_leader_is_refused_also_after_a_restart() {
     old.ended().await;
     let mut new = lab.manager.welcome(7).await;
     new.assign(&full(vec![running(1), running(2)])).await;
-    new.until(task(2), TaskState::Running).await;
+    new.wait_for_state(task(2), TaskState::Running).await;
     assert_eq!((lab.runtime.running(), lab.runtime.starts(task(1))), (vec![task(1), task(2)], 1));
 }
 
@@ -225,10 +225,10 @@ async fn unconfirmed_reports_are_sent_again() {
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     drop(session);
     let mut session = lab.manager.welcome(1).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert!(!agent.is_settled());
     session.confirm().await;
     eventually("settled", || agent.is_settled()).await;
@@ -239,11 +239,11 @@ async fn unconfirmed_reports_are_sent_again() {
 async fn a_follower_sends_the_agent_to_the_leader() {
     let lab = Lab::new().await;
     let mut leader = FakeManager::start().await;
-    lab.manager.refuse([cluster_api::status::not_leading(leader.address.parse().ok())]);
+    lab.manager.refuse([cluster_api::status::not_leader(leader.address.parse().ok())]);
     let agent = lab.agent().await;
     let _session = leader.welcome(1).await;
     let address = leader.address.clone();
-    eventually("a session with the leader", || matches!(agent.status().presence, Presence::Open { manager, .. } if manager == address))
+    eventually("a session with the leader", || matches!(agent.status().presence, SessionState::Open { manager, .. } if manager == address))
         .await;
 }
 
@@ -255,7 +255,7 @@ async fn a_manager_that_came_during_the_session_is_asked_when_it_ends() {
     let _agent = lab.agent().await;
     let session = lab.manager.welcome(1).await;
     let managers = vec![newcomer.address.clone()];
-    session.say(Item::Welcome(pb::Welcome { heartbeat_period_ms: 60_000, manager_addresses: managers, ..Default::default() })).await;
+    session.send(Item::Welcome(pb::Welcome { heartbeat_period_ms: 60_000, manager_addresses: managers, ..Default::default() })).await;
     drop(session);
     lab.manager.refuse((0..1000).map(|_| Status::unavailable("gone")));
     drop(newcomer.welcome(2).await);
@@ -274,7 +274,7 @@ async fn a_silent_manager_is_left() {
     session.welcome(1_000).await;
     for _ in 0..3 {
         assert!(matches!(session.next().await, Said::Heartbeat(_)));
-        session.say(Item::HeartbeatPeriodMs(1_000)).await;
+        session.send(Item::HeartbeatPeriodMs(1_000)).await;
     }
 }
 
@@ -290,7 +290,7 @@ async fn a_removed_node_stops_its_tasks_and_asks_no_more() {
     drop(lab.manager.welcome(1).await);
     assert_eq!(lab.runtime.running(), [task(1)]);
     lab.manager.refuse((0..1000).map(|_| removed()));
-    eventually("removed", || matches!(agent.status().presence, Presence::Removed { .. })).await;
+    eventually("removed", || matches!(agent.status().presence, SessionState::Removed { .. })).await;
     eventually("nothing runs", || lab.runtime.running().is_empty()).await;
     let left = lab.manager.refusals_left();
     tokio::task::yield_now().await;
@@ -308,7 +308,7 @@ async fn another_refusal_stops_nothing() {
 }
 
 #[tokio::test]
-async fn a_damaged_ledger_costs_no_restart() {
+async fn a_corrupt_task_store_restarts_no_container() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
     let ledger = lab.folder.path().join("agent/ledger");
@@ -319,18 +319,18 @@ async fn a_damaged_ledger_costs_no_restart() {
     let mut session = lab.manager.welcome(1).await;
     // A delta alone does not show that a container is orphaned.
     session.assign(&change(vec![running(2)])).await;
-    session.until(task(2), TaskState::Running).await;
+    session.wait_for_state(task(2), TaskState::Running).await;
     assert_eq!(lab.runtime.running(), [task(1), task(2)]);
     drop(session);
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1), running(2)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert_eq!(lab.runtime.starts(task(1)), 1);
     agent.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_container_of_nobody_goes_with_the_first_full_set() {
+async fn an_orphaned_container_is_removed_after_the_first_full_set() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
     std::fs::remove_dir_all(lab.folder.path().join("agent")).unwrap();
@@ -348,14 +348,14 @@ async fn logs_are_published_on_request() {
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![wanted(1, DesiredState::Running, "fake/talk")])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     let wanted = |follow| pb::LogsWanted {
         subscription: format!("follow {follow}"),
         tasks: vec![task(1).to_string(), task(9).to_string()],
         follow,
         ..pb::LogsWanted::default()
     };
-    session.say(Item::LogsWanted(wanted(true))).await;
+    session.send(Item::LogsWanted(wanted(true))).await;
     let first = lab.manager.log().await;
     assert_eq!(first.notices.iter().map(|notice| notice.task.clone()).collect::<Vec<_>>(), [task(9).to_string()]);
     let mut lines = Vec::new();
@@ -363,44 +363,44 @@ async fn logs_are_published_on_request() {
         lines.extend(lab.manager.log().await.lines.into_iter().map(|line| (line.stderr, line.text)));
     }
     assert_eq!(lines, [(false, b"one".to_vec()), (true, b"two".to_vec())]);
-    session.say(Item::LogsDone("follow true".to_owned())).await;
+    session.send(Item::LogsDone("follow true".to_owned())).await;
     assert_eq!(lab.manager.log().await.subscription, manager::LOG_ENDED);
-    session.say(Item::LogsWanted(wanted(false))).await;
+    session.send(Item::LogsWanted(wanted(false))).await;
     assert_eq!(lab.manager.log().await.subscription, "follow false");
 }
 
 /// Starts a command in the container of task 1 through the fake manager.
-async fn errand(lab: &mut Lab, session: &manager::FakeSession, command: &[&str]) -> manager::Visit {
+async fn start_exec(lab: &mut Lab, session: &manager::FakeSession, command: &[&str]) -> manager::RelayStream {
     let exec = pb::Exec { command: command.iter().map(ToString::to_string).collect(), ..pb::Exec::default() };
     let errand = pb::Errand { reference: "web".to_owned(), what: Some(pb::errand::What::Exec(exec)) };
     let (id, manager) = (command.join(" "), lab.manager.address.clone());
-    session.say(Item::Summons(pb::Summons { id: id.clone(), manager, task: task(1).to_string(), errand: Some(errand) })).await;
-    let mut visit = lab.manager.visit().await;
+    session.send(Item::Summons(pb::Summons { id: id.clone(), manager, task: task(1).to_string(), errand: Some(errand) })).await;
+    let mut visit = lab.manager.accept_relay().await;
     assert_eq!(visit.next().await, Some(From::Errand(id)));
     visit
 }
 
 #[tokio::test]
-async fn an_errand_outlives_the_session_and_ends_with_its_caller() {
+async fn a_relay_request_outlives_the_session_and_ends_with_its_caller() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
-    let mut seven = errand(&mut lab, &session, &["exit", "7"]).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
+    let mut seven = start_exec(&mut lab, &session, &["exit", "7"]).await;
     assert_eq!((seven.next().await, seven.next().await), (Some(From::Exited(7)), None));
-    let mut cat = errand(&mut lab, &session, &["cat"]).await;
-    let mut forgotten = errand(&mut lab, &session, &["sleep"]).await;
+    let mut cat = start_exec(&mut lab, &session, &["cat"]).await;
+    let mut forgotten = start_exec(&mut lab, &session, &["sleep"]).await;
     drop(session);
     lab.manager.welcome(2).await;
-    cat.say(To::Input(b"still here".as_slice().into())).await;
+    cat.send(To::Input(b"still here".as_slice().into())).await;
     assert_eq!(cat.next().await, Some(From::Output(b"still here".as_slice().into())));
-    cat.say(To::InputEnds(pb::InputEnds {})).await;
+    cat.send(To::InputEnds(pb::InputEnds {})).await;
     assert_eq!(cat.next().await, Some(From::Exited(0)));
     // The input buffer is full and the command does not read it. The agent must still notice that
     // the caller disconnected.
     for _ in 0..16 {
-        forgotten.say(To::Input(vec![0; 64 << 10].into())).await;
+        forgotten.send(To::Input(vec![0; 64 << 10].into())).await;
     }
     let (gone, _) = tokio::sync::mpsc::channel(1);
     forgotten.say = gone;
@@ -408,35 +408,35 @@ async fn an_errand_outlives_the_session_and_ends_with_its_caller() {
 }
 
 #[tokio::test]
-async fn an_errand_ends_when_its_manager_is_one_no_longer() {
+async fn a_relay_request_ends_when_its_manager_is_demoted() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     let address = lab.manager.address.clone();
     let learns = async |session: &manager::FakeSession, managers: &[&str]| {
         let manager_addresses = managers.iter().map(ToString::to_string).collect();
-        session.say(Item::Welcome(pb::Welcome { heartbeat_period_ms: 60_000, manager_addresses, ..Default::default() })).await;
+        session.send(Item::Welcome(pb::Welcome { heartbeat_period_ms: 60_000, manager_addresses, ..Default::default() })).await;
     };
     learns(&session, &[&address, "127.0.0.1:1"]).await;
-    let mut sleep = errand(&mut lab, &session, &["sleep"]).await;
+    let mut sleep = start_exec(&mut lab, &session, &["sleep"]).await;
     learns(&session, &["127.0.0.1:1"]).await;
     assert_eq!(sleep.next().await, None);
 }
 
 #[tokio::test]
-async fn what_is_used_is_told_when_somebody_asks() {
+async fn usage_is_reported_on_request() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     session.assign(&change(vec![running(2)])).await;
-    session.until(task(2), TaskState::Running).await;
+    session.wait_for_state(task(2), TaskState::Running).await;
     let (one, two) = (task(1).to_string(), task(2).to_string());
     for (all, tasks, told) in [(false, vec![], vec![]), (false, vec![two.clone()], vec![two.clone()]), (true, vec![], vec![one, two])] {
-        session.say(Item::UsageWanted(pb::UsageWanted { question: "q".to_owned(), tasks, all, ..pb::UsageWanted::default() })).await;
+        session.send(Item::UsageWanted(pb::UsageWanted { question: "q".to_owned(), tasks, all, ..pb::UsageWanted::default() })).await;
         let usage = loop {
             if let manager::Said::Usage(usage) = session.next().await {
                 break usage;
@@ -452,30 +452,30 @@ async fn a_renewal_is_passed_on() {
     let mut lab = Lab::new().await;
     let agent = lab.agent().await;
     let session = lab.manager.welcome(1).await;
-    session.say(Item::RenewNow(pb::RenewNow {})).await;
+    session.send(Item::RenewNow(pb::RenewNow {})).await;
     eventually("asked to renew", || agent.status().renewals_wanted == 1).await;
 }
 
 #[tokio::test]
-async fn an_image_is_fetched_ahead_and_stays_over_sessions_until_the_word_is_taken_back() {
+async fn a_prefetched_image_is_kept_across_sessions_until_it_is_released() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let runtime = Arc::clone(&lab.runtime);
-    let ahead = |service, image: &str| Arc::new(ImageAhead { service: ServiceId::from_bits(service), image: image.to_owned() });
-    let whole = |put| Delivery { full: true, put, remove: Vec::new() };
+    let ahead = |service, image: &str| Arc::new(ImagePrefetch { service: ServiceId::from_bits(service), image: image.to_owned() });
+    let whole = |put| SyncUpdate { full: true, put, remove: Vec::new() };
     let mut session = lab.manager.welcome(1).await;
-    session.ahead(&whole(vec![ahead(1, "fake/one"), ahead(2, "fake/two"), ahead(3, "fake/missing")])).await;
-    eventually("both images are prefetched", || runtime.ahead() == ["fake/one", "fake/two"]).await;
+    session.prefetch(&whole(vec![ahead(1, "fake/one"), ahead(2, "fake/two"), ahead(3, "fake/missing")])).await;
+    eventually("both images are prefetched", || runtime.prefetched_images() == ["fake/one", "fake/two"]).await;
     // Prefetching creates no task, and the failed pull affects nothing else.
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert_eq!(runtime.running(), [task(1)]);
 
     drop(session);
     let session = lab.manager.welcome(2).await;
-    assert_eq!(runtime.ahead(), ["fake/one", "fake/two"], "images are kept between sessions");
-    session.ahead(&whole(vec![ahead(1, "fake/one"), ahead(2, "fake/three")])).await;
-    eventually("a new image replaces the second one", || runtime.ahead() == ["fake/one", "fake/three"]).await;
-    session.ahead(&Delivery { remove: vec![ServiceId::from_bits(1)], ..Delivery::default() }).await;
-    eventually("the first image is released", || runtime.ahead() == ["fake/three"]).await;
+    assert_eq!(runtime.prefetched_images(), ["fake/one", "fake/two"], "images are kept between sessions");
+    session.prefetch(&whole(vec![ahead(1, "fake/one"), ahead(2, "fake/three")])).await;
+    eventually("a new image replaces the second one", || runtime.prefetched_images() == ["fake/one", "fake/three"]).await;
+    session.prefetch(&SyncUpdate { remove: vec![ServiceId::from_bits(1)], ..SyncUpdate::default() }).await;
+    eventually("the first image is released", || runtime.prefetched_images() == ["fake/three"]).await;
 }

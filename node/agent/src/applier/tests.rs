@@ -1,20 +1,20 @@
 //! Tests of the applier with a scripted data path.
 
 use async_trait::async_trait;
-use cluster_types::{Delivery, NetworkId, NetworkView, NodeNetwork, ViewItem};
+use cluster_types::{NetworkId, NetworkView, NodeNetwork, SyncUpdate, ViewItem};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
 
 /// A data path whose `apply` calls return the results that the test sends.
-struct InHand {
+struct ScriptedDataPath {
     asked: mpsc::UnboundedSender<(u64, usize)>,
     answers: tokio::sync::Mutex<mpsc::UnboundedReceiver<Result<(), String>>>,
 }
 
 #[async_trait]
-impl DataPath for InHand {
+impl DataPath for ScriptedDataPath {
     async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), String> {
         self.asked.send((version.0, items.len())).unwrap();
         self.answers.lock().await.recv().await.unwrap()
@@ -26,23 +26,23 @@ impl DataPath for InHand {
 }
 
 struct Lab {
-    views: Views,
+    views: ViewSender,
     asked: mpsc::UnboundedReceiver<(u64, usize)>,
     answer: mpsc::UnboundedSender<Result<(), String>>,
-    done: watch::Receiver<Applied>,
+    done: watch::Receiver<ViewStamp>,
     _applier: AbortOnDropHandle<()>,
 }
 
 impl Lab {
     fn new() -> Self {
         let ((asks, asked), (answer, answers)) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
-        let (views, applier) = applier(Arc::new(InHand { asked: asks, answers: answers.into() }));
+        let (views, applier) = applier(Arc::new(ScriptedDataPath { asked: asks, answers: answers.into() }));
         let done = views.applied();
         Self { views, asked, answer, done, _applier: AbortOnDropHandle::new(tokio::spawn(applier.run())) }
     }
 
     /// Adds one network to the view.
-    fn learn(&self, version: u64) {
+    fn add_network(&self, version: u64) {
         let network = NetworkView {
             id: NetworkId::from_bits(version.into()),
             name: format!("net-{version}"),
@@ -53,7 +53,7 @@ impl Lab {
         };
         let put = vec![Arc::new(ViewItem::Network(network))];
         self.views
-            .take(7, Version(version), ViewDelivery { items: Delivery { put, ..Delivery::default() }, turnovers: Vec::new() })
+            .update(7, Version(version), ViewUpdate { items: SyncUpdate { put, ..SyncUpdate::default() }, turnovers: Vec::new() })
             .unwrap();
     }
 
@@ -61,7 +61,7 @@ impl Lab {
         self.asked.recv().await.unwrap()
     }
 
-    async fn applied(&mut self) -> Applied {
+    async fn applied(&mut self) -> ViewStamp {
         self.done.changed().await.unwrap();
         *self.done.borrow_and_update()
     }
@@ -70,27 +70,27 @@ impl Lab {
 #[tokio::test]
 async fn while_it_is_busy_only_the_newest_view_waits() {
     let mut lab = Lab::new();
-    lab.learn(1);
+    lab.add_network(1);
     assert_eq!(lab.asked().await, (1, 1));
-    (2..10).for_each(|version| lab.learn(version));
+    (2..10).for_each(|version| lab.add_network(version));
     lab.answer.send(Ok(())).unwrap();
-    assert_eq!(lab.applied().await, Applied { session: 7, version: Version(1) });
+    assert_eq!(lab.applied().await, ViewStamp { session: 7, version: Version(1) });
     assert_eq!(lab.asked().await, (9, 9));
     lab.answer.send(Ok(())).unwrap();
     assert_eq!(lab.applied().await.version, Version(9));
-    lab.views.forget();
+    lab.views.clear();
     assert_eq!(lab.asked().await, (0, 0));
 }
 
 #[tokio::test]
 async fn what_is_refused_is_tried_again_and_a_newer_view_does_not_wait() {
     let mut lab = Lab::new();
-    lab.learn(1);
+    lab.add_network(1);
     for _ in 0..2 {
         assert_eq!(lab.asked().await, (1, 1));
         lab.answer.send(Err("the kernel refuses".to_owned())).unwrap();
     }
-    lab.learn(2);
+    lab.add_network(2);
     assert!(!lab.done.has_changed().unwrap());
     assert_eq!(lab.asked().await, (2, 2));
     lab.answer.send(Ok(())).unwrap();

@@ -6,49 +6,54 @@ use std::time::Duration;
 
 use cluster_runtime::{ContainerConfig, LogOptions, Runtime, RuntimeError};
 use cluster_task::{Action, Outcome};
-use cluster_types::limits::OUTPUT_BYTES;
-use cluster_types::{ContainerPhase, Observed, Payload, TaskId};
+use cluster_types::limits::MAX_TASK_OUTPUT_BYTES;
+use cluster_types::{ContainerPhase, ObservedContainer, Payload, TaskId};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 
 /// The maximum number of root file systems that are created concurrently.
-const PREPARES: usize = 8;
+const MAX_CONCURRENT_PREPARES: usize = 8;
 /// The maximum number of containers that are started concurrently.
-const STARTS: usize = 8;
+const MAX_CONCURRENT_STARTS: usize = 8;
 /// The maximum number of concurrent stops, removals and inspections.
-const OTHERS: usize = 32;
+const MAX_CONCURRENT_OTHER_JOBS: usize = 32;
 /// The maximum number of concurrent probes. Further probes wait, so that probing cannot saturate
 /// the host.
-const PROBES: usize = 32;
+const MAX_CONCURRENT_PROBES: usize = 32;
 /// The number of log lines that the status of a failed container includes.
 const LAST_LINES: u64 = 5;
 /// The timeout for reading those lines. The container's exit is reported even if it expires.
-const READING: Duration = Duration::from_secs(2);
+const LOG_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Separate concurrency limits for each kind of job, so that a slow download blocks nothing and
 /// starts never delay stops.
 #[derive(Clone)]
-pub(super) struct Permits {
+pub(super) struct ConcurrencyLimits {
     prepares: Arc<Semaphore>,
     starts: Arc<Semaphore>,
     others: Arc<Semaphore>,
     probes: Arc<Semaphore>,
 }
 
-impl Default for Permits {
+impl Default for ConcurrencyLimits {
     fn default() -> Self {
         let of = |count| Arc::new(Semaphore::new(count));
-        Self { prepares: of(PREPARES), starts: of(STARTS), others: of(OTHERS), probes: of(PROBES) }
+        Self {
+            prepares: of(MAX_CONCURRENT_PREPARES),
+            starts: of(MAX_CONCURRENT_STARTS),
+            others: of(MAX_CONCURRENT_OTHER_JOBS),
+            probes: of(MAX_CONCURRENT_PROBES),
+        }
     }
 }
 
-impl Permits {
+impl ConcurrencyLimits {
     /// Returns the semaphore that limits probes.
     pub(super) fn probes(&self) -> &Semaphore {
         &self.probes
     }
 
-    fn of(&self, action: Option<Action>) -> &Semaphore {
+    fn for_action(&self, action: Option<Action>) -> &Semaphore {
         match action {
             Some(Action::Prepare) => &self.prepares,
             Some(Action::Start) => &self.starts,
@@ -58,19 +63,19 @@ impl Permits {
 }
 
 /// The result of a job.
-pub(super) struct Finished {
+pub(super) struct JobResult {
     pub(super) task: TaskId,
     pub(super) acted: Option<(Action, Outcome)>,
-    pub(super) observed: Result<Observed, RuntimeError>,
+    pub(super) observed: Result<ObservedContainer, RuntimeError>,
     /// The last lines of output of an exited container.
     pub(super) last_lines: Option<String>,
 }
 
-impl Finished {
+impl JobResult {
     /// Inspects the container. If `listen` is set and the container has exited, also reads its last
     /// log lines.
-    async fn with(runtime: &dyn Runtime, task: TaskId, acted: Option<(Action, Outcome)>, listen: bool) -> Self {
-        let observed = caught(runtime.observe(task)).await;
+    async fn observe(runtime: &dyn Runtime, task: TaskId, acted: Option<(Action, Outcome)>, listen: bool) -> Self {
+        let observed = catch_panic(runtime.observe(task)).await;
         let ended = observed.as_ref().is_ok_and(|observed| observed.phase == ContainerPhase::Exited);
         let last_lines = if ended && listen { last_lines(runtime, task).await } else { None };
         Self { task, acted, observed, last_lines }
@@ -78,9 +83,9 @@ impl Finished {
 }
 
 /// Inspects a container.
-pub(super) async fn look(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskId, listen: bool) -> Finished {
-    let _permit = permits.of(None).acquire().await;
-    Finished::with(runtime.as_ref(), task, None, listen).await
+pub(super) async fn inspect(runtime: Arc<dyn Runtime>, permits: ConcurrencyLimits, task: TaskId, listen: bool) -> JobResult {
+    let _permit = permits.for_action(None).acquire().await;
+    JobResult::observe(runtime.as_ref(), task, None, listen).await
 }
 
 /// Returns the last lines of a container's log, truncated at the start if they are too long.
@@ -92,48 +97,59 @@ async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
             lines.filter_map(async |line| Some(String::from_utf8_lossy(&line.ok()?.text).into_owned())).collect().await;
         Some(texts.join("\n"))
     };
-    let text = tokio::time::timeout(READING, AssertUnwindSafe(read).catch_unwind()).await.ok()?.ok()??;
-    let from = text.ceil_char_boundary(text.len().saturating_sub(OUTPUT_BYTES));
+    let text = tokio::time::timeout(LOG_READ_TIMEOUT, AssertUnwindSafe(read).catch_unwind()).await.ok()?.ok()??;
+    let from = text.ceil_char_boundary(text.len().saturating_sub(MAX_TASK_OUTPUT_BYTES));
     (!text.is_empty()).then(|| text[from..].to_owned())
 }
 
 /// The configuration for creating a container, and the secrets and configs for starting it.
-pub(super) struct Given {
+pub(super) struct ActionInput {
     pub(super) config: Option<ContainerConfig>,
     pub(super) values: Vec<Payload>,
 }
 
 /// Performs an action on a container and then inspects it.
-pub(super) async fn act(runtime: Arc<dyn Runtime>, permits: Permits, task: TaskId, action: Action, given: Given, listen: bool) -> Finished {
+pub(super) async fn run_action(
+    runtime: Arc<dyn Runtime>,
+    permits: ConcurrencyLimits,
+    task: TaskId,
+    action: Action,
+    given: ActionInput,
+    listen: bool,
+) -> JobResult {
     let done = match action {
         Action::Prepare => prepare(runtime.as_ref(), &permits, given.config.as_ref()).await,
-        Action::Start => permitted(&permits, action, runtime.start(task, &given.values)).await,
-        Action::Stop => permitted(&permits, action, runtime.stop(task)).await,
-        Action::Remove => permitted(&permits, action, runtime.remove(task)).await,
+        Action::Start => with_permit(&permits, action, runtime.start(task, &given.values)).await,
+        Action::Stop => with_permit(&permits, action, runtime.stop(task)).await,
+        Action::Remove => with_permit(&permits, action, runtime.remove(task)).await,
     };
     if let Err(error) = &done {
-        tracing::warn!(%task, action = action.word(), %error, "container action failed");
+        tracing::warn!(%task, action = action.as_str(), %error, "container action failed");
     }
-    Finished::with(runtime.as_ref(), task, Some((action, outcome(action, done))), listen).await
+    JobResult::observe(runtime.as_ref(), task, Some((action, outcome(action, done))), listen).await
 }
 
 /// Pulls the image and prepares the container. The pull holds no permit, so tasks that wait for a
 /// slow registry do not block others.
-async fn prepare(runtime: &dyn Runtime, permits: &Permits, config: Option<&ContainerConfig>) -> Result<(), RuntimeError> {
+async fn prepare(runtime: &dyn Runtime, permits: &ConcurrencyLimits, config: Option<&ContainerConfig>) -> Result<(), RuntimeError> {
     // The task is no longer assigned. The next step removes whatever exists.
     let Some(config) = config else { return Ok(()) };
-    let _image = caught(runtime.fetch(config)).await?;
-    permitted(permits, Action::Prepare, runtime.prepare(config)).await
+    let _image = catch_panic(runtime.fetch(config)).await?;
+    with_permit(permits, Action::Prepare, runtime.prepare(config)).await
 }
 
 /// Runs `work` once a permit for the action is available.
-async fn permitted(permits: &Permits, action: Action, work: impl Future<Output = Result<(), RuntimeError>>) -> Result<(), RuntimeError> {
-    let _permit = permits.of(Some(action)).acquire().await;
-    caught(work).await
+async fn with_permit(
+    permits: &ConcurrencyLimits,
+    action: Action,
+    work: impl Future<Output = Result<(), RuntimeError>>,
+) -> Result<(), RuntimeError> {
+    let _permit = permits.for_action(Some(action)).acquire().await;
+    catch_panic(work).await
 }
 
 /// Converts a panic in the runtime into an error, so that the agent keeps running.
-pub(super) async fn caught<T>(work: impl Future<Output = Result<T, RuntimeError>>) -> Result<T, RuntimeError> {
+pub(super) async fn catch_panic<T>(work: impl Future<Output = Result<T, RuntimeError>>) -> Result<T, RuntimeError> {
     let panicked = |_| Err(RuntimeError::Failed("the container runtime panicked; this is a bug, see the daemon's log".to_owned()));
     AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(panicked)
 }

@@ -3,12 +3,12 @@
 
 use std::sync::{Arc, PoisonError};
 
-use cluster_task::{Action, writes_before};
-use cluster_types::{Check, TaskId, TaskStatus, Timestamp};
+use cluster_task::{Action, blocking_volume_writer};
+use cluster_types::{CheckKind, TaskId, TaskStatus, Timestamp};
 
-use super::job::{Finished, Given};
-use super::{RETRY, Worker, held};
-use crate::ledger::Record;
+use super::job::{ActionInput, JobResult};
+use super::{RETRY_DELAY, Worker, task_entry};
+use crate::task_store::Record;
 
 impl Worker {
     pub(super) async fn round(&mut self) {
@@ -21,33 +21,33 @@ impl Worker {
         }
         let mut round = Round::default();
         for task in std::mem::take(&mut self.ready) {
-            self.look_at(task, now, &mut round);
+            self.step_task(task, now, &mut round);
         }
         let saved = self.commit(&round).await;
         for (task, status) in &round.statuses {
             self.reports.put(*task, status);
         }
         for (task, action) in round.actions {
-            self.act(task, action, saved, now);
+            self.start_action(task, action, saved, now);
         }
         for (task, check) in round.probes {
-            self.probe(task, check);
+            self.start_probe(task, check);
         }
     }
 
     /// Steps one task and adds its effects to the round.
-    fn look_at(&mut self, task: TaskId, now: Timestamp, round: &mut Round) {
+    fn step_task(&mut self, task: TaskId, now: Timestamp, round: &mut Round) {
         let Some(held) = self.held.get_mut(&task) else { return };
         if let Some(wake_at) = held.wake_at {
             self.wakes.remove(&(wake_at, task));
         }
-        let turn = held.turn(now);
+        let turn = held.advance(now);
         if turn.look {
-            let listen = held::may_fail(held);
-            self.jobs.spawn(super::job::look(Arc::clone(&self.runtime), self.permits.clone(), task, listen));
+            let listen = task_entry::may_fail(held);
+            self.jobs.spawn(super::job::inspect(Arc::clone(&self.runtime), self.permits.clone(), task, listen));
         }
         if turn.remember {
-            self.unsaved.push(held::record(held, task));
+            self.unsaved.push(task_entry::memory_record(held, task));
         }
         self.wakes.extend(held.wake_at.map(|at| (at, task)));
         if turn.forgotten {
@@ -59,7 +59,7 @@ impl Worker {
         round.actions.extend(turn.action.map(|action| (task, action)));
     }
 
-    fn wake(&mut self, task: TaskId, at: Timestamp) {
+    fn schedule_wake(&mut self, task: TaskId, at: Timestamp) {
         if let Some(held) = self.held.get_mut(&task) {
             held.wake_at = Some(at);
             self.wakes.insert((at, task));
@@ -88,25 +88,25 @@ impl Worker {
 
     /// Starts an action in the background. If the round was not saved, only stops and removals
     /// proceed, because they free space on a full disk.
-    fn act(&mut self, task: TaskId, action: Action, saved: bool, now: Timestamp) {
+    fn start_action(&mut self, task: TaskId, action: Action, saved: bool, now: Timestamp) {
         let makes = matches!(action, Action::Prepare | Action::Start);
-        let is_early = action == Action::Start && writes_before(&self.held, task).is_some();
+        let is_early = action == Action::Start && blocking_volume_writer(&self.held, task).is_some();
         let Some(held) = self.held.get_mut(&task) else { return };
         // The start is postponed if secrets or configs are missing, as they are after an agent
         // restart until the next session, or if a stopping task may still write to one of this
         // task's volumes.
-        let values = if action == Action::Start { held::values(held, &self.values) } else { Some(Vec::new()) };
+        let values = if action == Action::Start { task_entry::secrets_and_configs(held, &self.values) } else { Some(Vec::new()) };
         let Some(values) = values.filter(|_| (saved || !makes) && !is_early) else {
             held.busy = None;
-            return self.wake(task, now.plus(RETRY));
+            return self.schedule_wake(task, now.plus(RETRY_DELAY));
         };
-        tracing::debug!(%task, action = action.word(), "starting action");
-        let (given, listen) = (Given { config: held::config(held, self.node), values }, held::may_fail(held));
-        self.jobs.spawn(super::job::act(Arc::clone(&self.runtime), self.permits.clone(), task, action, given, listen));
+        tracing::debug!(%task, action = action.as_str(), "starting action");
+        let (given, listen) = (ActionInput { config: task_entry::container_config(held, self.node), values }, task_entry::may_fail(held));
+        self.jobs.spawn(super::job::run_action(Arc::clone(&self.runtime), self.permits.clone(), task, action, given, listen));
     }
 
     /// Records the outcome of a finished job and the container state that it observed.
-    pub(super) fn take_in(&mut self, finished: Result<Finished, tokio::task::JoinError>) {
+    pub(super) fn handle_job_result(&mut self, finished: Result<JobResult, tokio::task::JoinError>) {
         let finished = match finished {
             Ok(finished) => finished,
             // This is unexpected, because jobs catch their own panics and are aborted only when the
@@ -117,16 +117,16 @@ impl Worker {
         let task = finished.task;
         let Some(held) = self.held.get_mut(&task) else { return };
         held.memory.last_lines = finished.last_lines;
-        held.rest(finished.acted, now);
+        held.finish_operation(finished.acted, now);
         match finished.observed {
             Ok(observed) => {
-                held.see(observed, wall, now);
+                held.observe(observed, wall, now);
                 self.ready.insert(task);
             }
             Err(error) => {
                 tracing::warn!(%task, %error, "failed to inspect the container; retrying");
                 held.stale = true;
-                self.wake(task, now.plus(RETRY));
+                self.schedule_wake(task, now.plus(RETRY_DELAY));
             }
         }
     }
@@ -137,5 +137,5 @@ impl Worker {
 pub(super) struct Round {
     statuses: Vec<(TaskId, TaskStatus)>,
     actions: Vec<(TaskId, Action)>,
-    probes: Vec<(TaskId, Check)>,
+    probes: Vec<(TaskId, CheckKind)>,
 }

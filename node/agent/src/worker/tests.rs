@@ -30,27 +30,27 @@ fn wanted(number: u128, desired: DesiredState) -> Arc<TaskAssignment> {
     })
 }
 
-fn full(tasks: impl IntoIterator<Item = Arc<TaskAssignment>>) -> Command {
-    Command::Assign(Delivery { full: true, put: tasks.into_iter().collect(), remove: Vec::new() })
+fn full(tasks: impl IntoIterator<Item = Arc<TaskAssignment>>) -> WorkerCommand {
+    WorkerCommand::Assign(SyncUpdate { full: true, put: tasks.into_iter().collect(), remove: Vec::new() })
 }
 
 struct Running {
-    commands: mpsc::Sender<Command>,
-    ledger: Arc<Mutex<Ledger>>,
-    reports: Arc<Reports>,
+    commands: mpsc::Sender<WorkerCommand>,
+    ledger: Arc<Mutex<TaskStore>>,
+    reports: Arc<ReportQueue>,
     stop: CancellationToken,
     worker: AbortOnDropHandle<()>,
 }
 
 impl Running {
     async fn start(folder: &Path, runtime: &Arc<FakeRuntime>) -> Self {
-        let reports = Arc::new(Reports::default());
+        let reports = Arc::new(ReportQueue::default());
         let worker = Worker::new(WorkerConfig {
             node: NodeId::from_bits(1),
             runtime: Arc::clone(runtime) as Arc<dyn Runtime>,
             clock: Arc::new(SystemClock::default()),
             reports: Arc::clone(&reports),
-            ledger: Ledger::open(folder).unwrap().ledger,
+            ledger: TaskStore::open(folder).unwrap().ledger,
             boot_id: "boot".to_owned(),
         })
         .await;
@@ -61,11 +61,11 @@ impl Running {
         Self { commands, ledger, reports, stop, worker }
     }
 
-    async fn tell(&self, command: Command) {
+    async fn send(&self, command: WorkerCommand) {
         self.commands.send(command).await.unwrap();
     }
 
-    fn asked(&self) -> crate::ledger::Asked {
+    fn write_counters(&self) -> crate::task_store::WriteCounters {
         self.ledger.lock().unwrap().asked
     }
 
@@ -89,19 +89,19 @@ async fn a_full_disk_starts_nothing_and_stops_what_it_must() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full([wanted(1, DesiredState::Running)])).await;
+    worker.send(full([wanted(1, DesiredState::Running)])).await;
     eventually("the first runs", || runtime.running().len() == 1).await;
     let full_disk = OpenOptions::new().read(true).write(true).open("/dev/full").unwrap();
     let disk = worker.ledger.lock().unwrap().swap_file(full_disk).unwrap();
-    worker.tell(full([wanted(1, DesiredState::Shutdown), wanted(2, DesiredState::Running)])).await;
+    worker.send(full([wanted(1, DesiredState::Shutdown), wanted(2, DesiredState::Running)])).await;
     eventually("the first is stopped", || runtime.running().is_empty()).await;
-    let before = worker.asked().failed;
-    eventually("the write is retried", || worker.asked().failed > before + 1).await;
+    let before = worker.write_counters().failed;
+    eventually("the write is retried", || worker.write_counters().failed > before + 1).await;
     assert!(!runtime.has(TaskId::from_bits(2)), "a container was created for an unsaved assignment");
     worker.ledger.lock().unwrap().swap_file(disk);
     eventually("the second runs once there is space", || runtime.running() == [TaskId::from_bits(2)]).await;
     worker.end().await;
-    let known = Ledger::open(folder.path()).unwrap().ledger.contents().tasks.clone();
+    let known = TaskStore::open(folder.path()).unwrap().ledger.contents().tasks.clone();
     assert_eq!(known[&TaskId::from_bits(1)].memory.status.state, TaskState::Shutdown);
 }
 
@@ -111,10 +111,10 @@ async fn a_thousand_assignments_cost_few_writes() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full((0..TASKS).map(|number| wanted(number, DesiredState::Running)))).await;
+    worker.send(full((0..TASKS).map(|number| wanted(number, DesiredState::Running)))).await;
     eventually("all run", || runtime.running().len() == 1000).await;
     eventually("all statuses are taken", || worker.reports.take(usize::MAX).is_empty()).await;
-    let asked = worker.asked();
+    let asked = worker.write_counters();
     assert!(asked.durable < 1000, "the writes are not grouped");
     assert!(asked.durable >= 2, "assignments and starts must reach the disk first");
     worker.end().await;
@@ -131,7 +131,7 @@ async fn tasks_that_wait_for_their_image_hold_back_no_other() {
         assignment.spec = Arc::new(TaskSpec { container, ..TaskSpec::default() });
         Arc::new(assignment)
     };
-    worker.tell(full((1..=50).map(slow).chain([wanted(99, DesiredState::Running)]))).await;
+    worker.send(full((1..=50).map(slow).chain([wanted(99, DesiredState::Running)]))).await;
     eventually("the task whose image is present runs", || runtime.running() == [TaskId::from_bits(99)]).await;
     worker.end().await;
 }
@@ -140,12 +140,12 @@ async fn tasks_that_wait_for_their_image_hold_back_no_other() {
 async fn settle(worker: &mut Worker) {
     worker.round().await;
     while let Some(finished) = worker.jobs.join_next().await {
-        worker.take_in(finished);
+        worker.handle_job_result(finished);
         worker.round().await;
     }
 }
 
-async fn bare(ledger: Ledger, runtime: &Arc<FakeRuntime>) -> Worker {
+async fn new_worker(ledger: TaskStore, runtime: &Arc<FakeRuntime>) -> Worker {
     let (runtime, clock) = (Arc::clone(runtime) as Arc<dyn Runtime>, Arc::new(SystemClock::default()));
     Worker::new(WorkerConfig { node: NodeId::from_bits(1), runtime, clock, reports: Arc::default(), ledger, boot_id: String::new() }).await
 }
@@ -153,44 +153,44 @@ async fn bare(ledger: Ledger, runtime: &Arc<FakeRuntime>) -> Worker {
 #[tokio::test]
 async fn a_lost_event_is_made_up_for() {
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = bare(Ledger::in_memory(), &runtime).await;
+    let mut worker = new_worker(TaskStore::in_memory(), &runtime).await;
     let task = TaskId::from_bits(1);
-    worker.hear(full([wanted(1, DesiredState::Running)]));
+    worker.handle_command(full([wanted(1, DesiredState::Running)]));
     settle(&mut worker).await;
     runtime.lose_silently(task);
     settle(&mut worker).await;
     assert_eq!(worker.held[&task].memory.status.state, TaskState::Running);
-    worker.look_again_at_all();
+    worker.mark_all_stale();
     settle(&mut worker).await;
     assert_eq!(worker.held[&task].memory.status.state, TaskState::Failed);
 }
 
 #[tokio::test]
-async fn what_the_node_is_told_is_on_the_disk_before_anything_is_made_of_it() {
+async fn an_assignment_is_synced_before_its_container_is_created() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = bare(Ledger::open(folder.path()).unwrap().ledger, &runtime).await;
-    worker.hear(full([wanted(1, DesiredState::Ready)]));
+    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
+    worker.handle_command(full([wanted(1, DesiredState::Ready)]));
     worker.round().await;
     assert_eq!(worker.ledger.as_ref().unwrap().lock().unwrap().asked.durable, 1);
     assert!(!runtime.has(TaskId::from_bits(1)));
-    assert_eq!(Ledger::open(folder.path()).unwrap().ledger.contents().tasks.len(), 1);
+    assert_eq!(TaskStore::open(folder.path()).unwrap().ledger.contents().tasks.len(), 1);
 }
 
 #[tokio::test]
-async fn what_a_write_that_panicked_was_to_save_is_saved_before_anything_acts_on_it() {
+async fn a_write_that_panicked_is_retried_before_any_action() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = bare(Ledger::open(folder.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
     worker.round().await;
     worker.ledger.as_ref().unwrap().lock().unwrap().asked.panics = 1;
-    worker.hear(full([wanted(1, DesiredState::Running)]));
+    worker.handle_command(full([wanted(1, DesiredState::Running)]));
     worker.round().await;
     assert!(!runtime.has(TaskId::from_bits(1)) && worker.jobs.is_empty(), "no container may be created for an unsaved assignment");
     // The next round retries the write and the task.
     worker.ready.insert(TaskId::from_bits(1));
     worker.round().await;
-    let known = Ledger::open(folder.path()).unwrap().ledger.contents().tasks.clone();
+    let known = TaskStore::open(folder.path()).unwrap().ledger.contents().tasks.clone();
     assert!(known.contains_key(&TaskId::from_bits(1)), "the worker acted on an unsaved assignment");
     settle(&mut worker).await;
     assert!(runtime.has(TaskId::from_bits(1)));
@@ -200,38 +200,38 @@ async fn what_a_write_that_panicked_was_to_save_is_saved_before_anything_acts_on
 async fn a_removal_that_was_cut_short_goes_on_without_managers() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = bare(Ledger::open(folder.path()).unwrap().ledger, &runtime).await;
-    worker.hear(full([wanted(1, DesiredState::Running)]));
+    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
+    worker.handle_command(full([wanted(1, DesiredState::Running)]));
     settle(&mut worker).await;
-    worker.hear(full([]));
+    worker.handle_command(full([]));
     // After only one round, the agent crashes while the container is being stopped.
     worker.round().await;
     drop(worker);
     assert_eq!(runtime.running(), [TaskId::from_bits(1)]);
-    let mut worker = bare(Ledger::open(folder.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
     settle(&mut worker).await;
     assert!(!runtime.has(TaskId::from_bits(1)) && worker.held.is_empty());
 }
 
 /// Repeatedly starts a worker, sends it assignments and stops it after the given number of
 /// microseconds.
-async fn restless(ends_after: &[u16], last: DesiredState) {
+async fn run_with_restarts(ends_after: &[u16], last: DesiredState) {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     for (round, micros) in ends_after.iter().enumerate() {
         let worker = Running::start(folder.path(), &runtime).await;
         let desired = if round == 0 { DesiredState::Ready } else { DesiredState::Running };
-        worker.tell(full((0..5).map(|number| wanted(number, desired)))).await;
+        worker.send(full((0..5).map(|number| wanted(number, desired)))).await;
         tokio::time::sleep(Duration::from_micros(u64::from(*micros))).await;
         worker.end().await;
     }
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full((0..5).map(|number| wanted(number, DesiredState::Running)))).await;
+    worker.send(full((0..5).map(|number| wanted(number, DesiredState::Running)))).await;
     eventually("all run", || runtime.running().len() == 5).await;
     for number in 0..5 {
         assert_eq!(runtime.starts(TaskId::from_bits(number)), 1, "task {number} was started twice");
     }
-    worker.tell(full((0..5).map(|number| wanted(number, last)))).await;
+    worker.send(full((0..5).map(|number| wanted(number, last)))).await;
     eventually("all stop", || runtime.running().is_empty()).await;
     worker.end().await;
 }
@@ -243,6 +243,6 @@ proptest! {
         ends_after in prop::collection::vec(0_u16..3000, 0..6),
         last in prop::sample::select(vec![DesiredState::Shutdown, DesiredState::Remove]),
     ) {
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(restless(&ends_after, last));
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(run_with_restarts(&ends_after, last));
     }
 }

@@ -7,47 +7,47 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 
-use cluster_dockerfile::{Copy, File as Seen, Listing};
+use cluster_dockerfile::{Copy, FileSetHasher, HashedFile as Seen};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fgetxattr, fstat, openat, readlinkat, statat};
 use sha2::{Digest as _, Sha256};
 
 use super::parents::from_pivot;
-use super::{CAPABILITY, From, check_size};
-use crate::digests::{Content, Digests};
-use crate::fetch::{FETCHED, is_fetched};
-use crate::place::{names, path_of};
+use super::{MAX_CAPABILITY_BYTES, SourceTree, check_size};
+use crate::digests::{ContentDigest, DigestCache};
+use crate::fetch::{DOWNLOADS_DIR, is_fetched};
+use crate::rooted_dir::{names, path_of};
 
 /// Feeds the cache-relevant attributes of files into a digest.
-struct Reader<'a> {
+struct TreeHasher<'a> {
     /// The digest cache. It is not used for stages and images, whose files are read only once.
-    known: Option<&'a Digests>,
+    known: Option<&'a DigestCache>,
     /// The digest of the Dockerfile. Its content is ignored when it is copied as part of a
     /// directory, so that editing a comment does not invalidate the cache.
     recipe: Option<[u8; 32]>,
     has_owners: bool,
     has_modes: bool,
-    listing: Listing,
+    listing: FileSetHasher,
 }
 
-impl From {
+impl SourceTree {
     /// Returns the digest of the files that an instruction copies. Missing files get a digest too;
     /// the copy itself reports the error.
-    pub(crate) fn digest(&self, copy: &Copy, recipe: &str, known: &Digests) -> Result<String, String> {
+    pub(crate) fn digest(&self, copy: &Copy, recipe: &str, known: &DigestCache) -> Result<String, String> {
         let has_owners = self.keeps_owners && copy.owner.is_none();
-        let mut listing = Listing::default();
+        let mut listing = FileSetHasher::default();
         for source in copy.sources.iter().filter(|_| copy.has_parents()) {
-            self.found(source)?.iter().for_each(|path| self.above(source, path, &mut listing));
+            self.expand_pattern(source)?.iter().for_each(|path| self.add_parent_dirs(source, path, &mut listing));
         }
-        self.listed(&copy.sources, recipe, (has_owners, !copy.sets_modes()), (known, listing))
+        self.digest_sources(&copy.sources, recipe, (has_owners, !copy.sets_modes()), (known, listing))
     }
 
     /// Returns the digest of everything at a path.
-    pub(crate) fn digest_at(&self, path: &str, known: &Digests) -> Result<String, String> {
-        self.listed(&[path.to_owned()], "", (true, true), (known, Listing::default()))
+    pub(crate) fn digest_at(&self, path: &str, known: &DigestCache) -> Result<String, String> {
+        self.digest_sources(&[path.to_owned()], "", (true, true), (known, FileSetHasher::default()))
     }
 
     /// Adds the parent directories that `--parents` copies with a file.
-    fn above(&self, source: &str, path: &str, listing: &mut Listing) {
+    fn add_parent_dirs(&self, source: &str, path: &str, listing: &mut FileSetHasher) {
         let kept = from_pivot(source, path);
         for (end, _) in kept.match_indices('/') {
             let whole = &path[..path.len() - kept.len() + end];
@@ -57,24 +57,24 @@ impl From {
         }
     }
 
-    fn listed(
+    fn digest_sources(
         &self,
         sources: &[String],
         recipe: &str,
         (has_owners, has_modes): (bool, bool),
-        (known, listing): (&Digests, Listing),
+        (known, listing): (&DigestCache, FileSetHasher),
     ) -> Result<String, String> {
         let recipe = (!self.keeps_owners).then(|| Sha256::digest(recipe).into());
         let known = Some(known).filter(|_| !self.keeps_owners);
-        let mut reader = Reader { known, recipe, has_owners, has_modes, listing };
+        let mut reader = TreeHasher { known, recipe, has_owners, has_modes, listing };
         for source in sources {
-            for path in self.found(source)? {
+            for path in self.expand_pattern(source)? {
                 if is_fetched(&path) {
                     // Mark downloaded files, because only local archives are extracted by default.
-                    reader.listing.add(&Seen { path: FETCHED.as_bytes(), ..Seen::default() });
+                    reader.listing.add(&Seen { path: DOWNLOADS_DIR.as_bytes(), ..Seen::default() });
                 }
                 match self.place.open(&path, OFlags::PATH) {
-                    Ok(file) => reader.named(&path, &file).map_err(|error| format!("{path}: {error}"))?,
+                    Ok(file) => reader.add_source(&path, &file).map_err(|error| format!("{path}: {error}"))?,
                     // This cannot match the digest of any successful copy.
                     Err(_) => reader.listing.add(&Seen { path: path.as_bytes(), content: b"missing", ..Seen::default() }),
                 }
@@ -84,26 +84,26 @@ impl From {
     }
 }
 
-impl Reader<'_> {
+impl TreeHasher<'_> {
     /// Adds a source. For a directory, only its contents count.
-    fn named(&mut self, path: &str, file: impl AsFd) -> io::Result<()> {
+    fn add_source(&mut self, path: &str, file: impl AsFd) -> io::Result<()> {
         let what = fstat(&file)?;
         let name = path.rsplit('/').next().unwrap_or_default();
         if FileType::from_raw_mode(what.st_mode) == FileType::Directory {
             let folder = openat(&file, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
             self.listing.add(&Seen { path: b"/", ..Seen::default() });
-            return self.folder(folder.as_fd(), b"");
+            return self.add_directory(folder.as_fd(), b"");
         }
         if FileType::from_raw_mode(what.st_mode) != FileType::RegularFile {
             self.add(name.as_bytes(), &what, &[], &[]);
             return Ok(());
         }
-        let Content { digest, capability } = self.content(&what, || File::open(path_of(&file)))?;
+        let ContentDigest { digest, capability } = self.content(&what, || File::open(path_of(&file)))?;
         self.add(name.as_bytes(), &what, &digest, &capability);
         Ok(())
     }
 
-    fn folder(&mut self, folder: BorrowedFd<'_>, above: &[u8]) -> io::Result<()> {
+    fn add_directory(&mut self, folder: BorrowedFd<'_>, above: &[u8]) -> io::Result<()> {
         for name in names(folder)? {
             let path = [above, b"/", name.as_bytes()].concat();
             let failed = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", String::from_utf8_lossy(&path)));
@@ -118,11 +118,11 @@ impl Reader<'_> {
         match FileType::from_raw_mode(what.st_mode) {
             FileType::Directory => {
                 self.add(path, &what, &[], &[]);
-                self.folder(open(OFlags::DIRECTORY)?.as_fd(), path)?;
+                self.add_directory(open(OFlags::DIRECTORY)?.as_fd(), path)?;
             }
             FileType::Symlink => self.add(path, &what, readlinkat(folder, name, Vec::new())?.as_bytes(), &[]),
             FileType::RegularFile => {
-                let Content { digest, capability } = self.content(&what, || Ok(open(OFlags::NONBLOCK)?.into()))?;
+                let ContentDigest { digest, capability } = self.content(&what, || Ok(open(OFlags::NONBLOCK)?.into()))?;
                 let is_recipe = self.recipe == Some(digest);
                 self.add(path, &what, if is_recipe { b"Dockerfile" } else { &digest }, &capability);
             }
@@ -132,7 +132,7 @@ impl Reader<'_> {
     }
 
     /// Returns a file's digest, from the cache if possible.
-    fn content(&self, what: &Stat, open: impl FnOnce() -> io::Result<File>) -> io::Result<Content> {
+    fn content(&self, what: &Stat, open: impl FnOnce() -> io::Result<File>) -> io::Result<ContentDigest> {
         if let Some(content) = self.known.and_then(|known| known.get(what)) {
             return Ok(content);
         }
@@ -151,12 +151,12 @@ impl Reader<'_> {
 }
 
 /// Reads a file and returns its content digest and capabilities.
-fn read(mut file: File) -> io::Result<Content> {
+fn read(mut file: File) -> io::Result<ContentDigest> {
     check_size(file.metadata()?.len())?;
     let mut hash = Sha256::new();
     io::copy(&mut file, &mut hash)?;
-    let mut capability = vec![0; CAPABILITY];
+    let mut capability = vec![0; MAX_CAPABILITY_BYTES];
     let length = fgetxattr(&file, "security.capability", capability.as_mut_slice()).unwrap_or_default();
     capability.truncate(length);
-    Ok(Content { digest: hash.finalize().into(), capability })
+    Ok(ContentDigest { digest: hash.finalize().into(), capability })
 }

@@ -1,19 +1,19 @@
 //! Parses the flags of `COPY` and `ADD`, except for `--chown` and `--chmod`.
 
-use cluster_dockerfile::{Copy, Ignored};
+use cluster_dockerfile::{Copy, IgnorePatterns};
 
-use crate::fetch::{FETCHED, is_fetched};
+use crate::fetch::{DOWNLOADS_DIR, is_fetched};
 
 /// The flags that both instructions accept.
-const KNOWN: [&str; 6] = ["from", "chown", "chmod", "link", "parents", "exclude"];
-const OF_ADD: [&str; 3] = ["unpack", "checksum", "keep-git-dir"];
+const COMMON_FLAGS: [&str; 6] = ["from", "chown", "chmod", "link", "parents", "exclude"];
+const ADD_ONLY_FLAGS: [&str; 3] = ["unpack", "checksum", "keep-git-dir"];
 
 /// The parsed flags of one instruction.
 pub(super) struct Flags {
     /// Whether to preserve the parent directories of the sources (`--parents`).
     pub(super) has_parents: bool,
     /// The `--exclude` patterns, relative to the source.
-    pub(super) excluded: Ignored,
+    pub(super) excluded: IgnorePatterns,
     is_add: bool,
     unpack: Option<bool>,
 }
@@ -21,7 +21,7 @@ pub(super) struct Flags {
 impl Flags {
     pub(super) fn read(copy: &Copy) -> Result<Self, String> {
         let transfer = &copy.transfer;
-        let is_known = |flag: &str| KNOWN.contains(&flag) || transfer.is_add && OF_ADD.contains(&flag);
+        let is_known = |flag: &str| COMMON_FLAGS.contains(&flag) || transfer.is_add && ADD_ONLY_FLAGS.contains(&flag);
         if let Some((flag, _)) = transfer.flags.iter().find(|(flag, _)| !is_known(flag)) {
             return Err(format!("{} does not support the flag --{flag}", if transfer.is_add { "ADD" } else { "COPY" }));
         }
@@ -33,10 +33,10 @@ impl Flags {
             Some(other) => Err(format!("invalid flag --{name}={other}: must be true or false")),
         };
         // Downloads must not be copied as part of another source.
-        let excluded: Vec<&str> = all("exclude").chain([FETCHED]).collect();
+        let excluded: Vec<&str> = all("exclude").chain([DOWNLOADS_DIR]).collect();
         Ok(Self {
             has_parents: switch("parents")?.unwrap_or_default(),
-            excluded: Ignored::read(&excluded.join("\n")),
+            excluded: IgnorePatterns::parse(&excluded.join("\n")),
             is_add: transfer.is_add,
             unpack: switch("unpack")?,
         })

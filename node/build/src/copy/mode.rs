@@ -2,45 +2,45 @@
 
 /// A change to a file's mode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum ModeChange {
     /// An absolute mode, such as `644`.
-    To(u32),
+    Octal(u32),
     /// Symbolic clauses, such as `u=rwX,go=rX`.
-    Steps(Vec<Step>),
+    Symbolic(Vec<ModeClause>),
 }
 
 /// One symbolic clause, such as `go=rX`: user classes, an operator and permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct ModeClause {
     who: String,
     how: char,
     rights: String,
 }
 
-impl Change {
+impl ModeChange {
     pub(super) fn read(text: &str) -> Result<Self, String> {
         if let Ok(mode) = u32::from_str_radix(text, 8) {
-            return if mode <= 0o7777 { Ok(Self::To(mode)) } else { Err(format!("invalid mode {text}: must be at most 7777")) };
+            return if mode <= 0o7777 { Ok(Self::Octal(mode)) } else { Err(format!("invalid mode {text}: must be at most 7777")) };
         }
         let step = |text: &str| {
             let place = text.find(['=', '+', '-'])?;
             let (who, how, rights) = (&text[..place], text[place..].chars().next()?, &text[place + 1..]);
             let is_known = who.chars().all(|c| "ugoa".contains(c)) && rights.chars().all(|c| "rwxXst".contains(c));
-            is_known.then(|| Step { who: if who.is_empty() { "a" } else { who }.to_owned(), how, rights: rights.to_owned() })
+            is_known.then(|| ModeClause { who: if who.is_empty() { "a" } else { who }.to_owned(), how, rights: rights.to_owned() })
         };
-        let steps: Option<Vec<Step>> = text.split(',').map(step).collect();
-        steps.map(Self::Steps).ok_or_else(|| format!("invalid mode {text}: use a form such as 755 or u=rwX,go=rX"))
+        let steps: Option<Vec<ModeClause>> = text.split(',').map(step).collect();
+        steps.map(Self::Symbolic).ok_or_else(|| format!("invalid mode {text}: use a form such as 755 or u=rwX,go=rX"))
     }
 
     pub(super) fn apply(&self, mode: u32, is_folder: bool) -> u32 {
         match self {
-            Self::To(mode) => *mode,
-            Self::Steps(steps) => steps.iter().fold(mode, |mode, step| step.apply(mode, is_folder)),
+            Self::Octal(mode) => *mode,
+            Self::Symbolic(steps) => steps.iter().fold(mode, |mode, step| step.apply(mode, is_folder)),
         }
     }
 }
 
-impl Step {
+impl ModeClause {
     fn apply(&self, mode: u32, is_folder: bool) -> u32 {
         let is = |who: char| self.who.contains([who, 'a']);
         let all: u32 = [('u', 0o700), ('g', 0o070), ('o', 0o007)].into_iter().filter(|(who, _)| is(*who)).map(|(_, mask)| mask).sum();
@@ -68,10 +68,10 @@ mod tests {
 
     #[test]
     fn modes_are_set_and_changed() {
-        let apply = |text: &str, mode, is_folder| Change::read(text).unwrap().apply(mode, is_folder);
+        let apply = |text: &str, mode, is_folder| ModeChange::read(text).unwrap().apply(mode, is_folder);
         assert_eq!(apply("4755", 0o600, false), 0o4755);
         assert_eq!((apply("u=rwX,go=rX", 0o600, false), apply("u=rwX,go=rX", 0o750, true)), (0o644, 0o755));
         assert_eq!((apply("+x", 0o644, false), apply("go-r,u+s", 0o755, false)), (0o755, 0o4711));
-        assert!(Change::read("u=q").is_err() && Change::read("99999").is_err());
+        assert!(ModeChange::read("u=q").is_err() && ModeChange::read("99999").is_err());
     }
 }

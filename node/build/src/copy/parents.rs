@@ -5,11 +5,11 @@ use std::os::fd::OwnedFd;
 
 use rustix::fs::{Mode, OFlags, fchmod, fstat};
 
-use super::{Copier, From, parts};
-use crate::place::{Place, own};
+use super::{Copier, SourceTree, parts};
+use crate::rooted_dir::{RootedDir, set_owner};
 
 /// The source and destination directories of a file.
-pub(super) struct Folders {
+pub(super) struct DirectoryPair {
     pub(super) source: OwnedFd,
     pub(super) target: OwnedFd,
 }
@@ -23,32 +23,32 @@ pub(super) fn from_pivot<'a>(source: &str, path: &'a str) -> &'a str {
 
 /// Creates the parent directories of a path with the owners and modes of the source's. Returns the
 /// innermost pair and the name of the entry to copy.
-pub(super) fn lead<'a>(
-    from: &From,
-    to: &Place,
+pub(super) fn create_parents<'a>(
+    from: &SourceTree,
+    to: &RootedDir,
     (kept, path): (&'a str, &str),
     target: &str,
     copier: &Copier,
-) -> Result<(Folders, &'a str), String> {
+) -> Result<(DirectoryPair, &'a str), String> {
     let failed = |error: rustix::io::Errno| format!("{path}: {error}");
     let (above, name) = kept.rsplit_once('/').unwrap_or(("", kept));
     let before = &path[..path.len() - kept.len()];
-    let (mut inside, mut reached) = (before.to_owned(), to.folder(target, &copier.new_owner())?);
+    let (mut inside, mut reached) = (before.to_owned(), to.ensure_dir(target, &copier.new_owner())?);
     let mut place = target.trim_end_matches('/').to_owned();
     for part in above.split('/').filter(|part| !part.is_empty()) {
         inside = format!("{}/{part}", inside.trim_end_matches('/'));
         place = format!("{place}/{part}");
         let is_new = to.open(&place, OFlags::PATH).is_err();
-        let next = to.folder(&place, &copier.new_owner())?;
+        let next = to.ensure_dir(&place, &copier.new_owner())?;
         if is_new {
             let what = fstat(from.place.open(&inside, OFlags::PATH).map_err(failed)?).map_err(failed)?;
-            own(&reached, part, copier.owner(&what)).map_err(failed)?;
+            set_owner(&reached, part, copier.owner(&what)).map_err(failed)?;
             fchmod(&next, Mode::from_raw_mode(what.st_mode & 0o7777)).map_err(failed)?;
         }
         reached = next;
     }
     let source = from.place.open(&inside, OFlags::RDONLY | OFlags::DIRECTORY).map_err(failed)?;
-    Ok((Folders { source, target: reached }, name))
+    Ok((DirectoryPair { source, target: reached }, name))
 }
 
 #[cfg(test)]

@@ -9,22 +9,22 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 /// The timeout of one git command.
-const PATIENCE: Duration = Duration::from_secs(1800);
+const GIT_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The allowed protocols. `file` is excluded so that a build cannot read the host's paths.
 const PROTOCOLS: &str = "git:http:https:ssh";
 
 /// A git source of the form `URL#REFERENCE:DIRECTORY`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Source {
+pub(super) struct GitSource {
     url: String,
     reference: Option<String>,
     folder: String,
 }
 
 /// Kills a child's whole process group when dropped.
-struct Group(Child);
+struct ProcessGroup(Child);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // The child has an ID until it has been reaped.
         if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
@@ -33,7 +33,7 @@ impl Drop for Group {
     }
 }
 
-impl Source {
+impl GitSource {
     /// Parses a source if it is a repository, which is recognized by its scheme or a `.git` suffix.
     pub(super) fn read(source: &str) -> Option<Self> {
         let (url, fragment) = source.split_once('#').unwrap_or((source, ""));
@@ -76,7 +76,7 @@ impl Source {
         if !keeps_git {
             std::fs::remove_dir_all(place.join(".git")).map_err(failed)?;
         }
-        super::date(&place, time).map_err(failed)?;
+        super::set_times_recursively(&place, time).map_err(failed)?;
         Ok(if self.folder.is_empty() { "repository".to_owned() } else { format!("repository/{}", self.folder) })
     }
 }
@@ -97,13 +97,13 @@ async fn git(folder: &Path, arguments: &[&str]) -> Result<String, String> {
     ] {
         command.env(name, value);
     }
-    let mut group = Group(command.spawn().map_err(|error| match error.kind() {
+    let mut group = ProcessGroup(command.spawn().map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => "ADD of a git repository requires git on this host: install the package `git`".to_owned(),
         _ => format!("cannot start git: {error}"),
     })?);
     let (output, errors) = (group.0.stdout.take(), group.0.stderr.take());
     let all = async { tokio::join!(text(output), text(errors), group.0.wait()) };
-    let (output, errors, ended) = timeout(PATIENCE, all).await.map_err(|_| "git timed out".to_owned())?;
+    let (output, errors, ended) = timeout(GIT_TIMEOUT, all).await.map_err(|_| "git timed out".to_owned())?;
     match ended {
         Ok(code) if code.success() => Ok(output.trim().to_owned()),
         Ok(_) => Err(format!("git {}: {}", arguments.first().unwrap_or(&""), errors.trim())),
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn repositories_are_known_by_their_urls() {
-        let source = |text| Source::read(text).map(|source| (source.url, source.reference, source.folder));
+        let source = |text| GitSource::read(text).map(|source| (source.url, source.reference, source.folder));
         let text = |text: &str| text.to_owned();
         assert_eq!(source("https://a.example/b.git#v1:docs"), Some((text("https://a.example/b.git"), Some(text("v1")), text("docs"))));
         assert_eq!(source("git@a.example:b#:docs/"), Some((text("git@a.example:b"), None, text("docs"))));

@@ -14,38 +14,38 @@ use reqwest::{Client, Response, Url};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
 
-use crate::room::room;
+use crate::quota::write_quota;
 
 /// The timeout for connecting to a server.
-const CONNECT: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum time without receiving data.
-const SILENCE: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The minimum average download rate, after a grace period of `READ_TIMEOUT`.
-const SLOWEST: u64 = 1024;
+const MIN_BYTES_PER_SECOND: u64 = 1024;
 /// The maximum number of consecutive redirects.
-const REDIRECTS: usize = 10;
+const MAX_REDIRECTS: usize = 10;
 
 /// A file on an HTTP server. The request is sent when first needed, and only once.
-pub(super) struct Remote {
+pub(super) struct RemoteFile {
     url: Url,
     silence: Duration,
     answer: Option<Response>,
 }
 
-impl Remote {
+impl RemoteFile {
     pub(super) fn new(url: Url) -> Self {
-        Self { url, silence: SILENCE, answer: None }
+        Self { url, silence: READ_TIMEOUT, answer: None }
     }
 
     /// Identifies the file's version by its checksum, or else by the response headers. Returns
     /// `None` if they have no validator.
     pub(super) async fn version(&mut self, checksum: Option<&str>) -> Result<Option<String>, String> {
         if let Some(checksum) = checksum {
-            return Ok(Some(format!("{} is sha256:{}", self.url, expected(checksum)?)));
+            return Ok(Some(format!("{} is sha256:{}", self.url, parse_checksum(checksum)?)));
         }
         let answer = match self.answer.take() {
             Some(answer) => answer,
-            None => self.ask().await?,
+            None => self.send_request().await?,
         };
         let said = |name: HeaderName| answer.headers().get(name)?.to_str().ok().map(str::to_owned);
         // Include the size, because `Last-Modified` has a resolution of one second.
@@ -58,29 +58,32 @@ impl Remote {
     /// server's modification time.
     pub(super) async fn fetch(mut self, checksum: Option<&str>, into: &Path) -> Result<String, String> {
         let name = self.url.path_segments().and_then(|mut parts| parts.next_back()).filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| format!("the URL {} has no file name", shown(&self.url)))?.to_owned();
-        let wanted = checksum.map(expected).transpose()?;
+        let name = name.ok_or_else(|| format!("the URL {} has no file name", redact_password(&self.url)))?.to_owned();
+        let wanted = checksum.map(parse_checksum).transpose()?;
         let mut answer = match self.answer.take() {
             Some(answer) => answer,
-            None => self.ask().await?,
+            None => self.send_request().await?,
         };
         let changed = answer.headers().get(LAST_MODIFIED).and_then(|time| DateTimeParser::new().parse_timestamp(time.as_bytes()).ok());
         let path = into.join(&name);
         let found = save(&mut answer, &path, self.silence).await.map_err(|why| self.failed(&why))?;
         if let Some(wanted) = wanted.filter(|wanted| *wanted != found) {
-            return Err(format!("{} does not match --checksum: its digest is sha256:{found}, expected sha256:{wanted}", shown(&self.url)));
+            return Err(format!(
+                "{} does not match --checksum: its digest is sha256:{found}, expected sha256:{wanted}",
+                redact_password(&self.url)
+            ));
         }
         let dated = std::fs::set_permissions(&path, Permissions::from_mode(0o600));
-        let dated = dated.and_then(|()| super::date(&path, changed.map_or(0, |time| time.as_second())));
+        let dated = dated.and_then(|()| super::set_times_recursively(&path, changed.map_or(0, |time| time.as_second())));
         dated.map_err(|error| self.failed(&error.to_string()))?;
         Ok(name)
     }
 
-    async fn ask(&self) -> Result<Response, String> {
-        let client = Client::builder().connect_timeout(CONNECT).read_timeout(self.silence).redirect(Policy::limited(REDIRECTS));
+    async fn send_request(&self) -> Result<Response, String> {
+        let client = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(self.silence).redirect(Policy::limited(MAX_REDIRECTS));
         let client = client.user_agent(concat!("cluster/", env!("CARGO_PKG_VERSION"))).build();
-        let client = client.map_err(|error| self.failed(&cause(error)))?;
-        let answer = client.get(self.url.clone()).send().await.map_err(|error| self.failed(&cause(error)))?;
+        let client = client.map_err(|error| self.failed(&root_cause(error)))?;
+        let answer = client.get(self.url.clone()).send().await.map_err(|error| self.failed(&root_cause(error)))?;
         match answer.status() {
             status if status.is_success() => Ok(answer),
             status => Err(self.failed(&format!("the server responded with {status}"))),
@@ -88,23 +91,23 @@ impl Remote {
     }
 
     fn failed(&self, why: &str) -> String {
-        format!("cannot download {}: {why}", shown(&self.url))
+        format!("cannot download {}: {why}", redact_password(&self.url))
     }
 }
 
 /// Writes a response body to a file and returns its digest.
 async fn save(answer: &mut Response, path: &Path, silence: Duration) -> Result<String, String> {
     let mut file = File::create(path).map_err(|error| error.to_string())?;
-    let room = room(path).map_err(|error| error.to_string())?;
+    let room = write_quota(path).map_err(|error| error.to_string())?;
     let (mut hash, mut size, begin) = (Sha256::new(), 0, Instant::now());
     while let Some(piece) =
-        timeout(silence, answer.chunk()).await.map_err(|_| "timed out waiting for data from the server")?.map_err(cause)?
+        timeout(silence, answer.chunk()).await.map_err(|_| "timed out waiting for data from the server")?.map_err(root_cause)?
     {
         size += piece.len() as u64;
         if size > room {
             return Err("the file is larger than the layer size limit or the free disk space".to_owned());
         }
-        if begin.elapsed() > silence + Duration::from_secs(size / SLOWEST) {
+        if begin.elapsed() > silence + Duration::from_secs(size / MIN_BYTES_PER_SECOND) {
             return Err("the server is too slow".to_owned());
         }
         hash.update(&piece);
@@ -113,14 +116,14 @@ async fn save(answer: &mut Response, path: &Path, silence: Duration) -> Result<S
     Ok(hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
-fn expected(checksum: &str) -> Result<String, String> {
+fn parse_checksum(checksum: &str) -> Result<String, String> {
     let digest = checksum.strip_prefix("sha256:").map(str::to_ascii_lowercase);
     let digest = digest.filter(|digest| digest.len() == 64 && digest.bytes().all(|digit| digit.is_ascii_hexdigit()));
     digest.ok_or_else(|| format!("invalid --checksum={checksum}: must be sha256: followed by 64 hexadecimal digits"))
 }
 
 /// Formats a URL without its password.
-fn shown(url: &Url) -> String {
+fn redact_password(url: &Url) -> String {
     let mut url = url.clone();
     // This fails only for URLs that cannot have a password.
     let _ = url.set_password(None);
@@ -128,7 +131,7 @@ fn shown(url: &Url) -> String {
 }
 
 /// Returns the innermost cause, which is the most specific.
-fn cause(error: reqwest::Error) -> String {
+fn root_cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let mut cause: &dyn std::error::Error = &error;
     while let Some(inner) = cause.source() {
@@ -159,13 +162,13 @@ mod tests {
             }
         };
         tokio::select! {
-            fetched = (Remote { url, silence, answer: None }).fetch(None, into.path()) => fetched,
+            fetched = (RemoteFile { url, silence, answer: None }).fetch(None, into.path()) => fetched,
             () = serve => unreachable!(),
         }
     }
 
     #[tokio::test]
-    async fn a_server_that_drips_is_given_up() {
+    async fn a_slow_download_is_aborted() {
         let error = fetch_from("HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n", Duration::from_millis(300)).await.unwrap_err();
         assert!(error.contains("too slow"), "{error}");
     }
@@ -173,7 +176,7 @@ mod tests {
     #[tokio::test]
     async fn redirects_come_to_an_end() {
         let head = "HTTP/1.1 302 Found\r\nLocation: /f\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-        let error = fetch_from(head, SILENCE).await.unwrap_err();
+        let error = fetch_from(head, READ_TIMEOUT).await.unwrap_err();
         assert!(error.contains("redirects"), "{error}");
     }
 }

@@ -4,6 +4,6 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
-mod bench;
+mod fixture;
 mod sharing;
 mod table;

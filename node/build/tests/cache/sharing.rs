@@ -4,54 +4,54 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use cluster_build::{BuildError, Event, Order, What};
+use cluster_build::{BuildError, BuildRequest, ProgressEvent, ProgressKind};
 use cluster_image::StoreConfig;
 use tokio::sync::mpsc;
 
-use crate::bench::{Bench, Steps};
+use crate::fixture::{BuildFixture, Steps};
 
-fn found(steps: &Steps) -> Vec<bool> {
+fn cache_hits(steps: &Steps) -> Vec<bool> {
     steps.iter().filter(|(title, _)| !title.contains("FROM")).map(|(_, is_found)| *is_found).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_again_is_the_same_image_also_after_a_restart() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     let recipe = "FROM base\nRUN date +%N >/now\nRUN echo b";
     let (first, steps) = bench.build(recipe).await;
-    assert_eq!(found(&steps), [false, false]);
+    assert_eq!(cache_hits(&steps), [false, false]);
     assert_eq!(bench.build(recipe).await.0, first);
     let bench = bench.reopen();
     let (again, steps) = bench.build(recipe).await;
-    assert_eq!((again, found(&steps)), (first.clone(), vec![true, true]));
+    assert_eq!((again, cache_hits(&steps)), (first.clone(), vec![true, true]));
 
-    let (other, steps) = bench.make(Order { no_cache: true, ..bench.order(recipe) }).await.unwrap();
-    assert_eq!(found(&steps), [false, false]);
+    let (other, steps) = bench.make(BuildRequest { no_cache: true, ..bench.order(recipe) }).await.unwrap();
+    assert_eq!(cache_hits(&steps), [false, false]);
     assert_ne!(other.id, first.id);
     assert_eq!(bench.build(recipe).await.0.id, other.id, "the most recent result is cached");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_layer_that_is_gone_is_made_again() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     let recipe = "FROM base\nRUN echo a >/a\nRUN echo b >/b";
     let (image, _) = bench.build(recipe).await;
     fs::remove_dir_all(&image.layers[image.layers.len() - 2]).unwrap();
     let bench = bench.reopen();
     let (again, steps) = bench.build(recipe).await;
-    assert!(!found(&steps)[0]);
+    assert!(!cache_hits(&steps)[0]);
     assert!(again.layers.iter().all(|layer| layer.is_dir()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_failed_build_did_is_not_done_again() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     let error = bench.make(bench.order("FROM base\nRUN echo a\nRUN echo why; exit 3")).await.unwrap_err();
     let BuildError::Step(failed) = error else { panic!("{error}") };
     assert_eq!((failed.line, failed.output.as_slice()), (3, ["why".to_owned()].as_slice()));
     assert!(failed.reason.contains("exit code 3"), "{}", failed.reason);
     let bench = bench.reopen();
-    assert_eq!(found(&bench.build("FROM base\nRUN echo a\nRUN echo c").await.1), [true, false]);
+    assert_eq!(cache_hits(&bench.build("FROM base\nRUN echo a\nRUN echo c").await.1), [true, false]);
 }
 
 /// Each build leaves 1 MiB that no image uses, and the cache has room for three.
@@ -59,7 +59,7 @@ async fn what_a_failed_build_did_is_not_done_again() {
 async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     const PIECE: u64 = 1 << 20;
     let cap = 3 * PIECE + PIECE / 2;
-    let bench = Bench::with(StoreConfig { cache: Some(cap), ..StoreConfig::default() }).await;
+    let bench = BuildFixture::with(StoreConfig { cache: Some(cap), ..StoreConfig::default() }).await;
     let images = &bench.builder.images;
     let (base, folders) = (images.bytes(), || fs::read_dir(bench.folder.path().join("images/layers")).unwrap().count());
     let (before, step) = (folders(), |number: usize| format!("FROM base\nRUN busybox head -c {PIECE} /dev/urandom >/{number}\n"));
@@ -72,7 +72,7 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     }
     assert_eq!(images.bytes() - base, 3 * PIECE);
     for (number, is_kept) in [(0, true), (5, true), (4, true), (1, false)] {
-        assert_eq!(found(&bench.build(&step(number)).await.1), [is_kept], "{number}");
+        assert_eq!(cache_hits(&bench.build(&step(number)).await.1), [is_kept], "{number}");
     }
     // Layers used by images are kept beyond the limit. Pruning the images frees all of them.
     assert_eq!(images.bytes() - base, 4 * PIECE);
@@ -82,11 +82,11 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn equal_steps_at_the_same_time_are_done_once() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     let recipe = "FROM base\nRUN sleep 1; date +%N >/now";
     let ((one, first), (other, second)) = tokio::join!(bench.build(recipe), bench.build(recipe));
     assert_eq!(one.id, other.id);
-    let mut both = [found(&first), found(&second)];
+    let mut both = [cache_hits(&first), cache_hits(&second)];
     both.sort();
     assert_eq!(both, [vec![false], vec![true]]);
 }
@@ -94,7 +94,7 @@ async fn equal_steps_at_the_same_time_are_done_once() {
 /// Each of two stages waits for the other to start, so they would never finish if run in sequence.
 #[tokio::test(flavor = "multi_thread")]
 async fn stages_run_at_the_same_time() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     // Each command exits only after it has seen the other's file.
     let meet = |own: &str, other: &str| {
         format!(
@@ -108,10 +108,10 @@ async fn stages_run_at_the_same_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_a_time_of_its_own_an_image_is_the_same_everywhere() {
+async fn source_date_epoch_makes_an_image_reproducible() {
     let mut digests = Vec::new();
     for _ in 0..2 {
-        let bench = Bench::new().await;
+        let bench = BuildFixture::new().await;
         let recipe = "FROM scratch\nCOPY --from=base / /\nCOPY . /c\nWORKDIR /w\nRUN echo a >a; busybox mkdir b; busybox ln -s a c";
         fs::write(bench.context().join("f"), "f").unwrap();
         let mut order = bench.order(recipe);
@@ -126,8 +126,8 @@ async fn with_a_time_of_its_own_an_image_is_the_same_everywhere() {
 /// Other commands occupy all slots, so the copy waits after computing its key, and its file changes
 /// in the meantime.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changes_before_it_is_copied_is_not_remembered_as_what_it_was() {
-    let bench = Bench::new().await;
+async fn a_file_changed_before_the_copy_is_not_cached_under_its_old_key() {
+    let bench = BuildFixture::new().await;
     let file = bench.context().join("f");
     let places = std::thread::available_parallelism().unwrap().get().clamp(2, 16);
     let others = (0..places).map(|place| format!("FROM base\nRUN busybox sleep 3; echo {place}"));
@@ -150,12 +150,12 @@ async fn what_changes_before_it_is_copied_is_not_remembered_as_what_it_was() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_left_of_a_build_that_nobody_waits_for() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     let order = bench.order("FROM base\nRUN echo begun; busybox sleep 1000");
-    let (say, mut said) = mpsc::channel::<Event>(1);
-    let listen = async move { while !matches!(said.recv().await.unwrap().what, What::Line(_)) {} };
+    let (say, mut said) = mpsc::channel::<ProgressEvent>(1);
+    let listen = async move { while !matches!(said.recv().await.unwrap().what, ProgressKind::Line(_)) {} };
     let (built, ()) = tokio::join!(bench.builder.build(&order, say), listen);
-    assert!(matches!(built, Err(BuildError::Gone)), "{built:?}");
+    assert!(matches!(built, Err(BuildError::Canceled)), "{built:?}");
     let bench = bench.reopen();
     assert_eq!(fs::read_dir(bench.folder.path().join("images/tmp")).unwrap().count(), 0);
     let running = |entry: &Path| fs::read(entry.join("cmdline")).is_ok_and(|line| line.windows(10).any(|part| part == b"sleep\x001000"));

@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::Path;
 use std::time::SystemTime;
 
-use crate::bench::Bench;
+use crate::fixture::BuildFixture;
 
 /// A description, a change to the context, and the Dockerfile steps before and after.
 type Row = (&'static str, fn(&Path), &'static str, &'static str);
@@ -16,7 +16,7 @@ fn mode(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
-const NOT_AGAIN: &[Row] = &[
+const CACHE_HITS: &[Row] = &[
     (
         "the time of a file",
         |d| File::open(d.join("d/f")).unwrap().set_times(FileTimes::new().set_modified(SystemTime::UNIX_EPOCH)).unwrap(),
@@ -47,7 +47,7 @@ const NOT_AGAIN: &[Row] = &[
     ("what a linked copy stands on", nothing, "COPY --link d /d", "RUN true\nCOPY --link d /d"),
 ];
 
-const AGAIN: &[Row] = &[
+const CACHE_MISSES: &[Row] = &[
     ("content", |d| fs::write(d.join("d/f"), "other").unwrap(), "COPY d /d", ""),
     ("the mode of a file", |d| mode(&d.join("d/f"), 0o700), "COPY d /d", ""),
     (
@@ -85,7 +85,7 @@ const AGAIN: &[Row] = &[
 ];
 
 /// Returns whether the last step is cached after a change.
-async fn is_found(bench: &Bench, (what, change, before, after): &Row) -> bool {
+async fn is_cached(bench: &BuildFixture, (what, change, before, after): &Row) -> bool {
     let context = bench.context();
     fs::remove_dir_all(&context).unwrap();
     fs::create_dir_all(context.join("d")).unwrap();
@@ -104,11 +104,11 @@ async fn is_found(bench: &Bench, (what, change, before, after): &Row) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_what_depends_on_a_change_is_done_again() {
-    let bench = Bench::new().await;
+    let bench = BuildFixture::new().await;
     let mut wrong = Vec::new();
-    for (rows, found) in [(NOT_AGAIN, true), (AGAIN, false)] {
+    for (rows, found) in [(CACHE_HITS, true), (CACHE_MISSES, false)] {
         for row in rows {
-            if is_found(&bench, row).await != found {
+            if is_cached(&bench, row).await != found {
                 wrong.push(format!("{} (should be {})", row.0, if found { "found" } else { "done again" }));
             }
         }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use cluster_api::pb::list_own_images_request::What;
-use cluster_api::{ApiError, Kind, pb};
-use cluster_registry::{Act, Caller, Cluster, Digest, Manifest, Refusal, Repository, Wanted};
-use cluster_types::{Access, AccessToken, ImageRef};
+use cluster_api::{ApiError, ApiErrorKind, pb};
+use cluster_registry::{Action, Caller, Cluster, ClusterError, Digest, Manifest, ManifestRef, Repository};
+use cluster_types::{AccessLevel, AccessToken, ImageRef};
 
 use super::managers::{Link, ask};
 use super::replication::{Copies, CopyError};
@@ -27,23 +27,23 @@ pub(super) struct Own {
     pub(super) copies: Arc<Copies>,
     /// Whether only this host reaches it.
     pub(super) is_here: bool,
-    pub(super) believed: Mutex<HashMap<(String, Access), Instant>>,
+    pub(super) believed: Mutex<HashMap<(String, AccessLevel), Instant>>,
 }
 
 #[async_trait]
 impl Cluster for Own {
-    async fn admit(&self, caller: &Caller, _: Option<&Repository>, act: Act) -> Result<(), Refusal> {
+    async fn authorize(&self, caller: &Caller, _: Option<&Repository>, act: Action) -> Result<(), ClusterError> {
         match (token(caller)?, act) {
-            (Some(token), Act::Enter | Act::Pull) => self.believe(&token, Access::Read).await,
-            (Some(token), Act::Push | Act::Delete) => self.believe(&token, Access::Deploy).await,
+            (Some(token), Action::Login | Action::Pull) => self.believe(&token, AccessLevel::Read).await,
+            (Some(token), Action::Push | Action::Delete) => self.believe(&token, AccessLevel::Deploy).await,
             // A client that is let in here never sends the password that it may need later.
-            (None, Act::Enter) => Err(Refusal::Login),
+            (None, Action::Login) => Err(ClusterError::Unauthenticated),
             (None, _) if self.is_here => Ok(()),
-            (None, _) => Err(Refusal::Login),
+            (None, _) => Err(ClusterError::Unauthenticated),
         }
     }
 
-    async fn find(&self, repository: &Repository, wanted: &Wanted) -> Result<Option<Manifest>, Refusal> {
+    async fn find_manifest(&self, repository: &Repository, wanted: &ManifestRef) -> Result<Option<Manifest>, ClusterError> {
         if repository.mirrored.is_some() && self.link.place().is_none() {
             return Ok(None);
         }
@@ -51,27 +51,27 @@ impl Cluster for Own {
         let request = pb::FindImageRequest { repository: own(repository), tag, digest, vouched: repository.mirrored.is_some() };
         let found = ask!(self.link, None, find_image(request)).map_err(refused)?.manifest;
         let found = match (found, &repository.mirrored, wanted) {
-            (None, Some(registry), Wanted::Digest(digest)) => self.adopt(registry, &repository.name, digest).await?,
+            (None, Some(registry), ManifestRef::Digest(digest)) => self.adopt(registry, &repository.name, digest).await?,
             (found, ..) => found,
         };
         Ok(found.as_ref().and_then(manifest))
     }
 
-    async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), Refusal> {
+    async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), ClusterError> {
         let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();
         self.copies.spread(&contents).await.map_err(unavailable)?;
         let request = publication(own(repository), tags.to_vec(), &manifest);
         ask!(self.link, token(caller)?.as_ref(), publish_image(request)).map_err(kept_from(caller)).map(drop)
     }
 
-    async fn withdraw(&self, caller: &Caller, repository: &Repository, wanted: &Wanted) -> Result<bool, Refusal> {
+    async fn delete_manifest(&self, caller: &Caller, repository: &Repository, wanted: &ManifestRef) -> Result<bool, ClusterError> {
         let (tag, digest) = split(wanted);
         let request = pb::WithdrawImageRequest { repository: own(repository), tag, digest, by_operator: false };
         let answer = ask!(self.link, token(caller)?.as_ref(), withdraw_image(request)).map_err(kept_from(caller))?;
         Ok(answer.found)
     }
 
-    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, Refusal> {
+    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, ClusterError> {
         let repository = own(repository);
         let front = format!("{repository}:");
         let (mut tags, mut more) = (Vec::new(), true);
@@ -89,26 +89,26 @@ impl Cluster for Own {
         Ok(is_known.then_some(tags))
     }
 
-    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, Refusal> {
+    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
         let most = u32::try_from(most).unwrap_or(u32::MAX);
         let request = pb::ListOwnImagesRequest { after: after.to_owned(), most, ..of(What::Repositories) };
         Ok(self.list(request).await?.repositories)
     }
 
-    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, Refusal> {
+    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, ClusterError> {
         let repository = own(repository);
         let answer = self.list(pb::ListOwnImagesRequest { repository, subject: subject.to_string(), ..of(What::Manifests) }).await?;
         Ok(answer.items.iter().filter_map(manifest).collect())
     }
 
-    async fn hold(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+    async fn lease(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         match self.size(repository, digest).await? {
             None => self.copies.promised(repository, digest).await.map_err(unavailable),
             Some(size) => Ok(self.copies.fetch(digest, size).await.map_err(unavailable)?.then_some(size)),
         }
     }
 
-    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         let size = match self.size(repository, digest).await? {
             None => self.copies.promised(repository, digest).await.map_err(unavailable)?,
             known => known,
@@ -120,7 +120,7 @@ impl Cluster for Own {
 
 impl Own {
     /// An image of a registry outside that a service runs becomes the cluster's.
-    async fn adopt(&self, registry: &str, repository: &str, digest: &Digest) -> Result<Option<pb::Named>, Refusal> {
+    async fn adopt(&self, registry: &str, repository: &str, digest: &Digest) -> Result<Option<pb::Named>, ClusterError> {
         let (registry, repository, digest) = (registry.to_owned(), repository.to_owned(), digest.to_string());
         let request = pb::AdoptImageRequest { registry, repository, digest };
         let answer = ask!(self.link, None, adopt_image(request), within ADOPTED).map_err(refused)?;
@@ -128,16 +128,16 @@ impl Own {
     }
 
     /// Whether the managers know this token, and it reaches so far.
-    async fn believe(&self, token: &AccessToken, access: Access) -> Result<(), Refusal> {
+    async fn believe(&self, token: &AccessToken, access: AccessLevel) -> Result<(), ClusterError> {
         let key = (token.to_string(), access);
         if self.believed().get(&key).is_some_and(|then| then.elapsed() < BELIEVED) {
             return Ok(());
         }
-        if access == Access::Read {
+        if access == AccessLevel::Read {
             let one = pb::ListOwnImagesRequest { most: 1, ..of(What::Repositories) };
             // A token that the managers do not know is as good as none.
             let answer = ask!(self.link, Some(token), list_own_images(one)).map_err(refused);
-            answer.map_err(|refusal| if matches!(refusal, Refusal::Denied(_)) { Refusal::Login } else { refusal })?;
+            answer.map_err(|refusal| if matches!(refusal, ClusterError::Denied(_)) { ClusterError::Unauthenticated } else { refusal })?;
         } else {
             ask!(self.link, Some(token), list_keepers(pb::ListKeepersRequest {})).map_err(refused).map(drop)?;
         }
@@ -147,12 +147,12 @@ impl Own {
         Ok(())
     }
 
-    fn believed(&self) -> std::sync::MutexGuard<'_, HashMap<(String, Access), Instant>> {
+    fn believed(&self) -> std::sync::MutexGuard<'_, HashMap<(String, AccessLevel), Instant>> {
         self.believed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The size of content that a manifest of the repository is or needs.
-    async fn size(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+    async fn size(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         let (repository, content) = (own(repository), digest.to_string());
         let answer = self.list(pb::ListOwnImagesRequest { repository, content, most: 1, ..of(What::Manifests) }).await?;
         Ok(answer.items.iter().filter_map(manifest).find_map(|manifest| {
@@ -161,16 +161,16 @@ impl Own {
         }))
     }
 
-    async fn list(&self, request: pb::ListOwnImagesRequest) -> Result<pb::ListOwnImagesResponse, Refusal> {
+    async fn list(&self, request: pb::ListOwnImagesRequest) -> Result<pb::ListOwnImagesResponse, ClusterError> {
         ask!(self.link, None, list_own_images(request)).map_err(refused)
     }
 }
 
 /// The token that somebody shows as his password.
-fn token(caller: &Caller) -> Result<Option<AccessToken>, Refusal> {
+fn token(caller: &Caller) -> Result<Option<AccessToken>, ClusterError> {
     match caller {
-        Caller::Anyone => Ok(None),
-        Caller::Login { password, .. } => password.parse().map(Some).map_err(|_| Refusal::Login),
+        Caller::Anonymous => Ok(None),
+        Caller::Login { password, .. } => password.parse().map(Some).map_err(|_| ClusterError::Unauthenticated),
     }
 }
 
@@ -180,15 +180,15 @@ fn own(repository: &Repository) -> String {
         None => repository.name.clone(),
         Some(registry) => {
             let (registry, repository) = (registry.clone(), repository.name.clone());
-            ImageRef { registry, repository, tag: None, digest: None }.own_repository()
+            ImageRef { registry, repository, tag: None, digest: None }.cluster_repository()
         }
     }
 }
 
-fn split(wanted: &Wanted) -> (String, String) {
+fn split(wanted: &ManifestRef) -> (String, String) {
     match wanted {
-        Wanted::Tag(tag) => (tag.clone(), String::new()),
-        Wanted::Digest(digest) => (String::new(), digest.to_string()),
+        ManifestRef::Tag(tag) => (tag.clone(), String::new()),
+        ManifestRef::Digest(digest) => (String::new(), digest.to_string()),
     }
 }
 
@@ -231,21 +231,21 @@ pub(super) fn described(manifest: &Manifest) -> pb::Manifest {
 }
 
 /// The same for a change. Clients show their password only when they are asked for it: nobody without one is simply denied.
-fn kept_from(caller: &Caller) -> impl Fn(ApiError) -> Refusal {
-    let is_known = *caller != Caller::Anyone;
+fn kept_from(caller: &Caller) -> impl Fn(ApiError) -> ClusterError {
+    let is_known = *caller != Caller::Anonymous;
     move |error| match refused(error) {
-        Refusal::Denied(_) if !is_known => Refusal::Login,
+        ClusterError::Denied(_) if !is_known => ClusterError::Unauthenticated,
         refusal => refusal,
     }
 }
 
-fn refused(error: ApiError) -> Refusal {
+fn refused(error: ApiError) -> ClusterError {
     match error.kind {
-        Kind::Unavailable | Kind::Timeout | Kind::Internal => Refusal::Unavailable(error.message),
-        _ => Refusal::Denied(error.message),
+        ApiErrorKind::Unavailable | ApiErrorKind::Timeout | ApiErrorKind::Internal => ClusterError::Unavailable(error.message),
+        _ => ClusterError::Denied(error.message),
     }
 }
 
-fn unavailable(error: CopyError) -> Refusal {
-    Refusal::Unavailable(error.to_string())
+fn unavailable(error: CopyError) -> ClusterError {
+    ClusterError::Unavailable(error.to_string())
 }

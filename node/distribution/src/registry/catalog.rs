@@ -1,7 +1,7 @@
 //! The cluster's images for the user of this host: what they are called, and what a name means there.
 
 use cluster_api::{ApiError, pb};
-use cluster_image::{Hold, Image};
+use cluster_image::{Image, Lease};
 use cluster_types::ImageRef;
 use tonic::Status;
 
@@ -26,7 +26,7 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// When neither has it, or it cannot be brought here.
-    pub(crate) async fn current(&self, reference: &str) -> Result<(Image, Hold), Status> {
+    pub(crate) async fn current(&self, reference: &str) -> Result<(Image, Lease), Status> {
         let named = reference.parse::<ImageRef>().ok();
         let digest = match &named {
             Some(named) if named.digest.is_none() && self.link.place().is_some() => self.meaning(named).await?,
@@ -54,8 +54,8 @@ impl OwnRegistry {
     }
 
     async fn meaning(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
-        let (repository, tag) = (named.own_repository(), named.tag.clone().unwrap_or_default());
-        let request = pb::FindImageRequest { repository, tag, digest: String::new(), vouched: !named.is_own() };
+        let (repository, tag) = (named.cluster_repository(), named.tag.clone().unwrap_or_default());
+        let request = pb::FindImageRequest { repository, tag, digest: String::new(), vouched: !named.is_cluster_registry() };
         let found = ask!(self.link, None, find_image(request))?.manifest;
         Ok(found.and_then(|manifest| Some(manifest.name.split_once('@')?.1.to_owned())))
     }
@@ -66,7 +66,7 @@ impl OwnRegistry {
     /// When another host or a user has set it, or no manager answers.
     pub(crate) async fn withdraw(&self, reference: &str) -> Result<bool, ApiError> {
         let (Some(place), Ok(named)) = (self.link.place(), reference.parse::<ImageRef>()) else { return Ok(false) };
-        let (repository, by_operator) = (named.own_repository(), place.is_manager());
+        let (repository, by_operator) = (named.cluster_repository(), place.is_manager());
         let (tag, digest) = (named.tag.filter(|_| named.digest.is_none()).unwrap_or_default(), named.digest.unwrap_or_default());
         let request = pb::WithdrawImageRequest { repository, tag, digest, by_operator };
         Ok(ask!(self.link, None, withdraw_image(request))?.found)

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_api::{ApiError, pb};
-use cluster_image::{BlobStream, Image, Outgoing, PushProgress, Pushed};
-use cluster_registry::{Depot, DepotError, Digest};
+use cluster_image::{BlobStream, Image, PushProgress, PushSource, PushedContent};
+use cluster_registry::{BlobStore, BlobStoreError, Digest};
 use cluster_types::{DEFAULT_REGISTRY, ImageRef};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
@@ -41,12 +41,12 @@ impl OwnRegistry {
         to: &ImageRef,
         credentials: Option<(String, String)>,
         report: impl Fn(PushProgress) + Send + Sync + 'static,
-    ) -> Result<Pushed, Status> {
+    ) -> Result<PushedContent, Status> {
         let (image, _hold) = self.current(reference).await?;
         let manifest = self.images.manifest(&image.digest).map_err(|error| refusal(&error))?;
         // A name of the form of an official image cannot be pushed to Docker Hub, so it stays in the cluster.
-        if to.is_own() || (to.registry == DEFAULT_REGISTRY && to.repository.starts_with("library/")) {
-            let pushed = Pushed { digest: image.digest.clone(), size: manifest.len() as u64 };
+        if to.is_cluster_registry() || (to.registry == DEFAULT_REGISTRY && to.repository.starts_with("library/")) {
+            let pushed = PushedContent { digest: image.digest.clone(), size: manifest.len() as u64 };
             return self.take_in(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);
         }
         let media_type = self.gather(&image).await?.media_type;
@@ -58,7 +58,7 @@ impl OwnRegistry {
                 Ok(content.map_err(io::Error::other).boxed())
             })
         });
-        let outgoing = Outgoing { manifest, media_type, open, report: Arc::new(report) };
+        let outgoing = PushSource { manifest, media_type, open, report: Arc::new(report) };
         self.images.push(to, credentials, outgoing).await.map_err(|error| refusal(&error).into())
     }
 
@@ -93,13 +93,13 @@ impl OwnRegistry {
             [("index.json", index), ("manifest.json", json!(named)), ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }))]
         {
             let text = Bytes::from(text.to_string());
-            put(to, name, text.len() as u64, futures::stream::iter([Ok::<_, DepotError>(text)])).await?;
+            put(to, name, text.len() as u64, futures::stream::iter([Ok::<_, BlobStoreError>(text)])).await?;
         }
         tell(to, [0; END].as_slice().into()).await
     }
 }
 
-async fn read(depot: &Depot, digest: &Digest) -> Result<impl Stream<Item = Result<Bytes, DepotError>> + Send + use<>, ApiError> {
+async fn read(depot: &BlobStore, digest: &Digest) -> Result<impl Stream<Item = Result<Bytes, BlobStoreError>> + Send + use<>, ApiError> {
     let blob = depot.read(digest).await.map_err(internal)?;
     let blob = blob.ok_or_else(|| internal(format!("{digest} is gone")))?;
     let size = blob.size();
@@ -118,7 +118,7 @@ fn path(digest: &str) -> String {
 }
 
 /// One file of the archive.
-async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Result<Bytes, DepotError>> + Send) -> Result<(), Status> {
+async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Result<Bytes, BlobStoreError>> + Send) -> Result<(), Status> {
     let mut header = Header::new_ustar();
     header.set_entry_type(EntryType::Regular);
     header.set_path(name).map_err(|error| Status::internal(error.to_string()))?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use axum::Router;
 use cluster_api::{Identity, tls};
 use cluster_network::probe::overlay_interface;
-use cluster_registry::{Registry, door, peers};
+use cluster_registry::{Registry, listener, peers};
 use cluster_types::REGISTRY_PORT;
 use futures::FutureExt as _;
 use http::uri::Scheme;
@@ -28,8 +28,8 @@ pub(super) async fn serve_here(registry: Arc<OwnRegistry>) {
     let routes = registry.routes(true);
     let listener = listen(Ipv4Addr::LOCALHOST.into()).await;
     // Not before: another program could have the port, and would be believed.
-    registry.images.set_own_registry(format!("{}:{REGISTRY_PORT}", Ipv4Addr::LOCALHOST));
-    door::serve(listener, move |stream| std::future::ready(Ok((stream, routes.clone())))).await;
+    registry.images.set_cluster_registry(format!("{}:{REGISTRY_PORT}", Ipv4Addr::LOCALHOST));
+    listener::serve(listener, move |stream| std::future::ready(Ok((stream, routes.clone())))).await;
 }
 
 /// Serves others for as long as this node has an address in a cluster.
@@ -73,7 +73,7 @@ async fn serve_at(registry: &Arc<OwnRegistry>, address: IpAddr) {
     let greeting = Arc::new((Arc::clone(registry), routes, with_peers));
     let serve = async |listener| {
         let greeting = Arc::clone(&greeting);
-        door::serve(listener, move |stream| greet(Arc::clone(&greeting), stream)).await;
+        listener::serve(listener, move |stream| greet(Arc::clone(&greeting), stream)).await;
     };
     let listener = tokio::select! {
         biased;
@@ -106,7 +106,7 @@ async fn greet(greeting: Arc<(Arc<OwnRegistry>, Router, Router)>, stream: TcpStr
     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let node = shown.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
     // The managers know who is a node now.
-    let is_node = match node.filter(|node| node.end() > now()) {
+    let is_node = match node.filter(|node| node.expires_at() > now()) {
         Some(node) => registry.copies.is_node(node.node).await,
         None => false,
     };

@@ -6,9 +6,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use cluster_agent::AgentStatus;
-use cluster_api::caller::TOKEN;
+use cluster_api::caller::TOKEN_HEADER;
 use cluster_api::pb::images_client::ImagesClient;
-use cluster_api::{ApiError, Credentials, Kind, tls};
+use cluster_api::{ApiError, ApiErrorKind, Credentials, tls};
 use cluster_types::{AccessToken, Role};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -52,7 +52,7 @@ pub(super) struct Shown(Option<MetadataValue<Ascii>>);
 impl Interceptor for Shown {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = &self.0 {
-            request.metadata_mut().insert(TOKEN, token.clone());
+            request.metadata_mut().insert(TOKEN_HEADER, token.clone());
         }
         Ok(request)
     }
@@ -109,7 +109,7 @@ impl Link {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => {
                     let error = ApiError::from(&status);
-                    if !matches!(error.kind, Kind::Unavailable | Kind::Timeout) {
+                    if !matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) {
                         return Err(error);
                     }
                     silent.push(format!("{address}: {}", error.message));

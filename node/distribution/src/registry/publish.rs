@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use cluster_api::{ApiError, Kind};
-use cluster_image::{Image, Part};
+use cluster_api::{ApiError, ApiErrorKind};
+use cluster_image::{Image, LocalBlob};
 use cluster_registry::{Digest, Manifest};
 use cluster_types::ImageRef;
 use futures::Stream;
@@ -62,7 +62,7 @@ impl OwnRegistry {
             if places.wait_for(Option::is_some).await.is_err() {
                 return;
             }
-            for image in registry.images.own() {
+            for image in registry.images.local_images() {
                 registry.bring(&image).await;
             }
         });
@@ -92,7 +92,7 @@ impl OwnRegistry {
         let by_operator = self.link.place().is_some_and(|place| place.is_manager());
         for named in image.names.iter().filter_map(|name| name.parse::<ImageRef>().ok()) {
             let tags = named.tag.clone().into_iter().collect();
-            let mut request = publication(named.own_repository(), tags, &manifest);
+            let mut request = publication(named.cluster_repository(), tags, &manifest);
             request.by_operator = by_operator;
             ask!(self.link, None, publish_image(request))?;
         }
@@ -102,7 +102,7 @@ impl OwnRegistry {
     /// All parts of an image in the depot, packed.
     pub(super) async fn gather(&self, image: &Image) -> Result<Manifest, ApiError> {
         let bytes = self.images.manifest(&image.digest).map_err(internal)?;
-        let manifest = Manifest::of(&bytes).map_err(internal)?;
+        let manifest = Manifest::from_bytes(&bytes).map_err(internal)?;
         for (digest, size) in manifest.parts.iter().chain([&(manifest.digest.clone(), manifest.size)]) {
             self.take(image, digest, *size).await?;
         }
@@ -112,10 +112,10 @@ impl OwnRegistry {
     /// Sees to it that a part of an image is in the depot, from wherever it can be had.
     async fn take(&self, image: &Image, digest: &Digest, size: u64) -> Result<(), ApiError> {
         let depot = &self.copies.depot;
-        if depot.hold(digest, "", now()).await.map_err(internal)? {
+        if depot.lease(digest, "", now()).await.map_err(internal)? {
             return Ok(());
         }
-        if let Some(part) = self.images.part(&image.digest, &digest.to_string()) {
+        if let Some(part) = self.images.local_blob(&image.digest, &digest.to_string()) {
             return depot.receive(digest, size, pieces(part), now()).await.map_err(internal);
         }
         if self.copies.fetch(digest, size).await.map_err(internal)? {
@@ -124,7 +124,7 @@ impl OwnRegistry {
         let again = self.images.fetch_again(&digest.to_string()).await;
         let again = again.map_err(|error| {
             let why = format!("a layer of what {} was built from is packed nowhere any more ({error})", image.names.join(", "));
-            ApiError::new(Kind::Precondition, cluster_api::status::code::IMAGE, why)
+            ApiError::new(ApiErrorKind::Precondition, cluster_api::status::code::IMAGE, why)
                 .hint("import or pull the image that it was built from again")
         })?;
         depot.receive(digest, size, again, now()).await.map_err(internal)
@@ -136,7 +136,7 @@ pub(super) fn internal(error: impl ToString) -> ApiError {
 }
 
 /// What a thread writes, as a stream.
-fn pieces(part: Part) -> impl Stream<Item = io::Result<Bytes>> + Send {
+fn pieces(part: LocalBlob) -> impl Stream<Item = io::Result<Bytes>> + Send {
     let (send, receive) = mpsc::channel(WAITING);
     tokio::task::spawn_blocking(move || {
         let mut writer = io::BufWriter::with_capacity(PIECE, Pieces(send.clone()));

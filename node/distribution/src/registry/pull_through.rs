@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_api::pb;
 use cluster_api::pb::list_own_images_request::What;
-use cluster_image::{Logins, StoredLogin, helper_credentials};
+use cluster_image::{LoginProvider, StoredLogin, helper_credentials};
 use cluster_registry::peers::client::{self, PeerError, Source};
 use cluster_registry::{Digest, Manifest};
-use cluster_types::{ImageRef, NodeId, copies};
+use cluster_types::{ImageRef, NodeId, replication_factor};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
 use super::backend::described;
@@ -22,7 +22,7 @@ use super::{OwnRegistry, now};
 const SPREAD: Duration = Duration::from_secs(3);
 
 /// What the image store asks when a registry wants a login: a manager's host knows it, and no other.
-pub(super) fn logins(link: Arc<Link>) -> Logins {
+pub(super) fn logins(link: Arc<Link>) -> LoginProvider {
     Arc::new(move |registry| {
         let link = Arc::clone(&link);
         async move {
@@ -47,7 +47,7 @@ impl OwnRegistry {
     /// # Errors
     /// When it is not a valid manifest. A failure to store it only costs another request to its registry.
     pub(crate) async fn keep_manifest(&self, bytes: Vec<u8>) -> Result<pb::Manifest, String> {
-        let manifest = Manifest::of(&bytes)?;
+        let manifest = Manifest::from_bytes(&bytes)?;
         let content = futures::stream::iter([Ok::<_, String>(Bytes::from(bytes))]);
         let keep = async {
             self.copies.depot.receive(&manifest.digest, manifest.size, content, now()).await?;
@@ -66,7 +66,7 @@ impl Copies {
         let Some((image, is_manifest)) = self.origin(digest).await? else { return Ok(None) };
         for node in others.bringers(digest) {
             let peer = others.address(node);
-            match client::bring(&others.client, &peer, digest, size).await {
+            match client::start_fetch(&others.client, &peer, digest, size).await {
                 Ok(()) => return Ok(Some(others.read(vec![Source { peer, follow: true }], digest, size))),
                 Err(PeerError::Unreachable { .. } | PeerError::Full(_)) => {}
                 Err(error) => return Err(error.into()),
@@ -76,7 +76,7 @@ impl Copies {
             return Ok(None);
         }
         tracing::info!(%image, %digest, "fetching for the cluster");
-        let content = self.images.content(image, &digest.to_string(), is_manifest).await?;
+        let content = self.images.fetch_content(image, &digest.to_string(), is_manifest).await?;
         Ok(Some(content.map_err(|error| error.to_string()).boxed()))
     }
 
@@ -101,7 +101,7 @@ impl Others {
         let (order, own) = self.order(digest);
         let is_before = |(place, node): &(usize, &NodeId)| !self.managers.contains(&self.own) || (*place < own && **node != self.own);
         let managers = order.iter().enumerate().filter(|(_, node)| self.managers.contains(node)).filter(is_before).map(|(_, node)| *node);
-        let homes = order.get(..copies(order.len())).unwrap_or_default();
+        let homes = order.get(..replication_factor(order.len())).unwrap_or_default();
         let near = if own < homes.len() || self.managers.contains(&self.own) { None } else { homes.get(own % homes.len().max(1)) };
         near.copied().into_iter().chain(managers).collect()
     }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use cluster_api::{ApiError, pb, tls};
 use cluster_image::{ImageError, ImageStore};
 use cluster_registry::peers::client::{self, PeerError, Source};
-use cluster_registry::{Depot, DepotError, Digest, Repository};
-use cluster_types::{NodeId, copies, homes};
+use cluster_registry::{BlobStore, BlobStoreError, Digest, Repository};
+use cluster_types::{NodeId, rank_blob_holders, replication_factor};
 use futures::future::{FutureExt as _, join_all};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use reqwest::Client;
@@ -32,7 +32,7 @@ const CONNECT: Duration = Duration::from_secs(3);
 
 /// See the module.
 pub(super) struct Copies {
-    pub(super) depot: Arc<Depot>,
+    pub(super) depot: Arc<BlobStore>,
     pub(super) link: Arc<Link>,
     pub(super) images: ImageStore,
     others: Mutex<Option<Arc<Others>>>,
@@ -60,7 +60,7 @@ pub(super) enum CopyError {
     Managers(#[from] ApiError),
     /// This node's disk, or who sent it.
     #[error(transparent)]
-    Depot(#[from] DepotError),
+    Depot(#[from] BlobStoreError),
     /// The registry outside that has it does not give it.
     #[error(transparent)]
     Outside(#[from] ImageError),
@@ -73,7 +73,7 @@ pub(super) enum CopyError {
 }
 
 impl Copies {
-    pub(super) fn new(depot: Arc<Depot>, link: Arc<Link>, images: ImageStore) -> Self {
+    pub(super) fn new(depot: Arc<BlobStore>, link: Arc<Link>, images: ImageStore) -> Self {
         Self { depot, link, images, others: Mutex::default(), sought: std::sync::Mutex::default() }
     }
 
@@ -92,11 +92,11 @@ impl Copies {
             return Ok(true);
         }
         // Others would follow what arrives here, and lose it each time before its end.
-        if !self.depot.has_room(size) {
-            return Err(DepotError::Full.into());
+        if !self.depot.has_space(size) {
+            return Err(BlobStoreError::Full.into());
         }
         let Some(stream) = self.seek(digest, size).await? else { return Ok(false) };
-        self.depot.bring(digest, size, stream, now()).await?;
+        self.depot.receive_in_background(digest, size, stream, now()).await?;
         Ok(true)
     }
 
@@ -123,7 +123,7 @@ impl Copies {
         let others = self.others().await?;
         let sources = others.sources(digest);
         // Whoever has it may be any of them, and must keep it until it is here.
-        let answers = join_all(sources.iter().map(|source| client::hold(&others.client, &source.peer, digest, None))).await;
+        let answers = join_all(sources.iter().map(|source| client::lease(&others.client, &source.peer, digest, None))).await;
         let having: Vec<Source> = sources.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok()).map(|(source, _)| source).collect();
         if having.is_empty() { self.seek_outside(&others, digest, size).await } else { Ok(Some(others.read(having, digest, size))) }
     }
@@ -132,7 +132,7 @@ impl Copies {
     pub(super) async fn promised(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, CopyError> {
         let others = self.others().await?;
         let asked = others.sources(digest);
-        let answers = join_all(asked.iter().map(|source| client::hold(&others.client, &source.peer, digest, Some(repository)))).await;
+        let answers = join_all(asked.iter().map(|source| client::lease(&others.client, &source.peer, digest, Some(repository)))).await;
         Ok(answers.into_iter().find_map(Result::ok))
     }
 
@@ -145,7 +145,7 @@ impl Copies {
 
     /// This node counts, whether it is to keep the content or not: it does until the others have it.
     async fn spread_one(&self, others: &Others, digest: &Digest) -> Result<(), CopyError> {
-        let wanted = copies(others.addresses.len());
+        let wanted = replication_factor(others.addresses.len());
         let (mut found, mut reason) = (1, "there are no more".to_owned());
         for source in others.sources(digest) {
             if found >= wanted {
@@ -161,7 +161,7 @@ impl Copies {
 
     /// Sees to it that another node has what this one has.
     async fn give(&self, others: &Others, peer: &str, digest: &Digest) -> Result<(), String> {
-        if client::keeps(&others.client, peer, digest).await {
+        if client::has_complete_blob(&others.client, peer, digest).await {
             return Ok(());
         }
         let blob = self.depot.read(digest).await.map_err(|error| error.to_string())?;
@@ -172,8 +172,8 @@ impl Copies {
     /// Whether all nodes where content belongs have it.
     pub(super) async fn is_home(&self, digest: &Digest) -> bool {
         let Ok(others) = self.others().await else { return false };
-        let homes: Vec<Source> = others.sources(digest).into_iter().take(copies(others.addresses.len())).collect();
-        let answers = join_all(homes.iter().map(|home| client::keeps(&others.client, &home.peer, digest))).await;
+        let homes: Vec<Source> = others.sources(digest).into_iter().take(replication_factor(others.addresses.len())).collect();
+        let answers = join_all(homes.iter().map(|home| client::has_complete_blob(&others.client, &home.peer, digest))).await;
         !answers.is_empty() && answers.into_iter().all(|keeps| keeps)
     }
 
@@ -218,7 +218,7 @@ impl Others {
 
     /// All nodes in the order in which they keep a content, and this one's place there.
     pub(super) fn order(&self, digest: &Digest) -> (Vec<NodeId>, usize) {
-        let order = homes(&digest.to_string(), self.addresses.keys().copied());
+        let order = rank_blob_holders(&digest.to_string(), self.addresses.keys().copied());
         let own = order.iter().position(|node| *node == self.own).unwrap_or(order.len());
         (order, own)
     }
@@ -243,6 +243,6 @@ fn addresses(answer: &pb::ListKeepersResponse) -> BTreeMap<NodeId, SocketAddr> {
 
 /// A client that knows every node by its id, which is in its certificate.
 fn between(addresses: &BTreeMap<NodeId, SocketAddr>, credentials: &cluster_api::Credentials) -> anyhow::Result<Client> {
-    let builder = Client::builder().no_proxy().connect_timeout(CONNECT).tls_backend_preconfigured(tls::between_nodes(credentials)?);
+    let builder = Client::builder().no_proxy().connect_timeout(CONNECT).tls_backend_preconfigured(tls::node_client_config(credentials)?);
     Ok(addresses.iter().fold(builder, |builder, (node, address)| builder.resolve(&node.to_string(), *address)).build()?)
 }

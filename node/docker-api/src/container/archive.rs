@@ -7,23 +7,23 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use cluster_archive::{self as archive, Copy, Stat};
+use cluster_archive::{self as archive, CopyOperation, PathStat};
 use cluster_runtime::Execution;
-use cluster_standalone::{Container, Plain};
+use cluster_standalone::{Container, StandaloneEngine};
 use futures::{FutureExt as _, StreamExt as _};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 use tokio_util::io::{ReaderStream, StreamReader};
 
-use super::named;
+use super::find_container;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, go, reply};
 
 const TAR: &str = "application/x-tar";
 const CHUNK: usize = 256 << 10;
 /// Pairs of Linux and Go mode bits: file types here, and setuid, setgid and sticky below.
-const KINDS: [(u32, u32); 6] = [
+const FILE_TYPE_BITS: [(u32, u32); 6] = [
     (0o040_000, 1 << 31),
     (0o120_000, 1 << 27),
     (0o060_000, 1 << 26),
@@ -31,67 +31,75 @@ const KINDS: [(u32, u32); 6] = [
     (0o010_000, 1 << 25),
     (0o140_000, 1 << 24),
 ];
-const RIGHTS: [(u32, u32); 3] = [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
+const SPECIAL_MODE_BITS: [(u32, u32); 3] = [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
 
-pub(super) async fn stat(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
-    described(reply::empty(StatusCode::OK), &call, &look(plain, &container, &call).await?)
+pub(super) async fn stat(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
+    with_stat_header(reply::empty(StatusCode::OK), &call, &stat_path(plain, &container, &call).await?)
 }
 
-pub(super) async fn get(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
-    let stat = look(plain, &container, &call).await?;
+pub(super) async fn get(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
+    let stat = stat_path(plain, &container, &call).await?;
     // The Docker CLI replaces the dot with the destination name.
-    let name = Some(name(call.text("path"))).filter(|name| *name != ".").unwrap_or("./");
-    let copy = Copy::Out { path: path(&call)?, name: name.into(), follow: false };
+    let name = Some(name(call.param("path"))).filter(|name| *name != ".").unwrap_or("./");
+    let copy = CopyOperation::Out { path: path(&call)?, name: name.into(), follow: false };
     let Execution { output, errors, ended, .. } = plain.copy(&container, copy).await?;
-    let end = outcome(errors, ended).map(|outcome| outcome.map(|()| Default::default()).map_err(|fault| io::Error::other(fault.message)));
-    plain.tell(&container, "archive-path", &[]);
-    described(reply::stream(TAR, ReaderStream::with_capacity(output, CHUNK).chain(end.into_stream())), &call, &stat)
+    let end =
+        copy_result(errors, ended).map(|outcome| outcome.map(|()| Default::default()).map_err(|fault| io::Error::other(fault.message)));
+    plain.emit(&container, "archive-path", &[]);
+    with_stat_header(reply::stream(TAR, ReaderStream::with_capacity(output, CHUNK).chain(end.into_stream())), &call, &stat)
 }
 
-pub(super) async fn put(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
-    let stat = look(plain, &container, &call).await?;
+pub(super) async fn put(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
+    let stat = stat_path(plain, &container, &call).await?;
     if stat.target.is_none() && mode(stat.mode) >> 31 == 0 {
-        return Err(Fault::bad("extraction point is not a directory"));
+        return Err(ApiError::bad_request("extraction point is not a directory"));
     }
-    let Execution { mut input, errors, ended, .. } = plain.copy(&container, Copy::Whole { path: path(&call)? }).await?;
+    let Execution { mut input, errors, ended, .. } = plain.copy(&container, CopyOperation::Whole { path: path(&call)? }).await?;
     let mut tar = StreamReader::new(call.body());
     // Ignore copy errors, because the extracting process reports them, including a truncated
     // archive.
     drop(tokio::io::copy_buf(&mut tar, &mut input).await);
     drop((input, tokio::io::copy_buf(&mut tar, &mut tokio::io::sink()).await));
-    outcome(errors, ended).await?;
-    plain.tell(&container, "extract-to-dir", &[]);
+    copy_result(errors, ended).await?;
+    plain.emit(&container, "extract-to-dir", &[]);
     reply::empty(StatusCode::OK)
 }
 
-pub(super) async fn export(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
-    let (files, (reader, writer)) = (plain.runtime().files(container.task).map_err(Fault::failed)?, io::pipe().map_err(Fault::failed)?);
-    let reader = tokio::net::unix::pipe::Receiver::from_owned_fd(reader.into()).map_err(Fault::failed)?;
+pub(super) async fn export(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
+    let (files, (reader, writer)) =
+        (plain.runtime().files(container.task).map_err(ApiError::internal)?, io::pipe().map_err(ApiError::internal)?);
+    let reader = tokio::net::unix::pipe::Receiver::from_owned_fd(reader.into()).map_err(ApiError::internal)?;
     let pack = move || {
-        archive::pack_folder(Path::new(&format!("/proc/self/fd/{}", files.as_raw_fd())), false, io::BufWriter::with_capacity(CHUNK, writer))
+        archive::pack_directory(
+            Path::new(&format!("/proc/self/fd/{}", files.as_raw_fd())),
+            false,
+            io::BufWriter::with_capacity(CHUNK, writer),
+        )
     };
     let end = tokio::task::spawn_blocking(pack).map(|packed| packed?.map(|()| Default::default()));
-    plain.tell(&container, "export", &[]);
+    plain.emit(&container, "export", &[]);
     reply::stream(TAR, ReaderStream::with_capacity(reader, CHUNK).chain(end.into_stream()))
 }
 
-pub(super) async fn changes(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
-    let (record, written) = (plain.runtime().record(container.task).map_err(Fault::failed)?, plain.runtime().written(container.task));
-    let changes = tokio::task::spawn_blocking(move || cluster_runtime::changes::changes(&record, &written)).await.map_err(Fault::failed)?;
+pub(super) async fn changes(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
+    let (record, written) =
+        (plain.runtime().record(container.task).map_err(ApiError::internal)?, plain.runtime().upper_dir(container.task));
+    let changes =
+        tokio::task::spawn_blocking(move || cluster_runtime::changes::changes(&record, &written)).await.map_err(ApiError::internal)?;
     let change = |(path, kind): (PathBuf, _)| json!({ "Path": path.to_string_lossy(), "Kind": kind as u8 });
-    reply::json(&changes.map_err(Fault::failed)?.into_iter().map(change).collect())
+    reply::json(&changes.map_err(ApiError::internal)?.into_iter().map(change).collect())
 }
 
-fn path(call: &Call) -> Result<PathBuf, Fault> {
-    Some(call.text("path"))
+fn path(call: &Call) -> Result<PathBuf, ApiError> {
+    Some(call.param("path"))
         .filter(|path| !path.is_empty())
         .map(|path| Path::new("/").join(path))
-        .ok_or_else(|| Fault::bad("bad parameter: path cannot be empty"))
+        .ok_or_else(|| ApiError::bad_request("bad parameter: path cannot be empty"))
 }
 
 /// Returns the name of the path in the archive. `DIR/.` means the contents of the directory.
@@ -99,44 +107,44 @@ fn name(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().filter(|name| !["", ".."].contains(name)).unwrap_or(".")
 }
 
-async fn look(plain: &Plain, container: &Container, call: &Call) -> Result<Stat, Fault> {
-    let Execution { mut output, errors, ended, .. } = plain.copy(container, Copy::Stat { path: path(call)? }).await?;
+async fn stat_path(plain: &StandaloneEngine, container: &Container, call: &Call) -> Result<PathStat, ApiError> {
+    let Execution { mut output, errors, ended, .. } = plain.copy(container, CopyOperation::Stat { path: path(call)? }).await?;
     let mut said = Vec::new();
-    output.read_to_end(&mut said).await.map_err(Fault::failed)?;
-    match outcome(errors, ended).await {
-        Ok(()) => serde_json::from_slice(&said).map_err(Fault::failed),
+    output.read_to_end(&mut said).await.map_err(ApiError::internal)?;
+    match copy_result(errors, ended).await {
+        Ok(()) => serde_json::from_slice(&said).map_err(ApiError::internal),
         Err(fault) if fault.message.starts_with("No such file") => {
-            Err(Fault::missing(format!("Could not find the file {} in container {}", call.text("path"), call.object)))
+            Err(ApiError::not_found(format!("Could not find the file {} in container {}", call.param("path"), call.object)))
         }
         Err(fault) => Err(fault),
     }
 }
 
 /// Waits for a copy process. If it fails, returns its stderr as the error.
-async fn outcome(
+async fn copy_result(
     mut errors: impl tokio::io::AsyncRead + Unpin,
     ended: impl Future<Output = Result<i32, cluster_runtime::RuntimeError>>,
-) -> Result<(), Fault> {
+) -> Result<(), ApiError> {
     let mut said = String::new();
     drop(errors.read_to_string(&mut said).await);
-    if ended.await.map_err(Fault::failed)? == 0 { Ok(()) } else { Err(Fault::failed(said.trim())) }
+    if ended.await.map_err(ApiError::internal)? == 0 { Ok(()) } else { Err(ApiError::internal(said.trim())) }
 }
 
-fn described(answer: Answer, call: &Call, stat: &Stat) -> Answer {
+fn with_stat_header(answer: ApiResult, call: &Call, stat: &PathStat) -> ApiResult {
     let (seconds, ns) = (u64::try_from(stat.modified.0).unwrap_or_default(), u64::try_from(stat.modified.1).unwrap_or_default());
     let shown: Value = json!({
-        "name": name(call.text("path")), "size": stat.size, "mode": mode(stat.mode), "mtime": go::time(seconds.saturating_mul(1_000_000_000).saturating_add(ns)),
+        "name": name(call.param("path")), "size": stat.size, "mode": mode(stat.mode), "mtime": go::time(seconds.saturating_mul(1_000_000_000).saturating_add(ns)),
         "linkTarget": stat.target.as_deref().map(Path::to_string_lossy).unwrap_or_default(),
     });
     let mut reply = answer?;
-    let header = HeaderValue::try_from(BASE64_STANDARD.encode(shown.to_string())).map_err(Fault::failed)?;
+    let header = HeaderValue::try_from(BASE64_STANDARD.encode(shown.to_string())).map_err(ApiError::internal)?;
     reply.headers_mut().insert("x-docker-container-path-stat", header);
     Ok(reply)
 }
 
 fn mode(mode: u32) -> u32 {
-    let kind = KINDS.into_iter().filter(|(kind, _)| mode & 0o170_000 == *kind);
-    kind.chain(RIGHTS.into_iter().filter(|(bit, _)| mode & bit != 0)).fold(mode & 0o777, |all, (_, bits)| all | bits)
+    let kind = FILE_TYPE_BITS.into_iter().filter(|(kind, _)| mode & 0o170_000 == *kind);
+    kind.chain(SPECIAL_MODE_BITS.into_iter().filter(|(bit, _)| mode & bit != 0)).fold(mode & 0o777, |all, (_, bits)| all | bits)
 }
 
 #[cfg(test)]

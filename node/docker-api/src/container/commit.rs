@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_client::outcome;
+use cluster_client::call_without_timeout;
 use cluster_standalone::Phase;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, go, reply};
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -27,26 +27,26 @@ struct Config {
     stop_signal: String,
 }
 
-pub(super) async fn commit(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, container) = (engine.plain()?, engine.plain()?.find(call.text("container")).await?);
+pub(super) async fn commit(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, container) = (engine.standalone()?, engine.standalone()?.find(call.param("container")).await?);
     let mut changes = instructions(&Value::Object(call.json().await?))?;
-    changes.extend(call.texts("changes").iter().flat_map(|text| text.lines()).map(str::to_owned));
-    let goes_on = container.state.phase == Phase::Paused || !call.text("pause").is_empty() && !call.flag("pause");
-    let (author, message) = (call.text("author").to_owned(), call.text("comment").to_owned());
+    changes.extend(call.params("changes").iter().flat_map(|text| text.lines()).map(str::to_owned));
+    let goes_on = container.state.phase == Phase::Paused || !call.param("pause").is_empty() && !call.flag("pause");
+    let (author, message) = (call.param("author").to_owned(), call.param("comment").to_owned());
     let made = engine.commit(container.task, pb::Commit { author, message, changes, goes_on, ..Default::default() }).await?;
-    let name = [call.text("repo"), call.text("tag")].join(":").trim_end_matches(':').to_owned();
-    if !call.text("repo").is_empty() {
-        outcome(engine.local()?.tag_image(pb::TagImageRequest { reference: made.digest, name })).await?;
+    let name = [call.param("repo"), call.param("tag")].join(":").trim_end_matches(':').to_owned();
+    if !call.param("repo").is_empty() {
+        call_without_timeout(engine.local()?.tag_image(pb::TagImageRequest { reference: made.digest, name })).await?;
     }
-    plain.tell(&container, "commit", &[("imageID", made.id.clone())]);
+    plain.emit(&container, "commit", &[("imageID", made.id.clone())]);
     reply::created(&json!({ "Id": made.id }))
 }
 
 /// Converts a container configuration to Dockerfile instructions. Fields that do not apply to
 /// images are ignored, because dockerode sends a copy of the query here.
-fn instructions(config: &Value) -> Result<Vec<String>, Fault> {
+fn instructions(config: &Value) -> Result<Vec<String>, ApiError> {
     if let Some(key) = ["Healthcheck", "OnBuild"].into_iter().find(|key| go::is_set(go::field(config, key))) {
-        return Err(Fault::refused(format!(
+        return Err(ApiError::not_implemented(format!(
             "{key} is not supported in the request body; pass it as a Dockerfile instruction in `changes`"
         )));
     }

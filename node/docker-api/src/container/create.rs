@@ -5,43 +5,43 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_client::outcome;
-use cluster_standalone::{BRIDGE, Endpoint, Image, Plain, Wish};
+use cluster_client::call_without_timeout;
+use cluster_standalone::{BRIDGE, Endpoint, Image, StandaloneEngine, StandaloneSpec};
 use cluster_types::{ImageRef, Mount, MountKind, NetworkMode};
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
-use super::named;
-use super::wish::{self, Asked, Host, Resources};
+use super::create_request::{self, CreateRequest, HostConfig, Resources};
+use super::find_container;
 use crate::engine::Engine;
 use crate::network::endpoint;
-use crate::wire::{Answer, Call, Fault, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, go, reply};
 
-pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, body) = (engine.plain()?, Value::Object(call.json().await?));
-    let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.text("platform")).await?;
-    let Asked { mut wish, host, mut warnings } = wish::read(&body, call.text("name"), &image)?;
+pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
+    let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.param("platform")).await?;
+    let CreateRequest { mut wish, host, mut warnings } = create_request::parse(&body, call.param("name"), &image)?;
     // The Docker CLI interprets any 404 as a missing image.
-    let not_of_image = |fault: Fault| if fault.status == StatusCode::NOT_FOUND { Fault::bad(fault.message) } else { fault };
+    let not_of_image = |fault: ApiError| if fault.status == StatusCode::NOT_FOUND { ApiError::bad_request(fault.message) } else { fault };
     connect(engine, &body, &host, &mut wish).await.map_err(not_of_image)?;
-    mount_others(plain, &host, &mut wish).await.map_err(not_of_image)?;
-    wish::add_anonymous(&mut wish)?;
-    find_sources(&host, &wish)?;
-    let settings = places(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
-    warnings.extend(settings.flat_map(endpoint::unheeded).map(|key| format!("{key} is not supported and was ignored.")));
+    mount_volumes_from(plain, &host, &mut wish).await.map_err(not_of_image)?;
+    create_request::add_anonymous(&mut wish)?;
+    prepare_bind_sources(&host, &wish)?;
+    let settings = endpoints_config(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
+    warnings.extend(settings.flat_map(endpoint::ignored_options).map(|key| format!("{key} is not supported and was ignored.")));
     if wish.spec.network != NetworkMode::Default && !std::mem::take(&mut wish.ports).is_empty() {
         warnings.push(format!("Published ports are discarded when using {} network mode", host.network_mode));
     }
     reply::created(&json!({ "Id": plain.create(wish).await?.id, "Warnings": warnings }))
 }
 
-pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
+pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
     let mut body: Map<String, Value> = call.json().await?;
     body.retain(|key, value| go::is_set(if key == "RestartPolicy" { &value["Name"] } else { value }));
     let body = Value::Object(body);
-    let (resources, warnings) = (go::read::<Resources>(&body)?, wish::unheeded(&body)?);
-    let change = |wish: &mut Wish| {
+    let (resources, warnings) = (go::read::<Resources>(&body)?, create_request::check_unsupported(&body)?);
+    let change = |wish: &mut StandaloneSpec| {
         wish.given["HostConfig"] = go::overlaid(wish.given["HostConfig"].take(), &body);
         resources.apply(wish).map_err(|fault| fault.message)
     };
@@ -51,31 +51,34 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
 
 /// Resolves an image reference in the cluster and fetches the image to this host. Falls back to the
 /// local image if no manager is reachable.
-async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image, Fault> {
+async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image, ApiError> {
     if reference.is_empty() {
-        return Err(Fault::bad("config cannot be empty in order to create a container"));
+        return Err(ApiError::bad_request("config cannot be empty in order to create a container"));
     }
     if !platform.is_empty() && platform.split('/').take(2).ne(["linux", crate::system::ARCHITECTURE]) && platform != "linux" {
-        return Err(Fault::bad(format!("platform {platform} is not supported: this host is linux/{}", crate::system::ARCHITECTURE)));
+        return Err(ApiError::bad_request(format!(
+            "platform {platform} is not supported: this host is linux/{}",
+            crate::system::ARCHITECTURE
+        )));
     }
-    let current = outcome(engine.local()?.inspect_image(pb::InspectImageRequest { reference: reference.to_owned() })).await;
+    let current = call_without_timeout(engine.local()?.inspect_image(pb::InspectImageRequest { reference: reference.to_owned() })).await;
     let digest = current.ok().and_then(|current| current.image).map(|image| image.digest);
     let name = reference.parse::<ImageRef>().map_or(reference.to_owned(), |name| name.familiar());
-    engine.plain()?.image(digest.as_deref().unwrap_or(reference)).ok_or_else(|| Fault::missing(format!("No such image: {name}")))
+    engine.standalone()?.image(digest.as_deref().unwrap_or(reference)).ok_or_else(|| ApiError::not_found(format!("No such image: {name}")))
 }
 
 /// Returns the request's endpoint settings for each network.
-fn places(body: &Value) -> &Value {
+fn endpoints_config(body: &Value) -> &Value {
     go::field(go::field(body, "NetworkingConfig"), "EndpointsConfig")
 }
 
-async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) -> Result<(), Fault> {
+async fn connect(engine: &Engine, body: &Value, host: &HostConfig, wish: &mut StandaloneSpec) -> Result<(), ApiError> {
     let mode = if wish.given["Config"]["NetworkDisabled"] == true { "none" } else { host.network_mode.as_str() };
     wish.spec.network = match (mode, mode.strip_prefix("container:")) {
         ("host", _) => NetworkMode::Host,
         ("none", _) => NetworkMode::None,
         (_, Some(other)) => {
-            let other = engine.plain()?.find(other).await?;
+            let other = engine.standalone()?.find(other).await?;
             wish.spec.container.hostname.clone_from(&other.wish.spec.container.hostname);
             // A container without its own network namespace has none to share, so copy its network
             // mode.
@@ -86,7 +89,7 @@ async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) ->
             }
         }
         (_, None) => {
-            wish.endpoints = endpoints(engine, places(body), host).await?;
+            wish.endpoints = endpoints(engine, endpoints_config(body), host).await?;
             NetworkMode::Default
         }
     };
@@ -95,7 +98,7 @@ async fn connect(engine: &Engine, body: &Value, host: &Host, wish: &mut Wish) ->
 
 /// Returns the container's endpoints, starting with the network in its network mode. Without a
 /// mode, the container joins the default bridge unless other networks are given.
-async fn endpoints(engine: &Engine, given: &Value, host: &Host) -> Result<Vec<Endpoint>, Fault> {
+async fn endpoints(engine: &Engine, given: &Value, host: &HostConfig) -> Result<Vec<Endpoint>, ApiError> {
     let mut all = Vec::new();
     for (reference, settings) in given.as_object().into_iter().flatten() {
         all.push(endpoint::read(engine, reference, settings).await?);
@@ -111,7 +114,7 @@ async fn endpoints(engine: &Engine, given: &Value, host: &Host) -> Result<Vec<En
 }
 
 /// Applies `--volumes-from NAME[:ro]`.
-async fn mount_others(plain: &Plain, host: &Host, wish: &mut Wish) -> Result<(), Fault> {
+async fn mount_volumes_from(plain: &StandaloneEngine, host: &HostConfig, wish: &mut StandaloneSpec) -> Result<(), ApiError> {
     for text in &host.volumes_from {
         let (name, mode) = text.split_once(':').unwrap_or((text, ""));
         let (other, mounts) = (plain.find(name).await?, &mut wish.spec.container.mounts);
@@ -126,7 +129,7 @@ async fn mount_others(plain: &Plain, host: &Host, wish: &mut Wish) -> Result<(),
 
 /// Checks that bind mount sources exist. `-v` creates a missing directory; `--mount` only does so
 /// with `CreateMountpoint`.
-fn find_sources(host: &Host, wish: &Wish) -> Result<(), Fault> {
+fn prepare_bind_sources(host: &HostConfig, wish: &StandaloneSpec) -> Result<(), ApiError> {
     let given = wish.given["HostConfig"]["Mounts"].as_array().into_iter().flatten();
     let told = given.filter(|mount| mount["BindOptions"]["CreateMountpoint"] == true).filter_map(|mount| mount["Source"].as_str());
     let made: Vec<&str> = host.binds.iter().filter_map(|bind| bind.split(':').next()).chain(told).collect();
@@ -135,9 +138,11 @@ fn find_sources(host: &Host, wish: &Wish) -> Result<(), Fault> {
         match (Path::new(source).exists() || cluster_runtime::is_docker_socket(source), made.contains(&source.as_str())) {
             (true, _) => {}
             (false, true) => std::fs::create_dir_all(source)
-                .map_err(|error| Fault::failed(format!("error while creating mount source path '{source}': {error}")))?,
+                .map_err(|error| ApiError::internal(format!("error while creating mount source path '{source}': {error}")))?,
             (false, false) => {
-                return Err(Fault::bad(format!("invalid mount config for type \"bind\": bind source path does not exist: {source}")));
+                return Err(ApiError::bad_request(format!(
+                    "invalid mount config for type \"bind\": bind source path does not exist: {source}"
+                )));
             }
         }
     }

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use cluster_standalone::{BRIDGE, Container, Health, Phase, Plain, Restart, State};
+use cluster_standalone::{BRIDGE, Container, Health, Phase, RestartPolicy, StandaloneEngine, State};
 use cluster_types::{MountKind, NetworkMode, PublishedPort};
 use serde_json::{Map, Value, json};
 
-use super::{list, named};
+use super::{find_container, list};
 use crate::engine::Engine;
 use crate::network::endpoint;
-use crate::wire::{Answer, Call, go, reply};
+use crate::wire::{ApiResult, Call, go, reply};
 
-pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
     let line = command_line(&container);
     let mut shown = json!({
         "Id": container.id, "Name": format!("/{}", container.wish.name), "Created": go::time(container.created_ns),
@@ -36,7 +36,7 @@ pub(super) fn command_line(container: &Container) -> Vec<&str> {
 
 fn state(state: &State) -> Value {
     let shown = json!({
-        "Status": state.phase.word(), "Running": state.phase.is_up(), "Paused": state.phase == Phase::Paused,
+        "Status": state.phase.as_str(), "Running": state.phase.is_up(), "Paused": state.phase == Phase::Paused,
         "Restarting": state.phase == Phase::Restarting, "OOMKilled": state.is_out_of_memory, "Dead": false, "Pid": state.pid,
         "ExitCode": if state.phase.has_process() { 0 } else { state.code }, "Error": state.error,
         "StartedAt": go::time(state.started_ns), "FinishedAt": go::time(state.ended_ns),
@@ -48,7 +48,7 @@ fn health(health: &Health) -> Value {
     let probes = health.probes.iter();
     let log: Vec<Value> =
         probes.map(|probe| json!({ "Start": go::time(probe.began_ns), "End": go::time(probe.ended_ns), "ExitCode": probe.code, "Output": probe.output })).collect();
-    json!({ "Status": health.word(), "FailingStreak": health.failures, "Log": log })
+    json!({ "Status": health.as_str(), "FailingStreak": health.failures, "Log": log })
 }
 
 /// Returns the `Config` section. A task's container has no create request, so the defaults come
@@ -83,12 +83,13 @@ fn host_config(container: &Container) -> Value {
         }
     }
     let (name, most) = match wish.restart {
-        Restart::No => ("no", 0),
-        Restart::OnFailure(most) => ("on-failure", most),
-        Restart::UnlessStopped => ("unless-stopped", 0),
-        Restart::Always => ("always", 0),
+        RestartPolicy::No => ("no", 0),
+        RestartPolicy::OnFailure(most) => ("on-failure", most),
+        RestartPolicy::UnlessStopped => ("unless-stopped", 0),
+        RestartPolicy::Always => ("always", 0),
     };
-    let log = json!({ "Type": spec.logging.driver.word(), "Config": host["LogConfig"]["Config"].as_object().cloned().unwrap_or_default() });
+    let log =
+        json!({ "Type": spec.logging.driver.as_str(), "Config": host["LogConfig"]["Config"].as_object().cloned().unwrap_or_default() });
     let own = json!({
         "NetworkMode": network_mode(container), "RestartPolicy": { "Name": name, "MaximumRetryCount": most }, "LogConfig": log,
         "MemorySwap": wish.standalone.memory_and_swap,
@@ -106,7 +107,7 @@ pub(super) fn network_mode(container: &Container) -> String {
     }
 }
 
-pub(super) fn mounts(plain: &Plain, container: &Container) -> Vec<Value> {
+pub(super) fn mounts(plain: &StandaloneEngine, container: &Container) -> Vec<Value> {
     let shown = container.wish.spec.container.mounts.iter().filter_map(|mount| {
         let what = match &mount.kind {
             MountKind::Bind { source } => json!({ "Type": "bind", "Source": source, "Propagation": "rprivate" }),
@@ -126,7 +127,7 @@ pub(super) fn mounts(plain: &Plain, container: &Container) -> Vec<Value> {
 /// Returns each exposed or published port with its host bindings. A container that is not running
 /// has none.
 pub(super) fn ports(container: &Container) -> Vec<(String, Vec<&PublishedPort>)> {
-    let key = |port: &PublishedPort| format!("{}/{}", port.target, port.protocol.word());
+    let key = |port: &PublishedPort| format!("{}/{}", port.target, port.protocol.as_str());
     let exposed = container.wish.given["Config"]["ExposedPorts"].as_object().into_iter().flat_map(Map::keys).cloned();
     let keys: std::collections::BTreeSet<String> = exposed.chain(container.state.ports.iter().map(key)).collect();
     let with = |inside: String| (container.state.ports.iter().filter(|port| key(port) == inside).collect(), inside);
@@ -137,7 +138,7 @@ pub(super) fn host_address(port: &PublishedPort) -> String {
     port.address.unwrap_or(std::net::Ipv4Addr::UNSPECIFIED).to_string()
 }
 
-fn network_settings(plain: &Plain, container: &Container) -> Value {
+fn network_settings(plain: &StandaloneEngine, container: &Container) -> Value {
     let binding = |port: &&PublishedPort| json!({ "HostIp": host_address(port), "HostPort": port.published.to_string() });
     let open = |open: Vec<&PublishedPort>| if open.is_empty() { Value::Null } else { open.iter().map(binding).collect() };
     let ports: Map<String, Value> = ports(container).into_iter().map(|(inside, at)| (inside, open(at))).collect();

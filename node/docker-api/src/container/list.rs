@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_standalone::{Container, Phase, Plain, State, now_ns};
+use cluster_standalone::{Container, Phase, StandaloneEngine, State, now_ns};
 use cluster_types::ImageRef;
 use regex::{Regex, RegexBuilder};
 use serde_json::{Value, json};
@@ -11,33 +11,33 @@ use serde_json::{Value, json};
 use super::inspect::{command_line, host_address, mounts, network_mode, ports};
 use crate::engine::Engine;
 use crate::network::endpoint;
-use crate::wire::{Answer, Call, Fault, Filters, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, go, reply};
 
 const FILTERS: [&str; 14] = [
     "ancestor", "before", "expose", "exited", "health", "id", "is-task", "label", "name", "network", "publish", "since", "status", "volume",
 ];
 const STATES: [&str; 7] = ["created", "restarting", "running", "removing", "paused", "exited", "dead"];
 /// The time limit for computing the size of one container's files.
-const COUNTING: Duration = Duration::from_secs(5);
+const SIZE_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a compiled name pattern.
-const PATTERN: usize = 256 << 10;
+const MAX_REGEX_BYTES: usize = 256 << 10;
 
-pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, filters) = (engine.plain()?, call.filters(&FILTERS)?);
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, filters) = (engine.standalone()?, call.filters(&FILTERS)?);
     let limit = call.number::<i64>("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
     let is_all = call.flag("all") || limit.is_some() || !filters.values("status").is_empty();
-    let choice = Choice::of(plain, filters).await?;
+    let choice = ContainerFilter::new(plain, filters).await?;
     let all = plain.list().await.into_iter().filter(|container| is_all || container.state.phase.is_up());
-    let chosen: Vec<_> = all.filter(|container| choice.takes(plain, container)).take(limit.unwrap_or(usize::MAX)).collect();
+    let chosen: Vec<_> = all.filter(|container| choice.matches(plain, container)).take(limit.unwrap_or(usize::MAX)).collect();
     reply::json(&items(plain, &chosen, call.flag("size")).await)
 }
 
-pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, filters) = (engine.plain()?, call.filters(&["label", "label!", "until"])?);
+pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, filters) = (engine.standalone()?, call.filters(&["label", "label!", "until"])?);
     let (until, mut deleted, mut bytes) = (filters.until(now_ns())?, Vec::new(), 0);
     for container in plain.list().await.iter().filter(|container| !container.is_task && !container.state.phase.is_up()) {
         if container.created_ns < until && filters.allows_labels(container.labels()) {
-            let size = written(plain, container).await;
+            let size = writable_layer_size(plain, container).await;
             // Removal fails if the container was started in the meantime.
             if plain.remove(container, false, false).await.is_ok() {
                 deleted.push(container.id.clone());
@@ -49,17 +49,17 @@ pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 /// The list filters, with container references resolved.
-struct Choice {
+struct ContainerFilter {
     filters: Filters,
     names: Vec<Regex>,
     made: std::ops::Range<u64>,
     is_task: Option<bool>,
 }
 
-impl Choice {
-    async fn of(plain: &Plain, filters: Filters) -> Result<Self, Fault> {
+impl ContainerFilter {
+    async fn new(plain: &StandaloneEngine, filters: Filters) -> Result<Self, ApiError> {
         if let Some(wrong) = filters.values("status").iter().find(|word| !STATES.contains(&word.as_str())) {
-            return Err(Fault::bad(format!("invalid filter 'status={wrong}'")));
+            return Err(ApiError::bad_request(format!("invalid filter 'status={wrong}'")));
         }
         let mut made = 0..u64::MAX;
         for reference in filters.values("since") {
@@ -71,13 +71,13 @@ impl Choice {
         let names = filters
             .values("name")
             .iter()
-            .filter_map(|pattern| RegexBuilder::new(pattern).size_limit(PATTERN).build().ok())
+            .filter_map(|pattern| RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).build().ok())
             .take(64)
             .collect();
         Ok(Self { is_task: filters.flag("is-task")?, filters, names, made })
     }
 
-    fn takes(&self, plain: &Plain, container: &Container) -> bool {
+    fn matches(&self, plain: &StandaloneEngine, container: &Container) -> bool {
         let (filters, wish, state) = (&self.filters, &container.wish, &container.state);
         let is_named = |name: &Regex| name.is_match(&wish.name) || name.is_match(&format!("/{}", wish.name));
         let is_port = |wanted: &str, port: &str| port == wanted || port.strip_suffix("/tcp") == Some(wanted);
@@ -91,26 +91,26 @@ impl Choice {
             && filters.allows_labels(container.labels())
             && filters.allows("name", |_| self.names.iter().any(is_named))
             && filters.allows("id", |id| container.id.starts_with(id))
-            && filters.allows("status", |word| word == state.phase.word())
+            && filters.allows("status", |word| word == state.phase.as_str())
             && filters.allows("exited", |code| state.phase == Phase::Exited && code == state.code.to_string())
-            && filters.allows("health", |word| word == state.health.as_ref().map_or("none", |health| health.word()))
-            && filters.allows("ancestor", |image| is_of(plain, container, image))
+            && filters.allows("health", |word| word == state.health.as_ref().map_or("none", |health| health.as_str()))
+            && filters.allows("ancestor", |image| uses_image(plain, container, image))
             && filters.allows("network", is_network)
             && filters.allows("volume", |name| container.uses(name) || wish.spec.container.mounts.iter().any(|mount| mount.target == name))
             && filters.allows("expose", |port| ports(container).iter().any(|(inside, _)| is_port(port, inside)))
             && filters.allows("publish", |port| {
-                state.ports.iter().any(|open| is_port(port, &format!("{}/{}", open.published, open.protocol.word())))
+                state.ports.iter().any(|open| is_port(port, &format!("{}/{}", open.published, open.protocol.as_str())))
             })
     }
 }
 
-fn is_of(plain: &Plain, container: &Container, image: &str) -> bool {
+fn uses_image(plain: &StandaloneEngine, container: &Container, image: &str) -> bool {
     let is_named = image.parse::<ImageRef>().is_ok_and(|named| container.wish.image.parse() == Ok(named));
     is_named || plain.image(image).is_some_and(|image| image.id == container.wish.image_id)
 }
 
 /// Formats containers as list items.
-pub(crate) async fn items(plain: &Plain, containers: &[Arc<Container>], with_sizes: bool) -> Value {
+pub(crate) async fn items(plain: &StandaloneEngine, containers: &[Arc<Container>], with_sizes: bool) -> Value {
     let mut items = Vec::new();
     for container in containers {
         let sizes = if with_sizes { sizes(plain, container).await } else { Value::Null };
@@ -119,13 +119,13 @@ pub(crate) async fn items(plain: &Plain, containers: &[Arc<Container>], with_siz
     Value::Array(items)
 }
 
-fn item(plain: &Plain, container: &Container) -> Value {
+fn item(plain: &StandaloneEngine, container: &Container) -> Value {
     let quoted = |word: &&str| if word.contains(' ') { format!("'{word}'") } else { (*word).to_owned() };
     let command: Vec<String> = command_line(container).iter().map(quoted).collect();
     json!({
         "Id": container.id, "Names": [format!("/{}", container.wish.name)], "Image": container.wish.image, "ImageID": container.wish.image_id,
         "Command": command.join(" "), "Created": container.created_ns / 1_000_000_000, "Ports": port_items(container), "Labels": container.labels(),
-        "State": container.state.phase.word(), "Status": status(&container.state, now_ns()), "HostConfig": { "NetworkMode": network_mode(container) },
+        "State": container.state.phase.as_str(), "Status": status(&container.state, now_ns()), "HostConfig": { "NetworkMode": network_mode(container) },
         "NetworkSettings": { "Networks": endpoint::all(plain, container) }, "Mounts": mounts(plain, container),
     })
 }
@@ -142,21 +142,24 @@ fn port_items(container: &Container) -> Vec<Value> {
     items
 }
 
-pub(super) async fn sizes(plain: &Plain, container: &Container) -> Value {
-    let (written, image) = (written(plain, container).await, plain.image(&container.wish.image_id).map_or(0, |image| image.size));
+pub(super) async fn sizes(plain: &StandaloneEngine, container: &Container) -> Value {
+    let (written, image) =
+        (writable_layer_size(plain, container).await, plain.image(&container.wish.image_id).map_or(0, |image| image.size));
     json!({ "SizeRw": written, "SizeRootFs": written + image })
 }
 
-async fn written(plain: &Plain, container: &Container) -> u64 {
-    let folder = plain.runtime().written(container.task);
-    tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&folder, Instant::now() + COUNTING).bytes).await.unwrap_or_default()
+async fn writable_layer_size(plain: &StandaloneEngine, container: &Container) -> u64 {
+    let folder = plain.runtime().upper_dir(container.task);
+    tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&folder, Instant::now() + SIZE_SCAN_TIMEOUT).bytes)
+        .await
+        .unwrap_or_default()
 }
 
 /// Formats the status exactly as Docker does, because Portainer parses it.
 fn status(state: &State, now_ns: u64) -> String {
     let since = |ns: u64| age(now_ns.saturating_sub(ns) / 1_000_000_000);
     let (up, ended) = (since(state.started_ns), since(state.ended_ns));
-    match (state.phase, state.health.as_ref().map(|health| health.word())) {
+    match (state.phase, state.health.as_ref().map(|health| health.as_str())) {
         (Phase::Created, _) => "Created".to_owned(),
         (Phase::Running, None) => format!("Up {up}"),
         (Phase::Running, Some("starting")) => format!("Up {up} (health: starting)"),

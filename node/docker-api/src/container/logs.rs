@@ -11,34 +11,34 @@ use cluster_standalone::now_ns;
 use cluster_types::LogDriver;
 use futures::{StreamExt as _, TryStreamExt as _};
 
-use super::named;
+use super::find_container;
 use crate::engine::Engine;
-use crate::wire::hijack::Wanted;
-use crate::wire::{Answer, Call, Fault, frame, go, reply};
+use crate::wire::hijack::AttachOptions;
+use crate::wire::{ApiError, ApiResult, Call, frame, go, reply};
 
 /// The maximum number of lines in one write.
-const BATCH: usize = 16;
+const MAX_BATCH_LINES: usize = 16;
 
-pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
+pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
     let spec = &container.wish.spec.container;
-    let wanted = Wanted { has_terminal: spec.tty, input: false, output: call.flag("stdout"), errors: call.flag("stderr") };
+    let wanted = AttachOptions { has_terminal: spec.tty, input: false, output: call.flag("stdout"), errors: call.flag("stderr") };
     if !wanted.output && !wanted.errors {
-        return Err(Fault::bad("Bad parameters: you must choose at least one stream"));
+        return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));
     }
     if spec.logging.driver == LogDriver::None {
-        return Err(Fault::refused("configured logging driver does not support reading"));
+        return Err(ApiError::not_implemented("configured logging driver does not support reading"));
     }
-    let until = call.moment("until")?.unwrap_or(u64::MAX);
+    let until = call.timestamp("until")?.unwrap_or(u64::MAX);
     let left = until.checked_sub(now_ns()).filter(|_| call.flag("follow") && container.state.phase.has_process());
-    let options = LogOptions { follow: left.is_some(), tail: call.text("tail").parse().ok(), since_ns: call.moment("since")? };
-    let lines = plain.runtime().logs(container.task, options).await.map_err(Fault::failed)?;
+    let options = LogOptions { follow: left.is_some(), tail: call.param("tail").parse().ok(), since_ns: call.timestamp("since")? };
+    let lines = plain.runtime().logs(container.task, options).await.map_err(ApiError::internal)?;
     let lines = lines.take_until(tokio::time::sleep(left.map_or(Duration::MAX, Duration::from_nanos)));
     let lines =
         lines.try_filter(move |line| std::future::ready(line.at_ns <= until && if line.stderr { wanted.errors } else { wanted.output }));
     let (has_times, has_details) = (call.flag("timestamps"), call.flag("details"));
-    let frames = lines.map_ok(move |line| frame::output(wanted.has_terminal, line.stderr, &text(&line, has_times, has_details)));
-    let batches = frames.map_err(io::Error::other).ready_chunks(BATCH);
+    let frames = lines.map_ok(move |line| frame::output(wanted.has_terminal, line.stderr, &format_line(&line, has_times, has_details)));
+    let batches = frames.map_err(io::Error::other).ready_chunks(MAX_BATCH_LINES);
     reply::stream(
         frame::media_type(spec.tty, call.version),
         batches.map(|batch| Ok(Bytes::from(batch.into_iter().collect::<io::Result<Vec<_>>>()?.concat()))),
@@ -46,7 +46,7 @@ pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 /// Formats a log line, with the timestamp and details prefixes if requested.
-pub(super) fn text(line: &LogLine, has_time: bool, has_details: bool) -> Vec<u8> {
+pub(super) fn format_line(line: &LogLine, has_time: bool, has_details: bool) -> Vec<u8> {
     let time = if has_time { go::time(line.at_ns) + " " } else { String::new() };
     [time.as_bytes(), if has_details { b" " } else { b"" }, &line.text, if line.partial { b"" } else { b"\n" }].concat()
 }

@@ -5,47 +5,47 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_runtime::{Counters, Runtime as _};
-use cluster_standalone::{Container, Plain, now_ns};
+use cluster_standalone::{Container, StandaloneEngine, now_ns};
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
-use super::named;
+use super::find_container;
 use crate::engine::Engine;
-use crate::system::Machine;
-use crate::wire::{Answer, Call, go, reply};
+use crate::system::HostResources;
+use crate::wire::{ApiResult, Call, go, reply};
 
-const PAUSE: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A timestamp and the counters at that time. All are zero if the container is not running.
 type Reading = (u64, Counters);
 
-pub(super) async fn stats(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
-    let (plain, id, machine) = (Arc::clone(plain), container.id.clone(), Machine::read());
+pub(super) async fn stats(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
+    let (plain, id, machine) = (Arc::clone(plain), container.id.clone(), HostResources::read());
     let samples = stream::unfold(None, move |before: Option<Reading>| {
         let (plain, id) = (Arc::clone(&plain), id.clone());
         async move {
-            tokio::time::sleep(if before.is_some() { PAUSE } else { Duration::ZERO }).await;
+            tokio::time::sleep(if before.is_some() { SAMPLE_INTERVAL } else { Duration::ZERO }).await;
             let container = plain.find(&id).await.ok()?;
             let now = read(&plain, &container).await;
             Some((sample(&container, now, before.unwrap_or_default(), machine), Some(now)))
         }
     });
-    match call.text("stream").is_empty() || call.flag("stream") {
-        true => reply::objects(samples),
+    match call.param("stream").is_empty() || call.flag("stream") {
+        true => reply::json_stream(samples),
         // A CPU percentage requires two samples.
-        false => reply::objects(samples.skip(usize::from(!call.flag("one-shot") && container.state.phase.has_process())).take(1)),
+        false => reply::json_stream(samples.skip(usize::from(!call.flag("one-shot") && container.state.phase.has_process())).take(1)),
     }
 }
 
-async fn read(plain: &Plain, container: &Container) -> Reading {
+async fn read(plain: &StandaloneEngine, container: &Container) -> Reading {
     let usage = plain.runtime().usage(Some(&BTreeSet::from([container.task]))).await;
     usage.containers.first().map(|(_, counters)| (now_ns(), *counters)).unwrap_or_default()
 }
 
 /// Formats one sample. The memory usage already excludes the page cache, so no cache statistics are
 /// reported.
-fn sample(container: &Container, (at_ns, now): Reading, (before_ns, before): Reading, machine: Machine) -> Value {
+fn sample(container: &Container, (at_ns, now): Reading, (before_ns, before): Reading, machine: HostResources) -> Value {
     let cpu = |counters: Counters| json!({ "cpu_usage": { "total_usage": counters.cpu_ns }, "system_cpu_usage": counters.at_ns.saturating_mul(machine.cpus), "online_cpus": machine.cpus });
     let limit = Some(container.wish.spec.limits.memory).filter(|limit| *limit > 0).unwrap_or(machine.memory);
     let disk = [("read", now.read), ("write", now.written)].map(|(op, value)| json!({ "major": 0, "minor": 0, "op": op, "value": value }));

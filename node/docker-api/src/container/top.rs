@@ -5,23 +5,25 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::named;
+use super::find_container;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
-pub(super) async fn top(engine: &Arc<Engine>, call: Call) -> Answer {
-    let (plain, container) = named(engine, &call).await?;
+pub(super) async fn top(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let (plain, container) = find_container(engine, &call).await?;
     if !container.state.phase.has_process() {
-        container.must_run()?;
+        container.ensure_running()?;
     }
-    let options = Some(call.text("ps_args")).filter(|options| !options.is_empty()).unwrap_or("-ef");
+    let options = Some(call.param("ps_args")).filter(|options| !options.is_empty()).unwrap_or("-ef");
     let ps = Command::new("ps").args(options.split_whitespace()).kill_on_drop(true).output().await;
-    let ps = ps.map_err(|error| Fault::failed(format!("ps: {error}: install the package procps")))?;
+    let ps = ps.map_err(|error| ApiError::internal(format!("ps: {error}: install the package procps")))?;
     if !ps.status.success() {
-        return Err(Fault::failed(format!("ps: {}", String::from_utf8_lossy(&ps.stderr).lines().next().unwrap_or_default())));
+        return Err(ApiError::internal(format!("ps: {}", String::from_utf8_lossy(&ps.stderr).lines().next().unwrap_or_default())));
     }
-    let own = plain.runtime().processes(container.task).map_err(Fault::failed)?;
-    reply::json(&table(&String::from_utf8_lossy(&ps.stdout), &own).ok_or_else(|| Fault::failed("Couldn't find PID field in ps output"))?)
+    let own = plain.runtime().processes(container.task).map_err(ApiError::internal)?;
+    reply::json(
+        &table(&String::from_utf8_lossy(&ps.stdout), &own).ok_or_else(|| ApiError::internal("Couldn't find PID field in ps output"))?,
+    )
 }
 
 /// Extracts the rows for these process IDs from `ps` output. The last column may contain spaces.

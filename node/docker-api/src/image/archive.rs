@@ -9,14 +9,14 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 
 use super::catalog::Catalog;
-use super::{failure, is_bare, parsed, tell};
+use super::{emit_event, error_line, is_repository_only, parse_reference};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
-pub(super) async fn save(engine: &Arc<Engine>, call: Call) -> Answer {
-    let asked = if call.object.is_empty() { call.texts("names") } else { vec![call.object.clone()] };
+pub(super) async fn save(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let asked = if call.object.is_empty() { call.params("names") } else { vec![call.object.clone()] };
     if asked.is_empty() {
-        return Err(Fault::bad("no image was specified"));
+        return Err(ApiError::bad_request("no image was specified"));
     }
     let catalog = Catalog::read(engine).await?;
     let references = asked.iter().map(|text| references(&catalog, text)).collect::<Result<Vec<_>, _>>()?.concat();
@@ -24,7 +24,7 @@ pub(super) async fn save(engine: &Arc<Engine>, call: Call) -> Answer {
     // Wait for the first chunk, so that an early failure can still be reported with an HTTP status.
     let first = pieces.message().await?;
     for entry in references.iter().filter_map(|reference| catalog.find(reference).ok()) {
-        tell(engine, "save", &entry.id, &entry.id);
+        emit_event(engine, "save", &entry.id, &entry.id);
     }
     let pieces = stream::iter(first.map(Ok)).chain(pieces);
     reply::stream("application/x-tar", pieces.map_ok(|message| message.piece.into()).map_err(io::Error::other))
@@ -32,9 +32,9 @@ pub(super) async fn save(engine: &Arc<Engine>, call: Call) -> Answer {
 
 /// Returns the references for the daemon to save. A repository expands to all its tags, and an ID
 /// is saved without tags.
-fn references(catalog: &Catalog, text: &str) -> Result<Vec<String>, Fault> {
-    let name = parsed(text).ok();
-    let all = name.as_ref().filter(|_| is_bare(text)).map(|name| catalog.tags_of(name)).unwrap_or_default();
+fn references(catalog: &Catalog, text: &str) -> Result<Vec<String>, ApiError> {
+    let name = parse_reference(text).ok();
+    let all = name.as_ref().filter(|_| is_repository_only(text)).map(|name| catalog.tags_of(name)).unwrap_or_default();
     if !all.is_empty() {
         return Ok(all.iter().map(ToString::to_string).collect());
     }
@@ -42,7 +42,7 @@ fn references(catalog: &Catalog, text: &str) -> Result<Vec<String>, Fault> {
     Ok(vec![name.filter(|name| entry.tags.contains(name)).map_or_else(|| entry.reference(), |name| name.to_string())])
 }
 
-pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> Answer {
+pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     // A body error just ends the stream. The import then rejects the truncated archive because
     // content is missing.
     let pieces = call.body().take_while(|piece| std::future::ready(piece.is_ok()));
@@ -53,12 +53,12 @@ pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> Answer {
     let images = match importing.await {
         Ok(imported) => imported.into_inner().images,
         // Clients expect the error in the response stream.
-        Err(status) => return reply::objects(stream::iter([failure(&status.into())])),
+        Err(status) => return reply::json_stream(stream::iter([error_line(&status.into())])),
     };
     let mut lines = Vec::new();
     for image in images {
-        tell(engine, "load", &image.id, &image.id);
-        let tags = image.names.iter().filter_map(|name| parsed(name).ok()).filter(|name| name.digest.is_none());
+        emit_event(engine, "load", &image.id, &image.id);
+        let tags = image.names.iter().filter_map(|name| parse_reference(name).ok()).filter(|name| name.digest.is_none());
         let mut said: Vec<String> = tags.map(|tag| format!("Loaded image: {}\n", tag.familiar())).collect();
         if said.is_empty() {
             said.push(format!("Loaded image ID: {}\n", image.id));
@@ -66,5 +66,5 @@ pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> Answer {
         said.retain(|line| !lines.contains(line));
         lines.extend(said);
     }
-    reply::objects(stream::iter(lines).map(|line| json!({ "stream": line })))
+    reply::json_stream(stream::iter(lines).map(|line| json!({ "stream": line })))
 }

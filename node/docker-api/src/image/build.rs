@@ -3,7 +3,7 @@
 //! that, `dependencies` pulls the required images with the client's credentials.
 
 mod classic;
-mod needs;
+mod dependencies;
 mod transcript;
 
 use std::fs::{self, File};
@@ -12,20 +12,20 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use cluster_api::pb::{self, BuildEvent};
-use cluster_types::limits::SPEC_BYTES;
+use cluster_types::limits::MAX_SPEC_BYTES;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::mpsc;
 
-use super::{parsed, tell};
+use super::{emit_event, parse_reference};
 use crate::engine::Engine;
-use crate::wire::Fault;
+use crate::wire::ApiError;
 pub(super) use classic::classic;
-pub(super) use needs::{Needs, clean};
+pub(super) use dependencies::{BuildDependencies, normalize_path};
 
 /// The number of messages that are buffered for a slow client.
-const WAITING: usize = 64;
+const CHANNEL_CAPACITY: usize = 64;
 /// The default CPU quota period in microseconds.
-const PERIOD: u64 = 100_000;
+const DEFAULT_CPU_PERIOD: u64 = 100_000;
 
 /// A progress event of a build step.
 pub(super) type Event = pb::BuildImageResponse;
@@ -40,83 +40,83 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new() -> (Self, mpsc::Receiver<Event>) {
-        let (to, events) = mpsc::channel(WAITING);
+        let (to, events) = mpsc::channel(CHANNEL_CAPACITY);
         (Self { to, last: AtomicU32::new(u32::MAX) }, events)
     }
 
-    async fn say(&self, event: Event) {
+    async fn send(&self, event: Event) {
         // If the receiver is gone, the build is about to be dropped too.
         let _ = self.to.send(event).await;
     }
 
     /// Runs `work` and reports it as an internal build step.
-    pub(super) async fn step<T>(&self, title: &str, work: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
+    pub(super) async fn step<T>(&self, title: &str, work: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
         let step = self.last.fetch_sub(1, Ordering::Relaxed);
         let event = |event: BuildEvent, line| Event { step, event: event.into(), line, ..Event::default() };
-        self.say(event(BuildEvent::Began, format!("[internal] {title}"))).await;
+        self.send(event(BuildEvent::Began, format!("[internal] {title}"))).await;
         let done = work.await;
-        self.say(event(if done.is_ok() { BuildEvent::Done } else { BuildEvent::Failed }, String::new())).await;
+        self.send(event(if done.is_ok() { BuildEvent::Done } else { BuildEvent::Failed }, String::new())).await;
         done
     }
 }
 
 /// Runs a build in the daemon, with `folder` as the context. Dropping the future cancels the build.
-pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, Fault> {
-    let names = order.names.iter().map(|name| parsed(name)).collect::<Result<Vec<_>, _>>()?;
-    let mark = cluster_archive::mark(folder).map_err(Fault::failed)?;
+pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, ApiError> {
+    let names = order.names.iter().map(|name| parse_reference(name)).collect::<Result<Vec<_>, _>>()?;
+    let mark = cluster_archive::directory_fingerprint(folder).map_err(ApiError::internal)?;
     // Any images that had to be pulled again have been pulled already.
     let order = pb::BuildOrder { folder: folder.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);
     let mut said = engine.local()?.build_image(asked).await?.into_inner();
     while let Some(event) = said.message().await? {
         if event.event() == BuildEvent::Files {
-            return Err(Fault::failed("cannot mount the build context as an overlay; `dmesg` on the host shows the reason"));
+            return Err(ApiError::internal("cannot mount the build context as an overlay; `dmesg` on the host shows the reason"));
         }
         if let Some(image) = event.image {
-            names.iter().for_each(|name| tell(engine, "tag", &image.id, &name.familiar()));
+            names.iter().for_each(|name| emit_event(engine, "tag", &image.id, &name.familiar()));
             return Ok(image);
         }
-        progress.say(event).await;
+        progress.send(event).await;
     }
-    Err(Fault::failed("the daemon ended the build without a result"))
+    Err(ApiError::internal("the daemon ended the build without a result"))
 }
 
 /// Reads a text file, such as a Dockerfile, from the build context. Returns `None` if it does not
 /// exist. Symlinks that point outside the context are rejected.
-pub(super) fn text(folder: &Path, name: &str) -> Result<Option<String>, Fault> {
-    let unread = |error: io::Error| Fault::bad(format!("cannot read {name}: {error}"));
+pub(super) fn read_context_file(folder: &Path, name: &str) -> Result<Option<String>, ApiError> {
+    let unread = |error: io::Error| ApiError::bad_request(format!("cannot read {name}: {error}"));
     let path = match fs::canonicalize(folder.join(name.trim_start_matches('/'))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         path => path.map_err(unread)?,
     };
     if !path.starts_with(fs::canonicalize(folder).map_err(unread)?) || !path.is_file() {
-        return Err(Fault::bad(format!("{name} is not a regular file within the build context")));
+        return Err(ApiError::bad_request(format!("{name} is not a regular file within the build context")));
     }
     let mut bytes = Vec::new();
-    if File::open(path).and_then(|file| file.take(SPEC_BYTES as u64).read_to_end(&mut bytes)).map_err(unread)? == SPEC_BYTES {
-        return Err(Fault::bad(format!("{name} exceeds the size limit of {} KiB", SPEC_BYTES >> 10)));
+    if File::open(path).and_then(|file| file.take(MAX_SPEC_BYTES as u64).read_to_end(&mut bytes)).map_err(unread)? == MAX_SPEC_BYTES {
+        return Err(ApiError::bad_request(format!("{name} exceeds the size limit of {} KiB", MAX_SPEC_BYTES >> 10)));
     }
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 /// Converts a CPU quota and period to billionths of a CPU.
 pub(super) fn nano_cpus(quota: Option<u64>, period: Option<u64>) -> u64 {
-    quota.unwrap_or_default().saturating_mul(1_000_000_000) / period.filter(|period| *period > 0).unwrap_or(PERIOD)
+    quota.unwrap_or_default().saturating_mul(1_000_000_000) / period.filter(|period| *period > 0).unwrap_or(DEFAULT_CPU_PERIOD)
 }
 
 /// Returns the error for a Docker build feature that this builder does not support.
-pub(super) fn lacking(what: &str, instead: &str) -> Fault {
-    Fault::refused(format!("the cluster's builder does not support {what}: {instead}"))
+pub(super) fn unsupported(what: &str, instead: &str) -> ApiError {
+    ApiError::not_implemented(format!("the cluster's builder does not support {what}: {instead}"))
 }
 
 /// Returns a stream of the items that `work` sends. `work` runs while the stream is polled and is
 /// canceled when the stream is dropped.
-pub(super) fn while_read<T, F>(work: impl FnOnce(mpsc::Sender<T>) -> F) -> BoxStream<'static, T>
+pub(super) fn stream_from_task<T, F>(work: impl FnOnce(mpsc::Sender<T>) -> F) -> BoxStream<'static, T>
 where
     T: Send + 'static,
     F: Future<Output = ()> + Send + 'static,
 {
-    let (say, mut said) = mpsc::channel(WAITING);
+    let (say, mut said) = mpsc::channel(CHANNEL_CAPACITY);
     let working = stream::once(work(say)).filter_map(|()| std::future::ready(None));
     stream::select(stream::poll_fn(move |context| said.poll_recv(context)), working).boxed()
 }
@@ -131,7 +131,7 @@ mod tests {
         fs::write(folder.path().join("real"), "FROM a").unwrap();
         std::os::unix::fs::symlink("real", folder.path().join("near")).unwrap();
         std::os::unix::fs::symlink(outside.path(), folder.path().join("far")).unwrap();
-        assert_eq!(["near", "none"].map(|name| text(folder.path(), name)), [Ok(Some("FROM a".to_owned())), Ok(None)]);
-        assert!(["far", "..", "."].iter().all(|name| text(folder.path(), name).is_err()));
+        assert_eq!(["near", "none"].map(|name| read_context_file(folder.path(), name)), [Ok(Some("FROM a".to_owned())), Ok(None)]);
+        assert!(["far", "..", "."].iter().all(|name| read_context_file(folder.path(), name).is_err()));
     }
 }

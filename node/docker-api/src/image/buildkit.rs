@@ -8,8 +8,8 @@
 mod control;
 mod job;
 mod messages;
-mod order;
 mod policy;
+mod request;
 mod session;
 mod source;
 mod status;
@@ -22,41 +22,48 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioExecutor;
 
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 use control::Control;
 pub(super) use session::Sessions;
 
 /// The maximum number of concurrent RPCs on one connection. A build uses three, and Compose builds
 /// all its services at once.
-const CALLS: u32 = 1024;
+const MAX_CONCURRENT_STREAMS: u32 = 1024;
 
 /// Serves the control connection. This must succeed for any caller that may build, because buildx
 /// would otherwise build in its own container and not store the image.
-pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> Answer {
+pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (upgrade, control) = (upgrade(&mut call)?, Arc::new(Control::new(Arc::clone(engine))));
     tokio::spawn(call.gone.run_until_cancelled_owned(async move {
-        let service = hyper::service::service_fn(|request| Arc::clone(&control).answer(request));
+        let service = hyper::service::service_fn(|request| Arc::clone(&control).handle(request));
         if let Ok(connection) = upgrade.await {
-            drop(http2::Builder::new(TokioExecutor::new()).max_concurrent_streams(CALLS).serve_connection(connection, service).await);
+            drop(
+                http2::Builder::new(TokioExecutor::new())
+                    .max_concurrent_streams(MAX_CONCURRENT_STREAMS)
+                    .serve_connection(connection, service)
+                    .await,
+            );
         }
     }));
-    switched()
+    switching_protocols()
 }
 
-pub(super) async fn session(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let (names, upgrade, engine) = (session::Names::of(&call.headers)?, upgrade(&mut call)?, Arc::clone(engine));
+pub(super) async fn session(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let (names, upgrade, engine) = (session::SessionHeaders::parse(&call.headers)?, upgrade(&mut call)?, Arc::clone(engine));
     tokio::spawn(async move {
         if let Ok(connection) = upgrade.await {
-            engine.images.sessions.keep(names, connection, call.gone).await;
+            engine.images.sessions.register(names, connection, call.gone).await;
         }
     });
-    switched()
+    switching_protocols()
 }
 
-fn upgrade(call: &mut Call) -> Result<OnUpgrade, Fault> {
-    call.upgrade().filter(|_| call.header("upgrade") == "h2c").ok_or_else(|| Fault::bad("this request requires the `Upgrade: h2c` header"))
+fn upgrade(call: &mut Call) -> Result<OnUpgrade, ApiError> {
+    call.upgrade()
+        .filter(|_| call.header("upgrade") == "h2c")
+        .ok_or_else(|| ApiError::bad_request("this request requires the `Upgrade: h2c` header"))
 }
 
-fn switched() -> Answer {
+fn switching_protocols() -> ApiResult {
     reply::switching("h2c", "application/grpc")
 }

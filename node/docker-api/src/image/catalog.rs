@@ -12,12 +12,12 @@ use cluster_types::manifest::REGISTRY_PORT;
 use futures::StreamExt as _;
 use serde_json::Value;
 
-use super::parsed;
+use super::parse_reference;
 use crate::engine::Engine;
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// The maximum number of configurations that are fetched concurrently.
-const PARALLEL: usize = 8;
+const MAX_CONCURRENT_FETCHES: usize = 8;
 
 /// The merged image list.
 pub(super) struct Catalog {
@@ -46,9 +46,9 @@ pub(super) struct Entry {
 /// A cache of the configurations of images that only the cluster has, by ID. Configurations are
 /// immutable.
 #[derive(Default)]
-pub(super) struct Configurations(Mutex<BTreeMap<String, Arc<Value>>>);
+pub(super) struct ConfigCache(Mutex<BTreeMap<String, Arc<Value>>>);
 
-impl Configurations {
+impl ConfigCache {
     fn known(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Value>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -57,7 +57,7 @@ impl Configurations {
 impl Catalog {
     /// Reads enough of the catalog to look up images. If no manager is reachable, it only contains
     /// this host's images.
-    pub(super) async fn read(engine: &Engine) -> Result<Self, Fault> {
+    pub(super) async fn read(engine: &Engine) -> Result<Self, ApiError> {
         let store = engine.images.store()?;
         let kept = engine.local()?.list_images(pb::ListImagesRequest {}).await?.into_inner().kept;
         let catalog = Self::merged(&store.list(), &kept);
@@ -68,22 +68,22 @@ impl Catalog {
 
     /// Reads the catalog, including the creation time and labels of images that are not on this
     /// host.
-    pub(super) async fn described(engine: &Engine) -> Result<Self, Fault> {
-        let described = futures::stream::iter(Self::read(engine).await?.entries).map(|entry| entry.described(engine));
-        let mut entries: Vec<Entry> = described.buffered(PARALLEL).collect().await;
+    pub(super) async fn read_with_details(engine: &Engine) -> Result<Self, ApiError> {
+        let described = futures::stream::iter(Self::read(engine).await?.entries).map(|entry| entry.with_details(engine));
+        let mut entries: Vec<Entry> = described.buffered(MAX_CONCURRENT_FETCHES).collect().await;
         entries.sort_by_key(|entry| -entry.created);
         Ok(Self { entries })
     }
 
     fn merged(images: &[Image], kept: &[pb::KeptImage]) -> Self {
         let mut entries: BTreeMap<String, Entry> = BTreeMap::new();
-        let shared: Vec<(ImageRef, &pb::KeptImage)> = kept.iter().filter_map(|kept| Some((name(kept, images)?, kept))).collect();
+        let shared: Vec<(ImageRef, &pb::KeptImage)> = kept.iter().filter_map(|kept| Some((local_name(kept, images)?, kept))).collect();
         let taken: BTreeSet<&ImageRef> = shared.iter().map(|(name, _)| name).collect();
         for image in images {
             let entry = entries.entry(image.id.clone()).or_insert_with(|| Entry::of(image));
             entry.here.push(image.digest.clone());
             for name in image.names.iter().filter_map(|name| name.parse::<ImageRef>().ok()).filter(|name| !taken.contains(name)) {
-                entry.name(name, image.index.as_ref().unwrap_or(&image.digest));
+                entry.add_name(name, image.index.as_ref().unwrap_or(&image.digest));
             }
         }
         for (name, kept) in &shared {
@@ -93,25 +93,25 @@ impl Catalog {
             let created = i64::try_from(kept.pushed_ms / 1000).unwrap_or_default();
             let entry = entries.entry(id.clone()).or_insert_with(|| Entry { id: id.clone(), created, size: kept.size, ..Entry::default() });
             entry.shared.insert(name.clone());
-            entry.name(name.clone(), &kept.digest);
+            entry.add_name(name.clone(), &kept.digest);
         }
         Self { entries: entries.into_values().collect() }
     }
 
     /// Finds an image by name, digest, ID or ID prefix.
-    pub(super) fn find(&self, text: &str) -> Result<&Entry, Fault> {
+    pub(super) fn find(&self, text: &str) -> Result<&Entry, ApiError> {
         let digits = text.strip_prefix("sha256:").unwrap_or(text);
         let is_id = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let name = parsed(text);
-        if let Some(entry) = name.as_ref().ok().and_then(|name| self.entries.iter().find(|entry| entry.is_called(name))) {
+        let name = parse_reference(text);
+        if let Some(entry) = name.as_ref().ok().and_then(|name| self.entries.iter().find(|entry| entry.has_name(name))) {
             return Ok(entry);
         }
         let mut fitting = self.entries.iter().filter(|entry| is_id && entry.id.trim_start_matches("sha256:").starts_with(digits));
         match (fitting.next(), fitting.next()) {
             (Some(entry), None) => Ok(entry),
-            (Some(_), Some(_)) => Err(Fault::bad(format!("{text} is ambiguous; use a longer ID prefix"))),
-            (None, _) if text.starts_with("sha256:") || digits.len() == 64 => Err(Fault::missing(format!("No such image: {text}"))),
-            (None, _) => Err(Fault::missing(format!("No such image: {}", name?.familiar()))),
+            (Some(_), Some(_)) => Err(ApiError::bad_request(format!("{text} is ambiguous; use a longer ID prefix"))),
+            (None, _) if text.starts_with("sha256:") || digits.len() == 64 => Err(ApiError::not_found(format!("No such image: {text}"))),
+            (None, _) => Err(ApiError::not_found(format!("No such image: {}", name?.familiar()))),
         }
     }
 
@@ -124,16 +124,16 @@ impl Catalog {
 
 impl Entry {
     fn of(image: &Image) -> Self {
-        let created = seconds(image.created.as_deref().unwrap_or_default());
+        let created = unix_seconds(image.created.as_deref().unwrap_or_default());
         Self { id: image.id.clone(), created, size: image.size, labels: image.config.labels.clone(), ..Self::default() }
     }
 
-    fn name(&mut self, name: ImageRef, digest: &str) {
+    fn add_name(&mut self, name: ImageRef, digest: &str) {
         self.digests.insert(ImageRef { tag: None, digest: name.digest.clone().or_else(|| Some(digest.to_owned())), ..name.clone() });
         self.tags.extend(Some(name).filter(|name| name.digest.is_none()));
     }
 
-    fn is_called(&self, name: &ImageRef) -> bool {
+    fn has_name(&self, name: &ImageRef) -> bool {
         match &name.digest {
             None => self.tags.contains(name),
             Some(digest) => *digest == self.id || self.here.contains(digest) || self.digests.iter().any(|has| has.digest == name.digest),
@@ -145,9 +145,9 @@ impl Entry {
         self.here.first().cloned().or_else(|| self.shared.first().map(ToString::to_string)).unwrap_or_default()
     }
 
-    async fn described(mut self, engine: &Engine) -> Self {
-        if let Some(config) = self.afar(engine).await {
-            self.created = seconds(config["created"].as_str().unwrap_or_default());
+    async fn with_details(mut self, engine: &Engine) -> Self {
+        if let Some(config) = self.remote_config(engine).await {
+            self.created = unix_seconds(config["created"].as_str().unwrap_or_default());
             self.labels = serde_json::from_value(config["config"]["Labels"].clone()).unwrap_or_default();
         }
         self
@@ -155,13 +155,13 @@ impl Entry {
 
     /// Returns the configuration of an image that only the cluster has, if it is currently
     /// available.
-    pub(super) async fn afar(&self, engine: &Engine) -> Option<Arc<Value>> {
+    pub(super) async fn remote_config(&self, engine: &Engine) -> Option<Arc<Value>> {
         let name = self.digests.first().filter(|_| self.here.is_empty())?;
         if let Some(known) = engine.images.configurations.known().get(&self.id) {
             return Some(Arc::clone(known));
         }
-        let own = ImageRef { registry: own_registry(), repository: name.own_repository(), ..name.clone() };
-        let config = engine.images.store().ok()?.survey(&own, None).await.ok()?.config?;
+        let own = ImageRef { registry: cluster_registry(), repository: name.cluster_repository(), ..name.clone() };
+        let config = engine.images.store().ok()?.resolve_remote(&own, None).await.ok()?.config?;
         let config: Arc<Value> = Arc::new(serde_json::from_slice(&config).ok()?);
         engine.images.configurations.known().insert(self.id.clone(), Arc::clone(&config));
         Some(config)
@@ -170,21 +170,21 @@ impl Entry {
 
 /// Returns the local name of a cluster tag. An unverified tag only has its short name on the host
 /// that set it; elsewhere it is prefixed with the cluster registry.
-fn name(kept: &pb::KeptImage, images: &[Image]) -> Option<ImageRef> {
+fn local_name(kept: &pb::KeptImage, images: &[Image]) -> Option<ImageRef> {
     // The cluster stores a registry's port after `_` instead of `:`.
     let port = kept.name.split_once('/').and_then(|(host, rest)| Some((host.rsplit_once('_')?, rest)));
     let port = port.filter(|((host, port), _)| (host.contains('.') || *host == "localhost") && port.parse::<u16>().is_ok());
     let plain = port.map_or_else(|| kept.name.clone(), |((host, port), rest)| format!("{host}:{port}/{rest}")).parse::<ImageRef>().ok();
     let is_here = |name: &ImageRef| images.iter().any(|image| image.digest == kept.digest && image.names.contains(&name.to_string()));
-    plain.filter(|name| !kept.loose || is_here(name)).or_else(|| format!("{}/{}", own_registry(), kept.name).parse().ok())
+    plain.filter(|name| !kept.loose || is_here(name)).or_else(|| format!("{}/{}", cluster_registry(), kept.name).parse().ok())
 }
 
-fn own_registry() -> String {
+fn cluster_registry() -> String {
     format!("localhost:{REGISTRY_PORT}")
 }
 
 /// Converts an RFC 3339 time to seconds since the epoch. Returns 0 if it is invalid.
-pub(super) fn seconds(time: &str) -> i64 {
+pub(super) fn unix_seconds(time: &str) -> i64 {
     time.parse::<jiff::Timestamp>().map_or(0, jiff::Timestamp::as_second)
 }
 
@@ -197,7 +197,7 @@ mod tests {
     }
 
     fn image(id: char, names: &[&str]) -> Image {
-        let names = names.iter().map(|name| parsed(name).unwrap().to_string()).collect();
+        let names = names.iter().map(|name| parse_reference(name).unwrap().to_string()).collect();
         let (config, layers) = (Default::default(), Vec::new());
         Image { id: digest(id), names, digest: digest('f'), index: None, created: None, size: 1, config, layers }
     }
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_means_what_it_means_to_the_cluster() {
+    fn the_clusters_tags_take_precedence() {
         let kept = [kept("web:1", '2', false), kept("mine:1", '1', true), kept("his:1", '3', true), kept("a.example_5000/b:1", '3', false)];
         let catalog = Catalog::merged(&[image('1', &["web:1", "mine:1"])], &kept);
         let id = |text| catalog.find(text).map(|entry| entry.id.clone()).map_err(|fault| fault.message);

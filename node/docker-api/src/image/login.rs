@@ -12,14 +12,14 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::refusal;
+use super::image_error;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
 /// Docker's auth configuration. Clients differ in capitalization, and send null for missing fields.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Login {
+pub(super) struct RegistryAuth {
     #[serde(alias = "Username")]
     username: Option<String>,
     #[serde(alias = "Password")]
@@ -34,19 +34,19 @@ pub(super) struct Login {
     registrytoken: Option<String>,
 }
 
-impl Login {
+impl RegistryAuth {
     /// Returns the credentials of a pull or push request.
-    pub(super) fn of(call: &Call) -> Result<Option<Credentials>, Fault> {
+    pub(super) fn from_request(call: &Call) -> Result<Option<Credentials>, ApiError> {
         header::<Self>(call, "X-Registry-Auth")?.credentials()
     }
 
     /// Returns the credentials of a build request, by registry.
-    pub(super) fn all_of(call: &Call) -> Result<BTreeMap<String, Self>, Fault> {
+    pub(super) fn from_build_request(call: &Call) -> Result<BTreeMap<String, Self>, ApiError> {
         let all: BTreeMap<String, Self> = header(call, "X-Registry-Config")?;
         Ok(all.into_iter().map(|(address, login)| (registry(&address), login)).collect())
     }
 
-    pub(super) fn credentials(&self) -> Result<Option<Credentials>, Fault> {
+    pub(super) fn credentials(&self) -> Result<Option<Credentials>, ApiError> {
         let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         let joined = || {
             let text = String::from_utf8(decode(self.auth.as_ref()?)?).ok()?;
@@ -62,27 +62,27 @@ impl Login {
     }
 }
 
-fn no_bearer_tokens() -> Fault {
-    Fault::refused("registry bearer tokens are not supported; run `docker login` with a password or an access token")
+fn no_bearer_tokens() -> ApiError {
+    ApiError::not_implemented("registry bearer tokens are not supported; run `docker login` with a password or an access token")
 }
 
 /// Checks credentials against a registry for `docker login`.
-pub(super) async fn check(engine: &Arc<Engine>, mut call: Call) -> Answer {
-    let login: Login = call.json().await?;
-    let credentials = login.credentials()?.ok_or_else(|| Fault::bad("a user name and password are required"))?;
+pub(super) async fn check(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
+    let login: RegistryAuth = call.json().await?;
+    let credentials = login.credentials()?.ok_or_else(|| ApiError::bad_request("a user name and password are required"))?;
     let registry = registry(login.serveraddress.as_deref().unwrap_or_default());
-    engine.images.store()?.enter(&registry, credentials).await.map_err(|error| match error {
-        cluster_image::ImageError::NotAuthorised { reason, .. } => {
-            Fault::new(http::StatusCode::UNAUTHORIZED, format!("login attempt to {registry} failed: {reason}"))
+    engine.images.store()?.check_login(&registry, credentials).await.map_err(|error| match error {
+        cluster_image::ImageError::NotAuthorized { reason, .. } => {
+            ApiError::new(http::StatusCode::UNAUTHORIZED, format!("login attempt to {registry} failed: {reason}"))
         }
-        error => refusal(error),
+        error => image_error(error),
     })?;
     reply::json(&json!({ "Status": "Login Succeeded", "IdentityToken": "" }))
 }
 
-fn header<T: DeserializeOwned + Default>(call: &Call, name: &str) -> Result<T, Fault> {
+fn header<T: DeserializeOwned + Default>(call: &Call, name: &str) -> Result<T, ApiError> {
     let read = decode(call.header(name)).and_then(|bytes| if bytes.is_empty() { Some(None) } else { serde_json::from_slice(&bytes).ok() });
-    Ok(read.ok_or_else(|| Fault::bad(format!("invalid {name} header: expected base64-encoded JSON")))?.unwrap_or_default())
+    Ok(read.ok_or_else(|| ApiError::bad_request(format!("invalid {name} header: expected base64-encoded JSON")))?.unwrap_or_default())
 }
 
 /// Decodes standard or URL-safe base64.
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn a_login_has_several_forms() {
-        let read = |text| serde_json::from_str::<Login>(text).unwrap().credentials();
+        let read = |text| serde_json::from_str::<RegistryAuth>(text).unwrap().credentials();
         let both = Ok(Some(("a".to_owned(), "b:c".to_owned())));
         assert_eq!([r#"{"Username":"a","password":"b:c","email":null}"#, r#"{"auth":"YTpiOmM="}"#].map(read), [both.clone(), both]);
         assert_eq!((read("{}"), read(r#"{"registrytoken":"t"}"#)), (Ok(None), Err(no_bearer_tokens())));

@@ -7,15 +7,15 @@ use http::StatusCode;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
-use super::catalog::{Catalog, Entry, seconds};
-use super::{refusal, remove, tell};
+use super::catalog::{Catalog, Entry, unix_seconds};
+use super::{emit_event, image_error, remove};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Filters, nanoseconds, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, nanoseconds, reply};
 
-pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let filters = call.filters(&["dangling", "label", "label!", "until"])?;
     let (is_all, until) = (filters.flag("dangling")? == Some(false), until(&filters)?.unwrap_or(i64::MAX));
-    let (catalog, used) = (Catalog::read(engine).await?, remove::used(engine.images.store()?));
+    let (catalog, used) = (Catalog::read(engine).await?, remove::used_image_ids(engine.images.store()?));
     let is_free = |entry: &&Entry| !entry.here.is_empty() && !used.contains(&entry.id) && (is_all || entry.tags.is_empty());
     let (mut done, mut freed) = (Vec::new(), 0);
     for entry in catalog.entries.iter().filter(is_free).filter(|entry| entry.created < until && filters.allows_labels(&entry.labels)) {
@@ -25,7 +25,7 @@ pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> Answer {
             deleted => deleted?,
         };
         for name in entry.tags.difference(&entry.shared) {
-            tell(engine, "untag", &entry.id, &entry.id);
+            emit_event(engine, "untag", &entry.id, &entry.id);
             done.push(json!({ "Untagged": name.familiar() }));
         }
         done.push(deleted);
@@ -34,19 +34,19 @@ pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> Answer {
     reply::json(&json!({ "ImagesDeleted": Some(done).filter(|done| !done.is_empty()), "SpaceReclaimed": freed }))
 }
 
-pub(super) async fn builds(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn build_cache(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let filters = call.filters(&["label", "label!", "until"])?;
     if ["keep-storage", "reserved-space", "max-used-space", "min-free-space"].iter().any(|key| call.flag(key)) {
-        return Err(by_size());
+        return Err(size_limit_unsupported());
     }
     // Build cache entries have no labels.
-    let gone = if filters.values("label").is_empty() { forget(engine, until(&filters)?).await? } else { Vec::new() };
+    let gone = if filters.values("label").is_empty() { prune_build_cache(engine, until(&filters)?).await? } else { Vec::new() };
     let (ids, sizes): (Vec<String>, Vec<u64>) = gone.into_iter().unzip();
     reply::json(&json!({ "CachesDeleted": Some(ids).filter(|ids| !ids.is_empty()), "SpaceReclaimed": sizes.iter().sum::<u64>() }))
 }
 
-pub(super) fn by_size() -> Fault {
-    Fault::refused(
+pub(super) fn size_limit_unsupported() -> ApiError {
+    ApiError::not_implemented(
         "pruning the build cache to a size is not supported, because it is automatically limited \
      to a tenth of the disk; prune everything, or use the `until` filter",
     )
@@ -54,30 +54,30 @@ pub(super) fn by_size() -> Fault {
 
 /// Prunes the whole build cache, or only the steps created before `until`. Returns the ID and size
 /// of each removed entry.
-pub(super) async fn forget(engine: &Engine, until: Option<i64>) -> Result<Vec<(String, u64)>, Fault> {
+pub(super) async fn prune_build_cache(engine: &Engine, until: Option<i64>) -> Result<Vec<(String, u64)>, ApiError> {
     let builder = engine.images.builder()?;
-    let before = remembered(engine).await?;
-    builder.images.forget_steps(move |made| until.is_some_and(|until| seconds(made) >= until)).await.map_err(refusal)?;
+    let before = build_cache_entries(engine).await?;
+    builder.images.prune_build_cache(move |made| until.is_some_and(|until| unix_seconds(made) >= until)).await.map_err(image_error)?;
     // Cache mounts have no last-used time, so only a full prune removes them.
     if until.is_none() {
-        builder.clear_cache_mounts().await.map_err(Fault::failed)?;
+        builder.clear_cache_mounts().await.map_err(ApiError::internal)?;
     }
-    let left: std::collections::BTreeSet<String> = remembered(engine).await?.into_iter().map(|thing| thing.id).collect();
+    let left: std::collections::BTreeSet<String> = build_cache_entries(engine).await?.into_iter().map(|thing| thing.id).collect();
     Ok(before.into_iter().filter(|thing| !left.contains(&thing.id)).map(|thing| (thing.id, thing.size)).collect())
 }
 
 /// Returns the cached layers that belong to no image, and the cache mounts.
-pub(super) async fn remembered(engine: &Engine) -> Result<Vec<cluster_image::Holding>, Fault> {
+pub(super) async fn build_cache_entries(engine: &Engine) -> Result<Vec<cluster_image::DiskUsageItem>, ApiError> {
     let builder = engine.images.builder()?;
-    Ok([builder.images.cached().things, builder.cache_mounts().await.map_err(Fault::failed)?.things].concat())
+    Ok([builder.images.build_cache_usage().things, builder.cache_mounts().await.map_err(ApiError::internal)?.things].concat())
 }
 
 /// Parses the `until` filter into seconds since the epoch. It may be a Unix timestamp, an RFC 3339
 /// time, a date or a duration.
-pub(super) fn until(filters: &Filters) -> Result<Option<i64>, Fault> {
+pub(super) fn until(filters: &Filters) -> Result<Option<i64>, ApiError> {
     let Some(text) = filters.values("until").first() else { return Ok(None) };
     let exact = || nanoseconds(text).and_then(|nanoseconds| i64::try_from(nanoseconds / 1_000_000_000).ok());
     let ago = || Some(Timestamp::now().as_second().saturating_sub(text.parse::<SignedDuration>().ok()?.as_secs()));
     let time = || ["", "Z", "T00:00:00Z"].iter().find_map(|end| format!("{text}{end}").parse().ok()).map(Timestamp::as_second);
-    exact().or_else(ago).or_else(time).map(Some).ok_or_else(|| Fault::bad(format!("invalid filter 'until={text}'")))
+    exact().or_else(ago).or_else(time).map(Some).ok_or_else(|| ApiError::bad_request(format!("invalid filter 'until={text}'")))
 }

@@ -10,59 +10,60 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::build::while_read;
-use super::login::Login;
-use super::{failure, is_bare, named, parsed, refusal, repository, short, tell};
+use super::build::stream_from_task;
+use super::login::RegistryAuth;
+use super::{emit_event, error_line, image_error, is_repository_only, parse_reference, parse_repo_and_tag, repository, short_id};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
 /// The number of progress events that are buffered for a slow client. A dropped event is superseded
 /// by a later one.
-const WAITING: usize = 256;
+const PROGRESS_CAPACITY: usize = 256;
 
-type Line = Result<Value, Fault>;
+type Line = Result<Value, ApiError>;
 
-pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> Answer {
-    let name = named(call.text("fromImage"), call.text("tag"))?;
-    if call.text("tag").is_empty() && is_bare(call.text("fromImage")) {
-        return Err(Fault::refused(format!(
+pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let name = parse_repo_and_tag(call.param("fromImage"), call.param("tag"))?;
+    if call.param("tag").is_empty() && is_repository_only(call.param("fromImage")) {
+        return Err(ApiError::not_implemented(format!(
             "pulling all tags of a repository is not supported; specify a tag, such as {}",
             name.familiar()
         )));
     }
-    let (engine, credentials, wanted) = (Arc::clone(engine), Login::of(&call)?, name.clone());
-    let mut lines = while_read(|say| async move {
+    let (engine, credentials, wanted) = (Arc::clone(engine), RegistryAuth::from_request(&call)?, name.clone());
+    let mut lines = stream_from_task(|say| async move {
         if let Err(fault) = fetch(&engine, &wanted, credentials, &say).await {
             let _ = say.send(Err(fault)).await;
         }
     });
     // Wait for the first line, so that a failure to find the image gets its own HTTP status.
-    let Some(first) = call.gone.run_until_cancelled(lines.next()).await.flatten().transpose()? else { return reply::done() };
+    let Some(first) = call.gone.run_until_cancelled(lines.next()).await.flatten().transpose()? else { return reply::no_content() };
     let head = json!({ "status": format!("Pulling from {}", name.repository), "id": name.digest.or(name.tag) });
-    reply::objects(stream::iter([head, first]).chain(lines.map(|line| line.unwrap_or_else(|fault| failure(&fault)))))
+    reply::json_stream(stream::iter([head, first]).chain(lines.map(|line| line.unwrap_or_else(|fault| error_line(&fault)))))
 }
 
-async fn fetch(engine: &Engine, name: &ImageRef, credentials: Option<Credentials>, say: &mpsc::Sender<Line>) -> Result<(), Fault> {
+async fn fetch(engine: &Engine, name: &ImageRef, credentials: Option<Credentials>, say: &mpsc::Sender<Line>) -> Result<(), ApiError> {
     let store = engine.images.store()?;
     let before = store.resolve(&name.to_string()).map(|image| image.id);
-    let (report, mut steps) = mpsc::channel(WAITING);
+    let (report, mut steps) = mpsc::channel(PROGRESS_CAPACITY);
     let mut pulling = std::pin::pin!(store.pull(name, credentials, move |step| drop(report.try_send(step))));
     let mut layers = Layers::default();
     let image = loop {
         tokio::select! {
             biased;
-            Some(step) = steps.recv() => all(say, layers.take(step)).await,
-            image = &mut pulling => break image.map_err(|error| missing(name, error))?,
+            Some(step) = steps.recv() => send_all(say, layers.lines_for(step)).await,
+            image = &mut pulling => break image.map_err(|error| pull_error(name, error))?,
         }
     };
-    tell(engine, "pull", &name.familiar(), &repository(name));
+    emit_event(engine, "pull", &name.familiar(), &repository(name));
     let outcome = if before.as_ref() == Some(&image.id) { "Image is up to date" } else { "Downloaded newer image" };
     let end = [format!("Digest: {}", image.index.unwrap_or(image.digest)), format!("Status: {outcome} for {}", name.familiar())];
-    all(say, layers.0.iter().map(|id| layer(id, "Pull complete")).chain(end.map(|status| json!({ "status": status }))).collect()).await;
+    send_all(say, layers.0.iter().map(|id| layer(id, "Pull complete")).chain(end.map(|status| json!({ "status": status }))).collect())
+        .await;
     Ok(())
 }
 
-async fn all(say: &mpsc::Sender<Line>, lines: Vec<Value>) {
+async fn send_all(say: &mpsc::Sender<Line>, lines: Vec<Value>) {
     for line in lines {
         let _ = say.send(Ok(line)).await;
     }
@@ -74,45 +75,48 @@ struct Layers(BTreeSet<String>);
 
 impl Layers {
     /// Converts a progress event to Docker's status lines.
-    fn take(&mut self, step: PullProgress) -> Vec<Value> {
+    fn lines_for(&mut self, step: PullProgress) -> Vec<Value> {
         match step {
             PullProgress::Manifest => Vec::new(),
             PullProgress::Present { digest } => vec![layer(&digest, "Already exists")],
             PullProgress::Unpacking => self.0.iter().map(|digest| layer(digest, "Download complete")).collect(),
             PullProgress::Downloading { digest, .. } if self.0.insert(digest.clone()) => vec![layer(&digest, "Pulling fs layer")],
             PullProgress::Downloading { digest, received, total } => {
-                vec![json!({ "status": "Downloading", "id": short(&digest), "progressDetail": { "current": received, "total": total } })]
+                vec![json!({ "status": "Downloading", "id": short_id(&digest), "progressDetail": { "current": received, "total": total } })]
             }
         }
     }
 }
 
 fn layer(digest: &str, status: &str) -> Value {
-    json!({ "status": status, "id": short(digest), "progressDetail": {} })
+    json!({ "status": status, "id": short_id(digest), "progressDetail": {} })
 }
 
 /// Converts a pull error to Docker's wording, which clients match.
-fn missing(name: &ImageRef, error: ImageError) -> Fault {
+fn pull_error(name: &ImageRef, error: ImageError) -> ApiError {
     match error {
-        ImageError::NotFound { .. } => Fault::missing(format!("manifest for {} not found: manifest unknown: {error}", name.familiar())),
-        ImageError::NotAuthorised { reason, .. } => {
-            let name = repository(name);
-            Fault::missing(format!("pull access denied for {name}, repository does not exist or may require 'docker login': {reason}"))
+        ImageError::NotFound { .. } => {
+            ApiError::not_found(format!("manifest for {} not found: manifest unknown: {error}", name.familiar()))
         }
-        error => refusal(error),
+        ImageError::NotAuthorized { reason, .. } => {
+            let name = repository(name);
+            ApiError::not_found(format!("pull access denied for {name}, repository does not exist or may require 'docker login': {reason}"))
+        }
+        error => image_error(error),
     }
 }
 
 /// Returns the current digest and platforms of a reference. Clients use this to pin a service's
 /// image.
-pub(super) async fn distribution(engine: &Arc<Engine>, call: Call) -> Answer {
-    let name = parsed(&call.object)?;
-    let found = engine.images.store()?.survey(&name, Login::of(&call)?).await.map_err(|error| missing(&name, error))?;
-    let manifest: Value = serde_json::from_slice(&found.manifest).map_err(Fault::failed)?;
+pub(super) async fn distribution(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let name = parse_reference(&call.object)?;
+    let found =
+        engine.images.store()?.resolve_remote(&name, RegistryAuth::from_request(&call)?).await.map_err(|error| pull_error(&name, error))?;
+    let manifest: Value = serde_json::from_slice(&found.manifest).map_err(ApiError::internal)?;
     let (platforms, usual): (Vec<Value>, _) = match found.config {
         None => (manifest["manifests"].as_array().into_iter().flatten().map(|one| one["platform"].clone()).collect(), "index"),
         Some(config) => {
-            let config: Value = serde_json::from_slice(&config).map_err(Fault::failed)?;
+            let config: Value = serde_json::from_slice(&config).map_err(ApiError::internal)?;
             (vec![json!({ "architecture": config["architecture"], "os": config["os"] })], "manifest")
         }
     };

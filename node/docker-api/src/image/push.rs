@@ -10,40 +10,40 @@ use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::build::while_read;
+use super::build::stream_from_task;
 use super::catalog::Catalog;
-use super::login::Login;
-use super::{failure, is_bare, named, repository, short, tell};
+use super::login::RegistryAuth;
+use super::{emit_event, error_line, is_repository_only, parse_repo_and_tag, repository, short_id};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
-pub(super) async fn push(engine: &Arc<Engine>, call: Call) -> Answer {
-    let name = named(&call.object, call.text("tag"))?;
+pub(super) async fn push(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let name = parse_repo_and_tag(&call.object, call.param("tag"))?;
     if name.digest.is_some() {
-        return Err(Fault::bad("cannot push a digest reference"));
+        return Err(ApiError::bad_request("cannot push a digest reference"));
     }
-    let credentials = Login::of(&call)?.map(|(name, password)| format!("{name}:{password}")).unwrap_or_default();
-    let is_all = call.text("tag").is_empty() && is_bare(&call.object);
+    let credentials = RegistryAuth::from_request(&call)?.map(|(name, password)| format!("{name}:{password}")).unwrap_or_default();
+    let is_all = call.param("tag").is_empty() && is_repository_only(&call.object);
     let mut tags = Catalog::read(engine).await?.tags_of(&name);
     tags.retain(|tag| is_all || *tag == name);
     let first = json!({ "status": format!("The push refers to repository [{}/{}]", name.registry, name.repository) });
     let engine = Arc::clone(engine);
-    let rest = while_read(|lines| async move {
+    let rest = stream_from_task(|lines| async move {
         if tags.is_empty() {
-            let missing = Fault::missing(format!("An image does not exist locally with the tag: {}", repository(&name)));
-            let _ = lines.send(failure(&missing)).await;
+            let missing = ApiError::not_found(format!("An image does not exist locally with the tag: {}", repository(&name)));
+            let _ = lines.send(error_line(&missing)).await;
         }
         for tag in &tags {
             if let Err(fault) = send(&engine, tag, credentials.clone(), &lines).await {
-                let _ = lines.send(failure(&reworded(fault))).await;
+                let _ = lines.send(error_line(&reworded(fault))).await;
                 return;
             }
         }
     });
-    reply::objects(stream::iter([first]).chain(rest))
+    reply::json_stream(stream::iter([first]).chain(rest))
 }
 
-async fn send(engine: &Engine, name: &ImageRef, credentials: String, lines: &mpsc::Sender<Value>) -> Result<(), Fault> {
+async fn send(engine: &Engine, name: &ImageRef, credentials: String, lines: &mpsc::Sender<Value>) -> Result<(), ApiError> {
     let request = pb::PushImageRequest { reference: name.to_string(), credentials };
     let mut steps = engine.local()?.stream_push_image(request).await?.into_inner();
     while let Some(step) = steps.message().await? {
@@ -51,11 +51,11 @@ async fn send(engine: &Engine, name: &ImageRef, credentials: String, lines: &mps
             let _ = lines.send(line).await;
         }
         if step.stage() == Stage::Done {
-            tell(engine, "push", &name.familiar(), &repository(name));
+            emit_event(engine, "push", &name.familiar(), &repository(name));
             return Ok(());
         }
     }
-    Err(Fault::failed("the push ended without a result"))
+    Err(ApiError::internal("the push ended without a result"))
 }
 
 /// Converts a progress event to Docker's status lines.
@@ -74,10 +74,10 @@ fn progress(name: &ImageRef, step: &pb::PushImageProgress) -> Vec<Value> {
             ];
         }
     };
-    vec![json!({ "status": status, "id": short(digest), "progressDetail": detail })]
+    vec![json!({ "status": status, "id": short_id(digest), "progressDetail": detail })]
 }
 
 /// Rewords an authorization error, because Docker clients match the word "unauthorized".
-fn reworded(fault: Fault) -> Fault {
-    Fault { message: fault.message.replacen("not authorized to push", "unauthorized to push", 1), ..fault }
+fn reworded(fault: ApiError) -> ApiError {
+    ApiError { message: fault.message.replacen("not authorized to push", "unauthorized to push", 1), ..fault }
 }

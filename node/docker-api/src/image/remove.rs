@@ -11,15 +11,15 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::catalog::{Catalog, Entry};
-use super::{parsed, refusal, repository, short, tell};
+use super::{emit_event, image_error, parse_reference, repository, short_id};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
-pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
-    let is_used = used(engine.images.store()?).contains(&entry.id);
-    let (names, goes) = judge(entry, &call.object, is_used, call.flag("force"))?;
+    let is_used = used_image_ids(engine.images.store()?).contains(&entry.id);
+    let (names, goes) = plan_removal(entry, &call.object, is_used, call.flag("force"))?;
     let mut done = Vec::new();
     for name in &names {
         untag(engine, entry, name).await?;
@@ -32,10 +32,10 @@ pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 /// Returns the names to remove, and whether to delete the image too.
-fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(Vec<ImageRef>, bool), Fault> {
-    let (id, tags) = (short(&entry.id), Vec::from_iter(entry.tags.iter().cloned()));
-    let conflict = |what: String| Err(Fault::conflict(format!("conflict: unable to {what}")));
-    match parsed(asked).ok().filter(|name| entry.tags.contains(name) || name.digest.is_some()) {
+fn plan_removal(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(Vec<ImageRef>, bool), ApiError> {
+    let (id, tags) = (short_id(&entry.id), Vec::from_iter(entry.tags.iter().cloned()));
+    let conflict = |what: String| Err(ApiError::conflict(format!("conflict: unable to {what}")));
+    match parse_reference(asked).ok().filter(|name| entry.tags.contains(name) || name.digest.is_some()) {
         Some(name) if tags.iter().any(|other| *other != name) => Ok((vec![name], false)),
         Some(_) if is_used && !is_forced => {
             conflict(format!("remove repository reference \"{asked}\" (must force) - a container is using its referenced image {id}"))
@@ -52,31 +52,31 @@ fn judge(entry: &Entry, asked: &str, is_used: bool, is_forced: bool) -> Result<(
 }
 
 /// Returns the IDs of the images that containers or builds on this host are using.
-pub(super) fn used(store: &ImageStore) -> BTreeSet<String> {
-    store.holdings().things.into_iter().filter(|thing| thing.is_used).map(|thing| thing.id).collect()
+pub(super) fn used_image_ids(store: &ImageStore) -> BTreeSet<String> {
+    store.image_usage().things.into_iter().filter(|thing| thing.is_used).map(|thing| thing.id).collect()
 }
 
-async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), Fault> {
-    engine.images.store()?.untag(name).await.map_err(refusal)?;
+async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), ApiError> {
+    engine.images.store()?.untag(name).await.map_err(image_error)?;
     // The name no longer exists locally, so the daemon only removes it from the cluster. Skip
     // digests, which would still resolve to the local image.
     if name.digest.is_none() {
-        match engine.local()?.remove_image(pb::RemoveImageRequest { reference: name.to_string() }).await.map_err(Fault::from) {
+        match engine.local()?.remove_image(pb::RemoveImageRequest { reference: name.to_string() }).await.map_err(ApiError::from) {
             Err(fault) if fault.status != StatusCode::NOT_FOUND => return Err(fault),
             Ok(_) | Err(_) => {}
         }
     }
-    tell(engine, "untag", &entry.id, &entry.id);
+    emit_event(engine, "untag", &entry.id, &entry.id);
     Ok(())
 }
 
 /// Deletes an image from this host. Returns the response item and the number of bytes freed.
-pub(super) async fn delete(engine: &Engine, entry: &Entry) -> Result<(Value, u64), Fault> {
+pub(super) async fn delete(engine: &Engine, entry: &Entry) -> Result<(Value, u64), ApiError> {
     let mut freed = 0;
     for digest in &entry.here {
-        freed += engine.images.store()?.remove(digest).await.map_err(refusal)?.freed;
+        freed += engine.images.store()?.remove(digest).await.map_err(image_error)?.freed;
     }
-    tell(engine, "delete", &entry.id, &entry.id);
+    emit_event(engine, "delete", &entry.id, &entry.id);
     Ok((json!({ "Deleted": entry.id }), freed))
 }
 
@@ -89,7 +89,7 @@ mod tests {
         let judged = |tags: &[&str], asked, is_used, is_forced| {
             let entry =
                 Entry { id: "sha256:abc".to_owned(), tags: tags.iter().map(|tag| tag.parse().unwrap()).collect(), ..Entry::default() };
-            judge(&entry, asked, is_used, is_forced).map(|(names, goes)| (names.len(), goes)).ok()
+            plan_removal(&entry, asked, is_used, is_forced).map(|(names, goes)| (names.len(), goes)).ok()
         };
         assert_eq!(judged(&["a", "b"], "a", true, false), Some((1, false)));
         assert_eq!(judged(&["a"], "a", false, false), Some((1, true)));

@@ -7,25 +7,25 @@ use cluster_api::pb;
 use cluster_types::ImageRef;
 use serde_json::{Value, json};
 
-use super::catalog::{Catalog, Entry, seconds};
-use super::{prune, refusal, repository};
+use super::catalog::{Catalog, Entry, unix_seconds};
+use super::{image_error, prune, repository};
 use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Version, reply};
+use crate::wire::{ApiError, ApiResult, Call, Version, reply};
 
-pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let filters = call.filters(&["before", "dangling", "label", "label!", "reference", "since", "until"])?;
-    let catalog = Catalog::described(engine).await?;
-    let times = |key| filters.values(key).iter().map(|other| Ok(catalog.find(other)?.created)).collect::<Result<Vec<_>, Fault>>();
+    let catalog = Catalog::read_with_details(engine).await?;
+    let times = |key| filters.values(key).iter().map(|other| Ok(catalog.find(other)?.created)).collect::<Result<Vec<_>, ApiError>>();
     let before = times("before")?.into_iter().chain(prune::until(&filters)?).min().unwrap_or(i64::MAX);
     let (since, dangling) = (times("since")?.into_iter().max().unwrap_or(i64::MIN), filters.flag("dangling")?);
     // Before API 1.41, the name filter was a separate parameter.
-    let patterns = [filters.values("reference"), &call.texts("filter")].concat();
+    let patterns = [filters.values("reference"), &call.params("filter")].concat();
     let fitting = catalog.entries.iter().filter(|entry| {
         let is_in_time = since < entry.created && entry.created < before;
         is_in_time && filters.allows_labels(&entry.labels) && dangling.is_none_or(|dangling| dangling == entry.tags.is_empty())
     });
-    let items = fitting.filter_map(|entry| narrowed(entry.clone(), &patterns)).map(|entry| aged(item(&entry), call.version));
+    let items = fitting.filter_map(|entry| filter_names(entry.clone(), &patterns)).map(|entry| for_version(item(&entry), call.version));
     let mut items: Vec<Value> = items.collect();
     if call.version >= Version(51) {
         super::count_containers(engine, &mut items).await;
@@ -34,20 +34,23 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 /// Keeps only the names that match one of the patterns. Returns `None` if none match.
-fn narrowed(mut entry: Entry, patterns: &[String]) -> Option<Entry> {
+fn filter_names(mut entry: Entry, patterns: &[String]) -> Option<Entry> {
     if patterns.is_empty() {
         return Some(entry);
     }
-    let is_wanted = |name: &ImageRef| patterns.iter().any(|pattern| fits(pattern, &name.familiar()) || fits(pattern, &repository(name)));
+    let is_wanted = |name: &ImageRef| {
+        patterns.iter().any(|pattern| matches_pattern(pattern, &name.familiar()) || matches_pattern(pattern, &repository(name)))
+    };
     entry.tags.retain(is_wanted);
     entry.digests.retain(is_wanted);
     (!entry.tags.is_empty() || !entry.digests.is_empty()).then_some(entry)
 }
 
 /// Matches a name against a glob pattern in which `*` does not match a slash.
-fn fits(pattern: &str, name: &str) -> bool {
+fn matches_pattern(pattern: &str, name: &str) -> bool {
     let (patterns, parts) = (pattern.split('/'), name.split('/'));
-    patterns.clone().count() == parts.clone().count() && patterns.zip(parts).all(|(pattern, part)| cluster_dockerfile::fits(pattern, part))
+    patterns.clone().count() == parts.clone().count()
+        && patterns.zip(parts).all(|(pattern, part)| cluster_dockerfile::glob_matches(pattern, part))
 }
 
 /// Formats a list item. Values that are not computed are -1.
@@ -59,7 +62,7 @@ pub(super) fn item(entry: &Entry) -> Value {
 }
 
 /// Adds the fields that older API versions expect.
-fn aged(mut item: Value, version: Version) -> Value {
+fn for_version(mut item: Value, version: Version) -> Value {
     if version < Version(44) {
         item["VirtualSize"] = item["Size"].clone();
     }
@@ -73,19 +76,19 @@ fn names(names: &BTreeSet<ImageRef>) -> Vec<String> {
     names.iter().map(ImageRef::familiar).collect()
 }
 
-pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
-    let (id, config) = match entry.afar(engine).await {
+    let (id, config) = match entry.remote_config(engine).await {
         Some(config) => (entry.id.clone(), Value::clone(&config)),
-        None => brought(engine, entry).await.map(|(id, config, _)| (id, config))?,
+        None => fetch_config(engine, entry).await.map(|(id, config, _)| (id, config))?,
     };
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let comment = config["history"].as_array().and_then(|steps| steps.last()).map(|step| text(&step["comment"]));
     let mut object = json!({
         "Id": id, "RepoTags": names(&entry.tags), "RepoDigests": names(&entry.digests), "Parent": "", "Comment": comment.unwrap_or_default(),
         "Created": text(&config["created"]), "DockerVersion": text(&config["docker_version"]), "Author": text(&config["author"]),
-        "Config": settings(&config["config"], call.access), "Architecture": text(&config["architecture"]), "Os": text(&config["os"]),
+        "Config": config_section(&config["config"], call.access), "Architecture": text(&config["architecture"]), "Os": text(&config["os"]),
         "Size": entry.size, "GraphDriver": { "Name": "overlayfs", "Data": null },
         "RootFS": { "Type": "layers", "Layers": config["rootfs"]["diff_ids"] }, "Metadata": { "LastTagTime": "0001-01-01T00:00:00Z" },
     });
@@ -93,14 +96,14 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
         object["VirtualSize"] = json!(entry.size);
     }
     if call.version < Version(45) {
-        (object["Container"], object["ContainerConfig"]) = (json!(""), settings(&Value::Null, call.access));
+        (object["Container"], object["ContainerConfig"]) = (json!(""), config_section(&Value::Null, call.access));
     }
     reply::json(&object)
 }
 
 /// Formats an image's `Config`, including the fields that Docker always sends. Environment
 /// variables may contain secrets, so they are hidden from read-only callers.
-fn settings(said: &Value, access: Access) -> Value {
+fn config_section(said: &Value, access: Access) -> Value {
     let mut settings = json!({ "User": "", "Env": null, "Cmd": null, "Entrypoint": null, "Volumes": null, "WorkingDir": "", "OnBuild": null, "Labels": null });
     for (key, value) in said.as_object().into_iter().flatten().filter(|(key, _)| access == Access::Full || *key != "Env") {
         settings[key] = value.clone();
@@ -110,26 +113,26 @@ fn settings(said: &Value, access: Access) -> Value {
 
 /// Returns the ID, configuration and layer sizes of an image, fetching it to this host if
 /// necessary.
-async fn brought(engine: &Engine, entry: &Entry) -> Result<(String, Value, Vec<u64>), Fault> {
+async fn fetch_config(engine: &Engine, entry: &Entry) -> Result<(String, Value, Vec<u64>), ApiError> {
     let (id, (config, layers)) = match entry.here.first() {
-        Some(digest) => (entry.id.clone(), engine.images.store()?.configuration(digest).map_err(refusal)?),
+        Some(digest) => (entry.id.clone(), engine.images.store()?.configuration(digest).map_err(image_error)?),
         None => {
             let found = engine.local()?.inspect_image(pb::InspectImageRequest { reference: entry.reference() }).await?.into_inner();
             (found.image.unwrap_or_default().id, (found.config, found.layers))
         }
     };
-    Ok((id, serde_json::from_slice(&config).map_err(Fault::failed)?, layers))
+    Ok((id, serde_json::from_slice(&config).map_err(ApiError::internal)?, layers))
 }
 
 /// Returns an image's history, newest first. Only the newest entry has an ID. The entries contain
 /// build arguments, so they require full access.
-pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
-    let (id, config, mut sizes) = brought(engine, entry).await?;
+    let (id, config, mut sizes) = fetch_config(engine, entry).await?;
     let item = |step: &Value, size: u64| {
         let text = |key: &str| step[key].as_str().unwrap_or_default();
-        let created = seconds(step["created"].as_str().or(config["created"].as_str()).unwrap_or_default());
+        let created = unix_seconds(step["created"].as_str().or(config["created"].as_str()).unwrap_or_default());
         json!({ "Id": "<missing>", "Created": created, "CreatedBy": text("created_by"), "Tags": null, "Size": size, "Comment": text("comment") })
     };
     let told = config["history"].as_array().into_iter().flatten().rev();
@@ -150,7 +153,7 @@ mod tests {
     #[test]
     fn a_pattern_leaves_the_names_that_fit() {
         let entry = Entry { tags: ["web:1", "web:2", "shop/web:1"].map(|name| name.parse().unwrap()).into(), ..Entry::default() };
-        let left = |pattern: &str| narrowed(entry.clone(), &[pattern.to_owned()]).map(|entry| names(&entry.tags).join(" "));
+        let left = |pattern: &str| filter_names(entry.clone(), &[pattern.to_owned()]).map(|entry| names(&entry.tags).join(" "));
         assert_eq!(
             ["web", "w*:2", "*/*", "*b"].map(left),
             ["web:1 web:2", "web:2", "shop/web:1", "web:1 web:2"].map(|all| Some(all.into()))

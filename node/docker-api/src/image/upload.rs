@@ -11,54 +11,57 @@ use tokio::io::AsyncReadExt as _;
 use tokio::runtime::Handle;
 use tokio_util::io::StreamReader;
 
-use super::refusal;
+use super::image_error;
 use crate::engine::Engine;
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// The maximum total size of the files in one tar.
-const ROOM: u64 = 128 << 30;
+const MAX_UNPACKED_BYTES: u64 = 128 << 30;
 
 /// A stream of uploaded chunks.
-pub(super) type Pieces = BoxStream<'static, io::Result<Bytes>>;
+pub(super) type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
 /// Adapts a stream to [`Read`] for use on a blocking thread.
-pub(super) struct Upload(StreamReader<Pieces, Bytes>, Handle);
+pub(super) struct BlockingReader(StreamReader<ByteStream, Bytes>, Handle);
 
-impl Read for Upload {
+impl Read for BlockingReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.1.block_on(self.0.read(into))
     }
 }
 
 /// Runs `work` on a blocking thread with a reader for the stream.
-pub(super) async fn read<T: Send + 'static>(
-    pieces: Pieces,
-    work: impl FnOnce(Upload) -> io::Result<T> + Send + 'static,
-) -> Result<T, Fault> {
-    let upload = Upload(StreamReader::new(pieces), Handle::current());
-    let done = tokio::task::spawn_blocking(move || work(upload)).await.map_err(Fault::failed)?;
-    done.map_err(|error| Fault::bad(format!("failed to unpack the uploaded files: {error}")))
+pub(super) async fn read_blocking<T: Send + 'static>(
+    pieces: ByteStream,
+    work: impl FnOnce(BlockingReader) -> io::Result<T> + Send + 'static,
+) -> Result<T, ApiError> {
+    let upload = BlockingReader(StreamReader::new(pieces), Handle::current());
+    let done = tokio::task::spawn_blocking(move || work(upload)).await.map_err(ApiError::internal)?;
+    done.map_err(|error| ApiError::bad_request(format!("failed to unpack the uploaded files: {error}")))
 }
 
 /// The unpacked files of a tar. They are deleted when this value is dropped.
-pub(super) struct Unpacked {
+pub(super) struct UnpackedUpload {
     folder: std::path::PathBuf,
     workshop: Option<TempDir>,
 }
 
-impl Unpacked {
+impl UnpackedUpload {
     /// Creates an empty directory.
-    pub(super) fn empty(engine: &Engine) -> Result<Self, Fault> {
-        let workshop = engine.images.store()?.workshop().map_err(refusal)?;
+    pub(super) fn empty(engine: &Engine) -> Result<Self, ApiError> {
+        let workshop = engine.images.store()?.build_dir().map_err(image_error)?;
         let folder = workshop.path().join("files");
-        std::fs::create_dir(&folder).map_err(Fault::failed)?;
+        std::fs::create_dir(&folder).map_err(ApiError::internal)?;
         Ok(Self { folder, workshop: Some(workshop) })
     }
 
     /// Unpacks a tar, which may be compressed. No entry can escape the directory.
-    pub(super) async fn of(engine: &Engine, tar: Pieces) -> Result<Self, Fault> {
+    pub(super) async fn from_tar(engine: &Engine, tar: ByteStream) -> Result<Self, ApiError> {
         let files = Self::empty(engine)?;
-        read(tar, |tar| cluster_archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, ROOM).map(|()| files)).await
+        read_blocking(tar, |tar| {
+            cluster_archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, MAX_UNPACKED_BYTES).map(|()| files)
+        })
+        .await
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -66,7 +69,7 @@ impl Unpacked {
     }
 }
 
-impl Drop for Unpacked {
+impl Drop for UnpackedUpload {
     /// Deletes the files on a blocking thread, because there may be many.
     fn drop(&mut self) {
         if let (Some(workshop), Ok(runtime)) = (self.workshop.take(), Handle::try_current()) {

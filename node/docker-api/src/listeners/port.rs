@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{Room, Seat, refusal, serve_connection};
+use crate::wire::{ClientLimits, ConnectionPermit, raw_error_response, serve_connection};
 use cluster_types::Timestamp;
 use http::StatusCode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -38,7 +38,7 @@ const TOO_MANY: &str = "too many connections of those who may only read: close s
 
 struct Port {
     engine: Arc<Engine>,
-    readers: Room,
+    readers: ClientLimits,
     /// Who may come now, by the digests of their certificates.
     welcome: watch::Sender<BTreeMap<String, Client>>,
 }
@@ -57,7 +57,7 @@ struct Strangers(VecDeque<(IpAddr, CancellationToken)>);
 
 /// Serves for as long as it is awaited.
 pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: Clients) {
-    let port = Arc::new(Port { engine, readers: Room::default(), welcome: watch::Sender::default() });
+    let port = Arc::new(Port { engine, readers: ClientLimits::default(), welcome: watch::Sender::default() });
     let (mut known, mut strangers, mut ticks) =
         (Known { clients, edition: None, acceptor: None }, Strangers::default(), interval(LOOK_AGAIN));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -90,7 +90,7 @@ impl Known {
             self.acceptor = acceptor;
             welcome.send_replace(clients.unwrap_or_default());
         }
-        let now = Timestamp::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+        let now = Timestamp::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         welcome.send_if_modified(|all| all.extract_if(.., |_, client| client.expires.is_some_and(|end| end <= now)).count() > 0);
     }
 
@@ -131,18 +131,18 @@ impl Port {
     }
 
     /// The handshake, and a seat for who is in the list. Others of this authority are told why there is none.
-    async fn greet(&self, acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, String, Seat)> {
+    async fn greet(&self, acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, String, ConnectionPermit)> {
         let mut stream = acceptor.accept(stream).await?;
         let digest = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(authority::digest).unwrap_or_default();
         let access = self.welcome.borrow().get(&digest).map(|client| if client.read_only { Access::Read } else { Access::Full });
-        let (status, message) = match access.map(|access| self.readers.enter(access, || digest.clone())) {
+        let (status, message) = match access.map(|access| self.readers.try_acquire(access, || digest.clone())) {
             Some(Some(seat)) => return Ok((stream, digest, seat)),
             Some(None) => (StatusCode::TOO_MANY_REQUESTS, TOO_MANY),
             None => (StatusCode::FORBIDDEN, UNKNOWN),
         };
         // Clients take no answer before they have asked.
         let _ = stream.read(&mut [0; 1]).await?;
-        stream.write_all(&refusal(status, message)).await?;
+        stream.write_all(&raw_error_response(status, message)).await?;
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
         Err(io::Error::other(message))

@@ -1,48 +1,48 @@
 //! Converts a container's network endpoints to and from Docker's `EndpointSettings`.
 
-use cluster_standalone::{BRIDGE, Container, Endpoint, Plain, meant};
+use cluster_standalone::{BRIDGE, Container, Endpoint, StandaloneEngine, find_network};
 use cluster_types::{NetworkId, NetworkMode, Subnet};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::own;
+use super::local;
 use crate::engine::Engine;
-use crate::wire::{Fault, go};
+use crate::wire::{ApiError, go};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-struct Asked {
+struct EndpointSettings {
     aliases: Vec<String>,
     links: Vec<String>,
     #[serde(rename = "IPAMConfig")]
-    ipam: Fixed,
+    ipam: EndpointIpamConfig,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-struct Fixed {
+struct EndpointIpamConfig {
     #[serde(rename = "IPv4Address")]
     address: String,
 }
 
 /// Parses a requested endpoint. An unknown network is accepted, because it may exist by the time
 /// the container starts.
-pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> Result<Endpoint, Fault> {
-    let Asked { aliases, links, ipam } = go::read(settings)?;
+pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> Result<Endpoint, ApiError> {
+    let EndpointSettings { aliases, links, ipam } = go::read(settings)?;
     let fixed = Some(&ipam.address).filter(|text| !text.is_empty()).map(|text| text.parse()).transpose();
-    let fixed = fixed.map_err(|_| Fault::bad(format!("invalid IPv4 address: {}", ipam.address)))?;
+    let fixed = fixed.map_err(|_| ApiError::bad_request(format!("invalid IPv4 address: {}", ipam.address)))?;
     let reference = if reference == "default" { BRIDGE } else { reference };
-    let (network, name) = match engine.plain()?.network(reference) {
+    let (network, name) = match engine.standalone()?.network(reference) {
         Ok(network) => (network.key, network.name),
-        Err(_) => of_cluster(engine, reference).await?,
+        Err(_) => resolve_cluster_network(engine, reference).await?,
     };
     Ok(Endpoint { network, name, aliases, links, fixed })
 }
 
 /// Returns the ID and name of a cluster network, if this host can resolve them. A worker queries
 /// the managers when the container starts.
-async fn of_cluster(engine: &Engine, reference: &str) -> Result<(NetworkId, String), Fault> {
-    if let Some(network) = meant(&engine.plain()?.borrowed(), reference) {
+async fn resolve_cluster_network(engine: &Engine, reference: &str) -> Result<(NetworkId, String), ApiError> {
+    if let Some(network) = find_network(&engine.standalone()?.leased_networks(), reference) {
         return Ok((network.id, network.name.clone()));
     }
     let found = super::find(engine, reference, "swarm").await.unwrap_or_default();
@@ -51,13 +51,13 @@ async fn of_cluster(engine: &Engine, reference: &str) -> Result<(NetworkId, Stri
 }
 
 /// Returns a container's endpoints, by network name.
-pub(crate) fn all(plain: &Plain, container: &Container) -> Map<String, Value> {
-    let built_in = |name: &str| vec![(name.to_owned(), shown(container, NetworkId::from_bits(0), own::built_in(name).id(), None))];
+pub(crate) fn all(plain: &StandaloneEngine, container: &Container) -> Map<String, Value> {
+    let built_in = |name: &str| vec![(name.to_owned(), to_json(container, NetworkId::from_bits(0), local::built_in(name).id(), None))];
     let own = container.wish.endpoints.iter().map(|endpoint| {
         let network = plain.network(&endpoint.name).ok().filter(|network| network.key == endpoint.network);
         let of_cluster = || plain.cluster_network(endpoint.network).map(|view| (view.id.to_string(), Some(view.subnet)));
         let (id, subnet) = network.map(|network| (network.id(), network.subnet)).or_else(of_cluster).unwrap_or_default();
-        (endpoint.name.clone(), go::overlaid(shown(container, endpoint.network, id, subnet), &asked(container, endpoint)))
+        (endpoint.name.clone(), go::overlaid(to_json(container, endpoint.network, id, subnet), &requested_settings(container, endpoint)))
     });
     let of_task = container.state.addresses.iter().filter_map(|has| plain.cluster_network(has.network));
     let all = match container.wish.spec.network {
@@ -65,14 +65,14 @@ pub(crate) fn all(plain: &Plain, container: &Container) -> Map<String, Value> {
         NetworkMode::None => built_in("none"),
         NetworkMode::Service(_) => Vec::new(),
         NetworkMode::Default if container.is_task => {
-            of_task.map(|view| (view.name, shown(container, view.id, view.id.to_string(), Some(view.subnet)))).collect()
+            of_task.map(|view| (view.name, to_json(container, view.id, view.id.to_string(), Some(view.subnet)))).collect()
         }
         NetworkMode::Default => own.collect(),
     };
     all.into_iter().collect()
 }
 
-fn shown(container: &Container, network: NetworkId, id: String, subnet: Option<Subnet>) -> Value {
+fn to_json(container: &Container, network: NetworkId, id: String, subnet: Option<Subnet>) -> Value {
     let (address, text) =
         (container.address(network), |address: Option<std::net::Ipv4Addr>| address.map(|address| address.to_string()).unwrap_or_default());
     let subnet = address.and(subnet);
@@ -83,7 +83,7 @@ fn shown(container: &Container, network: NetworkId, id: String, subnet: Option<S
     })
 }
 
-fn asked(container: &Container, endpoint: &Endpoint) -> Value {
+fn requested_settings(container: &Container, endpoint: &Endpoint) -> Value {
     let given = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
     let mut names = vec![container.wish.name.as_str()];
     names.extend(endpoint.aliases.iter().map(String::as_str).filter(|alias| *alias != container.wish.name).chain([container.short_id()]));
@@ -94,7 +94,7 @@ fn asked(container: &Container, endpoint: &Endpoint) -> Value {
 }
 
 /// Returns the requested endpoint options that are not supported.
-pub(crate) fn unheeded(settings: &Value) -> impl Iterator<Item = &'static str> {
+pub(crate) fn ignored_options(settings: &Value) -> impl Iterator<Item = &'static str> {
     let paths = ["/MacAddress", "/DriverOpts", "/GwPriority", "/IPAMConfig/IPv6Address", "/IPAMConfig/LinkLocalIPs"];
     paths.into_iter().filter(|path| settings.pointer(path).is_some_and(go::is_set)).filter_map(|path| path.rsplit('/').next())
 }

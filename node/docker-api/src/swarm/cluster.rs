@@ -4,26 +4,26 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_client::{Client, answer, request_id, rfc3339};
+use cluster_client::{Client, call_with_timeout, request_id, rfc3339};
 use cluster_types::{Timestamp, limits};
 use http::StatusCode;
 use serde_json::{Value, json};
 
+use super::cache::{self, Snapshot};
 use super::fields::{self, Fields};
-use super::memory::{self, Moment};
 use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
 /// The name that Docker gives every swarm.
-const NAME: &str = "default";
+const DEFAULT_SWARM_NAME: &str = "default";
 /// Each role, with the query parameter that rotates its join token.
 const ROTATIONS: [(pb::Role, &str); 2] = [(pb::Role::WorkerNode, "rotateWorkerToken"), (pb::Role::ManagerNode, "rotateManagerToken")];
 
-pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let shows_tokens = call.access == Access::Full;
-    memory::answer(engine, format!("swarm {shows_tokens}"), |moment| async move {
-        let (mut swarm, tokens) = described(&moment).await?;
+    cache::cached_response(engine, format!("swarm {shows_tokens}"), |moment| async move {
+        let (mut swarm, tokens) = swarm_and_tokens(&moment).await?;
         let keepers = moment.client.read(moment.client.images().list_keepers(pb::ListKeepersRequest {})).await?;
         swarm["TLSInfo"] = json!({ "TrustRoot": keepers.root_pem });
         swarm["JoinTokens"] = if shows_tokens { tokens } else { json!({ "Worker": "", "Manager": "" }) };
@@ -33,13 +33,13 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
 }
 
 /// Returns the swarm object and its join tokens.
-pub(super) async fn described(moment: &Moment) -> Result<(Value, Value), Fault> {
+pub(super) async fn swarm_and_tokens(moment: &Snapshot) -> Result<(Value, Value), ApiError> {
     let (client, cluster) = (&moment.client, &moment.cluster);
     let (worker, manager) = (token(client, pb::Role::WorkerNode, false).await?, token(client, pb::Role::ManagerNode, false).await?);
     // The managers have no version number for the cluster. This hash changes with every mutable
     // field, and is too short to reveal a token.
     let mut version = DefaultHasher::new();
-    (&worker, &manager, is_locking(cluster), cluster.incarnation).hash(&mut version);
+    (&worker, &manager, has_autolock(cluster), cluster.incarnation).hash(&mut version);
     let (pool, created) = (cluster.network.clone().unwrap_or_default(), rfc3339(Timestamp(cluster.created_ms)));
     let swarm = json!({
         "ID": cluster.id,
@@ -54,7 +54,7 @@ pub(super) async fn described(moment: &Moment) -> Result<(Value, Value), Fault> 
             "Dispatcher": {},
             "CAConfig": {},
             "TaskDefaults": {},
-            "EncryptionConfig": { "AutoLockManagers": is_locking(cluster) },
+            "EncryptionConfig": { "AutoLockManagers": has_autolock(cluster) },
         },
         "TLSInfo": {},
         "RootRotationInProgress": false,
@@ -65,13 +65,13 @@ pub(super) async fn described(moment: &Moment) -> Result<(Value, Value), Fault> 
     Ok((swarm, json!({ "Worker": worker, "Manager": manager })))
 }
 
-fn is_locking(cluster: &pb::GetClusterResponse) -> bool {
+fn has_autolock(cluster: &pb::GetClusterResponse) -> bool {
     cluster.encryption() == pb::Encryption::Autolock
 }
 
-async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, Fault> {
+async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, ApiError> {
     let request = pb::GetJoinTokenRequest { role: role.into(), rotate, request_id: request_id() };
-    Ok(answer(client.control().get_join_token(request)).await?.token)
+    Ok(call_with_timeout(client.control().get_join_token(request)).await?.token)
 }
 
 /// Returns the autolock setting of a swarm spec. The other settings are fixed, so different values
@@ -79,27 +79,31 @@ async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, 
 pub(super) fn autolock(spec: &Fields<'_>) -> Option<bool> {
     let orchestration = spec.at("Orchestration");
     if orchestration.given("TaskHistoryRetentionLimit").is_some_and(|limit: Value| limit != limits::TASK_HISTORY) {
-        orchestration.refuse("TaskHistoryRetentionLimit", &format!("{} tasks are always kept per slot", limits::TASK_HISTORY));
+        orchestration.unsupported("TaskHistoryRetentionLimit", &format!("{} tasks are always kept per slot", limits::TASK_HISTORY));
     }
-    spec.only("Raft", &[], "the managers choose snapshot intervals and timers automatically; omit it");
-    spec.only("Dispatcher", &[], "the heartbeat period depends on the number of nodes; omit it");
-    spec.only("CAConfig", &[], "the cluster uses its own CA, which cannot be rotated, and the certificate lifetime is a daemon setting");
-    spec.only("TaskDefaults", &[], "set the log driver on each service");
+    spec.allow_only("Raft", &[], "the managers choose snapshot intervals and timers automatically; omit it");
+    spec.allow_only("Dispatcher", &[], "the heartbeat period depends on the number of nodes; omit it");
+    spec.allow_only(
+        "CAConfig",
+        &[],
+        "the cluster uses its own CA, which cannot be rotated, and the certificate lifetime is a daemon setting",
+    );
+    spec.allow_only("TaskDefaults", &[], "set the log driver on each service");
     spec.at("EncryptionConfig").given("AutoLockManagers")
 }
 
-pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
+pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (version, body) = (version(&call)?, call.json().await?);
-    let (client, moment) = (&engine.client, memory::now(engine).await?);
-    let wanted = fields::read_all(&body, |spec| {
-        spec.only("Name", &[NAME, &moment.cluster.name], "a cluster cannot be renamed");
+    let (client, moment) = (&engine.client, cache::snapshot(engine).await?);
+    let wanted = fields::read_strict(&body, |spec| {
+        spec.allow_only("Name", &[DEFAULT_SWARM_NAME, &moment.cluster.name], "a cluster cannot be renamed");
         autolock(spec)
     })?;
-    if described(&moment).await?.0["Version"]["Index"] != version {
-        return Err(Fault::out_of_sequence());
+    if swarm_and_tokens(&moment).await?.0["Version"]["Index"] != version {
+        return Err(ApiError::out_of_sequence());
     }
-    if wanted.is_some_and(|wanted| wanted != is_locking(&moment.cluster)) {
-        answer(client.control().update_cluster(pb::UpdateClusterRequest {
+    if wanted.is_some_and(|wanted| wanted != has_autolock(&moment.cluster)) {
+        call_with_timeout(client.control().update_cluster(pb::UpdateClusterRequest {
             autolock: wanted,
             request_id: request_id(),
             node_timeout_ms: None,
@@ -118,16 +122,16 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
 }
 
 /// Returns the object version that an update is based on.
-pub(super) fn version(call: &Call) -> Result<u64, Fault> {
-    call.number("version")?.ok_or_else(|| Fault::bad("invalid version '': pass the object's current Version.Index"))
+pub(super) fn version(call: &Call) -> Result<u64, ApiError> {
+    call.number("version")?.ok_or_else(|| ApiError::bad_request("invalid version '': pass the object's current Version.Index"))
 }
 
-pub(super) async fn unlock_key(engine: &Arc<Engine>, _: Call) -> Answer {
-    let has_one = is_locking(&memory::now(engine).await?.cluster);
+pub(super) async fn unlock_key(engine: &Arc<Engine>, _: Call) -> ApiResult {
+    let has_one = has_autolock(&cache::snapshot(engine).await?.cluster);
     let key = if has_one { key(&engine.client, false).await? } else { String::new() };
     reply::json(&json!({ "UnlockKey": key }))
 }
 
-async fn key(client: &Client, rotate: bool) -> Result<String, Fault> {
-    Ok(answer(client.control().get_unlock_key(pb::GetUnlockKeyRequest { rotate, request_id: request_id() })).await?.unlock_key)
+async fn key(client: &Client, rotate: bool) -> Result<String, ApiError> {
+    Ok(call_with_timeout(client.control().get_unlock_key(pb::GetUnlockKeyRequest { rotate, request_id: request_id() })).await?.unlock_key)
 }

@@ -18,29 +18,29 @@ use tokio::sync::broadcast::{self, Receiver, WeakSender};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::engine::Engine;
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// The object types for which Docker has swarm events.
 const TYPES: [&str; 5] = ["service", "node", "network", "secret", "config"];
 /// The number of events that are buffered for the slowest subscriber.
-const WAITING: usize = 1_024;
+const CHANNEL_CAPACITY: usize = 1_024;
 /// How long a new subscriber waits for the managers. After that, it catches up once they are
 /// reachable again.
-const OPENING: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_secs(1);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shared stream, which exists while there are subscribers.
 #[derive(Default)]
-pub(super) struct Hub(Mutex<Option<WeakSender<Told>>>);
+pub(super) struct EventHub(Mutex<Option<WeakSender<SharedEvent>>>);
 
 #[derive(Clone)]
-struct Told {
+struct SharedEvent {
     place: Option<pb::EventPlace>,
     at_ms: u64,
     json: Arc<Value>,
 }
 
-impl From<pb::Event> for Told {
+impl From<pb::Event> for SharedEvent {
     fn from(event: pb::Event) -> Self {
         Self { json: Arc::new(event_json(&event)), place: event.place, at_ms: event.at_ms }
     }
@@ -51,15 +51,16 @@ impl From<pb::Event> for Told {
 pub(crate) async fn follow(engine: &Engine, since_ns: Option<u64>, until_ns: Option<u64>) -> BoxStream<'static, Arc<Value>> {
     // Without a leader, a manager sends the events that it has and continues once a leader is
     // elected.
-    let (client, now_ms) = (engine.client.showing(), now_ms());
+    let (client, now_ms) = (engine.client.allow_stale(), now_ms());
     let Some(live) = engine.swarm.events.subscribe(&client, now_ms).await else { return stream::empty().boxed() };
     let is_behind = since_ns.is_some() || until_ns.is_some();
     let since_ms = if is_behind { since_ns.unwrap_or_default() / 1_000_000 } else { now_ms };
     let until_ms = until_ns.map(|until| until / 1_000_000);
     let end = until_ms.and_then(|until| Instant::now().checked_add(Duration::from_millis(until.saturating_sub(now_ms))));
-    let follower = Follower { client, live, past: None, is_behind, since: Since::SinceMs(since_ms), end };
+    let follower = Subscriber { client, live, past: None, is_behind, since: Since::SinceMs(since_ms), end };
     let all = stream::unfold(follower, |mut follower| async move { Some((follower.next().await?, follower)) });
-    let is_wanted = move |told: &Told| since_ns.is_none_or(|_| told.at_ms >= since_ms) && until_ms.is_none_or(|until| told.at_ms <= until);
+    let is_wanted =
+        move |told: &SharedEvent| since_ns.is_none_or(|_| told.at_ms >= since_ms) && until_ms.is_none_or(|until| told.at_ms <= until);
     all.map(stream::iter).flatten().filter_map(move |told| std::future::ready(is_wanted(&told).then_some(told.json))).boxed()
 }
 
@@ -72,8 +73,8 @@ fn request(since: Option<Since>, past_only: bool) -> pb::EventsRequest {
     pb::EventsRequest { since, until_ms: None, filter, past_only }
 }
 
-impl Hub {
-    async fn subscribe(&self, client: &Client, now_ms: u64) -> Option<Receiver<Told>> {
+impl EventHub {
+    async fn subscribe(&self, client: &Client, now_ms: u64) -> Option<Receiver<SharedEvent>> {
         let mut shared = self.0.lock().await;
         if let Some(sender) = shared.as_ref().and_then(WeakSender::upgrade) {
             let follower = sender.subscribe();
@@ -83,17 +84,17 @@ impl Hub {
                 return Some(follower);
             }
         }
-        let opened = match timeout(OPENING, Events::open(client, request(None, false))).await {
+        let opened = match timeout(OPEN_TIMEOUT, Events::open(client, request(None, false))).await {
             Ok(Err(failure)) if is_no_manager(&failure) => return None,
             opened => opened.ok().and_then(Result::ok),
         };
-        let (sender, follower) = broadcast::channel(WAITING);
+        let (sender, follower) = broadcast::channel(CHANNEL_CAPACITY);
         *shared = Some(sender.downgrade());
         let client = client.clone();
         tokio::spawn(async move {
             tokio::select! {
                 () = sender.closed() => {}
-                _ = pass_on(&client, opened, now_ms, &sender) => {}
+                _ = forward_events(&client, opened, now_ms, &sender) => {}
             }
         });
         Some(follower)
@@ -101,13 +102,18 @@ impl Hub {
 }
 
 fn is_no_manager(failure: &Failure) -> bool {
-    Fault::from(failure.clone()).is_of_no_manager()
+    ApiError::from(failure.clone()).is_swarm_unavailable()
 }
 
 /// Forwards events to the subscribers until this host is no longer a manager.
-async fn pass_on(client: &Client, mut opened: Option<Events>, since_ms: u64, followers: &broadcast::Sender<Told>) -> Option<()> {
+async fn forward_events(
+    client: &Client,
+    mut opened: Option<Events>,
+    since_ms: u64,
+    followers: &broadcast::Sender<SharedEvent>,
+) -> Option<()> {
     while opened.is_none() {
-        sleep(AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
         match Events::open(client, request(Some(Since::SinceMs(since_ms)), false)).await {
             Err(failure) if is_no_manager(&failure) => return None,
             tried => opened = tried.ok(),
@@ -119,9 +125,9 @@ async fn pass_on(client: &Client, mut opened: Option<Events>, since_ms: u64, fol
     }
 }
 
-struct Follower {
+struct Subscriber {
     client: Client,
-    live: Receiver<Told>,
+    live: Receiver<SharedEvent>,
     /// The subscriber's own stream while it catches up.
     past: Option<Box<Events>>,
     is_behind: bool,
@@ -130,9 +136,9 @@ struct Follower {
     end: Option<Instant>,
 }
 
-impl Follower {
+impl Subscriber {
     /// Returns the next batch of events, which may be empty, or `None` at the end.
-    async fn next(&mut self) -> Option<Vec<Told>> {
+    async fn next(&mut self) -> Option<Vec<SharedEvent>> {
         let mut told = if self.is_behind { Box::pin(self.catch_up()).await? } else { self.listen().await? };
         if let Since::After(had) = self.since {
             told.retain(|told| told.place.is_none_or(|place| (place.index, place.event) > (had.index, had.event)));
@@ -141,7 +147,7 @@ impl Follower {
         Some(told)
     }
 
-    async fn catch_up(&mut self) -> Option<Vec<Told>> {
+    async fn catch_up(&mut self) -> Option<Vec<SharedEvent>> {
         let mut past = match self.past.take() {
             Some(past) => past,
             None => Box::new(Events::open(&self.client, request(Some(self.since), true)).await.ok()?),
@@ -149,10 +155,10 @@ impl Follower {
         let events = past.next().await.ok()?;
         self.is_behind = events.is_some();
         self.past = self.is_behind.then_some(past);
-        Some(events.into_iter().flatten().map(Told::from).collect())
+        Some(events.into_iter().flatten().map(SharedEvent::from).collect())
     }
 
-    async fn listen(&mut self) -> Option<Vec<Told>> {
+    async fn listen(&mut self) -> Option<Vec<SharedEvent>> {
         let heard = match self.end {
             Some(end) => timeout_at(end, self.live.recv()).await.ok()?,
             None => self.live.recv().await,

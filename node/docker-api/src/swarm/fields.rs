@@ -12,28 +12,28 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// The maximum number of fields that a message lists.
-const NAMED: usize = 12;
+const MAX_LISTED_FIELDS: usize = 12;
 
 /// An object within a body. A missing object behaves like an empty one.
 pub(super) struct Fields<'a> {
     value: &'a Value,
     path: String,
-    notes: &'a RefCell<Notes>,
+    notes: &'a RefCell<ParseState>,
 }
 
 #[derive(Default)]
-struct Notes {
+struct ParseState {
     /// The memory addresses of the values that were read.
     taken: BTreeSet<usize>,
     idle: Vec<String>,
-    fault: Option<Fault>,
+    fault: Option<ApiError>,
 }
 
 /// The result of parsing a body.
-pub(super) struct Read<T> {
+pub(super) struct Parsed<T> {
     pub(super) made: T,
     /// The known Docker fields that were set but have no effect.
     pub(super) idle: Vec<String>,
@@ -42,26 +42,30 @@ pub(super) struct Read<T> {
 }
 
 /// Parses a body with `make`. Fails with the first field error.
-pub(super) fn read<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<Read<T>, Fault> {
+pub(super) fn read<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<Parsed<T>, ApiError> {
     let notes = RefCell::default();
     let made = make(&Fields { value: body, path: String::new(), notes: &notes });
-    let Notes { taken, idle, fault } = notes.into_inner();
+    let ParseState { taken, idle, fault } = notes.into_inner();
     let mut unknown = Vec::new();
-    unread(body, "", &taken, &mut unknown);
-    fault.map_or(Ok(Read { made, idle, unknown }), Err)
+    collect_unread(body, "", &taken, &mut unknown);
+    fault.map_or(Ok(Parsed { made, idle, unknown }), Err)
 }
 
 /// Like [`read`], but rejects unread fields. Use this for endpoints whose response cannot contain
 /// warnings.
-pub(super) fn read_all<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<T, Fault> {
-    let Read { made, unknown, .. } = read(body, make)?;
-    if unknown.is_empty() { Ok(made) } else { Err(Fault::refused(format!("unsupported fields: {}; omit them", named(&unknown)))) }
+pub(super) fn read_strict<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<T, ApiError> {
+    let Parsed { made, unknown, .. } = read(body, make)?;
+    if unknown.is_empty() {
+        Ok(made)
+    } else {
+        Err(ApiError::not_implemented(format!("unsupported fields: {}; omit them", list_fields(&unknown))))
+    }
 }
 
 /// Formats a list of fields for a message.
-pub(super) fn named(fields: &[String]) -> String {
-    let more = if fields.len() > NAMED { " and more" } else { "" };
-    fields[..fields.len().min(NAMED)].join(", ") + more
+pub(super) fn list_fields(fields: &[String]) -> String {
+    let more = if fields.len() > MAX_LISTED_FIELDS { " and more" } else { "" };
+    fields[..fields.len().min(MAX_LISTED_FIELDS)].join(", ") + more
 }
 
 /// Returns whether Go treats the value like a missing field.
@@ -76,13 +80,13 @@ pub(super) fn is_zero(value: &Value) -> bool {
     }
 }
 
-fn unread(value: &Value, path: &str, taken: &BTreeSet<usize>, found: &mut Vec<String>) {
-    if found.len() > NAMED || taken.contains(&address(value)) {
+fn collect_unread(value: &Value, path: &str, taken: &BTreeSet<usize>, found: &mut Vec<String>) {
+    if found.len() > MAX_LISTED_FIELDS || taken.contains(&address(value)) {
         return;
     }
     match value {
-        Value::Object(fields) => fields.iter().for_each(|(key, value)| unread(value, &below(path, key), taken, found)),
-        Value::Array(items) => items.iter().enumerate().for_each(|(at, item)| unread(item, &format!("{path}[{at}]"), taken, found)),
+        Value::Object(fields) => fields.iter().for_each(|(key, value)| collect_unread(value, &child_path(path, key), taken, found)),
+        Value::Array(items) => items.iter().enumerate().for_each(|(at, item)| collect_unread(item, &format!("{path}[{at}]"), taken, found)),
         _ => found.extend((!is_zero(value)).then(|| path.to_owned())),
     }
 }
@@ -91,15 +95,15 @@ fn address(value: &Value) -> usize {
     std::ptr::from_ref(value).addr()
 }
 
-fn below(path: &str, key: &str) -> String {
+fn child_path(path: &str, key: &str) -> String {
     if path.is_empty() { format!("{key:.64}") } else { format!("{path}.{key:.64}") }
 }
 
 impl<'a> Fields<'a> {
     /// Returns the object at `key`.
     pub(super) fn at(&self, key: &str) -> Fields<'a> {
-        if !self.value.is_object() && self.is_there() {
-            self.note(Fault::bad(format!(
+        if !self.value.is_object() && self.is_present() {
+            self.record_error(ApiError::bad_request(format!(
                 "invalid JSON: {} must be an object",
                 if self.path.is_empty() { "the body" } else { &self.path }
             )));
@@ -107,13 +111,13 @@ impl<'a> Fields<'a> {
         let mut found = self.value.as_object().into_iter().flatten().filter(|(has, _)| has.eq_ignore_ascii_case(key));
         let value = found.next().map_or(&Value::Null, |(_, value)| value);
         if found.next().is_some() {
-            self.wrong(key, "specified more than once");
+            self.invalid(key, "specified more than once");
         }
-        Fields { value, path: below(&self.path, key), notes: self.notes }
+        Fields { value, path: child_path(&self.path, key), notes: self.notes }
     }
 
     /// Returns whether the object is present, even if it is empty.
-    pub(super) fn is_there(&self) -> bool {
+    pub(super) fn is_present(&self) -> bool {
         !self.value.is_null()
     }
 
@@ -121,7 +125,7 @@ impl<'a> Fields<'a> {
     pub(super) fn each(&self, key: &str) -> impl Iterator<Item = Fields<'a>> + use<'a> {
         let Fields { value, path, notes } = self.at(key);
         if !value.is_array() && !value.is_null() {
-            self.wrong(key, "must be a list");
+            self.invalid(key, "must be a list");
         }
         value.as_array().into_iter().flatten().enumerate().map(move |(at, value)| Fields { value, path: format!("{path}[{at}]"), notes })
     }
@@ -130,11 +134,11 @@ impl<'a> Fields<'a> {
     pub(super) fn given<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         let value = Some(self.at(key).value).filter(|value| !value.is_null())?;
         self.notes.borrow_mut().taken.insert(address(value));
-        self.sound(key, T::deserialize(value))
+        self.ok_or_invalid(key, T::deserialize(value))
     }
 
     /// Returns a field if it is present and not zero.
-    pub(super) fn said<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+    pub(super) fn non_zero<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         if is_zero(self.at(key).value) { None } else { self.given(key) }
     }
 
@@ -151,41 +155,41 @@ impl<'a> Fields<'a> {
 
     /// Parses each string in a list field with `parse`.
     pub(super) fn parsed<T, E: Display>(&self, key: &str, parse: impl Fn(&str) -> Result<T, E>) -> Vec<T> {
-        self.get::<Vec<String>>(key).iter().filter_map(|text| self.sound(key, parse(text))).collect()
+        self.get::<Vec<String>>(key).iter().filter_map(|text| self.ok_or_invalid(key, parse(text))).collect()
     }
 
     /// Returns the value of `made`, or records its error for `key`.
-    pub(super) fn sound<T>(&self, key: &str, made: Result<T, impl Display>) -> Option<T> {
-        made.map_err(|why| self.wrong(key, why)).ok()
+    pub(super) fn ok_or_invalid<T>(&self, key: &str, made: Result<T, impl Display>) -> Option<T> {
+        made.map_err(|why| self.invalid(key, why)).ok()
     }
 
     /// Records a warning for a Docker field that has no effect, unless its value is in `usual` and
     /// so matches the actual behavior.
-    pub(super) fn idle<T: DeserializeOwned>(&self, key: &str, usual: &[&str]) {
+    pub(super) fn ignore<T: DeserializeOwned>(&self, key: &str, usual: &[&str]) {
         let Fields { value, path, .. } = self.at(key);
-        if self.said::<T>(key).is_some() && !value.as_str().is_some_and(|word| usual.contains(&word)) {
+        if self.non_zero::<T>(key).is_some() && !value.as_str().is_some_and(|word| usual.contains(&word)) {
             self.notes.borrow_mut().idle.push(path);
         }
     }
 
     /// Rejects a field unless it is unset or its value is in `usual`.
-    pub(super) fn only(&self, key: &str, usual: &[&str], instead: &str) {
-        if self.said::<Value>(key).is_some_and(|value| !value.as_str().is_some_and(|word| usual.contains(&word))) {
-            self.refuse(key, instead);
+    pub(super) fn allow_only(&self, key: &str, usual: &[&str], instead: &str) {
+        if self.non_zero::<Value>(key).is_some_and(|value| !value.as_str().is_some_and(|word| usual.contains(&word))) {
+            self.unsupported(key, instead);
         }
     }
 
     /// Records an error for a field that requests an unsupported Docker feature.
-    pub(super) fn refuse(&self, key: &str, instead: &str) {
-        self.note(Fault::refused(format!("unsupported value for {}: {instead}", below(&self.path, key))));
+    pub(super) fn unsupported(&self, key: &str, instead: &str) {
+        self.record_error(ApiError::not_implemented(format!("unsupported value for {}: {instead}", child_path(&self.path, key))));
     }
 
     /// Records an error for a field with an invalid value.
-    pub(super) fn wrong(&self, key: &str, why: impl Display) {
-        self.note(Fault::bad(format!("invalid {}: {:.300}", below(&self.path, key), why.to_string())));
+    pub(super) fn invalid(&self, key: &str, why: impl Display) {
+        self.record_error(ApiError::bad_request(format!("invalid {}: {:.300}", child_path(&self.path, key), why.to_string())));
     }
 
-    fn note(&self, fault: Fault) {
+    fn record_error(&self, fault: ApiError) {
         self.notes.borrow_mut().fault.get_or_insert(fault);
     }
 }
@@ -197,20 +201,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_nobody_read_is_named_unless_it_says_nothing() {
+    fn unread_fields_are_reported_unless_they_are_zero() {
         let body = json!({ "name": "web", "Ports": [{ "Port": 1, "Odd": 2 }], "Zero": { "A": 0, "B": null }, "Score": 5 });
         let read = read(&body, |body| {
-            body.idle::<i64>("Score", &[]);
+            body.ignore::<i64>("Score", &[]);
             (body.get::<String>("Name"), body.each("Ports").map(|port| port.get::<u16>("Port")).sum::<u16>())
         });
-        let Read { made, idle, unknown } = read.unwrap();
+        let Parsed { made, idle, unknown } = read.unwrap();
         assert_eq!((made, idle, unknown), (("web".to_owned(), 1), vec!["Score".to_owned()], vec!["Ports[0].Odd".to_owned()]));
     }
 
     #[test]
-    fn what_has_another_shape_is_wrong() {
+    fn a_value_of_the_wrong_type_is_rejected() {
         for body in [json!([]), json!({ "A": 1 }), json!({ "A": { "B": -1 } }), json!({ "A": {}, "a": {} })] {
-            assert_eq!(read_all(&body, |body| body.at("A").get::<u64>("B")).unwrap_err().status, 400, "{body}");
+            assert_eq!(read_strict(&body, |body| body.at("A").get::<u64>("B")).unwrap_err().status, 400, "{body}");
         }
     }
 }

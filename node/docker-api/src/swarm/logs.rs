@@ -8,81 +8,81 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_api::pb;
 use cluster_api::pb::logs_response::Item;
-use cluster_client::{Client, Printed, ServiceView, answer};
+use cluster_client::{Client, LogCursor, ServiceView, call_with_timeout};
 use cluster_types::ServiceId;
 use futures::{StreamExt as _, stream};
 use jiff::Timestamp;
 use tonic::Streaming;
 
-use super::{memory, tasks};
+use super::{cache, tasks};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, frame, reply};
+use crate::wire::{ApiError, ApiResult, Call, frame, reply};
 
 /// The maximum number of hosts and tasks that are reported as missing.
-const NOTICES: usize = 16;
+const MAX_NOTICES: usize = 16;
 /// The stream ID that the Docker daemon uses for its own errors.
-const SYSTEM: u8 = 3;
+const SYSTEM_ERROR_STREAM: u8 = 3;
 
-pub(super) async fn of_service(engine: &Arc<Engine>, call: Call) -> Answer {
-    let service = memory::one::<ServiceView>(&engine.client, &call.object).await?.service;
-    let style = Style::new(&call, service.id, service.spec.task.container.tty)?;
+pub(super) async fn service_logs(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let service = cache::find_one::<ServiceView>(&engine.client, &call.object).await?.service;
+    let style = LogFormat::new(&call, service.id, service.spec.task.container.tty)?;
     send(&engine.client, call, service.id.to_string(), style).await
 }
 
-pub(super) async fn of_task(engine: &Arc<Engine>, call: Call) -> Answer {
-    let moment = memory::now(engine).await?;
-    let task = tasks::one(&moment.client, &call.object).await?.task;
+pub(super) async fn task_logs(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let moment = cache::snapshot(engine).await?;
+    let task = tasks::find_task(&moment.client, &call.object).await?.task;
     let spec = moment.spec(task.service, task.spec_version).await?;
-    let style = Style::new(&call, task.service, spec.is_some_and(|written| written.spec.task.container.tty))?;
+    let style = LogFormat::new(&call, task.service, spec.is_some_and(|written| written.spec.task.container.tty))?;
     send(&engine.client, call, task.id.to_string(), style).await
 }
 
-async fn send(client: &Client, call: Call, reference: String, style: Style) -> Answer {
+async fn send(client: &Client, call: Call, reference: String, style: LogFormat) -> ApiResult {
     // `all`, or any other non-numeric value, means no limit.
-    let tail = call.text("tail").parse().ok();
+    let tail = call.param("tail").parse().ok();
     let since_ms = Some(style.since_ns / 1_000_000).filter(|since| *since > 0);
     let asked = pb::LogsRequest { reference, follow: call.flag("follow"), tail, since_ms, ..Default::default() };
     let begun_ms = Timestamp::now().as_millisecond().unsigned_abs();
-    let items = Some(answer(client.control().logs(asked.clone())).await?);
+    let items = Some(call_with_timeout(client.control().logs(asked.clone())).await?);
     let media_type = frame::media_type(style.has_terminal, call.version);
-    let log = Log { client: client.clone(), asked, begun_ms, items, printed: Printed::default(), notices: BTreeSet::new(), style };
+    let log = LogStream { client: client.clone(), asked, begun_ms, items, printed: LogCursor::default(), notices: BTreeSet::new(), style };
     reply::stream(media_type, stream::try_unfold(log, |mut log| async move { Ok(log.next().await?.map(|bytes| (bytes, log))) }).boxed())
 }
 
-struct Log {
+struct LogStream {
     client: Client,
     asked: pb::LogsRequest,
     begun_ms: u64,
     /// `None` after the stream has ended.
     items: Option<Streaming<pb::LogsResponse>>,
-    printed: Printed,
+    printed: LogCursor,
     /// The reasons why lines are missing.
     notices: BTreeSet<String>,
-    style: Style,
+    style: LogFormat,
 }
 
-impl Log {
+impl LogStream {
     async fn next(&mut self) -> io::Result<Option<Bytes>> {
         while let Some(items) = &mut self.items {
             match items.message().await.map(|message| message.map(|message| message.item)) {
-                Ok(Some(Some(Item::Line(line)))) if self.printed.take(&line) && self.style.shows(&line) => {
+                Ok(Some(Some(Item::Line(line)))) if self.printed.record(&line) && self.style.includes(&line) => {
                     return Ok(Some(self.style.write(&line)));
                 }
-                Ok(Some(Some(Item::Notice(notice)))) if self.notices.len() < NOTICES => {
+                Ok(Some(Some(Item::Notice(notice)))) if self.notices.len() < MAX_NOTICES => {
                     self.notices.insert(format!("{}: {}", notice.node, notice.text));
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => self.items = None,
-                Err(_) => Box::pin(self.go_on()).await?,
+                Err(_) => Box::pin(self.reconnect()).await?,
             }
         }
-        Ok(self.missing())
+        Ok(self.incomplete_warning())
     }
 
-    async fn go_on(&mut self) -> io::Result<()> {
-        let (client, rest) = (&self.client, self.printed.go_on(&self.asked, self.begun_ms));
-        let open = || async { answer(client.control().logs(rest.clone())).await };
-        self.items = match client.again(rest.follow, open).await.map_err(Fault::from) {
+    async fn reconnect(&mut self) -> io::Result<()> {
+        let (client, rest) = (&self.client, self.printed.resume_request(&self.asked, self.begun_ms));
+        let open = || async { call_with_timeout(client.control().logs(rest.clone())).await };
+        self.items = match client.reconnect(rest.follow, open).await.map_err(ApiError::from) {
             Ok(items) => Some(items),
             // The service was removed, so its log has ended.
             Err(fault) if fault.status == 404 => None,
@@ -92,19 +92,19 @@ impl Log {
     }
 
     /// Returns the warning that Docker sends at the end of an incomplete log.
-    fn missing(&mut self) -> Option<Bytes> {
+    fn incomplete_warning(&mut self) -> Option<Bytes> {
         let why = Vec::from_iter(std::mem::take(&mut self.notices)).join(", ");
         let words = format!("warning: incomplete log stream. some logs could not be retrieved for the following reasons: {why}\n");
         let mut bytes = Vec::from(frame::output(self.style.has_terminal, true, words.as_bytes()));
         if !self.style.has_terminal {
-            bytes[0] = SYSTEM;
+            bytes[0] = SYSTEM_ERROR_STREAM;
         }
         (!why.is_empty()).then(|| bytes.into())
     }
 }
 
 /// The line selection and formatting options.
-struct Style {
+struct LogFormat {
     stdout: bool,
     stderr: bool,
     since_ns: u64,
@@ -114,17 +114,17 @@ struct Style {
     has_terminal: bool,
 }
 
-impl Style {
-    fn new(call: &Call, service: ServiceId, has_terminal: bool) -> Result<Self, Fault> {
+impl LogFormat {
+    fn new(call: &Call, service: ServiceId, has_terminal: bool) -> Result<Self, ApiError> {
         let (stdout, stderr) = (call.flag("stdout"), call.flag("stderr"));
         if !stdout && !stderr {
-            return Err(Fault::bad("Bad parameters: you must choose at least one stream"));
+            return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));
         }
-        let (since_ns, details) = (call.moment("since")?.unwrap_or_default(), call.flag("details").then_some(service));
+        let (since_ns, details) = (call.timestamp("since")?.unwrap_or_default(), call.flag("details").then_some(service));
         Ok(Self { stdout, stderr, since_ns, timestamps: call.flag("timestamps"), details, has_terminal })
     }
 
-    fn shows(&self, line: &pb::LogLine) -> bool {
+    fn includes(&self, line: &pb::LogLine) -> bool {
         line.at_ns >= self.since_ns && if line.stderr { self.stderr } else { self.stdout }
     }
 

@@ -4,50 +4,50 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_client::{NodeView, answer, request_id};
+use cluster_client::{NodeView, call_with_timeout, request_id};
 use cluster_types::{Availability, Role};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use super::standing::without_port;
-use super::{cluster, fields, memory};
+use super::info::without_port;
+use super::{cache, cluster, fields};
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Filters, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
 
 /// The label that stores Docker's node name, which is separate from the host name.
-const NAME: &str = "cluster.docker.name";
+const NAME_LABEL: &str = "cluster.docker.name";
 
-pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
-    memory::answer(engine, format!("nodes {}", call.text("filters")), |moment| async move {
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    cache::cached_response(engine, format!("nodes {}", call.param("filters")), |moment| async move {
         let filters = call.filters(&["id", "name", "label", "node.label", "role", "membership"])?;
         let nodes: Vec<NodeView> = moment.client.all().await?;
-        Ok(memory::list(nodes.iter().filter(|view| fits(view, &filters)).map(shown)))
+        Ok(cache::json_array(nodes.iter().filter(|view| matches_filters(view, &filters)).map(to_json)))
     })
     .await
 }
 
 /// Returns whether a node matches the filters. `label` refers to Docker engine labels, which hosts
 /// do not have.
-fn fits(view: &NodeView, filters: &Filters) -> bool {
+fn matches_filters(view: &NodeView, filters: &Filters) -> bool {
     filters.allows("id", |id| view.node.id.to_string().starts_with(id))
         && filters.allows("name", |name| view.name().starts_with(name))
-        && filters.allows("role", |role| role.eq_ignore_ascii_case(view.node.spec.role.word()))
+        && filters.allows("role", |role| role.eq_ignore_ascii_case(view.node.spec.role.as_str()))
         && filters.allows("membership", |membership| membership.eq_ignore_ascii_case("accepted"))
         && filters.has_all("node.label", &view.node.spec.labels)
         && filters.values("label").is_empty()
 }
 
-pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
-    memory::answer(engine, format!("node {}", call.object), |moment| async move {
-        Ok(reply::line(&shown(&memory::one(&moment.client, &call.object).await?)))
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    cache::cached_response(engine, format!("node {}", call.object), |moment| async move {
+        Ok(reply::line(&to_json(&cache::find_one(&moment.client, &call.object).await?)))
     })
     .await
 }
 
-fn shown(view: &NodeView) -> Value {
+fn to_json(view: &NodeView) -> Value {
     let (mut node, spec) = (view.inspect(), &view.node.spec);
     let mut labels = spec.labels.clone();
-    let name = labels.remove(NAME);
+    let name = labels.remove(NAME_LABEL);
     node["Spec"] = json!({ "Labels": labels, "Role": spec.role, "Availability": spec.availability });
     if let Some(name) = name {
         node["Spec"]["Name"] = json!(name);
@@ -56,16 +56,16 @@ fn shown(view: &NodeView) -> Value {
     node
 }
 
-pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
+pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let expect = cluster::version(&call)?;
-    let (labels_set, role, availability) = fields::read_all(&call.json().await?, |spec| {
+    let (labels_set, role, availability) = fields::read_strict(&call.json().await?, |spec| {
         let mut labels: BTreeMap<String, String> = spec.get("Labels");
-        labels.extend(spec.said("Name").map(|name| (NAME.to_owned(), name)));
-        (labels, spec.said::<Role>("Role"), spec.said::<Availability>("Availability"))
+        labels.extend(spec.non_zero("Name").map(|name| (NAME_LABEL.to_owned(), name)));
+        (labels, spec.non_zero::<Role>("Role"), spec.non_zero::<Availability>("Availability"))
     })?;
-    let node = memory::one::<NodeView>(&engine.client, &call.object).await?.node;
+    let node = cache::find_one::<NodeView>(&engine.client, &call.object).await?.node;
     if node.meta.version.0 != expect {
-        return Err(Fault::out_of_sequence());
+        return Err(ApiError::out_of_sequence());
     }
     let request = pb::UpdateNodeRequest {
         reference: node.id.to_string(),
@@ -77,13 +77,13 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> Answer {
         request_id: request_id(),
         drain: None,
     };
-    answer(engine.client.control().update_node(request)).await?;
+    call_with_timeout(engine.client.control().update_node(request)).await?;
     reply::empty(StatusCode::OK)
 }
 
-pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> Answer {
-    let node = memory::one::<NodeView>(&engine.client, &call.object).await?.node;
+pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let node = cache::find_one::<NodeView>(&engine.client, &call.object).await?.node;
     let request = pb::RemoveNodeRequest { reference: node.id.to_string(), force: call.flag("force"), request_id: request_id() };
-    answer(engine.client.control().remove_node(request)).await?;
+    call_with_timeout(engine.client.control().remove_node(request)).await?;
     reply::empty(StatusCode::OK)
 }

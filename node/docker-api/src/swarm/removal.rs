@@ -8,33 +8,35 @@ use cluster_api::status::code;
 use cluster_client::Failure;
 use tokio::time::sleep;
 
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// Several times the default stop timeout, but less than the clients' request timeout.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TASK_EXIT_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long to wait for a host to release its address block lease after its standalone containers
 /// have exited. It is short because they may still be running.
-pub(super) const GIVING_BACK: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_millis(250);
+pub(super) const LEASE_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Retries `remove` while the object is in use by exiting tasks. If a service uses it (`is_used`),
 /// fails immediately.
-pub(super) async fn when_free<T, F>(is_used: bool, remove: impl Fn() -> F) -> Result<(), Fault>
+pub(super) async fn retry_until_unused<T, F>(is_used: bool, remove: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<T, Failure>>,
 {
-    within(if is_used { Duration::ZERO } else { PATIENCE }, remove).await
+    retry_for(if is_used { Duration::ZERO } else { TASK_EXIT_TIMEOUT }, remove).await
 }
 
 /// Retries `remove` for up to `patience` while the object is in use.
-pub(super) async fn within<T, F>(patience: Duration, remove: impl Fn() -> F) -> Result<(), Fault>
+pub(super) async fn retry_for<T, F>(patience: Duration, remove: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<T, Failure>>,
 {
     let begun = Instant::now();
     loop {
         match remove().await.map(drop) {
-            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < patience => sleep(AGAIN).await,
+            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < patience => {
+                sleep(RETRY_INTERVAL).await
+            }
             removed => return Ok(removed?),
         }
     }

@@ -9,58 +9,58 @@ use cluster_client::ServiceView;
 use cluster_types::{Service, UpdateState, UpdateStatus};
 use serde_json::{Value, json};
 
-use super::memory::{self, Moment};
-use super::spec::Written;
+use super::cache::{self, Snapshot};
+use super::spec::DockerSpec;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Filters, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
 
-pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let with_status = call.flag("status");
-    memory::answer(engine, format!("services {with_status} {}", call.text("filters")), |moment| async move {
+    cache::cached_response(engine, format!("services {with_status} {}", call.param("filters")), |moment| async move {
         let filters = call.filters(&["id", "name", "label", "mode", "runtime"])?;
         let mut all = Vec::new();
         for view in moment.client.all::<ServiceView>().await? {
-            if fits(&view.service, &filters) {
+            if matches_filters(&view.service, &filters) {
                 all.push((previous(&moment, &view.service).await?, view));
             }
         }
-        Ok(memory::list(all.iter().map(|(previous, view)| shown(view, previous.as_deref(), with_status, false))))
+        Ok(cache::json_array(all.iter().map(|(previous, view)| to_json(view, previous.as_deref(), with_status, false))))
     })
     .await
 }
 
-fn fits(service: &Service, filters: &Filters) -> bool {
+fn matches_filters(service: &Service, filters: &Filters) -> bool {
     filters.allows("id", |id| service.id.to_string().starts_with(id))
         && filters.allows("name", |name| service.spec.name.starts_with(name))
-        && filters.allows("mode", |mode| mode == service.spec.mode.word())
+        && filters.allows("mode", |mode| mode == service.spec.mode.as_str())
         && filters.allows("runtime", |runtime| runtime == "container")
         && filters.allows_labels(&service.spec.labels)
 }
 
-pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let with_defaults = call.flag("insertDefaults");
-    memory::answer(engine, format!("service {with_defaults} {}", call.object), |moment| async move {
-        let view: ServiceView = memory::one(&moment.client, &call.object).await?;
+    cache::cached_response(engine, format!("service {with_defaults} {}", call.object), |moment| async move {
+        let view: ServiceView = cache::find_one(&moment.client, &call.object).await?;
         let previous = previous(&moment, &view.service).await?;
-        Ok(reply::line(&shown(&view, previous.as_deref(), false, with_defaults)))
+        Ok(reply::line(&to_json(&view, previous.as_deref(), false, with_defaults)))
     })
     .await
 }
 
-async fn previous(moment: &Moment, service: &Service) -> Result<Option<Arc<Written>>, Fault> {
+async fn previous(moment: &Snapshot, service: &Service) -> Result<Option<Arc<DockerSpec>>, ApiError> {
     match &service.history[..] {
         [.., before, _] => moment.spec(service.id, before.spec_version).await,
         _ => Ok(None),
     }
 }
 
-fn shown(view: &ServiceView, previous: Option<&Written>, with_status: bool, with_defaults: bool) -> Value {
+fn to_json(view: &ServiceView, previous: Option<&DockerSpec>, with_status: bool, with_defaults: bool) -> Value {
     let (mut shown, service) = (view.inspect(), &view.service);
-    shown["Spec"] = Written::new(Arc::clone(&service.spec)).shown(with_defaults);
+    shown["Spec"] = DockerSpec::new(Arc::clone(&service.spec)).to_json(with_defaults);
     shown["Endpoint"]["Spec"] = shown["Spec"]["EndpointSpec"].clone();
     shown["ServiceStatus"]["CompletedTasks"] = json!(view.completions.0);
     if let Some(previous) = previous {
-        shown["PreviousSpec"] = previous.shown(with_defaults);
+        shown["PreviousSpec"] = previous.to_json(with_defaults);
     }
     if service.spec.mode.is_job() && service.job.is_none() {
         shown["JobStatus"] = json!({ "JobIteration": { "Index": 0 } });
@@ -68,7 +68,7 @@ fn shown(view: &ServiceView, previous: Option<&Written>, with_status: bool, with
     let update = service.update.as_ref().filter(|update| is_of_last_change(update, service));
     if update.is_some_and(|update| update.state == UpdateState::Canary) {
         // Docker has no canary state, so report an update that is waiting for the user as paused.
-        shown["UpdateStatus"]["State"] = json!(UpdateState::Paused.word());
+        shown["UpdateStatus"]["State"] = json!(UpdateState::Paused.as_str());
     }
     for (key, is_shown) in [("History", false), ("ServiceStatus", with_status), ("UpdateStatus", update.is_some())] {
         if !is_shown {

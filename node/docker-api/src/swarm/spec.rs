@@ -6,9 +6,9 @@
 //! label and returned (`passthrough`). The managers validate the resulting spec.
 
 mod container;
-mod kept;
+mod extensions;
 mod mounts;
-mod ours;
+mod passthrough;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -19,12 +19,12 @@ use cluster_client::{NetworkView, spec_json};
 use cluster_types::{ServiceSpec, UpdateConfig};
 use serde_json::{Value, json};
 
-use super::fields::{self, Read, named};
-use crate::wire::Fault;
+use super::fields::{self, Parsed, list_fields};
+use crate::wire::ApiError;
 
 /// The fields of `cluster service inspect` that Docker does not have, by the path of their parent
 /// object. `*` matches each item of a list.
-const NOT_DOCKERS: [(&str, &[&str]); 11] = [
+const EXTENSION_FIELDS: [(&str, &[&str]); 11] = [
     ("", &["Schedule"]),
     ("UpdateConfig", &["ProgressDeadline", "Canary"]),
     ("RollbackConfig", &["ProgressDeadline", "Canary"]),
@@ -39,19 +39,19 @@ const NOT_DOCKERS: [(&str, &[&str]); 11] = [
 ];
 
 /// A spec and its Docker JSON, including all defaults.
-pub(super) struct Written {
+pub(super) struct DockerSpec {
     pub(super) spec: Arc<ServiceSpec>,
     pub(super) json: Value,
 }
 
-impl Written {
+impl DockerSpec {
     pub(super) fn new(spec: Arc<ServiceSpec>) -> Self {
-        Self { json: kept::given_back(&spec), spec }
+        Self { json: passthrough::restore(&spec), spec }
     }
 
     /// Returns the JSON. Like Docker, it omits default update and rollback settings unless
     /// `with_defaults` is set.
-    pub(super) fn shown(&self, with_defaults: bool) -> Value {
+    pub(super) fn to_json(&self, with_defaults: bool) -> Value {
         let mut json = self.json.clone();
         for (key, config) in [("UpdateConfig", self.spec.update), ("RollbackConfig", self.spec.rollback)] {
             if !with_defaults && config == UpdateConfig::default() {
@@ -68,31 +68,31 @@ impl Written {
 }
 
 /// Parses a new spec, or one that replaces `old`. Also returns warnings for the client.
-pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkView]) -> Result<(ServiceSpec, Vec<String>), Fault> {
-    let Read { made: mut spec, idle, unknown } = translate(body, networks)?;
-    if let Some(label) = kept::label(body, &spec) {
-        spec.labels.insert(kept::LABEL.to_owned(), label);
+pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkView]) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let Parsed { made: mut spec, idle, unknown } = translate(body, networks)?;
+    if let Some(label) = passthrough::label(body, &spec) {
+        spec.labels.insert(passthrough::LABEL.to_owned(), label);
     }
     if let Some(old) = old {
-        ours::carry_over(old, &translate(&written(old), &[])?.made, &mut spec);
+        extensions::carry_over(old, &translate(&docker_json(old), &[])?.made, &mut spec);
     }
-    ours::obey_labels(old, &mut spec)?;
+    extensions::apply_labels(old, &mut spec)?;
     let warnings = [("kept in the spec but ignored", idle), ("unknown fields were dropped", unknown)];
-    Ok((spec, warnings.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", named(all))).collect()))
+    Ok((spec, warnings.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", list_fields(all))).collect()))
 }
 
 /// Converts Docker's fields to a spec.
-fn translate(body: &Value, networks: &[NetworkView]) -> Result<Read<ServiceSpec>, Fault> {
+fn translate(body: &Value, networks: &[NetworkView]) -> Result<Parsed<ServiceSpec>, ApiError> {
     fields::read(body, |spec| service::read(spec, networks))
 }
 
 /// Converts a spec to Docker JSON in canonical form, without passthrough values.
-fn written(spec: &ServiceSpec) -> Value {
+fn docker_json(spec: &ServiceSpec) -> Value {
     let mut spec = spec.clone();
-    spec.labels.remove(kept::LABEL);
-    ours::hide(&mut spec.task.container);
+    spec.labels.remove(passthrough::LABEL);
+    extensions::strip_extensions(&mut spec.task.container);
     let mut json = spec_json(&spec);
-    NOT_DOCKERS.iter().for_each(|(path, keys)| strip(&mut json, path, keys));
+    EXTENSION_FIELDS.iter().for_each(|(path, keys)| strip(&mut json, path, keys));
     // Clients access this field without checking that it exists.
     let resources = &mut json["TaskTemplate"]["Resources"];
     if resources.is_null() {

@@ -5,32 +5,32 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster_api::pb;
-use cluster_client::{Client, NetworkView, NodeView, Noun, ServiceView, TaskView};
+use cluster_client::{Client, NetworkView, NodeView, Resource, ServiceView, TaskView};
 use cluster_types::{DesiredState, Service, ServiceId, ServiceMode, ServiceSpec, Task, TaskSpec, TaskState, Version};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
-use super::memory::{self, Moment};
+use super::cache::{self, Snapshot};
 use super::networks;
-use super::spec::Written;
+use super::spec::DockerSpec;
 use crate::engine::Engine;
-use crate::wire::{Answer, Call, Fault, Filters, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
 
 const FILTERS: [&str; 8] = ["id", "name", "label", "service", "node", "desired-state", "runtime", UP_TO_DATE];
 /// The filter with which the Docker CLI requests the tasks for its progress display.
 const UP_TO_DATE: &str = "_up-to-date";
 /// The maximum number of specs that are fetched concurrently.
-const FETCHES: usize = 16;
+const MAX_CONCURRENT_FETCHES: usize = 16;
 
-pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> Answer {
-    let question = format!("tasks {}", call.text("filters"));
-    memory::answer(engine, question, |moment| async move { Box::pin(listed(&moment, &call.filters(&FILTERS)?)).await }).await
+pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    let question = format!("tasks {}", call.param("filters"));
+    cache::cached_response(engine, question, |moment| async move { Box::pin(list_json(&moment, &call.filters(&FILTERS)?)).await }).await
 }
 
-async fn listed(moment: &Moment, filters: &Filters) -> Result<Bytes, Fault> {
+async fn list_json(moment: &Snapshot, filters: &Filters) -> Result<Bytes, ApiError> {
     let is_progress = filters.flag(UP_TO_DATE)? == Some(true);
-    let mut services: Vec<ServiceView> = named(&moment.client, filters.values("service")).await?;
-    let nodes: Vec<NodeView> = named(&moment.client, filters.values("node")).await?;
+    let mut services: Vec<ServiceView> = find_all(&moment.client, filters.values("service")).await?;
+    let nodes: Vec<NodeView> = find_all(&moment.client, filters.values("node")).await?;
     let mut request = pb::ListTasksRequest::default();
     if let [only] = &services[..] {
         request.service = only.service.id.to_string();
@@ -41,8 +41,8 @@ async fn listed(moment: &Moment, filters: &Filters) -> Result<Bytes, Fault> {
     let mut tasks = moment.client.tasks(request).await?;
     tasks.retain(|view| services.is_empty() || services.iter().any(|of| of.service.id == view.task.service));
     tasks.retain(|view| nodes.is_empty() || nodes.iter().any(|of| Some(of.node.id) == view.task.node));
-    let around = Around::of(moment, &tasks).await?;
-    tasks.retain(|view| fits(view, around.spec(&view.task), filters));
+    let around = TaskContext::fetch(moment, &tasks).await?;
+    tasks.retain(|view| matches_filters(view, around.spec(&view.task), filters));
     if is_progress {
         services = if services.is_empty() { moment.client.all().await? } else { services };
         let by_id: BTreeMap<ServiceId, &Service> = services.iter().map(|view| (view.service.id, &view.service)).collect();
@@ -51,35 +51,35 @@ async fn listed(moment: &Moment, filters: &Filters) -> Result<Bytes, Fault> {
         });
     }
     if !is_progress {
-        return Ok(memory::list(tasks.iter().map(|view| around.shown(view))));
+        return Ok(cache::json_array(tasks.iter().map(|view| around.to_json(view))));
     }
-    let forgotten = services.iter().flat_map(|service| forgotten(service, &tasks));
-    Ok(memory::list(tasks.iter().map(|view| counted(around.shown(view), &view.task)).chain(forgotten)))
+    let forgotten = services.iter().flat_map(|service| completed_placeholders(service, &tasks));
+    Ok(cache::json_array(tasks.iter().map(|view| with_zero_based_slot(around.to_json(view), &view.task)).chain(forgotten)))
 }
 
 /// Adjusts a job task's slot, because the Docker CLI numbers those from 0.
-fn counted(mut shown: Value, task: &Task) -> Value {
+fn with_zero_based_slot(mut shown: Value, task: &Task) -> Value {
     if task.iteration > 0 && task.slot > 0 {
         shown["Slot"] = json!(task.slot - 1);
     }
     shown
 }
 
-async fn named<N: Noun>(client: &Client, references: &[String]) -> Result<Vec<N>, Fault> {
+async fn find_all<N: Resource>(client: &Client, references: &[String]) -> Result<Vec<N>, ApiError> {
     let mut found = Vec::new();
     for reference in references {
-        found.push(memory::one(client, reference).await?);
+        found.push(cache::find_one(client, reference).await?);
     }
     Ok(found)
 }
 
 /// Returns whether a task matches the filters. Label filters use the service's labels, which is how
 /// a stack's tasks are found.
-fn fits(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filters) -> bool {
+fn matches_filters(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filters) -> bool {
     let task = &view.task;
     filters.allows("id", |id| task.id.to_string().starts_with(id))
         && filters.allows("name", |name| format!("{}.{}", view.name(), task.id).starts_with(name))
-        && filters.allows("desired-state", |state| state.eq_ignore_ascii_case(task.desired.word()))
+        && filters.allows("desired-state", |state| state.eq_ignore_ascii_case(task.desired.as_str()))
         && filters.allows("runtime", |runtime| runtime == "container")
         && filters.allows_labels(spec.map_or(&BTreeMap::new(), |spec| &spec.labels))
 }
@@ -100,7 +100,7 @@ fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service
 
 /// Returns placeholders for a job's completed tasks that are no longer stored. The managers only
 /// keep a count and the most recent ones, but the Docker CLI counts task objects.
-fn forgotten(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Value> + use<> {
+fn completed_placeholders(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Value> + use<> {
     let service = &view.service;
     let run = service.job.as_ref().filter(|_| matches!(service.spec.mode, ServiceMode::ReplicatedJob { .. })).map(|job| job.iteration);
     let is_of_run = |task: &&Task| task.service == service.id && Some(task.iteration) == run && task.desired != DesiredState::Remove;
@@ -114,49 +114,49 @@ fn forgotten(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Val
     })
 }
 
-pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> Answer {
-    memory::answer(engine, format!("task {}", call.object), |moment| async move {
-        let view = one(&moment.client, &call.object).await?;
-        Ok(reply::line(&Around::of(&moment, std::slice::from_ref(&view)).await?.shown(&view)))
+pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
+    cache::cached_response(engine, format!("task {}", call.object), |moment| async move {
+        let view = find_task(&moment.client, &call.object).await?;
+        Ok(reply::line(&TaskContext::fetch(&moment, std::slice::from_ref(&view)).await?.to_json(&view)))
     })
     .await
 }
 
 /// Fetches the task that a reference identifies.
-pub(super) async fn one(client: &Client, reference: &str) -> Result<TaskView, Fault> {
-    let missing = || Fault::missing(format!("task {reference:.128} not found"));
-    match client.tasks(pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() }).await.map_err(Fault::from) {
+pub(super) async fn find_task(client: &Client, reference: &str) -> Result<TaskView, ApiError> {
+    let missing = || ApiError::not_found(format!("task {reference:.128} not found"));
+    match client.tasks(pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() }).await.map_err(ApiError::from) {
         Err(fault) if fault.status == 404 => Err(missing()),
         found => found?.pop().ok_or_else(missing),
     }
 }
 
 /// The specs and networks that Docker embeds in a task but the cluster stores separately.
-struct Around<'a> {
-    specs: BTreeMap<(ServiceId, Version), Option<Arc<Written>>>,
+struct TaskContext<'a> {
+    specs: BTreeMap<(ServiceId, Version), Option<Arc<DockerSpec>>>,
     networks: &'a [NetworkView],
 }
 
-impl<'a> Around<'a> {
-    async fn of(moment: &'a Moment, tasks: &[TaskView]) -> Result<Self, Fault> {
+impl<'a> TaskContext<'a> {
+    async fn fetch(moment: &'a Snapshot, tasks: &[TaskView]) -> Result<Self, ApiError> {
         let keys: BTreeSet<_> = tasks.iter().map(|view| (view.task.service, view.task.spec_version)).collect();
         let fetches: Vec<_> = keys.iter().map(|(service, version)| moment.spec(*service, *version)).collect();
-        let specs: Vec<_> = stream::iter(fetches).buffered(FETCHES).boxed().try_collect().await?;
+        let specs: Vec<_> = stream::iter(fetches).buffered(MAX_CONCURRENT_FETCHES).boxed().try_collect().await?;
         Ok(Self { specs: keys.into_iter().zip(specs).collect(), networks: moment.networks().await? })
     }
 
-    fn written(&self, task: &Task) -> Option<&Written> {
+    fn docker_spec(&self, task: &Task) -> Option<&DockerSpec> {
         self.specs.get(&(task.service, task.spec_version))?.as_deref()
     }
 
     fn spec(&self, task: &Task) -> Option<&ServiceSpec> {
-        self.written(task).map(|written| &*written.spec)
+        self.docker_spec(task).map(|written| &*written.spec)
     }
 
-    fn shown(&self, view: &TaskView) -> Value {
+    fn to_json(&self, view: &TaskView) -> Value {
         let (mut shown, task) = (view.inspect(), &view.task);
         let image_alone = || json!({ "ContainerSpec": { "Image": view.image } });
-        shown["Spec"] = self.written(task).map_or_else(image_alone, |written| written.json["TaskTemplate"].clone());
+        shown["Spec"] = self.docker_spec(task).map_or_else(image_alone, |written| written.json["TaskTemplate"].clone());
         shown["Labels"] = json!({});
         // Clients build the name themselves, and Docker's form includes the task ID.
         shown.as_object_mut().and_then(|shown| shown.remove("Name"));
@@ -170,7 +170,7 @@ impl<'a> Around<'a> {
         }
         for (at, has) in task.addresses.iter().enumerate() {
             if let Some(network) = self.networks.iter().find(|view| view.network.id == has.network) {
-                shown["NetworksAttachments"][at]["Network"] = networks::of_task(network);
+                shown["NetworksAttachments"][at]["Network"] = networks::task_network_json(network);
             }
         }
         shown

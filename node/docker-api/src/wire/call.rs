@@ -15,15 +15,15 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::unread::Unread;
-use super::{Fault, Filters, Version};
+use super::drain_body::DrainOnDrop;
+use super::{ApiError, Filters, Version};
 use crate::endpoints::Access;
 
 /// The maximum size of a JSON body. A config can be one megabyte, plus a third for base64.
-const JSON_BYTES: usize = 4 << 20;
+const MAX_JSON_BYTES: usize = 4 << 20;
 /// The maximum gap between chunks of a JSON body, and the timeout for the whole body.
-const JSON_PAUSE: Duration = Duration::from_millis(900);
-const JSON_TIME: Duration = Duration::from_secs(30);
+const JSON_IDLE_TIMEOUT: Duration = Duration::from_millis(900);
+const JSON_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One API request.
 pub(crate) struct Call {
@@ -36,49 +36,58 @@ pub(crate) struct Call {
     /// Canceled when the client closes its connection. A half-close does not cancel it.
     pub(crate) gone: CancellationToken,
     query: Vec<(String, String)>,
-    body: Unread,
+    body: DrainOnDrop,
     upgrade: Option<OnUpgrade>,
 }
 
 impl Call {
-    pub(super) fn new((mut head, body): (Parts, Unread), version: Version, object: &str, access: Access, gone: CancellationToken) -> Self {
+    pub(super) fn new(
+        (mut head, body): (Parts, DrainOnDrop),
+        version: Version,
+        object: &str,
+        access: Access,
+        gone: CancellationToken,
+    ) -> Self {
         let query = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()).into_owned().collect();
         let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| head.headers.contains_key(header::UPGRADE));
         Self { version, object: object.to_owned(), access, headers: head.headers, gone, query, body, upgrade }
     }
 
     /// Returns a query parameter, or an empty string if it is missing.
-    pub(crate) fn text(&self, key: &str) -> &str {
+    pub(crate) fn param(&self, key: &str) -> &str {
         self.query.iter().find(|(name, _)| name == key).map_or("", |(_, value)| value)
     }
 
     /// Returns all values of a repeated query parameter.
-    pub(crate) fn texts(&self, key: &str) -> Vec<String> {
+    pub(crate) fn params(&self, key: &str) -> Vec<String> {
         self.query.iter().filter(|(name, _)| name == key).map(|(_, value)| value.clone()).collect()
     }
 
     /// Returns a boolean parameter. As in Docker, every value is true except for a few.
     pub(crate) fn flag(&self, key: &str) -> bool {
-        !["", "0", "no", "false", "none"].iter().any(|no| self.text(key).trim().eq_ignore_ascii_case(no))
+        !["", "0", "no", "false", "none"].iter().any(|no| self.param(key).trim().eq_ignore_ascii_case(no))
     }
 
     /// Returns a numeric parameter, if present.
-    pub(crate) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, Fault> {
-        let given = Some(self.text(key)).filter(|text| !text.is_empty());
-        given.map(|text| text.parse().map_err(|_| Fault::bad(format!("invalid value for {key}: {text:?} is not a number")))).transpose()
+    pub(crate) fn number<T: FromStr>(&self, key: &str) -> Result<Option<T>, ApiError> {
+        let given = Some(self.param(key)).filter(|text| !text.is_empty());
+        given
+            .map(|text| text.parse().map_err(|_| ApiError::bad_request(format!("invalid value for {key}: {text:?} is not a number"))))
+            .transpose()
     }
 
     /// Returns a `SECONDS[.FRACTION]` parameter in nanoseconds since the epoch. Zero is treated as
     /// missing.
-    pub(crate) fn moment(&self, key: &str) -> Result<Option<u64>, Fault> {
-        let given = Some(self.text(key)).filter(|text| !text.is_empty());
-        let read = |text| nanoseconds(text).ok_or_else(|| Fault::bad(format!("invalid value for {key}: {text:?} is not a time")));
+    pub(crate) fn timestamp(&self, key: &str) -> Result<Option<u64>, ApiError> {
+        let given = Some(self.param(key)).filter(|text| !text.is_empty());
+        let read =
+            |text| nanoseconds(text).ok_or_else(|| ApiError::bad_request(format!("invalid value for {key}: {text:?} is not a time")));
         Ok(given.map(read).transpose()?.filter(|moment| *moment > 0))
     }
 
     /// Parses the `filters` parameter, allowing only the keys in `known`.
-    pub(crate) fn filters(&self, known: &[&str]) -> Result<Filters, Fault> {
-        Filters::read(self.text("filters"), known)
+    pub(crate) fn filters(&self, known: &[&str]) -> Result<Filters, ApiError> {
+        Filters::parse(self.param("filters"), known)
     }
 
     pub(crate) fn header(&self, name: &str) -> &str {
@@ -86,25 +95,25 @@ impl Call {
     }
 
     /// Reads the JSON body. An empty body is treated as an empty object.
-    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Fault> {
-        let large = || Fault::bad(format!("the JSON request body exceeds the limit of {} MiB", JSON_BYTES >> 20));
-        if self.header("content-length").parse().is_ok_and(|length: usize| length > JSON_BYTES) {
+    pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, ApiError> {
+        let large = || ApiError::bad_request(format!("the JSON request body exceeds the limit of {} MiB", MAX_JSON_BYTES >> 20));
+        if self.header("content-length").parse().is_ok_and(|length: usize| length > MAX_JSON_BYTES) {
             return Err(large());
         }
-        let stalled = |_| Fault::bad("timed out reading the request body");
+        let stalled = |_| ApiError::bad_request("timed out reading the request body");
         let (mut pieces, mut bytes) = (self.body(), Vec::new());
         let read = async {
-            while let Some(piece) = timeout(JSON_PAUSE, pieces.try_next()).await.map_err(stalled)?.map_err(Fault::bad)? {
+            while let Some(piece) = timeout(JSON_IDLE_TIMEOUT, pieces.try_next()).await.map_err(stalled)?.map_err(ApiError::bad_request)? {
                 bytes.extend_from_slice(&piece);
-                if bytes.len() > JSON_BYTES {
+                if bytes.len() > MAX_JSON_BYTES {
                     return Err(large());
                 }
             }
             Ok(())
         };
-        timeout(JSON_TIME, read).await.map_err(stalled)??;
+        timeout(JSON_TIMEOUT, read).await.map_err(stalled)??;
         let text = if matches!(bytes.trim_ascii(), b"" | b"null") { b"{}" } else { bytes.as_slice() };
-        serde_json::from_slice(text).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
+        serde_json::from_slice(text).map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))
     }
 
     /// Returns the body as a stream, without a size limit.
@@ -133,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_has_seconds_and_maybe_a_fraction() {
+    fn a_timestamp_has_seconds_and_an_optional_fraction() {
         assert_eq!(
             ["7", "7.5", "7.000000001", "-62135596800"].map(nanoseconds),
             [7_000_000_000, 7_500_000_000, 7_000_000_001, 0].map(Some)

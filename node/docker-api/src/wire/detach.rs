@@ -1,12 +1,12 @@
 //! Detects the key sequence that detaches a client from a terminal. The Docker CLI detects it
 //! itself, but other clients rely on the daemon.
 
-use super::Fault;
+use super::ApiError;
 
 /// Ctrl-P, Ctrl-Q.
-const USUAL: &str = "ctrl-p,ctrl-q";
+const DEFAULT_KEYS: &str = "ctrl-p,ctrl-q";
 /// The maximum length of a sequence.
-const MOST: usize = 16;
+const MAX_KEYS: usize = 16;
 
 /// A detach sequence and the number of its keys that have been matched so far.
 #[derive(Debug, Clone)]
@@ -17,21 +17,22 @@ pub(crate) struct DetachKeys {
 
 impl DetachKeys {
     /// Parses a sequence such as `ctrl-x,q`. An empty string selects the default.
-    pub(crate) fn read(text: &str) -> Result<Self, Fault> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
         let key = |word: &str| match (word.as_bytes(), word.strip_prefix("ctrl-").map(str::as_bytes)) {
             ([key], _) => Some(*key),
             (_, Some([key @ (b'a'..=b'z' | b'@' | b'['..=b'_')])) => Some(key & 0x1f),
             _ => (word == "DEL").then_some(0x7f),
         };
-        let keys: Option<Vec<u8>> = if text.is_empty() { USUAL } else { text }.split(',').map(key).collect();
-        let keys =
-            keys.filter(|keys| keys.len() <= MOST).ok_or_else(|| Fault::bad(format!("Invalid detach keys ({text:.64}) provided")))?;
+        let keys: Option<Vec<u8>> = if text.is_empty() { DEFAULT_KEYS } else { text }.split(',').map(key).collect();
+        let keys = keys
+            .filter(|keys| keys.len() <= MAX_KEYS)
+            .ok_or_else(|| ApiError::bad_request(format!("Invalid detach keys ({text:.64}) provided")))?;
         Ok(Self { keys, typed: 0 })
     }
 
     /// Returns the input to forward, and whether the sequence is complete. A partial match is held
     /// back.
-    pub(super) fn pass(&mut self, input: &[u8]) -> (Vec<u8>, bool) {
+    pub(super) fn scan(&mut self, input: &[u8]) -> (Vec<u8>, bool) {
         let mut passed = Vec::with_capacity(input.len());
         for byte in input {
             if self.keys.get(self.typed) == Some(byte) {
@@ -55,12 +56,12 @@ mod tests {
 
     #[test]
     fn a_sequence_is_found_across_pieces_and_a_part_of_it_goes_on() {
-        let mut keys = DetachKeys::read("").unwrap();
+        let mut keys = DetachKeys::parse("").unwrap();
         assert_eq!(
-            [keys.pass(b"a\x10"), keys.pass(b"\x10\x11"), keys.pass(b"\x10"), keys.pass(b"\x11c")],
+            [keys.scan(b"a\x10"), keys.scan(b"\x10\x11"), keys.scan(b"\x10"), keys.scan(b"\x11c")],
             [(b"a".to_vec(), false), (b"\x10\x10\x11".to_vec(), false), (Vec::new(), false), (Vec::new(), true)]
         );
-        assert_eq!(DetachKeys::read("ctrl-@,q").unwrap().keys, b"\0q");
-        assert!(["ctrl-1", "ab", "a,,b"].iter().all(|text| DetachKeys::read(text).is_err()));
+        assert_eq!(DetachKeys::parse("ctrl-@,q").unwrap().keys, b"\0q");
+        assert!(["ctrl-1", "ab", "a,,b"].iter().all(|text| DetachKeys::parse(text).is_err()));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::Fault;
+use super::ApiError;
 
 /// Filter keys and their values. Any one value of each key must match, except for `label`, where
 /// all must.
@@ -14,7 +14,7 @@ pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Values {
+enum FilterValues {
     Set(BTreeMap<String, bool>),
     List(Vec<String>),
 }
@@ -22,15 +22,15 @@ enum Values {
 impl Filters {
     /// Parses filters. Keys that are not in `known` are rejected, because ignoring a filter would
     /// list or prune too much.
-    pub(crate) fn read(text: &str, known: &[&str]) -> Result<Self, Fault> {
-        let read = if text.is_empty() { Ok(None) } else { serde_json::from_str::<Option<BTreeMap<String, Values>>>(text) };
-        let read = read.map_err(|_| Fault::bad("invalid filter"))?.unwrap_or_default();
+    pub(crate) fn parse(text: &str, known: &[&str]) -> Result<Self, ApiError> {
+        let read = if text.is_empty() { Ok(None) } else { serde_json::from_str::<Option<BTreeMap<String, FilterValues>>>(text) };
+        let read = read.map_err(|_| ApiError::bad_request("invalid filter"))?.unwrap_or_default();
         if let Some(key) = read.keys().find(|key| !known.contains(&key.as_str())) {
-            return Err(Fault::bad(format!("invalid filter '{key}'")));
+            return Err(ApiError::bad_request(format!("invalid filter '{key}'")));
         }
         let listed = |values| match values {
-            Values::Set(set) => set.into_keys().collect(),
-            Values::List(list) => list,
+            FilterValues::Set(set) => set.into_keys().collect(),
+            FilterValues::List(list) => list,
         };
         Ok(Self(read.into_iter().map(|(key, values)| (key, listed(values))).collect()))
     }
@@ -46,24 +46,24 @@ impl Filters {
     }
 
     /// Returns the value of a boolean filter.
-    pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, Fault> {
+    pub(crate) fn flag(&self, key: &str) -> Result<Option<bool>, ApiError> {
         match self.values(key).first().map(String::as_str) {
             None => Ok(None),
             Some("true" | "True" | "1") => Ok(Some(true)),
             Some("false" | "False" | "0") => Ok(Some(false)),
-            Some(other) => Err(Fault::bad(format!("invalid filter '{key}={other}'"))),
+            Some(other) => Err(ApiError::bad_request(format!("invalid filter '{key}={other}'"))),
         }
     }
 
     /// Returns the cutoff for a prune in nanoseconds since the epoch. `until` is a time, or a
     /// duration before now.
-    pub(crate) fn until(&self, now_ns: u64) -> Result<u64, Fault> {
+    pub(crate) fn until(&self, now_ns: u64) -> Result<u64, ApiError> {
         let Some(text) = self.values("until").first() else { return Ok(u64::MAX) };
         let ago = || Some(i128::from(now_ns) - text.parse::<jiff::SignedDuration>().ok()?.as_nanos());
         let day = || Some(text.parse::<jiff::civil::DateTime>().ok()?.to_zoned(jiff::tz::TimeZone::system()).ok()?.timestamp());
         let moment = ago().or_else(|| Some(text.parse::<jiff::Timestamp>().ok().or_else(day)?.as_nanosecond()));
         let moment = super::nanoseconds(text).or(moment.map(|moment| u64::try_from(moment).unwrap_or_default()));
-        moment.ok_or_else(|| Fault::bad(format!("invalid filter 'until={text}'")))
+        moment.ok_or_else(|| ApiError::bad_request(format!("invalid filter 'until={text}'")))
     }
 
     /// Returns whether the labels match all `label` filters and do not match all `label!` filters.
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn both_forms_mean_the_same_and_all_labels_must_fit() {
-        let read = |text| Filters::read(text, &["label", "label!", "name"]);
+        let read = |text| Filters::parse(text, &["label", "label!", "name"]);
         let filters = read(r#"{"label":{"a=1":true,"b":true},"name":{"x":true,"y":true}}"#).unwrap();
         assert_eq!(Ok(&filters), read(r#"{"label":["a=1","b"],"name":["x","y"]}"#).as_ref());
         let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();

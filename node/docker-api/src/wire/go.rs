@@ -5,11 +5,11 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde_json::{Error, Value};
 
-use super::Fault;
+use super::ApiError;
 
 /// Deserializes a client's JSON. A `null` field is treated as missing.
-pub(crate) fn read<T: DeserializeOwned>(value: &Value) -> Result<T, Fault> {
-    T::deserialize(Loose(value)).map_err(|error| Fault::bad(format!("invalid JSON: {error}")))
+pub(crate) fn read<T: DeserializeOwned>(value: &Value) -> Result<T, ApiError> {
+    T::deserialize(CaseInsensitive(value)).map_err(|error| ApiError::bad_request(format!("invalid JSON: {error}")))
 }
 
 /// Returns a field of an object, ignoring case, or `null` if it is missing.
@@ -19,23 +19,23 @@ pub(crate) fn field<'a>(object: &'a Value, key: &str) -> &'a Value {
 
 /// A deserializer that matches keys to struct fields case-insensitively. Otherwise an ignored
 /// `HostIP`, for example, would publish a port on all addresses.
-struct Loose<'a>(&'a Value);
+struct CaseInsensitive<'a>(&'a Value);
 
-impl<'a> Loose<'a> {
+impl<'a> CaseInsensitive<'a> {
     fn visit_fields<V: Visitor<'a>>(self, names: &[&'a str], visitor: V) -> Result<V::Value, Error> {
         let name = |key: &'a String| names.iter().find(|name| name.eq_ignore_ascii_case(key)).map_or(key.as_str(), |name| *name);
         let fields = self.0.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        visitor.visit_map(MapDeserializer::new(fields.map(|(key, value)| (name(key), Loose(value)))))
+        visitor.visit_map(MapDeserializer::new(fields.map(|(key, value)| (name(key), CaseInsensitive(value)))))
     }
 }
 
-impl<'a> Deserializer<'a> for Loose<'a> {
+impl<'a> Deserializer<'a> for CaseInsensitive<'a> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
             Value::Object(_) => self.visit_fields(&[], visitor),
-            Value::Array(items) => visitor.visit_seq(SeqDeserializer::new(items.iter().map(Loose))),
+            Value::Array(items) => visitor.visit_seq(SeqDeserializer::new(items.iter().map(CaseInsensitive))),
             other => other.deserialize_any(visitor),
         }
     }
@@ -54,7 +54,7 @@ impl<'a> Deserializer<'a> for Loose<'a> {
     }
 }
 
-impl<'a> IntoDeserializer<'a, Error> for Loose<'a> {
+impl<'a> IntoDeserializer<'a, Error> for CaseInsensitive<'a> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {

@@ -18,7 +18,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 
 /// The watched sockets, keyed by IDs that are never reused.
-pub(super) struct Hangups {
+pub(super) struct HangupWatcher {
     epoll: AsyncFd<OwnedFd>,
     next: AtomicU64,
     watched: Mutex<HashMap<u64, oneshot::Sender<()>>>,
@@ -26,9 +26,9 @@ pub(super) struct Hangups {
 
 /// Removes a watch when its future is dropped. The kernel removes a closed socket from the epoll
 /// set automatically.
-struct Watch(Arc<Hangups>, u64);
+struct WatchGuard(Arc<HangupWatcher>, u64);
 
-impl Hangups {
+impl HangupWatcher {
     pub(super) fn new() -> io::Result<Arc<Self>> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         // SAFETY: an `OwnedFd` stays open, and is the same file, for as long as the `AsyncFd` holds
@@ -41,14 +41,14 @@ impl Hangups {
     /// Returns a future that completes when the peer disconnects. [`HangupWatcher::run`] must be
     /// running.
     pub(super) fn watch(self: &Arc<Self>, socket: &dyn AsFd) -> io::Result<impl Future<Output = ()> + use<>> {
-        let (watch, (tell, told)) = (Watch(Arc::clone(self), self.next.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
+        let (watch, (tell, told)) = (WatchGuard(Arc::clone(self), self.next.fetch_add(1, Ordering::Relaxed)), oneshot::channel());
         self.watched().insert(watch.1, tell);
         epoll::add(&self.epoll, socket, epoll::EventData::new_u64(watch.1), epoll::EventFlags::ONESHOT)?;
         Ok(async move { drop((told.await, watch)) })
     }
 
     /// Dispatches hang-up events until the runtime shuts down.
-    pub(super) async fn tell(&self) {
+    pub(super) async fn run(&self) {
         while let Ok(mut ready) = self.epoll.readable().await {
             let mut events = [MaybeUninit::uninit(); 64];
             match epoll::wait(&self.epoll, &mut events, Some(&Timespec::default())) {
@@ -63,7 +63,7 @@ impl Hangups {
     }
 }
 
-impl Drop for Watch {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
         self.0.watched().remove(&self.1);
     }

@@ -12,17 +12,17 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 use tokio_util::io::{ReaderStream, StreamReader};
 
-use super::{Answer, Call, DetachKeys, Version, frame, reply};
+use super::{ApiResult, Call, DetachKeys, Version, frame, reply};
 
 /// The size of each read.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// The total time to wait for more output after a process exits, because its children may keep the
 /// streams open.
-const AFTERMATH: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The streams that a client attaches to.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct AttachOptions {
     pub(crate) has_terminal: bool,
     pub(crate) input: bool,
     pub(crate) output: bool,
@@ -30,69 +30,69 @@ pub(crate) struct Wanted {
 }
 
 /// The connection to an attached client.
-pub(crate) struct Line {
+pub(crate) struct HijackedConnection {
     input: Box<dyn AsyncRead + Send + Unpin>,
     output: Box<dyn AsyncWrite + Send + Unpin>,
-    wanted: Wanted,
+    wanted: AttachOptions,
 }
 
 /// Sends the response headers immediately and runs `work` with the connection. `work` is canceled
 /// when the client disconnects.
-pub(crate) fn take<F>(call: &mut Call, wanted: Wanted, work: impl FnOnce(Line) -> F + Send + 'static) -> Answer
+pub(crate) fn start<F>(call: &mut Call, wanted: AttachOptions, work: impl FnOnce(HijackedConnection) -> F + Send + 'static) -> ApiResult
 where
     F: Future<Output = ()> + Send + 'static,
 {
     let gone = call.gone.clone();
     let Some(upgrade) = call.upgrade() else {
-        let (output, sent) = tokio::io::duplex(CHUNK);
-        let line = Line { input: Box::new(StreamReader::new(call.body())), output: Box::new(output), wanted };
+        let (output, sent) = tokio::io::duplex(CHUNK_BYTES);
+        let line = HijackedConnection { input: Box::new(StreamReader::new(call.body())), output: Box::new(output), wanted };
         tokio::spawn(gone.run_until_cancelled_owned(work(line)));
-        return reply::stream(frame::media_type(true, Version::OWN), ReaderStream::with_capacity(sent, CHUNK));
+        return reply::stream(frame::media_type(true, Version::CURRENT), ReaderStream::with_capacity(sent, CHUNK_BYTES));
     };
     tokio::spawn(gone.run_until_cancelled_owned(async move {
         let Ok(connection) = upgrade.await else { return };
         let (input, output) = tokio::io::split(TokioIo::new(connection));
-        work(Line { input: Box::new(input), output: Box::new(output), wanted }).await;
+        work(HijackedConnection { input: Box::new(input), output: Box::new(output), wanted }).await;
     }));
     reply::switching("tcp", frame::media_type(wanted.has_terminal, call.version))
 }
 
-impl Line {
+impl HijackedConnection {
     /// Sends output. Returns false if the client has disconnected.
-    pub(crate) async fn say(&mut self, is_stderr: bool, bytes: &[u8]) -> bool {
-        say(&mut self.output, self.wanted, is_stderr, bytes).await
+    pub(crate) async fn send(&mut self, is_stderr: bool, bytes: &[u8]) -> bool {
+        write_output(&mut self.output, self.wanted, is_stderr, bytes).await
     }
 
     /// Forwards a process's streams until it has exited and all its output is sent, and returns its
     /// exit code. Returns `None` if the client disconnects first or types the detach keys. With
     /// `detaches`, the end of the client's input also detaches.
-    pub(crate) async fn join(&mut self, execution: Execution, keys: DetachKeys, detaches: bool) -> Option<Result<i32, String>> {
+    pub(crate) async fn attach(&mut self, execution: Execution, keys: DetachKeys, detaches: bool) -> Option<Result<i32, String>> {
         let (Execution { input, output, errors, ended, .. }, Self { input: typed, output: shown, wanted }) = (execution, self);
         let wanted = *wanted;
         let feed = async move {
             let end = match wanted.input {
-                true => feed(typed, input, wanted.has_terminal.then_some(keys)).await,
+                true => forward_input(typed, input, wanted.has_terminal.then_some(keys)).await,
                 false => {
                     drop(input);
-                    Fed::Refused
+                    InputEnd::Closed
                 }
             };
-            if !(end == Fed::Left || end == Fed::All && detaches) {
+            if !(end == InputEnd::Detached || end == InputEnd::Eof && detaches) {
                 std::future::pending::<()>().await;
             }
         };
         let show = async {
-            let (mut pieces, mut ended) = (pin!(stream::select(pieces(output, false), pieces(errors, true))), ended);
+            let (mut pieces, mut ended) = (pin!(stream::select(chunks(output, false), chunks(errors, true))), ended);
             let end = loop {
                 tokio::select! {
                     end = &mut ended => break end,
-                    Some((is_stderr, bytes)) = pieces.next() => say(shown, wanted, is_stderr, &bytes).await.then_some(())?,
+                    Some((is_stderr, bytes)) = pieces.next() => write_output(shown, wanted, is_stderr, &bytes).await.then_some(())?,
                 }
             };
-            let (mut left, mut asked) = (AFTERMATH, Instant::now());
+            let (mut left, mut asked) = (DRAIN_TIMEOUT, Instant::now());
             while let Ok(Some((is_stderr, bytes))) = timeout(left, pieces.next()).await {
                 left = left.saturating_sub(asked.elapsed());
-                say(shown, wanted, is_stderr, &bytes).await.then_some(())?;
+                write_output(shown, wanted, is_stderr, &bytes).await.then_some(())?;
                 asked = Instant::now();
             }
             Some(end.map_err(|error| error.to_string()))
@@ -107,42 +107,42 @@ impl Line {
     /// reach the client as an error.
     pub(crate) async fn close(mut self) {
         if self.output.shutdown().await.is_ok() {
-            drop(timeout(AFTERMATH, tokio::io::copy(&mut self.input, &mut tokio::io::sink())).await);
+            drop(timeout(DRAIN_TIMEOUT, tokio::io::copy(&mut self.input, &mut tokio::io::sink())).await);
         }
     }
 }
 
 /// The reason why input forwarding ended.
 #[derive(PartialEq, Eq)]
-enum Fed {
-    All,
+enum InputEnd {
+    Eof,
     /// The client typed the detach keys.
-    Left,
+    Detached,
     /// The process no longer accepts input.
-    Refused,
+    Closed,
 }
 
-async fn feed(from: impl AsyncRead, mut to: impl AsyncWrite + Unpin, mut keys: Option<DetachKeys>) -> Fed {
-    let mut pieces = pin!(pieces(from, false));
+async fn forward_input(from: impl AsyncRead, mut to: impl AsyncWrite + Unpin, mut keys: Option<DetachKeys>) -> InputEnd {
+    let mut pieces = pin!(chunks(from, false));
     while let Some((_, piece)) = pieces.next().await {
         let (passed, has_left) =
-            keys.as_mut().map(|keys| keys.pass(&piece)).map_or((piece, false), |(passed, has_left)| (passed.into(), has_left));
+            keys.as_mut().map(|keys| keys.scan(&piece)).map_or((piece, false), |(passed, has_left)| (passed.into(), has_left));
         match (to.write_all(&passed).await, has_left) {
-            (_, true) => return Fed::Left,
-            (Err(_), false) => return Fed::Refused,
+            (_, true) => return InputEnd::Detached,
+            (Err(_), false) => return InputEnd::Closed,
             (Ok(()), false) => {}
         }
     }
-    Fed::All
+    InputEnd::Eof
 }
 
-async fn say(to: &mut (impl AsyncWrite + Unpin), wanted: Wanted, is_stderr: bool, bytes: &[u8]) -> bool {
+async fn write_output(to: &mut (impl AsyncWrite + Unpin), wanted: AttachOptions, is_stderr: bool, bytes: &[u8]) -> bool {
     let is_wanted = if is_stderr { wanted.errors } else { wanted.output };
     !is_wanted || to.write_all(&frame::output(wanted.has_terminal, is_stderr, bytes)).await.is_ok() && to.flush().await.is_ok()
 }
 
 /// Streams output chunks. Read errors are ignored, because a terminal signals its end with an
 /// error.
-fn pieces(from: impl AsyncRead, is_stderr: bool) -> impl Stream<Item = (bool, Bytes)> {
-    ReaderStream::with_capacity(from, CHUNK).filter_map(move |piece| std::future::ready(piece.ok().map(|bytes| (is_stderr, bytes))))
+fn chunks(from: impl AsyncRead, is_stderr: bool) -> impl Stream<Item = (bool, Bytes)> {
+    ReaderStream::with_capacity(from, CHUNK_BYTES).filter_map(move |piece| std::future::ready(piece.ok().map(|bytes| (is_stderr, bytes))))
 }

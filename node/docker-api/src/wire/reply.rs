@@ -12,62 +12,62 @@ use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::Frame;
 use serde_json::{Value, json};
 
-use super::Fault;
+use super::ApiError;
 
 pub(crate) const JSON: &str = "application/json";
 
 pub(crate) type Reply = Response<UnsyncBoxBody<Bytes, io::Error>>;
 
 /// The result of an endpoint.
-pub(crate) type Answer = Result<Reply, Fault>;
+pub(crate) type ApiResult = Result<Reply, ApiError>;
 
 /// Returns a response with a status and no body.
-pub(crate) fn empty(status: StatusCode) -> Answer {
+pub(crate) fn empty(status: StatusCode) -> ApiResult {
     let mut reply = Reply::default();
     *reply.status_mut() = status;
     Ok(reply)
 }
 
 /// Returns 204 No Content.
-pub(crate) fn done() -> Answer {
+pub(crate) fn no_content() -> ApiResult {
     empty(StatusCode::NO_CONTENT)
 }
 
 /// Returns 200 with a JSON body.
-pub(crate) fn json(value: &Value) -> Answer {
+pub(crate) fn json(value: &Value) -> ApiResult {
     Ok(with(StatusCode::OK, value))
 }
 
 /// Returns 201 with a JSON body.
-pub(crate) fn created(value: &Value) -> Answer {
+pub(crate) fn created(value: &Value) -> ApiResult {
     Ok(with(StatusCode::CREATED, value))
 }
 
 /// Returns 200 with a complete body.
-pub(crate) fn whole(media_type: &'static str, body: Bytes) -> Reply {
+pub(crate) fn full_body(media_type: &'static str, body: Bytes) -> Reply {
     typed(media_type, Response::new(Full::new(body).map_err(|never| match never {}).boxed_unsync()))
 }
 
 /// Returns 200 with a streaming body, which is dropped when the client disconnects. A stream error
 /// aborts the connection, so that the client does not mistake a partial body for a complete one.
-pub(crate) fn stream(media_type: &'static str, body: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Answer {
+pub(crate) fn stream(media_type: &'static str, body: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> ApiResult {
     Ok(typed(media_type, Response::new(StreamBody::new(body.map(|piece| piece.map(Frame::data))).boxed_unsync())))
 }
 
 /// Returns 200 with a stream of newline-delimited JSON objects.
-pub(crate) fn objects(values: impl Stream<Item = Value> + Send + 'static) -> Answer {
+pub(crate) fn json_stream(values: impl Stream<Item = Value> + Send + 'static) -> ApiResult {
     stream(JSON, values.map(|value| Ok(line(&value))))
 }
 
 /// Returns 101 Switching Protocols.
-pub(crate) fn switching(protocol: &'static str, media_type: &'static str) -> Answer {
+pub(crate) fn switching(protocol: &'static str, media_type: &'static str) -> ApiResult {
     let mut reply = typed(media_type, empty(StatusCode::SWITCHING_PROTOCOLS)?);
     reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     reply.headers_mut().insert(UPGRADE, HeaderValue::from_static(protocol));
     Ok(reply)
 }
 
-pub(super) fn fault(fault: &Fault) -> Reply {
+pub(super) fn error_response(fault: &ApiError) -> Reply {
     with(fault.status, &json!({ "message": fault.message }))
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn line(value: &Value) -> Bytes {
 }
 
 fn with(status: StatusCode, value: &Value) -> Reply {
-    let mut reply = whole(JSON, line(value));
+    let mut reply = full_body(JSON, line(value));
     *reply.status_mut() = status;
     reply
 }

@@ -18,46 +18,54 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::hangups::Hangups;
-use super::head::Heads;
-use super::reply::{self, Answer, Reply};
-use super::room::{ALL, EACH, Room, Seat};
-use super::unread::Unread;
-use super::{Call, Fault, Version};
+use super::drain_body::DrainOnDrop;
+use super::hangups::HangupWatcher;
+use super::header_limits::HeaderTimer;
+use super::limits::{ClientLimits, ConnectionPermit, MAX_CONNECTIONS_PER_READER, MAX_READER_CONNECTIONS};
+use super::reply::{self, ApiResult, Reply};
+use super::{ApiError, Call, Version};
 use crate::endpoints::{self, Access};
 use crate::engine::Engine;
 
 /// The size of a connection's read and write buffers.
-const BUFFER: usize = 128 << 10;
+const BUFFER_BYTES: usize = 128 << 10;
 /// How long to drain a client's input after its connection has ended.
-const LINGER: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay after a failed accept, which may mean that the process is out of file descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns a future that serves the API on a socket forever.
 ///
 /// # Errors
 /// Fails if the process is out of file descriptors.
 pub(crate) fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) -> io::Result<impl Future<Output = ()>> {
-    let hangups = Hangups::new()?;
-    Ok(async move { tokio::join!(hangups.tell(), accept(&engine, &listener, access, &hangups)).0 })
+    let hangups = HangupWatcher::new()?;
+    Ok(async move { tokio::join!(hangups.run(), accept(&engine, &listener, access, &hangups)).0 })
 }
 
-async fn accept(engine: &Arc<Engine>, listener: &UnixListener, access: Access, hangups: &Arc<Hangups>) {
-    let room = Room::default();
+async fn accept(engine: &Arc<Engine>, listener: &UnixListener, access: Access, hangups: &Arc<HangupWatcher>) {
+    let room = ClientLimits::default();
     loop {
-        if let Err(error) = listener.accept().await.and_then(|(stream, _)| take(engine, stream, access, &room, hangups)) {
+        if let Err(error) = listener.accept().await.and_then(|(stream, _)| spawn_connection(engine, stream, access, &room, hangups)) {
             tracing::warn!(%error, "failed to accept a Docker API connection");
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
         }
     }
 }
 
-fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room, hangups: &Arc<Hangups>) -> io::Result<()> {
-    let Some(seat) = room.enter(access, || container(&stream).unwrap_or_default()) else {
-        let message = format!("too many connections: the limit is {EACH} per container and {ALL} per host; close some and try again");
+fn spawn_connection(
+    engine: &Arc<Engine>,
+    stream: UnixStream,
+    access: Access,
+    room: &ClientLimits,
+    hangups: &Arc<HangupWatcher>,
+) -> io::Result<()> {
+    let Some(seat) = room.try_acquire(access, || client_key(&stream).unwrap_or_default()) else {
+        let message = format!(
+            "too many connections: the limit is {MAX_CONNECTIONS_PER_READER} per container and {MAX_READER_CONNECTIONS} per host; close some and try again"
+        );
         // The response fits in a new socket's buffer, so this write does not block.
-        drop(stream.into_std()?.write(&refusal(StatusCode::TOO_MANY_REQUESTS, &message)));
+        drop(stream.into_std()?.write(&raw_error_response(StatusCode::TOO_MANY_REQUESTS, &message)));
         return Ok(());
     };
     let hung_up = hangups.watch(&stream)?;
@@ -67,50 +75,51 @@ fn take(engine: &Arc<Engine>, stream: UnixStream, access: Access, room: &Room, h
 
 /// Identifies a client's container by its mount namespace. All clients whose process has already
 /// exited count as one.
-fn container(stream: &UnixStream) -> Option<String> {
+fn client_key(stream: &UnixStream) -> Option<String> {
     let process = stream.peer_cred().ok()?.pid()?;
     Some(std::fs::read_link(format!("/proc/{process}/ns/mnt")).ok()?.display().to_string())
 }
 
 /// Returns a complete HTTP error response for a client that is rejected before its request is read.
 #[must_use]
-pub(crate) fn refusal(status: StatusCode, message: &str) -> Vec<u8> {
+pub(crate) fn raw_error_response(status: StatusCode, message: &str) -> Vec<u8> {
     let body = reply::line(&json!({ "message": message }));
     let head = format!("HTTP/1.1 {status}\r\nContent-Type: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n", reply::JSON, body.len());
     [head.as_bytes(), &body].concat()
 }
 
 /// Serves one connection. `hung_up` completes when the client disconnects.
-pub(crate) async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: Seat, hung_up: impl Future<Output = ()>)
+pub(crate) async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: ConnectionPermit, hung_up: impl Future<Output = ()>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    converse(stream, hung_up, |request, gone| seat.in_turn(answer(Arc::clone(&engine), request, seat.access, gone))).await;
+    serve_with(stream, hung_up, |request, gone| seat.throttle(dispatch(Arc::clone(&engine), request, seat.access, gone))).await;
 }
 
 /// Serves one connection with any handler. The handler receives a token that is canceled when the
 /// client disconnects.
-async fn converse<S, F>(stream: S, hung_up: impl Future<Output = ()>, answer: impl Fn(Request<Unread>, CancellationToken) -> F)
+async fn serve_with<S, F>(stream: S, hung_up: impl Future<Output = ()>, answer: impl Fn(Request<DrainOnDrop>, CancellationToken) -> F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    F: Future<Output = Answer>,
+    F: Future<Output = ApiResult>,
 {
-    let (gone, heads) = (CancellationToken::new(), Heads::default());
+    let (gone, heads) = (CancellationToken::new(), HeaderTimer::default());
     let _goes = gone.clone().drop_guard();
-    let (stream, dropped) = heads.bound(stream);
-    let service = hyper::service::service_fn(|request: Request<Incoming>| answer(request.map(Unread::from), gone.clone()).map(respond));
+    let (stream, dropped) = heads.wrap(stream);
+    let service =
+        hyper::service::service_fn(|request: Request<Incoming>| answer(request.map(DrainOnDrop::from), gone.clone()).map(respond));
     let connection = http1::Builder::new()
         .timer(heads)
         .half_close(true)
         .title_case_headers(true)
-        .max_buf_size(BUFFER)
+        .max_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     // A hijacked connection continues in another task. Keep watching it here until it is dropped.
     let served = async {
         drop(connection.with_upgrades().await);
         if let Ok(stream) = dropped.await {
             gone.cancel();
-            drop(timeout(LINGER, close(stream)).await);
+            drop(timeout(LINGER_TIMEOUT, close(stream)).await);
         }
     };
     tokio::select! {
@@ -127,29 +136,29 @@ async fn close(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u6
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
 }
 
-fn respond(answer: Answer) -> Result<Reply, Infallible> {
-    let mut reply = answer.unwrap_or_else(|fault| reply::fault(&fault));
-    let version = HeaderValue::try_from(Version::OWN.to_string());
+fn respond(answer: ApiResult) -> Result<Reply, Infallible> {
+    let mut reply = answer.unwrap_or_else(|fault| reply::error_response(&fault));
+    let version = HeaderValue::try_from(Version::CURRENT.to_string());
     reply.headers_mut().extend(version.ok().map(|version| (http::HeaderName::from_static("api-version"), version)));
     reply.headers_mut().insert("ostype", HeaderValue::from_static("linux"));
     reply.headers_mut().insert("docker-experimental", HeaderValue::from_static("false"));
     Ok(reply)
 }
 
-async fn answer(engine: Arc<Engine>, request: Request<Unread>, access: Access, gone: CancellationToken) -> Answer {
+async fn dispatch(engine: Arc<Engine>, request: Request<DrainOnDrop>, access: Access, gone: CancellationToken) -> ApiResult {
     let (method, path) = (request.method().clone(), percent_decode_str(request.uri().path()).decode_utf8_lossy().into_owned());
     let (version, path) = Version::split(&path)?;
-    let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| Fault::missing("page not found"))?;
+    let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| ApiError::not_found("page not found"))?;
     if access < endpoint.needs {
         let message = format!("this client has read-only access, but {method} {path} requires `--docker-access full`");
-        return Err(Fault::new(StatusCode::FORBIDDEN, message));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
     let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, access, gone));
     if endpoint.needs == Access::Read || method == Method::GET || method == Method::HEAD {
         return answer.await;
     }
     // Run the handler in its own task, so that a client disconnect cannot leave a change half done.
-    tokio::spawn(answer).await.map_err(Fault::failed)?
+    tokio::spawn(answer).await.map_err(ApiError::internal)?
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Fault;
+use super::ApiError;
 
 /// An API version, represented by the minor number after `1.`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -10,32 +10,33 @@ pub(crate) struct Version(pub(crate) u32);
 
 impl Version {
     /// The advertised version, which also applies to paths without a version.
-    pub(crate) const OWN: Self = Self(50);
+    pub(crate) const CURRENT: Self = Self(50);
     /// The oldest version whose differences are implemented.
     pub(crate) const OLDEST: Self = Self(40);
     /// The oldest accepted version. Clients with a fixed old version, such as Traefik 2, use
     /// nothing that has changed since, so they are treated like [`Self::OLDEST`].
-    const LEAST: Self = Self(24);
+    const MIN_ACCEPTED: Self = Self(24);
     /// The newest version that a client may send without negotiating. Such clients get both the
     /// newer fields and the older ones that they replace.
-    const MOST: Self = Self(56);
+    const MAX_ACCEPTED: Self = Self(56);
 
     /// Splits a path into its version and the remainder.
-    pub(crate) fn split(path: &str) -> Result<(Self, &str), Fault> {
+    pub(crate) fn split(path: &str) -> Result<(Self, &str), ApiError> {
         let is_number = |text: &&str| text.contains('.') && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         let Some(text) = path.strip_prefix("/v").and_then(|rest| rest.split('/').next()).filter(is_number) else {
-            return Ok((Self::OWN, path));
+            return Ok((Self::CURRENT, path));
         };
-        let newer = || Fault::bad(format!("client version {text} is too new. Maximum supported API version is {}", Self::OWN));
+        let newer =
+            || ApiError::bad_request(format!("client version {text} is too new. Maximum supported API version is {}", Self::CURRENT));
         let version = Self(text.strip_prefix("1.").and_then(|minor| minor.parse().ok()).ok_or_else(newer)?);
-        if version < Self::LEAST {
+        if version < Self::MIN_ACCEPTED {
             let advice = "please upgrade your client to a newer version";
-            return Err(Fault::bad(format!(
+            return Err(ApiError::bad_request(format!(
                 "client version {text} is too old. Minimum supported API version is {}, {advice}",
                 Self::OLDEST
             )));
         }
-        if version > Self::MOST { Err(newer()) } else { Ok((version, &path[text.len() + 2..])) }
+        if version > Self::MAX_ACCEPTED { Err(newer()) } else { Ok((version, &path[text.len() + 2..])) }
     }
 }
 
@@ -52,8 +53,8 @@ mod tests {
     #[test]
     fn a_path_may_begin_with_a_version() {
         assert_eq!(Version::split("/v1.41/info"), Ok((Version(41), "/info")));
-        assert_eq!(Version::split("/version"), Ok((Version::OWN, "/version")));
-        assert_eq!(Version::split("/volumes/1.2"), Ok((Version::OWN, "/volumes/1.2")));
+        assert_eq!(Version::split("/version"), Ok((Version::CURRENT, "/version")));
+        assert_eq!(Version::split("/volumes/1.2"), Ok((Version::CURRENT, "/volumes/1.2")));
         for path in ["/v1.12/info", "/v1.99/info", "/v2.0/info", "/v1./info"] {
             assert_eq!(Version::split(path).unwrap_err().status, 400, "{path}");
         }

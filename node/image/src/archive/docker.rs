@@ -12,13 +12,13 @@ use super::members::Members;
 use crate::compression;
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::limits::{CONFIG_BYTES, INDEX_ENTRIES, LAYERS, MANIFEST_BYTES};
+use crate::limits::{MAX_CONFIG_BYTES, MAX_INDEX_ENTRIES, MAX_LAYERS, MAX_MANIFEST_BYTES};
 use crate::manifest::MANIFEST_TYPES;
 use crate::store::{Candidate, Inner, Pins};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Saved {
+struct SavedImage {
     config: String,
     repo_tags: Option<Vec<String>>,
     layers: Vec<String>,
@@ -26,9 +26,9 @@ struct Saved {
 
 /// Adds the archive's content to the store and returns its images.
 pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> Result<Vec<Candidate>, ImageError> {
-    let bytes = members.bytes("manifest.json", MANIFEST_BYTES)?;
-    let saved: Vec<Saved> = serde_json::from_slice(&bytes).map_err(|error| ImageError::Archive(format!("manifest.json: {error}")))?;
-    if saved.is_empty() || saved.len() > INDEX_ENTRIES {
+    let bytes = members.bytes("manifest.json", MAX_MANIFEST_BYTES)?;
+    let saved: Vec<SavedImage> = serde_json::from_slice(&bytes).map_err(|error| ImageError::Archive(format!("manifest.json: {error}")))?;
+    if saved.is_empty() || saved.len() > MAX_INDEX_ENTRIES {
         return Err(ImageError::Archive(format!("manifest.json lists {} images", saved.len())));
     }
     saved.iter().map(|saved| candidate(inner, members, pins, saved)).collect()
@@ -40,30 +40,31 @@ pub(super) fn names(members: &Members, id: &Digest) -> Result<Vec<String>, Image
     if !members.has("manifest.json") {
         return Ok(Vec::new());
     }
-    let bytes = members.bytes("manifest.json", MANIFEST_BYTES)?;
-    let saved: Vec<Saved> = serde_json::from_slice(&bytes).map_err(|error| ImageError::Archive(format!("manifest.json: {error}")))?;
+    let bytes = members.bytes("manifest.json", MAX_MANIFEST_BYTES)?;
+    let saved: Vec<SavedImage> = serde_json::from_slice(&bytes).map_err(|error| ImageError::Archive(format!("manifest.json: {error}")))?;
     let fitting = saved.iter().filter(|saved| members.get(&saved.config).is_ok_and(|config| config.digest == *id));
     Ok(fitting.map(tags).collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-fn candidate(inner: &Inner, members: &Members, pins: &mut Pins, saved: &Saved) -> Result<Candidate, ImageError> {
-    if saved.layers.is_empty() || saved.layers.len() > LAYERS {
-        return Err(ImageError::Archive(format!("an image has {} layers; it must have between 1 and {LAYERS}", saved.layers.len())));
+fn candidate(inner: &Inner, members: &Members, pins: &mut Pins, saved: &SavedImage) -> Result<Candidate, ImageError> {
+    if saved.layers.is_empty() || saved.layers.len() > MAX_LAYERS {
+        return Err(ImageError::Archive(format!("an image has {} layers; it must have between 1 and {MAX_LAYERS}", saved.layers.len())));
     }
     let config = members.get(&saved.config)?.clone();
-    members.bytes(&saved.config, CONFIG_BYTES)?;
+    members.bytes(&saved.config, MAX_CONFIG_BYTES)?;
     check_name(&saved.config, &config.digest)?;
     let mut layers = Vec::new();
     for name in &saved.layers {
         let layer = members.get(name)?;
-        let form = compression::suffix(&layer.path).map_err(|error| ImageError::io("failed to read a layer of the archive", error))?;
+        let form =
+            compression::media_type_suffix(&layer.path).map_err(|error| ImageError::io("failed to read a layer of the archive", error))?;
         let media_type = format!("application/vnd.oci.image.layer.v1.tar{form}");
         layers.push(json!({"mediaType": media_type, "digest": layer.digest, "size": layer.size}));
         pins.add(&layer.digest);
-        inner.disk.take(&layer.path, &layer.digest)?;
+        inner.disk.link_blob(&layer.path, &layer.digest)?;
     }
     pins.add(&config.digest);
-    inner.disk.take(&config.path, &config.digest)?;
+    inner.disk.link_blob(&config.path, &config.digest)?;
     let pointer = json!({"mediaType": "application/vnd.oci.image.config.v1+json", "digest": config.digest, "size": config.size});
     let manifest = json!({"schemaVersion": 2, "mediaType": MANIFEST_TYPES[0], "config": pointer, "layers": layers});
     Ok(Candidate { manifest: manifest.to_string().into(), index: None, names: tags(saved)?, fetched: false })
@@ -84,7 +85,7 @@ fn check_name(name: &str, found: &Digest) -> Result<(), ImageError> {
     }
 }
 
-fn tags(saved: &Saved) -> Result<Vec<String>, ImageError> {
+fn tags(saved: &SavedImage) -> Result<Vec<String>, ImageError> {
     let tags = saved.repo_tags.iter().flatten();
     Ok(tags.map(|tag| tag.parse::<ImageRef>().map(|image| image.to_string())).collect::<Result<_, _>>()?)
 }

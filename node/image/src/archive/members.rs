@@ -13,9 +13,9 @@ use tempfile::TempDir;
 use crate::compression;
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::limits::{ARCHIVE_BYTES, ARCHIVE_ENTRIES, ARCHIVE_LINKS};
+use crate::limited_reader::LimitedReader;
+use crate::limits::{MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_LINKS};
 use crate::store::Disk;
-use crate::tape::Tape;
 
 /// The members of an archive, by name.
 pub(super) struct Members {
@@ -24,14 +24,14 @@ pub(super) struct Members {
 }
 
 enum Member {
-    File(Staged),
+    File(StagedFile),
     /// The link target, relative to the root of the archive.
     Link(String),
 }
 
 /// The extracted content of a member.
 #[derive(Debug, Clone)]
-pub(super) struct Staged {
+pub(super) struct StagedFile {
     pub(super) path: PathBuf,
     pub(super) digest: Digest,
     pub(super) size: u64,
@@ -41,18 +41,18 @@ impl Members {
     /// Reads a whole archive.
     pub(super) fn read(reader: impl Read, disk: &Disk) -> Result<Self, ImageError> {
         let mut members = Self { named: BTreeMap::new(), folder: disk.temp_dir()? };
-        let tape = Tape::new(compression::open(reader).map_err(broken)?, ARCHIVE_BYTES);
-        let allowance = tape.allowance();
+        let tape = LimitedReader::new(compression::open(reader).map_err(read_error)?, MAX_ARCHIVE_BYTES);
+        let allowance = tape.header_limit();
         let mut archive = tar::Archive::new(tape);
-        let mut entries = archive.entries().map_err(broken)?;
+        let mut entries = archive.entries().map_err(read_error)?;
         for count in 0.. {
-            allowance.headers();
+            allowance.begin_headers();
             let Some(entry) = entries.next() else { break };
-            allowance.content();
-            if count >= ARCHIVE_ENTRIES {
-                return Err(ImageError::Archive(format!("it has more than {ARCHIVE_ENTRIES} members")));
+            allowance.begin_content();
+            if count >= MAX_ARCHIVE_ENTRIES {
+                return Err(ImageError::Archive(format!("it has more than {MAX_ARCHIVE_ENTRIES} members")));
             }
-            members.add(entry.map_err(broken)?, count)?;
+            members.add(entry.map_err(read_error)?, count)?;
         }
         if members.named.is_empty() {
             return Err(ImageError::Archive("it is empty or not a tar archive".to_owned()));
@@ -64,9 +64,9 @@ impl Members {
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
         let kind = entry.header().entry_type();
         if matches!(kind, EntryType::Directory | EntryType::XGlobalHeader) {
-            return io::copy(&mut entry, &mut io::sink()).map(drop).map_err(broken);
+            return io::copy(&mut entry, &mut io::sink()).map(drop).map_err(read_error);
         }
-        let (folder, own) = locate("", &name).ok_or_else(|| refuse(&name, "has a path outside the archive"))?;
+        let (folder, own) = normalize_path("", &name).ok_or_else(|| invalid_member(&name, "has a path outside the archive"))?;
         let member = match kind {
             EntryType::Regular | EntryType::Continuous => {
                 Member::File(stage(&mut entry, &self.folder.path().join(count.to_string()), &name)?)
@@ -74,16 +74,17 @@ impl Members {
             EntryType::Symlink | EntryType::Link => {
                 let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
                 let base = if kind == EntryType::Link { "" } else { &folder };
-                let (_, target) = locate(base, &target).ok_or_else(|| refuse(&name, "links to a path outside the archive"))?;
+                let (_, target) =
+                    normalize_path(base, &target).ok_or_else(|| invalid_member(&name, "links to a path outside the archive"))?;
                 Member::Link(target)
             }
-            _ => return Err(refuse(&name, "is not a file, directory or link")),
+            _ => return Err(invalid_member(&name, "is not a file, directory or link")),
         };
         if let Member::File(new) = &member
             && let Some(Member::File(old)) = self.named.get(&own)
             && old.digest != new.digest
         {
-            return Err(refuse(&name, "appears twice with different content"));
+            return Err(invalid_member(&name, "appears twice with different content"));
         }
         self.named.insert(own, member);
         Ok(())
@@ -94,43 +95,43 @@ impl Members {
     }
 
     /// Returns the content of a member, following links.
-    pub(super) fn get(&self, name: &str) -> Result<&Staged, ImageError> {
-        let (_, mut at) = locate("", name).ok_or_else(|| refuse(name, "is referenced but is outside the archive"))?;
-        for _ in 0..ARCHIVE_LINKS {
+    pub(super) fn get(&self, name: &str) -> Result<&StagedFile, ImageError> {
+        let (_, mut at) = normalize_path("", name).ok_or_else(|| invalid_member(name, "is referenced but is outside the archive"))?;
+        for _ in 0..MAX_ARCHIVE_LINKS {
             match self.named.get(&at) {
                 Some(Member::File(staged)) => return Ok(staged),
                 Some(Member::Link(target)) => at.clone_from(target),
-                None => return Err(refuse(name, "is referenced but missing")),
+                None => return Err(invalid_member(name, "is referenced but missing")),
             }
         }
-        Err(refuse(name, "has too many levels of links"))
+        Err(invalid_member(name, "has too many levels of links"))
     }
 
     /// Reads a member of at most `limit` bytes into memory.
     pub(super) fn bytes(&self, name: &str, limit: u64) -> Result<Vec<u8>, ImageError> {
         let staged = self.get(name)?;
         if staged.size > limit {
-            return Err(refuse(name, &format!("is larger than {limit} bytes")));
+            return Err(invalid_member(name, &format!("is larger than {limit} bytes")));
         }
         std::fs::read(&staged.path).map_err(|error| ImageError::io("failed to read a member of the archive", error))
     }
 
     /// Returns a blob of an OCI layout after verifying its digest and size.
-    pub(super) fn blob(&self, digest: &Digest, size: u64) -> Result<&Staged, ImageError> {
+    pub(super) fn blob(&self, digest: &Digest, size: u64) -> Result<&StagedFile, ImageError> {
         let name = format!("blobs/sha256/{}", digest.hex());
         let staged = self.get(&name)?;
         if staged.digest != *digest {
             return Err(ImageError::Digest { what: name, expected: digest.to_string(), found: staged.digest.to_string() });
         }
         if staged.size != size {
-            return Err(refuse(&name, &format!("has {} bytes, expected {size}", staged.size)));
+            return Err(invalid_member(&name, &format!("has {} bytes, expected {size}", staged.size)));
         }
         Ok(staged)
     }
 }
 
 /// Writes a member to a file and hashes it.
-fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Result<Staged, ImageError> {
+fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Result<StagedFile, ImageError> {
     let disk = |error| ImageError::io("failed to write a member of the archive to the image store", error);
     let expected = entry.size();
     let mut file = File::create_new(path).map_err(disk)?;
@@ -140,7 +141,7 @@ fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Resu
             Ok(0) => break,
             Ok(n) => n,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(broken(error)),
+            Err(error) => return Err(read_error(error)),
         };
         let bytes = buffer.get(..n).unwrap_or_default();
         hash.update(bytes);
@@ -148,14 +149,14 @@ fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Resu
         size += n as u64;
     }
     if size != expected {
-        return Err(refuse(name, &format!("is truncated: got {size} of {expected} bytes")));
+        return Err(invalid_member(name, &format!("is truncated: got {size} of {expected} bytes")));
     }
-    Ok(Staged { path: path.to_owned(), digest: Digest::from_hash(hash), size })
+    Ok(StagedFile { path: path.to_owned(), digest: Digest::from_hash(hash), size })
 }
 
 /// Resolves `path` against `base` within the archive. Returns its directory and full name, or
 /// `None` if it points outside the archive.
-fn locate(base: &str, path: &str) -> Option<(String, String)> {
+fn normalize_path(base: &str, path: &str) -> Option<(String, String)> {
     if path.starts_with('/') {
         return None;
     }
@@ -171,12 +172,12 @@ fn locate(base: &str, path: &str) -> Option<(String, String)> {
     Some((folder.join("/"), parts.join("/")))
 }
 
-fn refuse(name: &str, reason: &str) -> ImageError {
+fn invalid_member(name: &str, reason: &str) -> ImageError {
     let name: String = name.chars().take(200).collect();
     ImageError::Archive(format!("member `{}` {reason}", name.escape_debug()))
 }
 
-fn broken(error: io::Error) -> ImageError {
+fn read_error(error: io::Error) -> ImageError {
     ImageError::Archive(format!("it cannot be read: {error}"))
 }
 
@@ -187,17 +188,17 @@ mod tests {
 
     #[test]
     fn links_are_followed_inside_the_archive_only() {
-        assert_eq!(locate("a/b", "../c.tar"), Some(("a".into(), "a/c.tar".into())));
-        assert_eq!(locate("", "./x"), Some((String::new(), "x".into())));
-        assert_eq!(locate("a", "../../x"), None);
-        assert_eq!(locate("", "/etc/passwd"), None);
-        assert_eq!(locate("", "."), None);
+        assert_eq!(normalize_path("a/b", "../c.tar"), Some(("a".into(), "a/c.tar".into())));
+        assert_eq!(normalize_path("", "./x"), Some((String::new(), "x".into())));
+        assert_eq!(normalize_path("a", "../../x"), None);
+        assert_eq!(normalize_path("", "/etc/passwd"), None);
+        assert_eq!(normalize_path("", "."), None);
     }
 
     proptest! {
         #[test]
         fn no_name_leads_out(base in "[a./]{0,8}", path in "[a./]{0,12}") {
-            if let Some((_, full)) = locate(&base, &path) {
+            if let Some((_, full)) = normalize_path(&base, &path) {
                 prop_assert!(!full.starts_with('/') && full.split('/').all(|part| !matches!(part, "" | "." | "..")));
             }
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::fixture::{self, Tar, docker_archive, layer, oci_archive, pieces};
+use crate::fixture::{self, Tar, docker_archive, image_blobs, layer, oci_archive};
 use crate::{Image, ImageError, ImageStore};
 
 async fn import(dir: &Path, archive: Vec<u8>, name: Option<&str>) -> Result<Vec<Image>, ImageError> {
@@ -35,7 +35,7 @@ async fn a_docker_archive_is_imported_plain_and_compressed() {
 
 #[tokio::test]
 async fn an_oci_archive_is_imported_under_its_name_or_the_one_given() {
-    let pieces = pieces(&[layer("hello")]);
+    let pieces = image_blobs(&[layer("hello")]);
     for (annotations, name, expected) in [
         (json!({"io.containerd.image.name": "docker.io/library/web:2"}), None, vec!["docker.io/library/web:2"]),
         (json!({"org.opencontainers.image.ref.name": "localhost:5000/a/b:3"}), None, vec!["localhost:5000/a/b:3"]),
@@ -57,14 +57,14 @@ async fn links_between_members_are_followed_inside_the_archive() {
     let archive =
         Tar::new().file("config.json", &config).file("a.tar", &tar).symlink("b/layer.tar", "../a.tar").file("manifest.json", listed);
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(motd(&import(dir.path(), archive.done(), None).await.unwrap()[0]), "linked");
+    assert_eq!(motd(&import(dir.path(), archive.finish(), None).await.unwrap()[0]), "linked");
 }
 
 /// Each rejected archive leaves the store unchanged, and the error gives the reason.
 #[tokio::test]
 async fn evil_archives_are_refused_with_their_reason() {
     let good = docker_archive("web", &[layer("x")]);
-    let bent_layer = bend(oci_archive(&json!({}), &pieces(&[layer("x")])));
+    let bent_layer = corrupt_layer(oci_archive(&json!({}), &image_blobs(&[layer("x")])));
     let other = fixture::config(&[layer("another")]).to_string();
     let wrong_diff =
         Tar::new().file("c.json", other).file("l", layer("x")).file("manifest.json", r#"[{"Config":"c.json","Layers":["l"]}]"#);
@@ -86,18 +86,18 @@ async fn evil_archives_are_refused_with_their_reason() {
             },
             "invalid image archive",
         ),
-        ("no manifest", Tar::new().file("x", "y").done(), "neither `oci-layout` nor `manifest.json`"),
-        ("climbs out", Tar::new().file("../../evil", "x").done(), "has a path outside"),
-        ("absolute", Tar::new().file("/tmp/evil", "x").done(), "has a path outside"),
-        ("link out", Tar::new().symlink("a", "../../etc/passwd").done(), "links to a path outside"),
-        ("device", Tar::new().raw(&fixture::header(b"dev", b'3', b"", 0), b"").done(), "is not a file"),
-        ("two contents", Tar::new().file("a", "1").file("a", "2").done(), "twice"),
-        ("link loop", Tar::new().symlink("manifest.json", "manifest.json").done(), "too many levels of links"),
+        ("no manifest", Tar::new().file("x", "y").finish(), "neither `oci-layout` nor `manifest.json`"),
+        ("climbs out", Tar::new().file("../../evil", "x").finish(), "has a path outside"),
+        ("absolute", Tar::new().file("/tmp/evil", "x").finish(), "has a path outside"),
+        ("link out", Tar::new().symlink("a", "../../etc/passwd").finish(), "links to a path outside"),
+        ("device", Tar::new().raw(&fixture::header(b"dev", b'3', b"", 0), b"").finish(), "is not a file"),
+        ("two contents", Tar::new().file("a", "1").file("a", "2").finish(), "twice"),
+        ("link loop", Tar::new().symlink("manifest.json", "manifest.json").finish(), "too many levels of links"),
         ("corrupt layer", bent_layer, "does not match its digest"),
-        ("wrong diff id", wrong_diff.done(), "does not match its digest"),
-        ("wrong config name", wrong_config.done(), "does not match its digest"),
-        ("digest as path", layout().file("index.json", digest_path).done(), "not a sha256 digest"),
-        ("ambiguous", layout().file("index.json", ambiguous()).done(), "ambiguous"),
+        ("wrong diff id", wrong_diff.finish(), "does not match its digest"),
+        ("wrong config name", wrong_config.finish(), "does not match its digest"),
+        ("digest as path", layout().file("index.json", digest_path).finish(), "not a sha256 digest"),
+        ("ambiguous", layout().file("index.json", ambiguous()).finish(), "ambiguous"),
     ];
     for (case, archive, reason) in cases {
         let outer = tempfile::tempdir().unwrap();
@@ -114,13 +114,13 @@ async fn evil_archives_are_refused_with_their_reason() {
 }
 
 /// Flips one bit in the archive's layer, which is its only gzip stream.
-fn bend(mut archive: Vec<u8>) -> Vec<u8> {
+fn corrupt_layer(mut archive: Vec<u8>) -> Vec<u8> {
     let start = archive.windows(3).position(|bytes| bytes == [0x1f, 0x8b, 8]).unwrap();
     archive[start + 20] ^= 1;
     archive
 }
 
 fn ambiguous() -> String {
-    let pointer = fixture::pointer("", b"x");
+    let pointer = fixture::descriptor("", b"x");
     json!({"schemaVersion": 2, "manifests": [pointer], "config": pointer, "layers": [pointer]}).to_string()
 }

@@ -5,30 +5,30 @@ use rustix::fs::{XattrFlags, lsetxattr};
 use super::*;
 
 #[test]
-fn a_layer_is_packed_as_it_was_measured_with_what_its_programs_may_do() {
+fn the_tar_matches_the_digest_and_keeps_file_capabilities() {
     let folder = tempfile::tempdir().unwrap();
     let (ping, capability) = (folder.path().join("ping"), [1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     fs::write(&ping, "a program").unwrap();
-    lsetxattr(&ping, RIGHTS, &capability, XattrFlags::empty()).unwrap();
+    lsetxattr(&ping, CAPABILITY_XATTR, &capability, XattrFlags::empty()).unwrap();
     fs::hard_link(&ping, folder.path().join("ping6")).unwrap();
     fs::create_dir(folder.path().join("x".repeat(200))).unwrap();
     let measure = measure(folder.path(), &[], None).unwrap();
     let mut packed = Vec::new();
-    pack(folder.path(), &[], &mut packed).unwrap();
+    write_tar(folder.path(), &[], &mut packed).unwrap();
     assert_eq!((Digest::of(&packed), packed.len() as u64), (measure.digest, measure.packed));
     assert_eq!(measure.size, 9);
     let mut archive = tar::Archive::new(packed.as_slice());
     let rights = archive.entries().unwrap().filter_map(|entry| {
         let mut entry = entry.unwrap();
         let name = entry.path().unwrap().display().to_string();
-        let rights = entry.pax_extensions().unwrap()?.filter_map(Result::ok).find(|more| more.key() == Ok(RIGHTS_IN_TAR))?;
+        let rights = entry.pax_extensions().unwrap()?.filter_map(Result::ok).find(|more| more.key() == Ok(CAPABILITY_PAX_KEY))?;
         Some((name, rights.value_bytes().to_vec()))
     });
     assert_eq!(rights.collect::<Vec<_>>(), [("ping".to_owned(), capability.to_vec())]);
 }
 
 #[test]
-fn a_file_that_was_copied_up_for_a_further_name_goes_and_its_folder_stays_as_it_was() {
+fn a_file_copied_up_for_a_hard_link_is_removed_without_changing_its_directory() {
     let (below, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     for layer in [&below, &folder] {
         fs::create_dir(layer.path().join("bin")).unwrap();
@@ -41,6 +41,6 @@ fn a_file_that_was_copied_up_for_a_further_name_goes_and_its_folder_stays_as_it_
     let measure = measure(folder.path(), &below, None).unwrap();
     assert!(!folder.path().join("bin/true").exists());
     let mut packed = Vec::new();
-    pack(folder.path(), &below, &mut packed).unwrap();
+    write_tar(folder.path(), &below, &mut packed).unwrap();
     assert_eq!(Digest::of(&packed), measure.digest);
 }

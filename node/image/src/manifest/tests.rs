@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn pointer(media_type: &str) -> Value {
+fn descriptor(media_type: &str) -> Value {
     json!({"mediaType": media_type, "digest": Digest::of(media_type.as_bytes()), "size": 7})
 }
 
 fn image() -> Value {
-    json!({"schemaVersion": 2, "config": pointer(CONFIG_TYPES[0]), "layers": [pointer("application/vnd.oci.image.layer.v1.tar+gzip")]})
+    json!({"schemaVersion": 2, "config": descriptor(CONFIG_TYPES[0]), "layers": [descriptor("application/vnd.oci.image.layer.v1.tar+gzip")]})
 }
 
 fn reason(document: &Value) -> String {
@@ -20,14 +20,14 @@ fn reason(document: &Value) -> String {
 #[test]
 fn an_image_and_an_index_are_told_apart() {
     assert!(matches!(parse(image().to_string().as_bytes()), Ok(Document::Manifest(m)) if m.layers.len() == 1));
-    let index = json!({"schemaVersion": 2, "mediaType": INDEX_TYPES[0], "manifests": [pointer(MANIFEST_TYPES[0])]});
+    let index = json!({"schemaVersion": 2, "mediaType": INDEX_TYPES[0], "manifests": [descriptor(MANIFEST_TYPES[0])]});
     assert!(matches!(parse(index.to_string().as_bytes()), Ok(Document::Index(m)) if m.len() == 1));
 }
 
 #[test]
 fn ambiguous_and_misdeclared_documents_are_refused() {
     let mut both = image();
-    both["manifests"] = json!([pointer(MANIFEST_TYPES[0])]);
+    both["manifests"] = json!([descriptor(MANIFEST_TYPES[0])]);
     assert!(reason(&both).contains("ambiguous"));
     let mut wrong = image();
     wrong["mediaType"] = json!(INDEX_TYPES[0]);
@@ -38,7 +38,7 @@ fn ambiguous_and_misdeclared_documents_are_refused() {
     let mut elsewhere = image();
     elsewhere["layers"][0]["urls"] = json!(["https://elsewhere.example/blob"]);
     assert!(reason(&elsewhere).contains("another host"));
-    assert!(reason(&json!({"schemaVersion": 2, "config": pointer("")})).contains("both"));
+    assert!(reason(&json!({"schemaVersion": 2, "config": descriptor("")})).contains("both"));
     assert!(reason(&json!({"schemaVersion": 1, "fsLayers": []})).contains("schema version 2"));
 }
 
@@ -54,15 +54,15 @@ fn a_digest_that_is_a_path_is_refused() {
 #[test]
 fn the_index_entry_of_this_host_is_chosen() {
     let entry = |os: &str, arch: &str| {
-        let mut entry = pointer(&format!("{os}-{arch}"));
+        let mut entry = descriptor(&format!("{os}-{arch}"));
         entry["platform"] = json!({"os": os, "architecture": arch});
         serde_json::from_value::<Descriptor>(entry).unwrap()
     };
     let here = entry("linux", platform::architecture());
     let others = [entry("windows", platform::architecture()), entry("linux", "s390x"), entry("unknown", "unknown")];
     let all = [others.as_slice(), std::slice::from_ref(&here)].concat();
-    assert_eq!(choose(&all).unwrap().digest, here.digest);
-    let refused = choose(&others).unwrap_err().to_string();
+    assert_eq!(select_for_host(&all).unwrap().digest, here.digest);
+    let refused = select_for_host(&others).unwrap_err().to_string();
     assert!(refused.contains("linux/s390x"), "{refused}");
 }
 

@@ -17,9 +17,9 @@ use crate::error::ImageError;
 
 /// The number of bytes that must arrive within the stall timeout. Otherwise a slow registry could
 /// block a pull forever.
-const LEAST: u64 = 64 << 10;
+const MIN_PROGRESS_BYTES: u64 = 64 << 10;
 /// After this many new bytes, earlier interruptions no longer count against the limit on attempts.
-const PROGRESS: u64 = 1 << 20;
+const RETRY_RESET_BYTES: u64 = 1 << 20;
 
 /// A download in progress.
 pub(super) struct BlobReader {
@@ -72,20 +72,20 @@ impl BlobReader {
         if let Ok(Ok(Some(chunk))) = &received {
             self.window.1 += chunk.len() as u64;
         }
-        if self.window.1 >= LEAST {
+        if self.window.1 >= MIN_PROGRESS_BYTES {
             self.window = (Duration::ZERO, 0);
         }
         if self.window.0 >= stall_timeout {
-            return Err(self.registry.slow().into());
+            return Err(self.registry.stall_error().into());
         }
-        received.map_err(|_| Failure::transient(self.registry.slow()))?.map_err(|error| self.registry.broken(error))
+        received.map_err(|_| Failure::transient(self.registry.stall_error()))?.map_err(|error| self.registry.connection_failure(error))
     }
 
     async fn resume(&mut self, failure: Failure) -> Result<(), ImageError> {
-        let mut attempts = if self.offset - self.failures.1 >= PROGRESS { 0 } else { self.failures.0 };
+        let mut attempts = if self.offset - self.failures.1 >= RETRY_RESET_BYTES { 0 } else { self.failures.0 };
         self.response = loop {
             attempts += 1;
-            let Some(pause) = failure.pause(attempts, self.registry.config.retry_pause) else { return Err(failure.error) };
+            let Some(pause) = failure.backoff(attempts, self.registry.config.retry_pause) else { return Err(failure.error) };
             tracing::info!(error = %failure.error, blob = self.path, offset = self.offset, "a download was interrupted; resuming");
             sleep(pause).await;
             let request = self.registry.request(Method::GET, &self.path).header(RANGE, format!("bytes={}-", self.offset));

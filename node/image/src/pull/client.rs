@@ -16,15 +16,15 @@ use crate::error::ImageError;
 use crate::store::{Inner, blocking};
 
 /// The timeout for opening a connection.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for finding out whether an insecure registry uses TLS.
-const PROBE: Duration = Duration::from_secs(3);
+const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client is cached. Its replacement reloads the host's root certificates.
-const LIFETIME: Duration = Duration::from_secs(60);
+const CLIENT_LIFETIME: Duration = Duration::from_secs(60);
 /// The rustls error for a server that responds in plain HTTP.
-pub(super) const NOT_TLS: &str = "InvalidContentType";
+pub(super) const NOT_TLS_ERROR: &str = "InvalidContentType";
 /// The error for a server that closes the connection during the TLS handshake.
-const CLOSED: &str = "tls handshake eof";
+const HANDSHAKE_EOF_ERROR: &str = "tls handshake eof";
 
 /// An HTTP client that follows no redirects, and uses the environment's proxy except for loopback
 /// addresses.
@@ -41,8 +41,8 @@ impl Client {
             let builder = builder.user_agent(concat!("cluster/", env!("CARGO_PKG_VERSION"))).tls_backend_preconfigured(tls.clone());
             // This name may be used without TLS, so no DNS server may decide its address.
             let builder = builder.resolve_to_addrs("localhost", &[(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()]);
-            let client = builder.connect_timeout(CONNECT).redirect(Policy::none()).build();
-            client.map_err(|error| ImageError::io("cannot set up the registry client", io::Error::other(causes(error))))
+            let client = builder.connect_timeout(CONNECT_TIMEOUT).redirect(Policy::none()).build();
+            client.map_err(|error| ImageError::io("cannot set up the registry client", io::Error::other(error_chain(error))))
         };
         Ok(Self { proxied: build(ClientBuilder::new())?, direct: build(ClientBuilder::new().no_proxy())? })
     }
@@ -54,7 +54,7 @@ impl Client {
     /// Returns whether a registry that is listed as insecure must be used without TLS. `url` is its
     /// HTTPS `/v2/` endpoint.
     pub(super) async fn needs_plain_http(&self, url: Url) -> bool {
-        let response = self.request(Method::GET, url).timeout(PROBE).send().await;
+        let response = self.request(Method::GET, url).timeout(TLS_PROBE_TIMEOUT).send().await;
         // A 404 means that port 443 serves something other than the registry.
         !response.is_ok_and(|response| response.status() != StatusCode::NOT_FOUND)
     }
@@ -63,13 +63,13 @@ impl Client {
     /// not need to be listed as insecure.
     pub(super) async fn is_plain_loopback(&self, url: Url) -> bool {
         is_loopback(&url) && {
-            let response = self.request(Method::HEAD, url).timeout(CONNECT).send().await;
-            response.map_err(causes).is_err_and(|reason| reason.contains(NOT_TLS) || reason.contains(CLOSED))
+            let response = self.request(Method::HEAD, url).timeout(CONNECT_TIMEOUT).send().await;
+            response.map_err(error_chain).is_err_and(|reason| reason.contains(NOT_TLS_ERROR) || reason.contains(HANDSHAKE_EOF_ERROR))
         }
     }
 }
 
-struct Cached {
+struct CachedClient {
     client: Client,
     files: CertificateFiles,
     created: Instant,
@@ -77,12 +77,12 @@ struct Cached {
 
 /// A cache of one client per registry, so that connections are reused.
 #[derive(Default)]
-pub(crate) struct Clients(Mutex<HashMap<(String, Trust), Cached>>);
+pub(crate) struct Clients(Mutex<HashMap<(String, Trust), CachedClient>>);
 
 impl Clients {
-    fn current(&self) -> MutexGuard<'_, HashMap<(String, Trust), Cached>> {
+    fn current(&self) -> MutexGuard<'_, HashMap<(String, Trust), CachedClient>> {
         let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        clients.retain(|_, cached| cached.created.elapsed() < LIFETIME);
+        clients.retain(|_, cached| cached.created.elapsed() < CLIENT_LIFETIME);
         clients
     }
 }
@@ -92,14 +92,14 @@ impl Clients {
 pub(super) async fn for_registry(inner: &Inner, registry: &str, trust: Trust) -> Result<Client, ImageError> {
     let (dirs, name) = (inner.config.certificate_dirs.clone(), registry.to_owned());
     let files = match trust {
-        Trust::Nothing => CertificateFiles::default(),
+        Trust::PlainHttp => CertificateFiles::default(),
         Trust::Verified | Trust::Unverified => blocking(move || CertificateFiles::read(&dirs, &name)).await?,
     };
     let key = (registry.to_owned(), trust);
     if let Some(cached) = inner.clients.current().get(&key).filter(|cached| cached.files == files) {
         return Ok(cached.client.clone());
     }
-    let cached = blocking(move || Ok(Cached { client: Client::new(trust, &files)?, files, created: Instant::now() })).await?;
+    let cached = blocking(move || Ok(CachedClient { client: Client::new(trust, &files)?, files, created: Instant::now() })).await?;
     let client = cached.client.clone();
     inner.clients.current().insert(key, cached);
     Ok(client)
@@ -131,7 +131,7 @@ pub(super) fn authority(url: &Url) -> String {
 }
 
 /// Formats an error with all its causes.
-pub(super) fn causes(error: reqwest::Error) -> String {
+pub(super) fn error_chain(error: reqwest::Error) -> String {
     let error = error.without_url();
     std::iter::successors(error.source(), |cause| (*cause).source()).fold(error.to_string(), |reason, cause| format!("{reason}: {cause}"))
 }

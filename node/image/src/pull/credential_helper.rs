@@ -13,9 +13,9 @@ use super::Credentials;
 
 /// The timeout for a helper. It is shorter than the lookup timeout, so that a hanging helper is not
 /// reported as an unreachable registry.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const HELPER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of bytes read from each of stdout and stderr.
-const OUTPUT_BYTES: u64 = 64 << 10;
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// The address under which Docker stores the login for Docker Hub.
 const DOCKER_HUB: &str = "https://index.docker.io/v1/";
 
@@ -32,8 +32,9 @@ struct Output {
 /// Fails if the helper is missing, exits with an error, times out or prints invalid output.
 pub async fn helper_credentials(name: &str, registry: &str) -> Result<Credentials, String> {
     let program = format!("docker-credential-{name}");
-    let outcome = tokio::time::timeout(TIMEOUT, run(&program, if registry == DEFAULT_REGISTRY { DOCKER_HUB } else { registry })).await;
-    let outcome = outcome.unwrap_or_else(|_| Err(format!("it did not finish within {} s", TIMEOUT.as_secs())));
+    let outcome =
+        tokio::time::timeout(HELPER_TIMEOUT, run(&program, if registry == DEFAULT_REGISTRY { DOCKER_HUB } else { registry })).await;
+    let outcome = outcome.unwrap_or_else(|_| Err(format!("it did not finish within {} s", HELPER_TIMEOUT.as_secs())));
     outcome.map_err(|reason| format!("the credential helper {program} failed: {reason}"))
 }
 
@@ -62,7 +63,7 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> String {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe {
         // A read error leaves the output incomplete, which the caller reports.
-        let _ = pipe.take(OUTPUT_BYTES).read_to_end(&mut bytes).await;
+        let _ = pipe.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await;
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }

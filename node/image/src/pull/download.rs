@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
 
-use super::Report;
+use super::ProgressCallback;
 use super::blob::BlobReader;
 use super::progress::PullProgress;
 use super::registry::Registry;
@@ -18,19 +18,24 @@ use crate::manifest::Descriptor;
 use crate::store::{Inner, blocking};
 
 /// The maximum number of chunks that wait to be written to disk.
-const QUEUE: usize = 16;
+const MAX_QUEUED_CHUNKS: usize = 16;
 /// The number of bytes between progress reports.
-const REPORT: u64 = 1 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
 
 /// Downloads a blob unless it is already in the store. The caller must have pinned it.
-pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: Descriptor, report: &Report) -> Result<(), ImageError> {
+pub(super) async fn blob(
+    inner: &Arc<Inner>,
+    registry: &Arc<Registry>,
+    content: Descriptor,
+    report: &ProgressCallback,
+) -> Result<(), ImageError> {
     let digest = content.digest.to_string();
     if inner.disk.blob(&content.digest).exists() {
         report(PullProgress::Present { digest });
         return Ok(());
     }
     let mut reader = BlobReader::open(Arc::clone(registry), &content.digest).await?;
-    let (chunks, queue) = mpsc::channel(QUEUE);
+    let (chunks, queue) = mpsc::channel(MAX_QUEUED_CHUNKS);
     // The writer only has access to the temporary file, so it cannot affect the store after this
     // download is canceled.
     let (file, expected) = (inner.disk.temp_file()?, content.clone());
@@ -46,7 +51,7 @@ pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: 
         if chunks.send(chunk).await.is_err() {
             break;
         }
-        if received - reported >= REPORT || received == content.size {
+        if received - reported >= PROGRESS_INTERVAL_BYTES || received == content.size {
             reported = received;
             report(PullProgress::Downloading { digest: digest.clone(), received, total: content.size });
         }
@@ -54,7 +59,7 @@ pub(super) async fn blob(inner: &Arc<Inner>, registry: &Arc<Registry>, content: 
     drop(chunks);
     let file =
         writer.await.unwrap_or_else(|error| Err(ImageError::io("failed to write a downloaded blob", std::io::Error::other(error))))?;
-    inner.disk.adopt(file.path(), &content.digest)
+    inner.disk.move_blob(file.path(), &content.digest)
 }
 
 /// Writes chunks until the queue is closed, then verifies the size and digest.

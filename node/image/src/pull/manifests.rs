@@ -14,15 +14,15 @@ use reqwest::header::ACCEPT;
 use super::registry::{Registry, Request};
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::limits::{CONFIG_BYTES, MANIFEST_BYTES};
+use crate::limits::{MAX_CONFIG_BYTES, MAX_MANIFEST_BYTES};
 use crate::manifest::{self, INDEX_TYPES, MANIFEST_TYPES};
 use crate::store::Inner;
 
 /// The timeout of the GET request that fetches the error details after a failed HEAD.
-const EXPLANATION: Duration = Duration::from_secs(1);
+const ERROR_DETAIL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of cached manifests. Their total size is limited to [`MAX_MANIFEST_BYTES`].
-const CACHED: usize = 256;
-const WHAT: &str = "its manifest";
+const MAX_CACHED_MANIFESTS: usize = 256;
+const MANIFEST_DESCRIPTION: &str = "its manifest";
 
 /// A cache of manifests and configurations from external registries, keyed by
 /// `registry/repository@digest`, oldest first.
@@ -38,30 +38,33 @@ impl ManifestCache {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|(known, _)| *known != key);
         entries.push_back((key, bytes));
-        while entries.len() > CACHED || entries.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>() > MANIFEST_BYTES {
+        while entries.len() > MAX_CACHED_MANIFESTS || entries.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>() > MAX_MANIFEST_BYTES
+        {
             entries.pop_front();
         }
     }
 }
 
 /// Fetches the manifest or index that the image reference points to.
-pub(super) async fn named(inner: &Inner, registry: &Registry) -> Result<Vec<u8>, ImageError> {
+pub(super) async fn by_reference(inner: &Inner, registry: &Registry) -> Result<Vec<u8>, ImageError> {
     match &registry.image().digest {
         Some(digest) => by_digest(inner, registry, digest).await,
-        None if registry.is_own() => registry.read(&request(registry, Method::GET, tag(registry)), WHAT, MANIFEST_BYTES).await,
+        None if registry.is_local() => {
+            registry.read(&request(registry, Method::GET, tag(registry)), MANIFEST_DESCRIPTION, MAX_MANIFEST_BYTES).await
+        }
         None => by_digest(inner, registry, resolve(inner, registry).await?.as_str()).await,
     }
 }
 
 /// Fetches and verifies the manifest or index with this digest.
 pub(super) async fn by_digest(inner: &Inner, registry: &Registry, digest: &str) -> Result<Vec<u8>, ImageError> {
-    cached(inner, registry, digest, &request(registry, Method::GET, digest), ("the image's manifest", MANIFEST_BYTES)).await
+    cached(inner, registry, digest, &request(registry, Method::GET, digest), ("the image's manifest", MAX_MANIFEST_BYTES)).await
 }
 
 /// Fetches and verifies the configuration with this digest.
 pub(super) async fn configuration(inner: &Inner, registry: &Registry, digest: &str) -> Result<Vec<u8>, ImageError> {
     let request = registry.request(Method::GET, &format!("blobs/{digest}"));
-    cached(inner, registry, digest, &request, ("the image's configuration", CONFIG_BYTES)).await
+    cached(inner, registry, digest, &request, ("the image's configuration", MAX_CONFIG_BYTES)).await
 }
 
 async fn cached(
@@ -77,7 +80,7 @@ async fn cached(
     }
     let bytes = registry.read(request, what, limit).await?;
     verify(what, &bytes, digest)?;
-    if !registry.is_own() {
+    if !registry.is_local() {
         inner.manifests.insert(key, bytes.clone());
     }
     Ok(bytes)
@@ -91,13 +94,13 @@ pub(super) async fn resolve(inner: &Inner, registry: &Registry) -> Result<Digest
             let header = response.headers().get("docker-content-digest").and_then(|header| header.to_str().ok());
             match header.and_then(|digest| Digest::parse(digest).ok()) {
                 Some(digest) => return Ok(digest),
-                None => registry.read(&get, WHAT, MANIFEST_BYTES).await?,
+                None => registry.read(&get, MANIFEST_DESCRIPTION, MAX_MANIFEST_BYTES).await?,
             }
         }
         // Fall back to GET, because a HEAD response has no body with error details and some
         // registries do not support HEAD.
-        Err(error @ (ImageError::Registry { .. } | ImageError::NotAuthorised { .. })) => {
-            match tokio::time::timeout(EXPLANATION, registry.read_once(&get, WHAT, MANIFEST_BYTES)).await {
+        Err(error @ (ImageError::Registry { .. } | ImageError::NotAuthorized { .. })) => {
+            match tokio::time::timeout(ERROR_DETAIL_TIMEOUT, registry.read_once(&get, MANIFEST_DESCRIPTION, MAX_MANIFEST_BYTES)).await {
                 Ok(Ok(bytes)) => bytes,
                 Ok(Err(failure)) if !failure.error.is_unreachable() => return Err(failure.error),
                 _ => return Err(error),

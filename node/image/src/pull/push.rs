@@ -29,25 +29,25 @@ use super::sources::Purpose;
 use crate::config;
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::limits::CONFIG_BYTES;
+use crate::limits::MAX_CONFIG_BYTES;
 use crate::manifest::{self, Descriptor, Document, MANIFEST_TYPES};
 use crate::store::{Inner, blocking};
 
 /// The size of the chunks that are read from a file.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// The number of bytes between progress reports.
-const REPORT: u64 = 1 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
 /// After the last byte of a blob, the registry has this multiple of the stall timeout to verify and
 /// store it.
-const COMMIT: u32 = 5;
+const COMMIT_TIMEOUT_FACTOR: u32 = 5;
 /// The maximum number of layers whose compressed digests are cached.
-const REMEMBERED: usize = 1024;
+const MAX_CACHED_DIGESTS: usize = 1024;
 
 /// The content of a blob.
 pub type BlobStream = BoxStream<'static, io::Result<Bytes>>;
 
 /// The image to push.
-pub struct Outgoing {
+pub struct PushSource {
     /// The raw manifest.
     pub manifest: Vec<u8>,
     /// The manifest's media type.
@@ -86,7 +86,7 @@ pub enum PushStage {
 
 /// A blob or manifest as the registry stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pushed {
+pub struct PushedContent {
     /// The digest in the registry.
     pub digest: String,
     /// The size in bytes.
@@ -96,12 +96,12 @@ pub struct Pushed {
 /// The compressed digests and sizes of pushed layers, so that a later push does not need to
 /// compress a layer that the registry already has.
 #[derive(Default)]
-pub(crate) struct CompressedLayers(Mutex<HashMap<String, Pushed>>);
+pub(crate) struct CompressedLayers(Mutex<HashMap<String, PushedContent>>);
 
 impl CompressedLayers {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Pushed>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, PushedContent>> {
         let mut layers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if layers.len() > REMEMBERED {
+        if layers.len() > MAX_CACHED_DIGESTS {
             layers.clear();
         }
         layers
@@ -113,10 +113,10 @@ pub(crate) async fn push(
     inner: &Inner,
     image: &ImageRef,
     credentials: Option<Credentials>,
-    outgoing: Outgoing,
-) -> Result<Pushed, ImageError> {
+    outgoing: PushSource,
+) -> Result<PushedContent, ImageError> {
     let Document::Manifest(manifest) = manifest::parse(&outgoing.manifest)? else { return Err(invalid("it is an index")) };
-    let diff_ids = config::parse(&inner.disk.get(&manifest.config.digest, CONFIG_BYTES)?)?.diff_ids;
+    let diff_ids = config::parse(&inner.disk.get(&manifest.config.digest, MAX_CONFIG_BYTES)?)?.diff_ids;
     let registry = Registry::external(inner, image.clone(), credentials).await?.for_push().retrying_for(Purpose::Transfer.retry_window());
     let push = Push { inner, registry, outgoing };
     let mut compressed = Vec::new();
@@ -131,29 +131,29 @@ pub(crate) async fn push(
     let bytes = Bytes::from(with_compressed_layers(&push.outgoing, &compressed)?);
     let request = push.registry.request(Method::PUT, &format!("manifests/{}", image.tag.as_deref().unwrap_or("latest")));
     push.registry.call(&request.header(CONTENT_TYPE, &push.outgoing.media_type).body(bytes.clone())).await?;
-    Ok(Pushed { digest: Digest::of(&bytes).to_string(), size: bytes.len() as u64 })
+    Ok(PushedContent { digest: Digest::of(&bytes).to_string(), size: bytes.len() as u64 })
 }
 
 struct Push<'a> {
     inner: &'a Inner,
     registry: Registry,
-    outgoing: Outgoing,
+    outgoing: PushSource,
 }
 
 impl Push<'_> {
     async fn send_unchanged(&self, blob: &Descriptor) -> Result<(), ImageError> {
-        let stored = Pushed { digest: blob.digest.to_string(), size: blob.size };
+        let stored = PushedContent { digest: blob.digest.to_string(), size: blob.size };
         if self.is_present(blob, &stored).await? { Ok(()) } else { self.upload(blob, &stored, None).await }
     }
 
-    async fn send_compressed(&self, layer: &Descriptor) -> Result<Pushed, ImageError> {
+    async fn send_compressed(&self, layer: &Descriptor) -> Result<PushedContent, ImageError> {
         let known = self.inner.compressed.lock().get(layer.digest.as_str()).cloned();
         if let Some(known) = known
             && self.is_present(layer, &known).await?
         {
             return Ok(known);
         }
-        let content = self.counted(layer, PushStage::Compressing, layer.size, self.open(layer, None).await?, |_| {});
+        let content = self.with_progress(layer, PushStage::Compressing, layer.size, self.open(layer, None).await?, |_| {});
         let file = self.inner.disk.temp_file()?;
         let (stored, file) =
             blocking(move || gzip(content, file).map_err(|error| ImageError::io("failed to compress a layer", error))).await?;
@@ -164,7 +164,7 @@ impl Push<'_> {
         Ok(stored)
     }
 
-    async fn is_present(&self, blob: &Descriptor, stored: &Pushed) -> Result<bool, ImageError> {
+    async fn is_present(&self, blob: &Descriptor, stored: &PushedContent) -> Result<bool, ImageError> {
         match self.registry.call(&self.registry.request(Method::HEAD, &format!("blobs/{}", stored.digest))).await {
             Ok(_) => {
                 self.report(blob, PushStage::Present, stored.size);
@@ -178,11 +178,11 @@ impl Push<'_> {
     }
 
     /// Uploads `file` if given, or else the blob itself. A failed upload is retried from the start.
-    async fn upload(&self, blob: &Descriptor, stored: &Pushed, file: Option<&NamedTempFile>) -> Result<(), ImageError> {
+    async fn upload(&self, blob: &Descriptor, stored: &PushedContent, file: Option<&NamedTempFile>) -> Result<(), ImageError> {
         let mut attempts = 0;
         while let Err(failure) = self.upload_once(blob, stored, file).await {
             attempts += 1;
-            let pause = failure.pause(attempts, self.inner.config.retry_pause).filter(|pause| *pause < Purpose::Transfer.retry_window());
+            let pause = failure.backoff(attempts, self.inner.config.retry_pause).filter(|pause| *pause < Purpose::Transfer.retry_window());
             let Some(pause) = pause else { return Err(failure.error) };
             tracing::info!(error = %failure.error, blob = stored.digest, "an upload failed; retrying");
             sleep(pause).await;
@@ -191,17 +191,18 @@ impl Push<'_> {
         Ok(())
     }
 
-    async fn upload_once(&self, blob: &Descriptor, stored: &Pushed, file: Option<&NamedTempFile>) -> Result<(), Failure> {
+    async fn upload_once(&self, blob: &Descriptor, stored: &PushedContent, file: Option<&NamedTempFile>) -> Result<(), Failure> {
         let begun = self.registry.call(&self.registry.request(Method::POST, "blobs/uploads/").body(Bytes::new())).await?;
         let mut url = self.registry.location(&begun)?;
         url.query_pairs_mut().append_pair("digest", &stored.digest);
         let (sent, mut progress) = watch::channel(0);
         let notify = sent.clone();
         let content = self.open(blob, file).await?;
-        let content = self.counted(blob, PushStage::Uploading, stored.size, content, move |done| notify.send_modify(|sent| *sent = done));
+        let content =
+            self.with_progress(blob, PushStage::Uploading, stored.size, content, move |done| notify.send_modify(|sent| *sent = done));
         let mut put = std::pin::pin!(self.registry.put(url, Body::wrap_stream(content), stored.size));
         loop {
-            let limit = self.inner.config.stall_timeout * if *sent.borrow() < stored.size { 1 } else { COMMIT };
+            let limit = self.inner.config.stall_timeout * if *sent.borrow() < stored.size { 1 } else { COMMIT_TIMEOUT_FACTOR };
             tokio::select! {
                 outcome = &mut put => return outcome,
                 changed = timeout(limit, progress.changed()) => if changed.is_err() {
@@ -214,7 +215,7 @@ impl Push<'_> {
 
     async fn open(&self, blob: &Descriptor, file: Option<&NamedTempFile>) -> Result<BlobStream, ImageError> {
         let content = match file {
-            Some(file) => file.reopen().map(|file| ReaderStream::with_capacity(tokio::fs::File::from_std(file), CHUNK).boxed()),
+            Some(file) => file.reopen().map(|file| ReaderStream::with_capacity(tokio::fs::File::from_std(file), CHUNK_BYTES).boxed()),
             None => (self.outgoing.open)(blob.digest.to_string()).await,
         };
         content.map_err(|error| ImageError::io(format!("failed to read {}", blob.digest), error))
@@ -222,7 +223,7 @@ impl Push<'_> {
 
     /// Wraps a stream to report its progress. `each` is called with the running byte count after
     /// every chunk.
-    fn counted(
+    fn with_progress(
         &self,
         blob: &Descriptor,
         stage: PushStage,
@@ -235,7 +236,7 @@ impl Push<'_> {
             let before = done;
             done += chunk.len() as u64;
             each(done);
-            if before == 0 || before / REPORT != done / REPORT {
+            if before == 0 || before / PROGRESS_INTERVAL_BYTES != done / PROGRESS_INTERVAL_BYTES {
                 report(PushProgress { digest: digest.clone(), stage, done, total });
             }
         };
@@ -249,7 +250,7 @@ impl Push<'_> {
 
 /// Compresses `content` into `file`. The same content always yields the same digest. This function
 /// blocks.
-fn gzip(content: BlobStream, file: NamedTempFile) -> io::Result<(Pushed, NamedTempFile)> {
+fn gzip(content: BlobStream, file: NamedTempFile) -> io::Result<(PushedContent, NamedTempFile)> {
     let mut encoder = GzEncoder::new(io::BufWriter::new(file.as_file()), Compression::default());
     for chunk in futures::executor::block_on_stream(content) {
         encoder.write_all(&chunk?)?;
@@ -257,11 +258,11 @@ fn gzip(content: BlobStream, file: NamedTempFile) -> io::Result<(Pushed, NamedTe
     encoder.finish()?.flush()?;
     let mut hash = Sha256::new();
     let size = io::copy(&mut file.reopen()?, &mut hash)?;
-    Ok((Pushed { digest: Digest::from_hash(hash).to_string(), size }, file))
+    Ok((PushedContent { digest: Digest::from_hash(hash).to_string(), size }, file))
 }
 
 /// Returns the manifest with the given layers replaced, or the original bytes if there are none.
-fn with_compressed_layers(outgoing: &Outgoing, layers: &[(usize, Pushed)]) -> Result<Vec<u8>, ImageError> {
+fn with_compressed_layers(outgoing: &PushSource, layers: &[(usize, PushedContent)]) -> Result<Vec<u8>, ImageError> {
     if layers.is_empty() {
         return Ok(outgoing.manifest.clone());
     }

@@ -16,20 +16,20 @@ use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, LOCATION, RETRY_
 use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::client::{self, Client, NOT_TLS, authority, causes};
+use super::client::{self, Client, NOT_TLS_ERROR, authority, error_chain};
 use super::retry::{self, Failure};
 use super::trust::Trust;
-use super::{Credentials, Logins};
+use super::{Credentials, LoginProvider};
 use crate::error::ImageError;
 use crate::store::{Inner, StoreConfig};
 use auth::Authorization;
 
 /// The maximum number of consecutive redirects.
-const REDIRECTS: usize = 5;
+const MAX_REDIRECTS: usize = 5;
 /// The maximum number of bytes read from an error response, and the maximum number of characters
 /// shown.
-const ERROR_BYTES: usize = 8 << 10;
-const ERROR_CHARS: usize = 600;
+const MAX_ERROR_BYTES: usize = 8 << 10;
+const MAX_ERROR_CHARS: usize = 600;
 
 /// The registry client of one pull or push.
 pub(super) struct Registry {
@@ -47,7 +47,7 @@ pub(super) struct Registry {
     mirrored: Option<String>,
     /// The credentials that the caller passed, and the provider of stored credentials.
     credentials: Option<Credentials>,
-    logins: Option<Logins>,
+    logins: Option<LoginProvider>,
     pub(super) config: StoreConfig,
     /// The time after the first attempt during which a request may be retried.
     retry_window: Duration,
@@ -99,9 +99,9 @@ impl Registry {
 
     /// Creates a client for this host's registry, which uses plain HTTP and receives no stored
     /// credentials.
-    pub(super) async fn own(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
+    pub(super) async fn local(inner: &Inner, image: ImageRef, credentials: Option<Credentials>) -> Result<Self, ImageError> {
         let (base, name) = (parse(&format!("http://{}", image.registry), &image.registry)?, image.registry.clone());
-        let client = client::for_registry(inner, &name, Trust::Nothing).await?;
+        let client = client::for_registry(inner, &name, Trust::PlainHttp).await?;
         Ok(Self { is_own: true, credentials, logins: None, ..Self::new(inner, client, base, name, image) })
     }
 
@@ -145,7 +145,7 @@ impl Registry {
         Self { retry_window, ..self }
     }
 
-    pub(super) fn is_own(&self) -> bool {
+    pub(super) fn is_local(&self) -> bool {
         self.is_own
     }
 
@@ -168,7 +168,7 @@ impl Registry {
 
     /// Checks the credentials. Returns the token server if it was only accepted because of
     /// `may_learn`.
-    pub(super) async fn enter(mut self, may_learn: bool) -> Result<Option<String>, ImageError> {
+    pub(super) async fn check_login(mut self, may_learn: bool) -> Result<Option<String>, ImageError> {
         self.may_learn = may_learn;
         let request = Request { method: Method::GET, url: self.url(""), headers: Vec::new(), body: None };
         self.call(&request).await?;
@@ -194,12 +194,12 @@ impl Registry {
     /// an error response is not reported as "cannot be reached".
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(&self, attempt: impl Fn() -> F) -> Result<T, ImageError> {
         let started = Instant::now();
-        let mut failure = match timeout(self.config.stall_timeout, attempt()).await.map_err(|_| self.slow())? {
+        let mut failure = match timeout(self.config.stall_timeout, attempt()).await.map_err(|_| self.stall_error())? {
             Ok(done) => return Ok(done),
             Err(failure) => failure,
         };
         for attempts in 1.. {
-            let pause = failure.pause(attempts, self.config.retry_pause);
+            let pause = failure.backoff(attempts, self.config.retry_pause);
             let Some(pause) = pause.filter(|pause| started.elapsed().saturating_add(*pause) < self.retry_window) else { break };
             tracing::debug!(error = %failure.error, ?pause, "retrying a registry request");
             sleep(pause).await;
@@ -216,14 +216,14 @@ impl Registry {
     /// Sends a request once, following redirects.
     async fn attempt(&self, request: &Request) -> Result<Response, Failure> {
         let mut url = request.url.clone();
-        for _ in 0..=REDIRECTS {
+        for _ in 0..=MAX_REDIRECTS {
             let response = self.send_authorized(request, &url).await?;
             match self.redirect(&request.method, &response)? {
                 Some(next) => url = next,
                 None => return self.check(response).await,
             }
         }
-        Err(self.failed(format!("it redirected more than {REDIRECTS} times")).into())
+        Err(self.failed(format!("it redirected more than {MAX_REDIRECTS} times")).into())
     }
 
     /// Sends a request to `url`, and repeats it with authorization if the server responds with 401.
@@ -242,7 +242,7 @@ impl Registry {
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
-        request.send().await.map_err(|error| self.broken(error))
+        request.send().await.map_err(|error| self.connection_failure(error))
     }
 
     /// Returns the redirect target, if any. Fails on a redirect from HTTPS to HTTP.
@@ -284,19 +284,19 @@ impl Registry {
         let header = response.headers().get(RETRY_AFTER).and_then(|header| header.to_str().ok());
         let wait = header.and_then(|header| retry::retry_after(header, SystemTime::now()));
         let mut bytes = Vec::new();
-        while bytes.len() < ERROR_BYTES
+        while bytes.len() < MAX_ERROR_BYTES
             && let Ok(Some(chunk)) = response.chunk().await
         {
             bytes.extend(chunk);
         }
-        let text = explanation(&bytes);
+        let text = error_message(&bytes);
         let mut reason = format!("{subject} returned {status}{}{text}", if text.is_empty() { "" } else { ": " });
         reason.extend(wait.map(|wait| format!(" (retry after {} s)", wait.as_secs())));
         let error = match status {
             StatusCode::UNAUTHORIZED => {
-                self.refused(format!("{reason}; check the image name, or log in again: cluster login {}", self.name))
+                self.unauthorized(format!("{reason}; check the image name, or log in again: cluster login {}", self.name))
             }
-            StatusCode::FORBIDDEN => self.refused(reason),
+            StatusCode::FORBIDDEN => self.unauthorized(reason),
             _ => self.failed(reason),
         };
         Failure { error, retry_after: retry::is_transient(status).then(|| wait.unwrap_or_default()) }
@@ -304,7 +304,7 @@ impl Registry {
 
     async fn body(&self, mut response: Response, what: &str, limit: u64) -> Result<Vec<u8>, Failure> {
         let mut bytes = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| self.broken(error))? {
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.connection_failure(error))? {
             if (bytes.len() + chunk.len()) as u64 > limit {
                 return Err(self.failed(format!("{what} is larger than {limit} bytes")).into());
             }
@@ -315,10 +315,10 @@ impl Registry {
 
     /// Converts a transport error. A dropped connection is retried, but a failure to connect is
     /// not, because many clusters have no internet access.
-    pub(super) fn broken(&self, error: reqwest::Error) -> Failure {
+    pub(super) fn connection_failure(&self, error: reqwest::Error) -> Failure {
         let retry_after = (!error.is_connect()).then_some(Duration::ZERO);
-        let mut reason = causes(error);
-        if reason.contains(NOT_TLS) {
+        let mut reason = error_chain(error);
+        if reason.contains(NOT_TLS_ERROR) {
             reason = "it does not support TLS; to allow plain HTTP, use `cluster daemon --insecure-registry` \
              or set insecure-registry in /etc/cluster/config.toml on each host"
                 .to_owned();
@@ -330,7 +330,7 @@ impl Registry {
         Failure { error: self.unreachable(reason), retry_after }
     }
 
-    pub(super) fn slow(&self) -> ImageError {
+    pub(super) fn stall_error(&self) -> ImageError {
         self.unreachable(format!("the transfer is too slow: less than 64 KiB in {} s", self.config.stall_timeout.as_secs_f32()))
     }
 
@@ -338,8 +338,8 @@ impl Registry {
         ImageError::Unreachable { registry: self.name.clone(), reason }
     }
 
-    fn refused(&self, reason: String) -> ImageError {
-        ImageError::NotAuthorised { action: if self.is_push { "push" } else { "pull" }, reference: self.image.to_string(), reason }
+    fn unauthorized(&self, reason: String) -> ImageError {
+        ImageError::NotAuthorized { action: if self.is_push { "push" } else { "pull" }, reference: self.image.to_string(), reason }
     }
 
     pub(super) fn failed(&self, reason: String) -> ImageError {
@@ -354,10 +354,10 @@ fn parse(url: &str, registry: &str) -> Result<Url, ImageError> {
 
 /// Returns the messages of a distribution error response, or else the start of the body, without
 /// control characters.
-fn explanation(body: &[u8]) -> String {
+fn error_message(body: &[u8]) -> String {
     let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let errors = json["errors"].as_array().into_iter().flatten();
     let messages: Vec<&str> = errors.filter_map(|error| error["message"].as_str().or_else(|| error["code"].as_str())).collect();
     let text = if messages.is_empty() { String::from_utf8_lossy(body).into_owned() } else { messages.join("; ") };
-    text.trim().chars().take(ERROR_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect()
+    text.trim().chars().take(MAX_ERROR_CHARS).map(|char| if char.is_control() { ' ' } else { char }).collect()
 }

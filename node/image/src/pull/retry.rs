@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use crate::error::ImageError;
 
 /// The maximum number of attempts per request. Docker uses the same number for a layer.
-const ATTEMPTS: u32 = 5;
+const MAX_ATTEMPTS: u32 = 5;
 
 /// A failed attempt.
 #[derive(Debug)]
@@ -31,8 +31,8 @@ impl Failure {
 
     /// Returns the delay after `attempts` failed attempts, which starts at `first` and doubles.
     /// Returns `None` to stop retrying.
-    pub(super) fn pause(&self, attempts: u32, first: Duration) -> Option<Duration> {
-        let least = self.retry_after.filter(|_| attempts < ATTEMPTS)?;
+    pub(super) fn backoff(&self, attempts: u32, first: Duration) -> Option<Duration> {
+        let least = self.retry_after.filter(|_| attempts < MAX_ATTEMPTS)?;
         Some(least.max(first.saturating_mul(1 << attempts.saturating_sub(1))))
     }
 }
@@ -58,7 +58,7 @@ mod tests {
     fn pauses_double_and_respect_the_registry() {
         let pauses = |retry_after: Option<u64>| {
             let failure = Failure { error: ImageError::Missing(String::new()), retry_after: retry_after.map(Duration::from_secs) };
-            (1..).map_while(|attempts| failure.pause(attempts, Duration::from_secs(1))).map(|pause| pause.as_secs()).collect::<Vec<_>>()
+            (1..).map_while(|attempts| failure.backoff(attempts, Duration::from_secs(1))).map(|pause| pause.as_secs()).collect::<Vec<_>>()
         };
         assert_eq!([pauses(Some(0)), pauses(Some(3)), pauses(None)], [vec![1, 2, 4, 8], vec![3, 3, 4, 8], vec![]]);
     }

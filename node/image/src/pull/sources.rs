@@ -13,7 +13,7 @@ use crate::error::ImageError;
 use crate::store::Inner;
 
 /// The timeout for a mirror during a lookup, which leaves time for the next source.
-const MIRROR_LOOKUP: Duration = Duration::from_secs(3);
+const MIRROR_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A mirror of a registry. Parses from `URL`, which mirrors Docker Hub, or from `REGISTRY=URL`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Purpose {
 
 /// Runs `work` against each source until it succeeds. If all fail, returns the registry's error,
 /// unless only a mirror responded.
-pub(super) async fn first<T, F: Future<Output = Result<T, ImageError>>>(
+pub(super) async fn try_in_order<T, F: Future<Output = Result<T, ImageError>>>(
     inner: &Inner,
     image: &ImageRef,
     credentials: Option<Credentials>,
@@ -68,9 +68,9 @@ pub(super) async fn first<T, F: Future<Output = Result<T, ImageError>>>(
     let mut refusal = None;
     for mirror in inner.config.mirrors.iter().filter(|mirror| mirror.registry == image.registry) {
         let attempt = async { work(Registry::mirror(inner, &mirror.url, image.clone()).await?).await };
-        let limit = if purpose == Purpose::Lookup { MIRROR_LOOKUP } else { Duration::MAX };
+        let limit = if purpose == Purpose::Lookup { MIRROR_LOOKUP_TIMEOUT } else { Duration::MAX };
         match tokio::time::timeout(limit, attempt).await {
-            Ok(Err(error)) if !error.is_full() => {
+            Ok(Err(error)) if !error.is_disk_full() => {
                 tracing::info!(mirror = %mirror.url, %image, %error, "a mirror failed; trying the next source");
                 refusal = refusal.or((!error.is_unreachable()).then_some(error));
             }
@@ -81,7 +81,7 @@ pub(super) async fn first<T, F: Future<Output = Result<T, ImageError>>>(
     let attempt = async { work(Registry::external(inner, image.clone(), credentials).await?.retrying_for(purpose.retry_window())).await };
     // Behind a firewall that drops packets, the caller's timeout would otherwise hide the mirror's
     // error.
-    let limit = if purpose == Purpose::Lookup && refusal.is_some() { MIRROR_LOOKUP } else { Duration::MAX };
+    let limit = if purpose == Purpose::Lookup && refusal.is_some() { MIRROR_LOOKUP_TIMEOUT } else { Duration::MAX };
     match (tokio::time::timeout(limit, attempt).await, refusal) {
         (Ok(Err(error)), Some(refusal)) if error.is_unreachable() => Err(refusal),
         (Ok(outcome), _) => outcome,

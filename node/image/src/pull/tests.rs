@@ -12,7 +12,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
-use crate::fixture::{Pieces, Small, Tar, layer, pieces, pointer};
+use crate::fixture::{ImageBlobs, SmallDisk, Tar, descriptor, image_blobs, layer};
 use crate::manifest::{INDEX_TYPES, MANIFEST_TYPES};
 use crate::store::{ImageStore, StoreConfig};
 use server::{Reply, Request, Server, challenge, ok, registry, status};
@@ -23,8 +23,8 @@ fn store(config: StoreConfig) -> (TempDir, ImageStore) {
     (dir, store)
 }
 
-fn two_layers() -> Pieces {
-    pieces(&[layer("base"), Tar::new().folder("etc/").file("etc/motd", "top").done()])
+fn two_layers() -> ImageBlobs {
+    image_blobs(&[layer("base"), Tar::new().directory("etc/").file("etc/motd", "top").finish()])
 }
 
 fn ann() -> Option<Credentials> {
@@ -32,7 +32,7 @@ fn ann() -> Option<Credentials> {
 }
 
 /// Pulls into an empty store, expects an error, and checks that no image was created.
-async fn refusal(server: &Server, suffix: &str, credentials: Option<Credentials>) -> ImageError {
+async fn pull_error(server: &Server, suffix: &str, credentials: Option<Credentials>) -> ImageError {
     let (dir, store) = store(server.config());
     let error = store.pull(&server.image(suffix), credentials, |_| {}).await.expect_err("the pull should fail");
     assert_eq!(store.list(), []);
@@ -77,7 +77,7 @@ async fn callers_that_want_the_same_image_share_one_pull() {
 }
 
 #[tokio::test]
-async fn all_who_share_a_pull_hear_why_it_failed_and_the_next_one_tries_again() {
+async fn all_waiters_get_the_error_of_a_shared_pull_and_the_next_pull_retries() {
     let server = Server::start(|_: &Request| status(503)).await;
     let (_dir, store) = store(server.config());
     let name = server.image(":1").to_string();
@@ -92,7 +92,7 @@ async fn all_who_share_a_pull_hear_why_it_failed_and_the_next_one_tries_again() 
 #[tokio::test]
 async fn the_true_cause_is_named() {
     let server = Server::start(registry(&two_layers())).await;
-    assert!(matches!(refusal(&server, ":missing", None).await, ImageError::NotFound { .. }));
+    assert!(matches!(pull_error(&server, ":missing", None).await, ImageError::NotFound { .. }));
     let closed = Server::start(|_: &Request| status(500)).await;
     let (image, config) = (closed.image(":1"), closed.config());
     drop(closed);
@@ -117,7 +117,7 @@ async fn plain_http_is_spoken_only_where_it_is_listed_and_on_loopback() {
 
 /// Starts a registry that requires the `wanted` authorization header and otherwise responds with
 /// the challenge `header`.
-async fn guarded(pieces: &Pieces, wanted: &'static str, header: &'static str) -> Server {
+async fn authenticated_registry(pieces: &ImageBlobs, wanted: &'static str, header: &'static str) -> Server {
     let inside = registry(pieces);
     Server::start(move |request| match request.authorization.as_deref() {
         _ if request.path.starts_with("/token") => ok(json!({"token": "abc"}).to_string()),
@@ -130,10 +130,10 @@ async fn guarded(pieces: &Pieces, wanted: &'static str, header: &'static str) ->
 #[tokio::test]
 async fn a_password_is_asked_for_and_used() {
     // The header is "ann:secret" in base64.
-    let server = guarded(&two_layers(), "Basic YW5uOnNlY3JldA==", "Basic realm=\"x\"").await;
-    let error = refusal(&server, ":1", None).await.to_string();
+    let server = authenticated_registry(&two_layers(), "Basic YW5uOnNlY3JldA==", "Basic realm=\"x\"").await;
+    let error = pull_error(&server, ":1", None).await.to_string();
     assert!(error.contains("not authorized") && error.contains("no credentials are stored"), "{error}");
-    let error = refusal(&server, ":1", Some(("ann".to_owned(), "wrong".to_owned()))).await.to_string();
+    let error = pull_error(&server, ":1", Some(("ann".to_owned(), "wrong".to_owned()))).await.to_string();
     assert!(error.contains("not authorized") && error.contains("401"), "{error}");
     let (_dir, store) = store(server.config());
     assert!(store.pull(&server.image(":1"), ann(), |_| {}).await.is_ok());
@@ -166,7 +166,7 @@ async fn the_password_is_not_sent_to_a_host_that_the_registry_names() {
     for (scheme, reason) in [("https", "another host"), ("http", "does not use HTTPS")] {
         let header = format!("Bearer realm=\"{scheme}://{}/token\"", thief.address);
         let server = Server::start(move |_| challenge(&header)).await;
-        let error = refusal(&server, ":1", ann()).await.to_string();
+        let error = pull_error(&server, ":1", ann()).await.to_string();
         assert!(error.contains(reason), "{error}");
         assert_eq!(thief.requests().len(), 0);
     }
@@ -192,7 +192,7 @@ async fn the_password_does_not_follow_a_redirect() {
 }
 
 #[tokio::test]
-async fn a_token_that_is_no_header_is_refused() {
+async fn a_token_that_is_not_a_valid_header_is_rejected() {
     let own = Arc::new(Mutex::new(String::new()));
     let address = Arc::clone(&own);
     let server = Server::start(move |request| match request.path.starts_with("/token") {
@@ -201,11 +201,11 @@ async fn a_token_that_is_no_header_is_refused() {
     })
     .await;
     own.lock().unwrap().clone_from(&server.address);
-    assert!(refusal(&server, ":1", None).await.to_string().contains("not a valid HTTP header value"));
+    assert!(pull_error(&server, ":1", None).await.to_string().contains("not a valid HTTP header value"));
 }
 
 /// Starts a registry that applies `change` to its responses for paths that contain `part`.
-async fn bent(pieces: &Pieces, part: String, change: impl Fn(Reply) -> Reply + Send + Sync + 'static) -> Server {
+async fn tampered_registry(pieces: &ImageBlobs, part: String, change: impl Fn(Reply) -> Reply + Send + Sync + 'static) -> Server {
     let inside = registry(pieces);
     Server::start(move |request| if request.path.contains(&part) { change(inside(request)) } else { inside(request) }).await
 }
@@ -218,25 +218,25 @@ async fn content_that_is_not_what_its_digest_promises_is_refused() {
         reply.body[20] ^= 1;
         reply
     };
-    let server = bent(&pieces, last.clone(), flip).await;
-    assert!(matches!(refusal(&server, ":1", None).await, ImageError::Digest { expected, .. } if expected == last));
+    let server = tampered_registry(&pieces, last.clone(), flip).await;
+    assert!(matches!(pull_error(&server, ":1", None).await, ImageError::Digest { expected, .. } if expected == last));
     let short = |mut reply: Reply| {
         reply.body.pop();
         reply
     };
-    let server = bent(&pieces, last.clone(), short).await;
-    assert!(matches!(refusal(&server, ":1", None).await, ImageError::Digest { .. }));
+    let server = tampered_registry(&pieces, last.clone(), short).await;
+    assert!(matches!(pull_error(&server, ":1", None).await, ImageError::Digest { .. }));
     let long = |mut reply: Reply| {
         reply.body.push(0);
         reply
     };
-    let server = bent(&pieces, last, long).await;
-    assert!(refusal(&server, ":1", None).await.to_string().contains("more than"));
+    let server = tampered_registry(&pieces, last, long).await;
+    assert!(pull_error(&server, ":1", None).await.to_string().contains("more than"));
     let other = format!("@{}", Digest::of(b"another"));
     let (manifest, honest) = (pieces.manifest.clone(), registry(&pieces));
     let server =
         Server::start(move |request| if request.path.contains("/manifests/") { ok(manifest.clone()) } else { honest(request) }).await;
-    assert!(matches!(refusal(&server, &other, None).await, ImageError::Digest { .. }));
+    assert!(matches!(pull_error(&server, &other, None).await, ImageError::Digest { .. }));
 }
 
 #[tokio::test]
@@ -252,7 +252,7 @@ async fn a_pull_that_was_cut_off_continues_with_what_is_missing() {
         }
         reply
     };
-    let server = bent(&pieces, last.clone(), cut).await;
+    let server = tampered_registry(&pieces, last.clone(), cut).await;
     let (dir, store) = store(server.config());
     let name = server.image(":1").to_string();
     // The other blobs are downloaded first, so they are present when the connection is dropped.
@@ -279,7 +279,7 @@ async fn layers_that_another_image_brought_are_not_downloaded_again() {
     let (_dir, store) = store(server.config());
     store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
     let top = layer("another top");
-    let other = pieces(&[layer("base"), top]);
+    let other = image_blobs(&[layer("base"), top]);
     let second = Server::start(registry(&other)).await;
     let config = StoreConfig { insecure: vec![server.address.clone(), second.address.clone()], ..StoreConfig::default() };
     let root = store.inner.disk.root().to_owned();
@@ -293,10 +293,10 @@ async fn layers_that_another_image_brought_are_not_downloaded_again() {
 }
 
 #[tokio::test]
-async fn a_registry_that_drips_is_given_up() {
+async fn a_slow_registry_times_out() {
     let pieces = two_layers();
     for part in ["/manifests/".to_owned(), Digest::of(&pieces.blobs[2]).to_string()] {
-        let server = bent(&pieces, part, |reply| Reply { drips: true, ..reply }).await;
+        let server = tampered_registry(&pieces, part, |reply| Reply { drips: true, ..reply }).await;
         let (_dir, store) = store(StoreConfig { stall_timeout: std::time::Duration::from_millis(300), ..server.config() });
         let error = store.pull(&server.image(":1"), None, |_| {}).await.unwrap_err();
         assert!(error.to_string().contains("the transfer is too slow"), "{error}");
@@ -307,24 +307,24 @@ async fn a_registry_that_drips_is_given_up() {
 #[tokio::test]
 async fn a_disk_that_gets_full_loses_unused_images_first() {
     const SIZE: usize = 300 << 10;
-    let disk = Small::new();
+    let disk = SmallDisk::new();
     let mut servers = Vec::new();
     for number in 0..4 {
-        servers.push(Server::start(registry(&pieces(&[Tar::new().file("big", noise(number, SIZE)).done()]))).await);
+        servers.push(Server::start(registry(&image_blobs(&[Tar::new().file("big", noise(number, SIZE)).finish()]))).await);
     }
     let insecure = servers.iter().map(|server| server.address.clone()).collect();
     let store = ImageStore::open_with(&disk.path().join("images"), StoreConfig { insecure, ..StoreConfig::default() }).unwrap();
     let names: Vec<String> = servers.iter().map(|server| server.image(":1").to_string()).collect();
-    let imported = crate::fixture::docker_archive("imported", &[Tar::new().file("big", noise(9, SIZE)).done()]);
+    let imported = crate::fixture::docker_archive("imported", &[Tar::new().file("big", noise(9, SIZE)).finish()]);
     store.import(std::io::Cursor::new(imported), None).await.unwrap();
     let (_, _used) = store.ensure(&names[0]).await.unwrap();
     // The second image was pulled earlier than the third but used more recently.
     let (_, second) = store.ensure(&names[1]).await.unwrap();
     drop(store.ensure(&names[2]).await.unwrap());
     drop(second);
-    assert_eq!(store.make_room().await.unwrap(), crate::store::Removed::default(), "there is enough free space");
+    assert_eq!(store.free_space().await.unwrap(), crate::store::Removed::default(), "there is enough free space");
     let (free, size) = store.inner.disk.space().unwrap();
-    let wanted = UNPACKED * SIZE as u64 + size / 10;
+    let wanted = DISK_SPACE_FACTOR * SIZE as u64 + size / 10;
     std::fs::write(disk.path().join("filler"), vec![1; usize::try_from(free + SIZE as u64 / 2 - wanted).unwrap()]).unwrap();
     store.ensure(&names[3]).await.unwrap();
     let here: Vec<bool> = names.iter().map(|name| store.resolve(name).is_some()).collect();
@@ -333,13 +333,13 @@ async fn a_disk_that_gets_full_loses_unused_images_first() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_named_and_given_back() {
+async fn a_full_disk_is_reported_and_the_space_is_freed() {
     let noise = noise(1, 3 << 20);
-    let server = Server::start(registry(&pieces(&[layer("base"), Tar::new().file("big", noise).done()]))).await;
-    let disk = Small::new();
+    let server = Server::start(registry(&image_blobs(&[layer("base"), Tar::new().file("big", noise).finish()]))).await;
+    let disk = SmallDisk::new();
     let store = ImageStore::open_with(&disk.path().join("images"), server.config()).unwrap();
     let error = store.pull(&server.image(":1"), None, |_| {}).await.unwrap_err();
-    assert!(error.is_full(), "{error}");
+    assert!(error.is_disk_full(), "{error}");
     assert_eq!(store.list(), []);
     for folder in ["blobs/sha256", "layers", "tmp"] {
         assert_eq!(std::fs::read_dir(disk.path().join("images").join(folder)).unwrap().count(), 0, "{folder}");
@@ -349,17 +349,17 @@ async fn a_full_disk_is_named_and_given_back() {
 #[tokio::test]
 async fn oversized_and_ambiguous_manifests_are_refused() {
     let server = Server::start(|_: &Request| ok(vec![b' '; 5 << 20])).await;
-    assert!(refusal(&server, ":1", None).await.to_string().contains("larger than"));
-    let both = json!({"schemaVersion": 2, "manifests": [], "layers": [], "config": pointer("", b"")}).to_string();
+    assert!(pull_error(&server, ":1", None).await.to_string().contains("larger than"));
+    let both = json!({"schemaVersion": 2, "manifests": [], "layers": [], "config": descriptor("", b"")}).to_string();
     let server = Server::start(move |_| ok(both.clone())).await;
-    assert!(refusal(&server, ":1", None).await.to_string().contains("ambiguous"));
+    assert!(pull_error(&server, ":1", None).await.to_string().contains("ambiguous"));
 }
 
 #[tokio::test]
 async fn the_image_of_this_host_is_taken_from_an_index() {
     let pieces = two_layers();
     let entry = |os: &str, arch: &str, bytes: &[u8]| {
-        let mut entry = pointer(MANIFEST_TYPES[0], bytes);
+        let mut entry = descriptor(MANIFEST_TYPES[0], bytes);
         entry["platform"] = json!({"os": os, "architecture": arch});
         entry
     };
@@ -382,7 +382,7 @@ async fn the_image_of_this_host_is_taken_from_an_index() {
 
 #[tokio::test]
 async fn a_name_of_the_cluster_is_the_clusters_and_others_are_asked_for_the_rest() {
-    let (own, outside) = (pieces(&[layer("ours")]), two_layers());
+    let (own, outside) = (image_blobs(&[layer("ours")]), two_layers());
     let has = registry(&own);
     let cluster = Server::start(move |request| match request.path.split_once('?') {
         Some((path, place)) if !path.contains("/web2/") => {
@@ -394,7 +394,7 @@ async fn a_name_of_the_cluster_is_the_clusters_and_others_are_asked_for_the_rest
     .await;
     let world = Server::start(registry(&outside)).await;
     let (_dir, store) = store(world.config());
-    store.set_own_registry(cluster.image("").registry);
+    store.set_cluster_registry(cluster.image("").registry);
     let ours = store.pull(&world.image(":1"), ann(), |_| {}).await.unwrap();
     assert_eq!((ours.digest, world.requests().len()), (Digest::of(&own.manifest).to_string(), 0));
     assert!(cluster.requests().iter().all(|request| request.authorization.is_none()));
@@ -407,12 +407,12 @@ async fn a_manifest_is_fetched_once_and_tags_are_resolved_by_head() {
     let pieces = two_layers();
     let server = Server::start(registry(&pieces)).await;
     let (_dir, store) = store(server.config());
-    let digest = store.look_up(&server.image(":1")).await.unwrap();
+    let digest = store.resolve_tag(&server.image(":1")).await.unwrap();
     assert_eq!((digest.as_str(), server.manifests("GET")), (Digest::of(&pieces.manifest).as_str(), 0));
     let pinned = server.image(&format!("@{digest}"));
     let platforms = store.platforms(&pinned).await.unwrap();
     assert_eq!(platforms, [cluster_types::Platform { os: "linux".to_owned(), arch: crate::platform::architecture().to_owned() }]);
-    assert_eq!(store.describe(&pinned).await.unwrap(), pieces.manifest);
+    assert_eq!(store.fetch_manifest(&pinned).await.unwrap(), pieces.manifest);
     for _ in 0..2 {
         store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
     }
@@ -422,7 +422,7 @@ async fn a_manifest_is_fetched_once_and_tags_are_resolved_by_head() {
 /// Creates an index. Each entry is a document and its architecture.
 fn index(entries: &[(&[u8], Option<&str>)]) -> Vec<u8> {
     let entry = |(bytes, arch): &(&[u8], Option<&str>)| {
-        let mut entry = pointer(if arch.is_some() { MANIFEST_TYPES[0] } else { INDEX_TYPES[0] }, bytes);
+        let mut entry = descriptor(if arch.is_some() { MANIFEST_TYPES[0] } else { INDEX_TYPES[0] }, bytes);
         if let Some(arch) = arch {
             entry["platform"] = json!({"os": if *arch == "unknown" { "unknown" } else { "linux" }, "architecture": arch});
         }
@@ -439,13 +439,13 @@ async fn nested_indexes_are_searched_up_to_a_limit() {
     let top = index(&[(&foreign, None), (&native, None)]);
     let chain: Vec<_> = std::iter::successors(Some(native.clone()), |inner| Some(index(&[(inner, None)]))).take(9).collect();
     let blobs = [image.blobs, chain.clone(), vec![image.manifest.clone(), foreign.clone()]].concat();
-    let nested = Pieces { manifest: top.clone(), blobs };
+    let nested = ImageBlobs { manifest: top.clone(), blobs };
     let server = Server::start(registry(&nested)).await;
     let (_dir, store) = store(server.config());
     let pulled = store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
     assert_eq!((&pulled.digest, pulled.index), (&Digest::of(&image.manifest).to_string(), Some(Digest::of(&top).to_string())));
     let at = |document: &[u8]| format!("@{}", Digest::of(document));
-    assert!(refusal(&server, &at(&chain[8]), None).await.to_string().contains("nests more than 8 indexes"));
+    assert!(pull_error(&server, &at(&chain[8]), None).await.to_string().contains("nests more than 8 indexes"));
 
     let platforms = store.platforms(&server.image(&at(&foreign))).await.unwrap();
     assert_eq!(platforms.iter().map(|platform| platform.arch.as_str()).collect::<Vec<_>>(), ["mips", "s390x"]);

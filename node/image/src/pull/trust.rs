@@ -26,7 +26,7 @@ pub(super) enum Trust {
     /// All certificates, because the registry is listed as insecure.
     Unverified,
     /// No certificates, because the client is only used for plain HTTP.
-    Nothing,
+    PlainHttp,
 }
 
 /// The certificate and key files of a registry, with their content.
@@ -89,7 +89,7 @@ pub(super) fn client_config(trust: Trust, files: &CertificateFiles) -> Result<Cl
     let provider = Arc::new(aws_lc_rs::default_provider());
     let trusted = match trust {
         Trust::Verified => [rustls_native_certs::load_native_certs().certs, files.authorities()?].concat(),
-        Trust::Unverified | Trust::Nothing => Vec::new(),
+        Trust::Unverified | Trust::PlainHttp => Vec::new(),
     };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());

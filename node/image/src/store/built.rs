@@ -7,18 +7,18 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::index::{Index, LayerRecord, LayerUse, Record};
+use super::index::{ImageRecord, Index, LayerRecord, LayerRef};
 use super::{ImageStore, Inner, Layer, blocking};
 use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
-use crate::limits::{CONFIG_BYTES, LAYERS};
+use crate::limits::{MAX_CONFIG_BYTES, MAX_LAYERS};
 use crate::manifest::MANIFEST_TYPES;
 use crate::{config, platform};
 
 /// The result of a build.
 #[derive(Debug, Clone, Default)]
-pub struct Built {
+pub struct BuiltImage {
     /// The digest of the base image. The caller must hold a lease on it.
     pub base: Option<String>,
     /// The new layers, lowest first.
@@ -50,7 +50,7 @@ pub struct HistoryEntry {
 
 /// The configuration and layers of a build's base image.
 #[derive(Debug, Clone)]
-pub struct Foundation {
+pub struct BaseImage {
     /// The `config` section of the image configuration, in Docker's format.
     pub settings: Value,
     /// The layers, lowest first. They remain valid while the image is leased.
@@ -65,7 +65,7 @@ struct Inherited {
     diff_ids: Vec<Digest>,
     history: Vec<Value>,
     layers: Vec<Value>,
-    uses: Vec<LayerUse>,
+    uses: Vec<LayerRef>,
 }
 
 impl ImageStore {
@@ -74,7 +74,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub fn workshop(&self) -> Result<TempDir, ImageError> {
+    pub fn build_dir(&self) -> Result<TempDir, ImageError> {
         self.inner.disk.temp_dir()
     }
 
@@ -89,57 +89,57 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the image is missing, or on a disk error.
-    pub fn foundation(&self, reference: &str) -> Result<Foundation, ImageError> {
+    pub fn base_image(&self, reference: &str) -> Result<BaseImage, ImageError> {
         let (record, index) = {
             let state = self.inner.state();
             (state.index.find(reference)?.clone(), state.index.clone())
         };
         let refuse = |reason: String| ImageError::Manifest { what: "configuration", reason };
-        let config = self.inner.disk.get(&record.id, CONFIG_BYTES)?;
+        let config = self.inner.disk.get(&record.id, MAX_CONFIG_BYTES)?;
         let mut config: Value = serde_json::from_slice(&config).map_err(|error| refuse(error.to_string()))?;
         let digests: Vec<Digest> = Vec::deserialize(&config["rootfs"]["diff_ids"]).unwrap_or_default();
-        let layer = |(digest, at): (Digest, &LayerUse)| {
+        let layer = |(digest, at): (Digest, &LayerRef)| {
             let known = index.layer(&at.folder).copied().ok_or_else(|| refuse(format!("layer {} is missing", at.folder)))?;
             Ok(Layer::of_image(digest, at.folder.clone(), known, self.inner.disk.layer(&at.folder)))
         };
         let layers = digests.into_iter().zip(&record.layers).map(layer).collect::<Result<_, ImageError>>()?;
-        Ok(Foundation { settings: config["config"].take(), layers, created: record.created })
+        Ok(BaseImage { settings: config["config"].take(), layers, created: record.created })
     }
 
     /// Creates an image from the result of a build.
     ///
     /// # Errors
     /// Fails if the image has too many layers, or on a disk error.
-    pub async fn keep(&self, built: Built) -> Result<Image, ImageError> {
+    pub async fn add_built(&self, built: BuiltImage) -> Result<Image, ImageError> {
         let inner = std::sync::Arc::clone(&self.inner);
-        blocking(move || inner.keep(&built)).await
+        blocking(move || inner.add_built(&built)).await
     }
 }
 
 impl Inner {
-    fn keep(&self, built: &Built) -> Result<Image, ImageError> {
+    fn add_built(&self, built: &BuiltImage) -> Result<Image, ImageError> {
         let _building = self.building();
         let known = self.state().index.clone();
         let mut has = match &built.base {
             Some(base) => self.inherited(known.find(base)?)?,
             None => Inherited::default(),
         };
-        if has.uses.len() + built.layers.len() > LAYERS {
-            let reason = format!("the image would have more than {LAYERS} layers; combine RUN instructions");
+        if has.uses.len() + built.layers.len() > MAX_LAYERS {
+            let reason = format!("the image would have more than {MAX_LAYERS} layers; combine RUN instructions");
             return Err(ImageError::Manifest { what: "configuration", reason });
         }
         for Layer { digest, folder, record, .. } in &built.layers {
             has.diff_ids.push(digest.clone());
             has.layers.push(json!({ "mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": digest, "size": record.packed }));
-            has.uses.push(LayerUse { blob: digest.clone(), folder: folder.clone() });
+            has.uses.push(LayerRef { blob: digest.clone(), folder: folder.clone() });
         }
         self.write(built, has, &known)
     }
 
-    fn inherited(&self, base: &Record) -> Result<Inherited, ImageError> {
+    fn inherited(&self, base: &ImageRecord) -> Result<Inherited, ImageError> {
         let read = |digest: &Digest| -> Result<Value, ImageError> {
             let refuse = |error: serde_json::Error| ImageError::Manifest { what: "configuration", reason: error.to_string() };
-            serde_json::from_slice(&self.disk.get(digest, CONFIG_BYTES)?).map_err(refuse)
+            serde_json::from_slice(&self.disk.get(digest, MAX_CONFIG_BYTES)?).map_err(refuse)
         };
         let (config, manifest) = (read(&base.id)?, read(&base.digest)?);
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
@@ -151,7 +151,7 @@ impl Inner {
         })
     }
 
-    fn write(&self, built: &Built, mut has: Inherited, known: &Index) -> Result<Image, ImageError> {
+    fn write(&self, built: &BuiltImage, mut has: Inherited, known: &Index) -> Result<Image, ImageError> {
         has.history.extend(built.history.iter().map(|HistoryEntry { what, is_layer, created, comment }| {
             let comment = comment.as_deref().unwrap_or("cluster");
             match is_layer {
@@ -182,8 +182,15 @@ impl Inner {
             self.fresh.add(self.disk.blob(&self.disk.put(document)?));
         }
         let (created, layers) = (Some(built.created.clone()), has.uses);
-        let record =
-            Record { id, digest: digest.clone(), index: None, created, config: config::section(&built.settings), layers, fetched: false };
+        let record = ImageRecord {
+            id,
+            digest: digest.clone(),
+            index: None,
+            created,
+            config: config::parse_section(&built.settings),
+            layers,
+            fetched: false,
+        };
         let fresh: Vec<(Digest, LayerRecord)> = built.layers.iter().map(|layer| (layer.folder.clone(), layer.record)).collect();
         let mut index = known.clone();
         index.add(record, &built.names, &fresh);

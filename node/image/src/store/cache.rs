@@ -12,29 +12,29 @@ use std::sync::{Arc, PoisonError};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::admit::chain;
 use super::index::{Index, LayerRecord};
+use super::ingest::chain_id;
 use super::reclaim::{self, Removed};
 use super::{ImageStore, Inner, State, blocking, release};
 use crate::digest::Digest;
 use crate::error::ImageError;
-use crate::layer::{self, Measure};
+use crate::layer::{self, LayerInfo};
 
 /// The version of the cache file format.
 const VERSION: u32 = 2;
 /// By default, the cache is limited to the disk size divided by this number, up to
 /// [`MAX_DEFAULT_BYTES`].
-const PART: u64 = 10;
-const ENOUGH: u64 = 20 << 30;
+const DEFAULT_DISK_DIVISOR: u64 = 10;
+const MAX_DEFAULT_BYTES: u64 = 20 << 30;
 /// The size that is charged for a step in addition to its files.
-const STEP_BYTES: u64 = 1 << 10;
+const STEP_OVERHEAD_BYTES: u64 = 1 << 10;
 
 /// The build cache of a store.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Cache {
+pub(super) struct BuildCache {
     version: u32,
     /// The cached steps, by cache key.
-    steps: BTreeMap<Digest, Step>,
+    steps: BTreeMap<Digest, CachedStep>,
     /// All layers that cached steps or running builds use, by directory name.
     layers: BTreeMap<Digest, LayerRecord>,
     /// The number of builds that use each layer.
@@ -49,7 +49,7 @@ pub(super) struct Cache {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Step {
+struct CachedStep {
     digest: Digest,
     folder: Digest,
     created: String,
@@ -65,16 +65,16 @@ pub struct Layer {
     pub(super) record: LayerRecord,
     created: String,
     path: PathBuf,
-    _use: Option<Arc<Use>>,
+    _use: Option<Arc<LayerGuard>>,
 }
 
 #[derive(Debug)]
-struct Use {
+struct LayerGuard {
     store: ImageStore,
     folder: Digest,
 }
 
-impl Drop for Use {
+impl Drop for LayerGuard {
     fn drop(&mut self) {
         release(&mut self.store.inner.state().cache.users, &self.folder);
     }
@@ -111,41 +111,41 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub async fn take_layer(&self, written: PathBuf, below: Vec<Layer>, latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
+    pub async fn add_layer(&self, written: PathBuf, below: Vec<Layer>, latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
         let store = self.clone();
-        blocking(move || store.keep_layer(&written, &below, latest, created)).await
+        blocking(move || store.add_layer_blocking(&written, &below, latest, created)).await
     }
 
-    fn keep_layer(&self, written: &Path, below: &[Layer], latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
+    fn add_layer_blocking(&self, written: &Path, below: &[Layer], latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
         let paths: Vec<PathBuf> = below.iter().map(|layer| layer.path.clone()).collect();
         let measured = layer::measure(written, &paths, latest).map_err(|error| ImageError::io("failed to read a built layer", error))?;
-        let Measure { digest, packed, size, uses_lower } = measured;
+        let LayerInfo { digest, packed, size, uses_lower } = measured;
         // A layer with opaque directories depends on its lower layers, so it is stored under its
         // chain ID.
         let stack = below.iter().map(|layer| &layer.digest).chain([&digest]);
-        let whole = stack.fold(None, |below, layer| Some(chain(below.as_ref(), layer)));
+        let whole = stack.fold(None, |below, layer| Some(chain_id(below.as_ref(), layer)));
         let folder = whole.filter(|_| uses_lower).unwrap_or_else(|| digest.clone());
         let record = LayerRecord { size, copied: 0, uses_lower, packed };
         let trash = self.inner.disk.temp_dir()?;
         let mut state = self.inner.state();
-        self.inner.place(&state, &folder, written, &trash)?;
+        self.inner.install_layer(&state, &folder, written, &trash)?;
         state.cache.layers.insert(folder.clone(), record);
-        Ok(self.used(&mut state, digest, folder, record, created))
+        Ok(self.acquire_layer(&mut state, digest, folder, record, created))
     }
 
-    fn used(&self, state: &mut State, digest: Digest, folder: Digest, record: LayerRecord, created: String) -> Layer {
+    fn acquire_layer(&self, state: &mut State, digest: Digest, folder: Digest, record: LayerRecord, created: String) -> Layer {
         *state.cache.users.entry(folder.clone()).or_default() += 1;
         let path = self.inner.disk.layer(&folder);
-        let using = Use { store: self.clone(), folder: folder.clone() };
+        let using = LayerGuard { store: self.clone(), folder: folder.clone() };
         Layer { digest, folder, record, created, path, _use: Some(Arc::new(using)) }
     }
 
     /// Returns the cached layer of a step, if any.
     #[must_use]
-    pub fn recall(&self, key: &str) -> Option<Layer> {
+    pub fn cached_step(&self, key: &str) -> Option<Layer> {
         let key = Digest::parse(key).ok()?;
         let mut state = self.inner.state();
-        let turn = state.cache.turn();
+        let turn = state.cache.tick();
         let step = state.cache.steps.get_mut(&key)?;
         step.used = turn;
         let step = step.clone();
@@ -156,15 +156,15 @@ impl ImageStore {
             state.cache.is_changed = true;
             return None;
         };
-        Some(self.used(&mut state, step.digest, step.folder, record, step.created))
+        Some(self.acquire_layer(&mut state, step.digest, step.folder, record, step.created))
     }
 
     /// Adds a step's layer to the cache.
-    pub fn remember(&self, key: &str, layer: &Layer) {
+    pub fn cache_step(&self, key: &str, layer: &Layer) {
         let Ok(key) = Digest::parse(key) else { return };
         let mut state = self.inner.state();
-        let (used, Layer { digest, folder, created, .. }) = (state.cache.turn(), layer.clone());
-        state.cache.steps.insert(key, Step { digest, folder, created, used });
+        let (used, Layer { digest, folder, created, .. }) = (state.cache.tick(), layer.clone());
+        state.cache.steps.insert(key, CachedStep { digest, folder, created, used });
         state.cache.is_changed = true;
     }
 
@@ -172,14 +172,14 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error. Unsaved entries are then lost when the process exits.
-    pub async fn settle(&self) -> Result<(), ImageError> {
+    pub async fn flush_build_cache(&self) -> Result<(), ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || reclaim::change(&inner, |_| Ok(Removed::default())).map(drop)).await
     }
 }
 
-impl Cache {
-    fn turn(&mut self) -> u64 {
+impl BuildCache {
+    fn tick(&mut self) -> u64 {
         self.clock += 1;
         self.clock
     }
@@ -189,26 +189,26 @@ impl Cache {
     }
 
     /// Returns each layer that belongs to no image, with its size and whether a build is using it.
-    pub(super) fn beyond(&self, index: &Index) -> impl Iterator<Item = (&Digest, u64, bool)> {
+    pub(super) fn cache_only_layers(&self, index: &Index) -> impl Iterator<Item = (&Digest, u64, bool)> {
         let layers = self.layers.iter().filter(|(folder, _)| index.layer(folder).is_none());
         layers.map(|(folder, layer)| (folder, layer.size, self.users.contains_key(folder)))
     }
 
     /// Returns the total size of the layers that belong to no image.
     pub(super) fn bytes(&self, index: &Index) -> u64 {
-        self.beyond(index).map(|(_, size, _)| size).sum()
+        self.cache_only_layers(index).map(|(_, size, _)| size).sum()
     }
 
     /// Evicts steps until the cache fits within `cap`. Returns the number of bytes freed.
     pub(super) fn trim(&mut self, index: &Index, cap: u64) -> u64 {
-        let free = self.forget_layers(index);
-        let all = self.bytes(index) + self.steps.len() as u64 * STEP_BYTES;
-        free + if all > cap { self.give_up(index, all - cap, STEP_BYTES) } else { 0 }
+        let free = self.remove_unused_layers(index);
+        let all = self.bytes(index) + self.steps.len() as u64 * STEP_OVERHEAD_BYTES;
+        free + if all > cap { self.evict(index, all - cap, STEP_OVERHEAD_BYTES) } else { 0 }
     }
 
     /// Evicts steps, least recently used first, until `bytes` are freed. Returns the size of the
     /// removed layers.
-    pub(super) fn give_up(&mut self, index: &Index, bytes: u64, for_a_step: u64) -> u64 {
+    pub(super) fn evict(&mut self, index: &Index, bytes: u64, for_a_step: u64) -> u64 {
         let mut steps: Vec<(u64, Digest)> = self.steps.iter().map(|(key, step)| (step.used, key.clone())).collect();
         steps.sort_unstable();
         let mut sharing: BTreeMap<Digest, usize> = BTreeMap::new();
@@ -218,7 +218,7 @@ impl Cache {
             if given + free >= bytes {
                 break;
             }
-            let Some(Step { folder, .. }) = self.steps.remove(&key) else { continue };
+            let Some(CachedStep { folder, .. }) = self.steps.remove(&key) else { continue };
             (given, self.is_changed) = (given + for_a_step, true);
             release(&mut sharing, &folder);
             if !sharing.contains_key(&folder) && !self.users.contains_key(&folder) {
@@ -234,12 +234,12 @@ impl Cache {
     pub(super) fn clear(&mut self, index: &Index, stays: impl Fn(&str) -> bool) -> u64 {
         self.steps.retain(|_, step| index.layer(&step.folder).is_some() || stays(&step.created));
         self.is_changed = true;
-        self.forget_layers(index)
+        self.remove_unused_layers(index)
     }
 
     /// Removes the layers that no step or build uses. Returns the size of those that belong to no
     /// image either.
-    fn forget_layers(&mut self, index: &Index) -> u64 {
+    fn remove_unused_layers(&mut self, index: &Index) -> u64 {
         let known: BTreeSet<&Digest> = self.steps.values().map(|step| &step.folder).collect();
         let users = &self.users;
         let gone = self.layers.extract_if(.., |folder, _| !known.contains(folder) && !users.contains_key(folder));
@@ -249,14 +249,14 @@ impl Cache {
 
 impl Inner {
     /// Returns the size limit of the cache in bytes.
-    pub(super) fn cap(&self) -> u64 {
-        let usual = || self.disk.space().map_or(0, |(_, size)| (size / PART).min(ENOUGH));
+    pub(super) fn cache_limit(&self) -> u64 {
+        let usual = || self.disk.space().map_or(0, |(_, size)| (size / DEFAULT_DISK_DIVISOR).min(MAX_DEFAULT_BYTES));
         self.config.cache.unwrap_or_else(usual)
     }
 
     /// Loads the cache file. Steps whose layer is missing are dropped.
     pub(super) fn load_cache(&self) {
-        let read = std::fs::read(self.disk.cache()).ok().and_then(|bytes| serde_json::from_slice::<Cache>(&bytes).ok());
+        let read = std::fs::read(self.disk.cache()).ok().and_then(|bytes| serde_json::from_slice::<BuildCache>(&bytes).ok());
         let Some(mut cache) = read.filter(|cache| cache.version == VERSION) else { return };
         cache.layers.retain(|folder, _| self.disk.layer(folder).is_dir());
         cache.steps.retain(|_, step| cache.layers.contains_key(&step.folder));
@@ -279,7 +279,7 @@ impl Inner {
     }
 
     /// Moves a layer's directory into the store, unless the layer is already present.
-    pub(super) fn place(&self, state: &State, folder: &Digest, from: &Path, trash: &TempDir) -> Result<(), ImageError> {
+    pub(super) fn install_layer(&self, state: &State, folder: &Digest, from: &Path, trash: &TempDir) -> Result<(), ImageError> {
         if state.index.layer(folder).is_some() || state.cache.layer(folder).is_some() {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use rustix::fs::FlockOperation;
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
-use super::fresh;
+use super::unsynced;
 use crate::digest::Digest;
 use crate::error::ImageError;
 
@@ -73,7 +73,7 @@ impl Disk {
     }
 
     /// Moves a temporary file into the store. The caller must have verified its digest.
-    pub(crate) fn adopt(&self, path: &Path, digest: &Digest) -> Result<(), ImageError> {
+    pub(crate) fn move_blob(&self, path: &Path, digest: &Digest) -> Result<(), ImageError> {
         let place = self.blob(digest);
         if place.exists() {
             return Ok(());
@@ -82,7 +82,7 @@ impl Disk {
     }
 
     /// Hard-links a staged file into the store. Several images in an archive may share the file.
-    pub(crate) fn take(&self, path: &Path, digest: &Digest) -> Result<(), ImageError> {
+    pub(crate) fn link_blob(&self, path: &Path, digest: &Digest) -> Result<(), ImageError> {
         match fs::hard_link(path, self.blob(digest)) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(ImageError::io(format!("failed to store {digest}"), error)),
             Ok(()) | Err(_) => Ok(()),
@@ -94,7 +94,7 @@ impl Disk {
         let digest = Digest::of(bytes);
         let mut file = self.temp_file()?;
         file.write_all(bytes).map_err(|error| ImageError::io(format!("failed to store {digest}"), error))?;
-        self.adopt(file.path(), &digest)?;
+        self.move_blob(file.path(), &digest)?;
         Ok(digest)
     }
 
@@ -118,7 +118,7 @@ impl Disk {
     /// Syncs the given files and directories, and the store directories that contain them.
     pub(crate) fn flush_each(&self, paths: &[PathBuf]) -> Result<(), ImageError> {
         let places = [self.root.join("layers"), self.root.join("blobs/sha256")];
-        let flushed = paths.iter().chain(&places).try_for_each(|path| fresh::flush(path));
+        let flushed = paths.iter().chain(&places).try_for_each(|path| unsynced::flush(path));
         flushed.map_err(|error| ImageError::io("failed to sync new files in the image store", error))
     }
 
@@ -142,7 +142,7 @@ impl Disk {
     }
 
     /// Moves a blob out of the store into a temporary file that is deleted when dropped.
-    pub(crate) fn take_out(&self, digest: &Digest) -> Option<TempPath> {
+    pub(crate) fn detach_blob(&self, digest: &Digest) -> Option<TempPath> {
         let place = self.temp_file().ok()?.into_temp_path();
         match fs::rename(self.blob(digest), &place) {
             Ok(()) => return Some(place),
@@ -160,7 +160,7 @@ impl Disk {
     }
 
     /// Returns when an image was last used or added.
-    pub(crate) fn used(&self, manifest: &Digest) -> SystemTime {
+    pub(crate) fn last_used(&self, manifest: &Digest) -> SystemTime {
         fs::metadata(self.blob(manifest)).and_then(|file| file.modified()).unwrap_or(SystemTime::UNIX_EPOCH)
     }
 

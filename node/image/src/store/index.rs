@@ -20,7 +20,7 @@ const VERSION: u32 = 1;
 pub(crate) struct Index {
     version: u32,
     /// The images, by manifest digest.
-    images: BTreeMap<Digest, Record>,
+    images: BTreeMap<Digest, ImageRecord>,
     /// The manifest digest for each full image name.
     names: BTreeMap<String, Digest>,
     /// The unpacked layers, by directory name.
@@ -29,14 +29,14 @@ pub(crate) struct Index {
 
 /// One image.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub(crate) struct ImageRecord {
     pub(crate) id: Digest,
     pub(crate) digest: Digest,
     pub(crate) index: Option<Digest>,
     pub(crate) created: Option<String>,
     pub(crate) config: ImageConfig,
     /// The layers, lowest first.
-    pub(crate) layers: Vec<LayerUse>,
+    pub(crate) layers: Vec<LayerRef>,
     /// Whether the image came from a registry and can therefore be pulled again.
     #[serde(default)]
     pub(crate) fetched: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Record {
 
 /// A layer of an image.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct LayerUse {
+pub(crate) struct LayerRef {
     /// The digest of the original, possibly compressed blob. The blob itself is not kept.
     pub(crate) blob: Digest,
     /// The name of the directory that the layer was unpacked into.
@@ -97,7 +97,7 @@ impl Index {
         disk.replace(&disk.index(), &bytes)
     }
 
-    pub(crate) fn records(&self) -> impl Iterator<Item = &Record> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = &ImageRecord> {
         self.images.values()
     }
 
@@ -106,7 +106,7 @@ impl Index {
     }
 
     /// Finds an image by digest, name, ID or unique ID prefix, in that order.
-    pub(crate) fn find(&self, reference: &str) -> Result<&Record, ImageError> {
+    pub(crate) fn find(&self, reference: &str) -> Result<&ImageRecord, ImageError> {
         let missing = || ImageError::Missing(reference.chars().take(256).collect());
         if is_digest(reference) {
             return self.by_digest(reference).ok_or_else(missing);
@@ -126,12 +126,12 @@ impl Index {
         self.by_prefix(reference)?.ok_or_else(missing)
     }
 
-    fn by_digest(&self, digest: &str) -> Option<&Record> {
+    fn by_digest(&self, digest: &str) -> Option<&ImageRecord> {
         let is = |found: &Digest| found.as_str() == digest;
         self.images.values().find(|record| is(&record.digest) || is(&record.id) || record.index.as_ref().is_some_and(is))
     }
 
-    fn by_prefix(&self, reference: &str) -> Result<Option<&Record>, ImageError> {
+    fn by_prefix(&self, reference: &str) -> Result<Option<&ImageRecord>, ImageError> {
         let prefix = reference.strip_prefix("sha256:").unwrap_or(reference);
         if prefix.is_empty() || !prefix.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
             return Ok(None);
@@ -151,7 +151,7 @@ impl Index {
     }
 
     /// Converts a record to the public [`Image`] type.
-    pub(crate) fn image(&self, record: &Record, disk: &Disk) -> Image {
+    pub(crate) fn image(&self, record: &ImageRecord, disk: &Disk) -> Image {
         let size = record.layers.iter().filter_map(|layer| self.layers.get(&layer.folder)).map(|layer| layer.size).sum();
         Image {
             id: record.id.to_string(),
@@ -166,7 +166,7 @@ impl Index {
     }
 
     /// Adds an image. Any of its names that belong to other images are moved to it.
-    pub(crate) fn add(&mut self, mut record: Record, names: &[String], layers: &[(Digest, LayerRecord)]) {
+    pub(crate) fn add(&mut self, mut record: ImageRecord, names: &[String], layers: &[(Digest, LayerRecord)]) {
         self.layers.extend(layers.iter().cloned());
         for name in names {
             self.names.insert(name.clone(), record.digest.clone());
@@ -179,18 +179,18 @@ impl Index {
     }
 
     /// Removes a name. Returns whether it existed.
-    pub(crate) fn unname(&mut self, name: &str) -> bool {
+    pub(crate) fn remove_name(&mut self, name: &str) -> bool {
         self.names.remove(name).is_some()
     }
 
     /// Removes an image and its names.
-    pub(crate) fn forget(&mut self, digest: &Digest) {
+    pub(crate) fn remove_image(&mut self, digest: &Digest) {
         self.images.remove(digest);
         self.names.retain(|_, named| named != digest);
     }
 
     /// Removes and returns the layers that no image uses.
-    pub(crate) fn forget_layers(&mut self) -> Vec<(Digest, LayerRecord)> {
+    pub(crate) fn remove_unused_layers(&mut self) -> Vec<(Digest, LayerRecord)> {
         let used: BTreeSet<_> = self.images.values().flat_map(|record| record.layers.iter().map(|layer| layer.folder.clone())).collect();
         self.layers.extract_if(.., |folder, _| !used.contains(folder)).collect()
     }
@@ -207,7 +207,7 @@ impl Index {
     }
 
     /// Returns an image that contains this layer.
-    pub(crate) fn with_layer(&self, folder: &Digest) -> Option<&Record> {
+    pub(crate) fn with_layer(&self, folder: &Digest) -> Option<&ImageRecord> {
         self.images.values().find(|record| record.layers.iter().any(|layer| layer.folder == *folder))
     }
 
@@ -219,7 +219,7 @@ impl Index {
 
 /// Returns the layer directories for overlayfs, lowest first. overlayfs rejects duplicates, and
 /// keeping only the uppermost occurrence gives the same result.
-fn stack(layers: &[LayerUse]) -> Vec<&Digest> {
+fn stack(layers: &[LayerRef]) -> Vec<&Digest> {
     let mut seen = BTreeSet::new();
     let mut stack: Vec<_> = layers.iter().rev().map(|layer| &layer.folder).filter(|folder| seen.insert(*folder)).collect();
     stack.reverse();

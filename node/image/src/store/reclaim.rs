@@ -23,16 +23,16 @@ pub struct Removed {
 
 /// Removes a name or an image.
 pub(super) fn remove(inner: &Inner, reference: &str) -> Result<Removed, ImageError> {
-    change(inner, |state| take(state, reference))
+    change(inner, |state| remove_reference(state, reference))
 }
 
 /// Removes a name but keeps the image.
 pub(super) fn untag(inner: &Inner, name: String) -> Result<Removed, ImageError> {
-    change(inner, |state| Ok(Removed { names: state.index.unname(&name).then_some(name).into_iter().collect(), ..Removed::default() }))
+    change(inner, |state| Ok(Removed { names: state.index.remove_name(&name).then_some(name).into_iter().collect(), ..Removed::default() }))
 }
 
 /// Removes build cache entries whose layers belong to no image.
-pub(super) fn forget_steps(inner: &Inner, stays: impl Fn(&str) -> bool) -> Result<Removed, ImageError> {
+pub(super) fn prune_build_cache(inner: &Inner, stays: impl Fn(&str) -> bool) -> Result<Removed, ImageError> {
     change(inner, |state| Ok(Removed { freed: state.cache.clear(&state.index, stays), ..Removed::default() }))
 }
 
@@ -42,7 +42,7 @@ pub(super) fn prune(inner: &Inner, all: bool) -> Result<Removed, ImageError> {
     change(inner, |state| {
         let unused = state.index.records().map(|record| record.digest.clone()).filter(|digest| !state.holds.contains_key(digest));
         let going: Vec<Digest> = unused.filter(|digest| all || !state.index.is_tagged(digest)).collect();
-        let mut removed = forget(state, &going);
+        let mut removed = remove_images(state, &going);
         removed.freed += state.cache.clear(&state.index, |_| false);
         Ok(removed)
     })
@@ -57,7 +57,7 @@ pub(super) fn change(inner: &Inner, change: impl FnOnce(&mut State) -> Result<Re
         let mut state = inner.state();
         let mut removed = change(&mut state)?;
         let State { index, cache, .. } = &mut *state;
-        removed.freed += cache.trim(index, inner.cap());
+        removed.freed += cache.trim(index, inner.cache_limit());
         (removed, index.clone())
     };
     if removed == Removed::default() {
@@ -69,7 +69,7 @@ pub(super) fn change(inner: &Inner, change: impl FnOnce(&mut State) -> Result<Re
         Ok(()) => Some(discard(inner)?),
         // There is no space even for the index, so delete the content first. After a crash here,
         // the next sweep removes any image whose layers are missing.
-        Err(error) if error.is_full() => {
+        Err(error) if error.is_disk_full() => {
             discard(inner).and_then(delete)?;
             inner.save(&after)?;
             None
@@ -84,27 +84,27 @@ pub(super) fn change(inner: &Inner, change: impl FnOnce(&mut State) -> Result<Re
     trash.map_or(Ok(()), delete).map(|()| removed)
 }
 
-fn take(state: &mut State, reference: &str) -> Result<Removed, ImageError> {
+fn remove_reference(state: &mut State, reference: &str) -> Result<Removed, ImageError> {
     let digest = state.index.find(reference)?.digest.clone();
     let names = state.index.names_of(&digest);
     let name = reference.parse::<ImageRef>().map(|image| image.to_string()).ok().filter(|name| names.contains(name));
     if let Some(name) = &name
         && names.len() > 1
     {
-        state.index.unname(name);
+        state.index.remove_name(name);
         return Ok(Removed { names: vec![name.clone()], ..Removed::default() });
     }
     if let Some(users) = state.holds.get(&digest) {
         return Err(ImageError::InUse { image: reference.to_owned(), users: *users });
     }
-    Ok(forget(state, &[digest]))
+    Ok(remove_images(state, &[digest]))
 }
 
 /// Removes unused images from the index, along with the layers that no other image uses.
-pub(super) fn forget(state: &mut State, going: &[Digest]) -> Removed {
+pub(super) fn remove_images(state: &mut State, going: &[Digest]) -> Removed {
     let names = going.iter().flat_map(|digest| state.index.names_of(digest)).collect();
-    going.iter().for_each(|digest| state.index.forget(digest));
-    let gone = state.index.forget_layers();
+    going.iter().for_each(|digest| state.index.remove_image(digest));
+    let gone = state.index.remove_unused_layers();
     let freed = gone.iter().filter(|(folder, _)| state.cache.layer(folder).is_none()).map(|(_, layer)| layer.size).sum();
     Removed { names, digests: going.iter().map(Digest::to_string).collect(), freed }
 }
@@ -119,12 +119,12 @@ impl Inner {
     /// whose layers are missing.
     pub(crate) fn sweep(&self) -> Result<(), ImageError> {
         let building = self.building();
-        let lost = lost(self, &self.state());
+        let lost = images_with_missing_layers(self, &self.state());
         if !lost.is_empty() {
             tracing::warn!(images = ?lost, "layers of these images are missing from the store; import or pull the images again");
             let mut index = self.state().index.clone();
-            lost.iter().for_each(|digest| index.forget(digest));
-            let _ = index.forget_layers();
+            lost.iter().for_each(|digest| index.remove_image(digest));
+            let _ = index.remove_unused_layers();
             self.save(&index)?;
             self.state().index = index;
         }
@@ -134,7 +134,7 @@ impl Inner {
     }
 }
 
-fn lost(inner: &Inner, state: &State) -> Vec<Digest> {
+fn images_with_missing_layers(inner: &Inner, state: &State) -> Vec<Digest> {
     let whole = |folder: &Digest| state.index.layer(folder).is_some() && inner.disk.layer(folder).is_dir();
     let records = state.index.records().filter(|record| !record.layers.iter().all(|layer| whole(&layer.folder)));
     records.map(|record| record.digest.clone()).collect()

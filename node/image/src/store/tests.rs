@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use tempfile::TempDir;
 
 use super::*;
-use crate::fixture::{Small, Tar, docker_archive, layer};
+use crate::fixture::{SmallDisk, Tar, docker_archive, layer};
 
 fn open() -> (TempDir, ImageStore) {
     let dir = tempfile::tempdir().unwrap();
@@ -33,7 +33,7 @@ fn the_index_of_each_earlier_version_is_read() {
 }
 
 #[tokio::test]
-async fn an_image_is_found_by_name_digest_id_and_beginning() {
+async fn an_image_is_found_by_name_digest_id_and_prefix() {
     let (_dir, store) = open();
     let image = import(&store, "shop/web:1", &[layer("a")]).await;
     let other = import(&store, "other", &[layer("b")]).await;
@@ -49,14 +49,14 @@ async fn an_image_is_found_by_name_digest_id_and_beginning() {
 }
 
 #[tokio::test]
-async fn a_beginning_that_fits_several_images_is_named_as_such() {
+async fn an_ambiguous_id_prefix_is_reported() {
     let (_dir, store) = open();
     let mut first_digits = std::collections::BTreeSet::new();
     for number in 0.. {
         let image = import(&store, &format!("web:{number}"), &[layer(&number.to_string())]).await;
         let digit = image.id.chars().nth("sha256:".len()).unwrap();
         if !first_digits.insert(digit) {
-            let error = store.hold(&digit.to_string()).unwrap_err();
+            let error = store.lease(&digit.to_string()).unwrap_err();
             assert!(matches!(error, ImageError::Ambiguous(_)), "{error}");
             return;
         }
@@ -95,7 +95,7 @@ async fn layers_are_shared_and_go_with_their_last_image() {
 async fn a_used_image_stays() {
     let (_dir, store) = open();
     let image = import(&store, "web", &[layer("a")]).await;
-    let (one, two) = (store.hold("web").unwrap(), store.hold(&image.id).unwrap());
+    let (one, two) = (store.lease("web").unwrap(), store.lease(&image.id).unwrap());
     drop(one);
     let error = store.remove("web").await.unwrap_err();
     assert!(matches!(error, ImageError::InUse { users: 1, .. }), "{error}");
@@ -119,7 +119,7 @@ async fn a_name_goes_to_the_newer_image_and_removing_one_of_two_names_keeps_the_
 }
 
 #[tokio::test]
-async fn a_clean_up_takes_what_nobody_uses() {
+async fn prune_removes_unused_images() {
     let (_dir, store) = open();
     let old = import(&store, "web", &[layer("base"), layer("old")]).await;
     import(&store, "web", &[layer("base"), layer("new")]).await;
@@ -188,7 +188,7 @@ async fn a_damaged_index_is_an_error_that_says_what_to_do() {
 #[tokio::test]
 async fn a_layer_that_depends_on_those_below_is_unpacked_for_each() {
     let (_dir, store) = open();
-    let linking = Tar::new().link("same", "etc/motd").done();
+    let linking = Tar::new().link("same", "etc/motd").finish();
     let one = import(&store, "one", &[layer("one"), linking.clone()]).await;
     let two = import(&store, "two", &[layer("two"), linking.clone()]).await;
     assert_ne!(one.layers[1], two.layers[1]);
@@ -222,15 +222,15 @@ async fn concurrent_imports_of_images_that_share_layers_all_succeed() {
 #[tokio::test]
 async fn overlayfs_shows_the_image() {
     let (dir, store) = open();
-    let base = Tar::new().folder("etc/").file("etc/motd", "base").file("etc/gone", "x").folder("old/").file("old/x", "").done();
+    let base = Tar::new().directory("etc/").file("etc/motd", "base").file("etc/gone", "x").directory("old/").file("old/x", "").finish();
     let top = Tar::new()
-        .folder("etc/")
+        .directory("etc/")
         .file("etc/.wh.gone", "")
-        .folder("old/")
+        .directory("old/")
         .file("old/.wh..wh..opq", "")
         .file("old/y", "")
         .link("etc/same", "etc/motd")
-        .done();
+        .finish();
     let image = import(&store, "web", &[base, top]).await;
     let view = dir.path().join("view");
     fs::create_dir(&view).unwrap();
@@ -244,14 +244,14 @@ async fn overlayfs_shows_the_image() {
 
 #[tokio::test]
 async fn a_full_disk_leaves_no_partial_image_and_space_that_returns_is_used() {
-    let disk = Small::new();
+    let disk = SmallDisk::new();
     let store = ImageStore::open(&disk.path().join("images")).unwrap();
     let kept = import(&store, "kept", &[layer("a")]).await;
-    let big = docker_archive("big", &[Tar::new().file("big", vec![7; 1 << 20]).done()]);
+    let big = docker_archive("big", &[Tar::new().file("big", vec![7; 1 << 20]).finish()]);
     let filler = disk.path().join("filler");
     fs::write(&filler, vec![0; 2 << 20]).unwrap();
     let error = store.import(Cursor::new(big.clone()), None).await.unwrap_err();
-    assert!(error.is_full(), "{error}");
+    assert!(error.is_disk_full(), "{error}");
     assert_eq!((store.list(), count(&store, "layers"), count(&store, "tmp")), (vec![kept], 1, 0));
     fs::remove_file(filler).unwrap();
     assert!(store.import(Cursor::new(big), None).await.is_ok());
@@ -259,9 +259,9 @@ async fn a_full_disk_leaves_no_partial_image_and_space_that_returns_is_used() {
 
 #[tokio::test]
 async fn an_image_can_be_removed_from_a_full_disk() {
-    let disk = Small::new();
+    let disk = SmallDisk::new();
     let store = ImageStore::open(&disk.path().join("images")).unwrap();
-    let image = import(&store, "web", &[Tar::new().file("big", vec![7; 1 << 20]).done()]).await;
+    let image = import(&store, "web", &[Tar::new().file("big", vec![7; 1 << 20]).finish()]).await;
     let mut filler = fs::File::create(disk.path().join("filler")).unwrap();
     let full = std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
     assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
@@ -272,13 +272,13 @@ async fn an_image_can_be_removed_from_a_full_disk() {
 }
 
 /// The environment variable that passes the store directory to the child process.
-const CRASH: &str = "CLUSTER_IMAGE_CRASH_TEST";
+const CRASH_TEST_ENV: &str = "CLUSTER_IMAGE_CRASH_TEST";
 
 /// Creates an archive of three layers with many files that all contain `number`.
 fn many_files(number: u32) -> Vec<u8> {
     let layer = |part: u32| {
         let file = |tar: Tar, name| tar.file(&format!("{part}-{name}"), format!("{number}"));
-        (0..60).fold(Tar::new().folder("d/"), file).done()
+        (0..60).fold(Tar::new().directory("d/"), file).finish()
     };
     docker_archive("web", &[layer(0), layer(1), layer(2)])
 }
@@ -303,7 +303,7 @@ fn stamp(root: &Path) -> Option<(u64, i64)> {
 
 #[test]
 fn a_store_that_was_killed_at_any_moment_has_whole_images_only() {
-    if let Some(dir) = std::env::var_os(CRASH) {
+    if let Some(dir) = std::env::var_os(CRASH_TEST_ENV) {
         return import_until_killed(Path::new(&dir));
     }
     let dir = tempfile::tempdir().unwrap();
@@ -313,7 +313,7 @@ fn a_store_that_was_killed_at_any_moment_has_whole_images_only() {
     for round in 0..15_u32 {
         let before = stamp(&root);
         let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        command.args(["store::tests::a_store_that_was_killed_at_any_moment_has_whole_images_only", "--exact"]).env(CRASH, &root);
+        command.args(["store::tests::a_store_that_was_killed_at_any_moment_has_whole_images_only", "--exact"]).env(CRASH_TEST_ENV, &root);
         let mut child = command.stdout(std::process::Stdio::null()).spawn().unwrap();
         while stamp(&root) == before {
             assert_eq!(child.try_wait().unwrap(), None, "the importing process exited unexpectedly");

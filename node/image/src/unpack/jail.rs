@@ -15,11 +15,11 @@ use rustix::io::Errno;
 
 /// The extended attribute that marks an overlayfs directory as opaque, hiding its content in lower
 /// layers.
-pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
+pub(super) const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 
 /// The owner, mode, modification time and extended attributes of an entry.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Dress {
+pub(super) struct FileMetadata {
     pub(super) uid: u32,
     pub(super) gid: u32,
     /// The permission bits, including setuid, setgid and sticky.
@@ -47,7 +47,7 @@ impl Jail {
     }
 
     /// Opens an existing directory. An empty path means the root.
-    pub(super) fn folder(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
+    pub(super) fn open_dir(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
         if let Some((known, folder)) = &self.last
             && known == path
         {
@@ -69,7 +69,7 @@ pub(super) fn open_below(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedF
 
 /// Returns the status of a directory entry without following symlinks, or `None` if it does not
 /// exist.
-pub(super) fn look(folder: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> {
+pub(super) fn lstat(folder: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> {
     match rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(stat) => Ok(Some(stat)),
         Err(Errno::NOENT) => Ok(None),
@@ -77,13 +77,13 @@ pub(super) fn look(folder: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> 
     }
 }
 
-pub(super) fn kind(stat: &Stat) -> FileType {
+pub(super) fn file_type(stat: &Stat) -> FileType {
     FileType::from_raw_mode(stat.st_mode)
 }
 
 /// Returns whether the file is an overlayfs whiteout.
 pub(super) fn is_whiteout(stat: &Stat) -> bool {
-    kind(stat) == FileType::CharacterDevice && stat.st_rdev == 0
+    file_type(stat) == FileType::CharacterDevice && stat.st_rdev == 0
 }
 
 /// Creates an overlayfs whiteout.
@@ -92,26 +92,26 @@ pub(super) fn make_whiteout(folder: impl AsFd, name: &OsStr) -> io::Result<()> {
 }
 
 /// Creates a directory and opens it.
-pub(super) fn make_folder(parent: impl AsFd, name: &OsStr) -> io::Result<OwnedFd> {
+pub(super) fn create_dir(parent: impl AsFd, name: &OsStr) -> io::Result<OwnedFd> {
     rustix::fs::mkdirat(&parent, name, Mode::RWXU)?;
     open_below(parent.as_fd(), Path::new(name))
 }
 
 /// Creates a new file and opens it for writing.
-pub(super) fn make_file(parent: impl AsFd, name: &OsStr) -> io::Result<std::fs::File> {
+pub(super) fn create_file(parent: impl AsFd, name: &OsStr) -> io::Result<std::fs::File> {
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     Ok(rustix::fs::openat(parent, name, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
 /// Marks a directory as opaque, which hides its content in lower layers.
 pub(super) fn make_opaque(folder: impl AsFd) -> io::Result<()> {
-    Ok(rustix::fs::fsetxattr(folder, OPAQUE, b"y", XattrFlags::empty())?)
+    Ok(rustix::fs::fsetxattr(folder, OPAQUE_XATTR, b"y", XattrFlags::empty())?)
 }
 
 /// Returns whether a directory is marked as opaque.
 pub(super) fn is_opaque(folder: impl AsFd) -> io::Result<bool> {
     let mut value = [0; 1];
-    match rustix::fs::fgetxattr(folder, OPAQUE, &mut value) {
+    match rustix::fs::fgetxattr(folder, OPAQUE_XATTR, &mut value) {
         Ok(_) => Ok(value == *b"y"),
         Err(Errno::NODATA | Errno::NOTSUP | Errno::RANGE) => Ok(false),
         Err(error) => Err(error.into()),
@@ -120,7 +120,7 @@ pub(super) fn is_opaque(folder: impl AsFd) -> io::Result<bool> {
 
 /// Sets the metadata of an open file or directory. The owner is set first, because changing it
 /// clears setuid bits and capabilities.
-pub(super) fn dress_open(target: impl AsFd, dress: &Dress) -> io::Result<()> {
+pub(super) fn set_metadata(target: impl AsFd, dress: &FileMetadata) -> io::Result<()> {
     rustix::fs::fchown(&target, Some(Uid::from_raw(dress.uid)), Some(Gid::from_raw(dress.gid)))?;
     rustix::fs::fchmod(&target, Mode::from_raw_mode(dress.mode))?;
     for (name, value) in &dress.xattrs {
@@ -134,7 +134,7 @@ pub(super) fn dress_open(target: impl AsFd, dress: &Dress) -> io::Result<()> {
 }
 
 /// Sets the metadata of a symlink, which has no mode, or of a FIFO if `mode` is true.
-pub(super) fn dress_named(folder: impl AsFd, name: &OsStr, dress: &Dress, mode: bool) -> io::Result<()> {
+pub(super) fn set_metadata_at(folder: impl AsFd, name: &OsStr, dress: &FileMetadata, mode: bool) -> io::Result<()> {
     rustix::fs::chownat(&folder, name, Some(Uid::from_raw(dress.uid)), Some(Gid::from_raw(dress.gid)), AtFlags::SYMLINK_NOFOLLOW)?;
     if mode {
         rustix::fs::chmodat(&folder, name, Mode::from_raw_mode(dress.mode), AtFlags::empty())?;

@@ -12,29 +12,29 @@ use std::os::unix::ffi::OsStrExt;
 
 use rustix::fs::{FileType, Mode, OFlags, Stat};
 
-use super::jail::{self, Dress};
+use super::jail::{self, FileMetadata};
 
 /// The unpacked lower layers.
-pub(super) struct Lowers {
+pub(super) struct LowerLayers {
     /// The root directories, highest layer first.
     roots: Vec<OwnedFd>,
 }
 
 /// An entry in a lower layer.
-pub(super) struct Found {
+pub(super) struct LowerEntry {
     folder: OwnedFd,
     name: OsString,
     stat: Stat,
 }
 
-enum Seen {
-    Here(Found),
+enum Lookup {
+    Found(LowerEntry),
     /// This layer deletes or hides the path.
     Hidden,
-    NotHere,
+    Absent,
 }
 
-impl Lowers {
+impl LowerLayers {
     /// Opens the layers, given lowest first.
     pub(super) fn open(layers: &[PathBuf]) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -43,46 +43,46 @@ impl Lowers {
     }
 
     /// Returns the entry that a container on these layers would see at a validated path.
-    pub(super) fn find(&self, path: &Path) -> io::Result<Option<Found>> {
+    pub(super) fn find(&self, path: &Path) -> io::Result<Option<LowerEntry>> {
         for root in &self.roots {
             match walk(root, path)? {
-                Seen::Here(found) => return Ok(Some(found)),
-                Seen::Hidden => return Ok(None),
-                Seen::NotHere => {}
+                Lookup::Found(found) => return Ok(Some(found)),
+                Lookup::Hidden => return Ok(None),
+                Lookup::Absent => {}
             }
         }
         Ok(None)
     }
 }
 
-fn walk(root: &OwnedFd, path: &Path) -> io::Result<Seen> {
+fn walk(root: &OwnedFd, path: &Path) -> io::Result<Lookup> {
     let mut folder = jail::open_below(root.as_fd(), Path::new(""))?;
     let mut hides = jail::is_opaque(&folder)?;
     let mut parts = path.components().peekable();
     while let Some(part) = parts.next() {
-        let Component::Normal(name) = part else { return Ok(Seen::Hidden) };
-        let Some(stat) = jail::look(&folder, name)? else {
-            return Ok(if hides { Seen::Hidden } else { Seen::NotHere });
+        let Component::Normal(name) = part else { return Ok(Lookup::Hidden) };
+        let Some(stat) = jail::lstat(&folder, name)? else {
+            return Ok(if hides { Lookup::Hidden } else { Lookup::Absent });
         };
         if jail::is_whiteout(&stat) {
-            return Ok(Seen::Hidden);
+            return Ok(Lookup::Hidden);
         }
         if parts.peek().is_none() {
-            return Ok(Seen::Here(Found { folder, name: name.to_owned(), stat }));
+            return Ok(Lookup::Found(LowerEntry { folder, name: name.to_owned(), stat }));
         }
-        if jail::kind(&stat) != FileType::Directory {
-            return Ok(Seen::Hidden);
+        if jail::file_type(&stat) != FileType::Directory {
+            return Ok(Lookup::Hidden);
         }
         folder = jail::open_below(folder.as_fd(), Path::new(name))?;
         hides |= jail::is_opaque(&folder)?;
     }
-    Ok(Seen::Hidden)
+    Ok(Lookup::Hidden)
 }
 
-impl Found {
+impl LowerEntry {
     /// Returns the entry's file type.
     pub(super) fn kind(&self) -> FileType {
-        jail::kind(&self.stat)
+        jail::file_type(&self.stat)
     }
 
     /// Returns the number of bytes that a copy of the entry needs.
@@ -97,16 +97,16 @@ impl Found {
     }
 
     /// Returns the target of a symlink.
-    pub(super) fn link(&self) -> io::Result<Vec<u8>> {
+    pub(super) fn read_link(&self) -> io::Result<Vec<u8>> {
         Ok(rustix::fs::readlinkat(&self.folder, &self.name, Vec::new())?.into_bytes())
     }
 
     /// Returns the entry's metadata. Extended attributes are included if `opened` is the open file
     /// or directory.
-    pub(super) fn dress(&self, opened: Option<&std::fs::File>) -> io::Result<Dress> {
+    pub(super) fn metadata(&self, opened: Option<&std::fs::File>) -> io::Result<FileMetadata> {
         let xattrs = opened.map_or(Ok(Vec::new()), attributes)?;
         let mode = self.stat.st_mode & 0o7777;
-        Ok(Dress { uid: self.stat.st_uid, gid: self.stat.st_gid, mode, mtime: self.stat.st_mtime, xattrs })
+        Ok(FileMetadata { uid: self.stat.st_uid, gid: self.stat.st_gid, mode, mtime: self.stat.st_mtime, xattrs })
     }
 }
 
@@ -121,7 +121,7 @@ fn attributes(file: &std::fs::File) -> io::Result<Vec<(OsString, Vec<u8>)>> {
     };
     let names = names.get(..length).unwrap_or_default();
     let mut found = Vec::new();
-    for name in names.split(|byte| *byte == 0).filter(|name| is_kept(name)) {
+    for name in names.split(|byte| *byte == 0).filter(|name| is_allowed_xattr(name)) {
         let name = OsStr::from_bytes(name);
         let mut value = vec![0; 64 << 10];
         let length = rustix::fs::fgetxattr(file, name, value.as_mut_slice())?;
@@ -133,7 +133,7 @@ fn attributes(file: &std::fs::File) -> io::Result<Vec<(OsString, Vec<u8>)>> {
 
 /// Returns whether an image may set this extended attribute. overlayfs attributes could forge
 /// whiteouts and redirects, and security labels are managed by the host.
-pub(super) fn is_kept(name: &[u8]) -> bool {
+pub(super) fn is_allowed_xattr(name: &[u8]) -> bool {
     let user = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.");
     user || name == b"security.capability" || name.starts_with(b"system.posix_acl_")
 }

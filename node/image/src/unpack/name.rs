@@ -5,16 +5,16 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::limits::{NAME_BYTES, PATH_BYTES};
+use crate::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
 
 /// The file name prefix that marks a deleted entry.
-const WHITEOUT: &[u8] = b".wh.";
+const WHITEOUT_PREFIX: &[u8] = b".wh.";
 /// The file name that marks its directory as opaque.
-const OPAQUE: &[u8] = b".wh..wh..opq";
+const OPAQUE_MARKER: &[u8] = b".wh..wh..opq";
 
 /// A validated path inside a layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Name {
+pub(super) struct EntryPath {
     /// The parent directory, relative to the layer's root. Empty for the root itself.
     pub(super) parent: PathBuf,
     /// The last path component. It is never `.` or `..` and contains no slash.
@@ -23,63 +23,63 @@ pub(super) struct Name {
 
 /// The kind of entry that a path denotes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Meaning {
+pub(super) enum EntryKind {
     /// The layer's root directory.
     Root,
     /// An ordinary entry.
-    Entry(Name),
+    Entry(EntryPath),
     /// Deletes the entry with this path in lower layers.
-    Whiteout(Name),
+    Whiteout(EntryPath),
     /// Hides all content of this directory in lower layers.
     Opaque(PathBuf),
     /// Internal metadata of aufs, the file system that the whiteout naming scheme comes from.
-    Bookkeeping,
+    AufsMetadata,
 }
 
 /// Parses the path of an entry.
-pub(super) fn parse(bytes: &[u8]) -> Result<Meaning, String> {
-    let Some(name) = split(bytes)? else { return Ok(Meaning::Root) };
+pub(super) fn parse(bytes: &[u8]) -> Result<EntryKind, String> {
+    let Some(name) = split(bytes)? else { return Ok(EntryKind::Root) };
     let last = name.last.as_bytes();
-    if last == OPAQUE {
-        return Ok(Meaning::Opaque(name.parent));
+    if last == OPAQUE_MARKER {
+        return Ok(EntryKind::Opaque(name.parent));
     }
-    let Some(gone) = last.strip_prefix(WHITEOUT) else { return Ok(Meaning::Entry(name)) };
-    if gone.starts_with(WHITEOUT) {
-        return Ok(Meaning::Bookkeeping);
+    let Some(gone) = last.strip_prefix(WHITEOUT_PREFIX) else { return Ok(EntryKind::Entry(name)) };
+    if gone.starts_with(WHITEOUT_PREFIX) {
+        return Ok(EntryKind::AufsMetadata);
     }
     if matches!(gone, b"" | b"." | b"..") {
-        return Err(format!("the whiteout {} does not name an entry", shown(bytes)));
+        return Err(format!("the whiteout {} does not name an entry", sanitize(bytes)));
     }
-    Ok(Meaning::Whiteout(Name { last: OsStr::from_bytes(gone).to_owned(), parent: name.parent }))
+    Ok(EntryKind::Whiteout(EntryPath { last: OsStr::from_bytes(gone).to_owned(), parent: name.parent }))
 }
 
 /// Splits a path, or returns `None` for the root. Absolute paths, which kaniko, ko and Nix write,
 /// start at the layer's root.
-pub(super) fn split(bytes: &[u8]) -> Result<Option<Name>, String> {
-    if bytes.len() > PATH_BYTES {
-        return Err(format!("the path {} is longer than {PATH_BYTES} bytes", shown(bytes)));
+pub(super) fn split(bytes: &[u8]) -> Result<Option<EntryPath>, String> {
+    if bytes.len() > MAX_PATH_BYTES {
+        return Err(format!("the path {} is longer than {MAX_PATH_BYTES} bytes", sanitize(bytes)));
     }
     if bytes.contains(&0) {
-        return Err(format!("the path {} contains a NUL byte", shown(bytes)));
+        return Err(format!("the path {} contains a NUL byte", sanitize(bytes)));
     }
     let mut path = PathBuf::new();
     for part in bytes.split(|byte| *byte == b'/') {
         match part {
             b"" | b"." => {}
-            b".." => return Err(format!("the path {} must not contain `..`", shown(bytes))),
-            part if part.len() > NAME_BYTES => {
-                return Err(format!("a component of the path {} is longer than {NAME_BYTES} bytes", shown(bytes)));
+            b".." => return Err(format!("the path {} must not contain `..`", sanitize(bytes))),
+            part if part.len() > MAX_NAME_BYTES => {
+                return Err(format!("a component of the path {} is longer than {MAX_NAME_BYTES} bytes", sanitize(bytes)));
             }
             part => path.push(OsStr::from_bytes(part)),
         }
     }
     let Some(last) = path.file_name().map(OsStr::to_owned) else { return Ok(None) };
     let parent = path.parent().unwrap_or(Path::new("")).to_owned();
-    Ok(Some(Name { parent, last }))
+    Ok(Some(EntryPath { parent, last }))
 }
 
 /// Formats an untrusted path for a message by truncating it and escaping control characters.
-pub(super) fn shown(bytes: &[u8]) -> String {
+pub(super) fn sanitize(bytes: &[u8]) -> String {
     let text: String = String::from_utf8_lossy(bytes).chars().take(200).collect();
     format!("`{}`", text.escape_debug())
 }
@@ -90,23 +90,23 @@ mod tests {
     use proptest::prelude::*;
     use std::path::Component;
 
-    fn name(parent: &str, last: &str) -> Name {
-        Name { parent: parent.into(), last: last.into() }
+    fn name(parent: &str, last: &str) -> EntryPath {
+        EntryPath { parent: parent.into(), last: last.into() }
     }
 
     #[test]
     fn names_are_told_apart() {
         for (text, meaning) in [
-            ("./", Meaning::Root),
-            ("/", Meaning::Root),
-            ("/ko-app/web", Meaning::Entry(name("ko-app", "web"))),
-            ("etc/passwd", Meaning::Entry(name("etc", "passwd"))),
-            ("./etc//x/", Meaning::Entry(name("etc", "x"))),
-            ("etc/.wh.passwd", Meaning::Whiteout(name("etc", "passwd"))),
-            ("etc/.wh..wh..opq", Meaning::Opaque("etc".into())),
-            (".wh..wh..opq", Meaning::Opaque("".into())),
-            (".wh..wh.plnk", Meaning::Bookkeeping),
-            (".whale", Meaning::Entry(name("", ".whale"))),
+            ("./", EntryKind::Root),
+            ("/", EntryKind::Root),
+            ("/ko-app/web", EntryKind::Entry(name("ko-app", "web"))),
+            ("etc/passwd", EntryKind::Entry(name("etc", "passwd"))),
+            ("./etc//x/", EntryKind::Entry(name("etc", "x"))),
+            ("etc/.wh.passwd", EntryKind::Whiteout(name("etc", "passwd"))),
+            ("etc/.wh..wh..opq", EntryKind::Opaque("etc".into())),
+            (".wh..wh..opq", EntryKind::Opaque("".into())),
+            (".wh..wh.plnk", EntryKind::AufsMetadata),
+            (".whale", EntryKind::Entry(name("", ".whale"))),
         ] {
             assert_eq!(parse(text.as_bytes()), Ok(meaning), "{text}");
         }
@@ -114,8 +114,8 @@ mod tests {
 
     #[test]
     fn names_that_lead_out_are_refused() {
-        let long = "a".repeat(NAME_BYTES + 1);
-        let deep = "a/".repeat(PATH_BYTES);
+        let long = "a".repeat(MAX_NAME_BYTES + 1);
+        let deep = "a/".repeat(MAX_PATH_BYTES);
         for text in ["/../x", "../x", "a/../../x", "a/..", ".wh...", ".wh.", "a/.wh..", "a\0b", &long, &deep] {
             assert!(parse(text.as_bytes()).is_err(), "{text:?} was accepted");
         }
@@ -124,7 +124,7 @@ mod tests {
     proptest! {
         #[test]
         fn what_passes_stays_inside(bytes in proptest::collection::vec(prop_oneof![Just(b'.'), Just(b'/'), Just(b'w'), Just(b'h'), any::<u8>()], 0..40)) {
-            if let Ok(Meaning::Entry(name) | Meaning::Whiteout(name)) = parse(&bytes) {
+            if let Ok(EntryKind::Entry(name) | EntryKind::Whiteout(name)) = parse(&bytes) {
                 prop_assert!(name.parent.components().all(|part| matches!(part, Component::Normal(_))));
                 prop_assert_eq!(Path::new(&name.last).components().collect::<Vec<_>>(), vec![Component::Normal(&name.last)]);
             }

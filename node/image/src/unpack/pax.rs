@@ -6,7 +6,7 @@
 
 use tar::{EntryType, Header};
 
-use super::Refusal;
+use super::UnpackError;
 
 const BLOCK: usize = 512;
 
@@ -25,7 +25,7 @@ impl Extensions {
     /// Parses the bytes that the tar crate consumed to reach an entry: the previous entry's
     /// padding, the extension headers with their data, and the entry's own header. The crate has
     /// already validated the headers.
-    pub(super) fn parse(consumed: &[u8]) -> Result<Self, Refusal> {
+    pub(super) fn parse(consumed: &[u8]) -> Result<Self, UnpackError> {
         let mut found = Self::default();
         let mut rest = consumed.get(consumed.len() % BLOCK..).unwrap_or_default();
         while let Some((block, after)) = rest.split_at_checked(BLOCK).filter(|(_, after)| !after.is_empty()) {
@@ -68,7 +68,7 @@ impl Extensions {
 }
 
 /// Splits PAX data into its records, each of the form `LENGTH KEY=VALUE\n`.
-pub(super) fn records(mut data: &[u8]) -> Result<Vec<Record>, Refusal> {
+pub(super) fn records(mut data: &[u8]) -> Result<Vec<Record>, UnpackError> {
     let mut found = Vec::new();
     while !data.is_empty() {
         let (record, rest) = first_record(data).ok_or_else(malformed)?;
@@ -86,6 +86,6 @@ fn first_record(data: &[u8]) -> Option<(Record, &[u8])> {
     Some(((key.to_vec(), value.get(1..)?.to_vec()), rest))
 }
 
-fn malformed() -> Refusal {
-    Refusal::Hostile("it has a malformed extension header".to_owned())
+fn malformed() -> UnpackError {
+    UnpackError::Invalid("it has a malformed extension header".to_owned())
 }

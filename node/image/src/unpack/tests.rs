@@ -13,7 +13,7 @@ use super::*;
 use crate::fixture::{Tar, gzip, header, layer};
 
 /// Layer directories next to a witness file that reveals any escape.
-struct Bench {
+struct Fixture {
     outer: TempDir,
     lowers: Vec<PathBuf>,
     /// The number of bytes that a layer may copy from lower layers.
@@ -22,7 +22,7 @@ struct Bench {
     free: u64,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         let outer = tempfile::tempdir().unwrap();
         fs::write(outer.path().join("witness"), "untouched").unwrap();
@@ -30,7 +30,7 @@ impl Bench {
     }
 
     /// Unpacks a layer on top of the previous ones and adds it to the stack.
-    fn unpack(&mut self, blob: impl AsRef<[u8]>) -> Result<Unpacked, Refusal> {
+    fn unpack(&mut self, blob: impl AsRef<[u8]>) -> Result<Unpacked, UnpackError> {
         let packed = self.outer.path().join("blob");
         fs::write(&packed, blob).unwrap();
         let into = self.outer.path().join(format!("layer{}", self.lowers.len()));
@@ -45,9 +45,9 @@ impl Bench {
         self.lowers.last().unwrap().join(path)
     }
 
-    fn refusal(&mut self, blob: impl AsRef<[u8]>) -> String {
+    fn rejection(&mut self, blob: impl AsRef<[u8]>) -> String {
         match self.unpack(blob) {
-            Err(Refusal::Hostile(reason)) => reason,
+            Err(UnpackError::Invalid(reason)) => reason,
             other => panic!("expected an invalid layer error, got {other:?}"),
         }
     }
@@ -85,16 +85,16 @@ fn owners_modes_times_links_and_attributes_are_kept() {
     setuid.set_cksum();
     let capability = [1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let tar = Tar::new()
-        .folder("bin/")
+        .directory("bin/")
         .raw(&setuid, b"su")
         .link("bin/again", "bin/su")
         .symlink("bin/out", "../../../etc/shadow")
         .raw(&header(b"pipe", b'6', b"", 0), b"")
         .pax(&[("SCHILY.xattr.security.capability", &capability), ("SCHILY.xattr.user.note", b"hi")])
         .file("ping", "x")
-        .done();
+        .finish();
     for form in [tar.clone(), gzip(&tar), zstd::encode_all(&tar[..], 1).unwrap()] {
-        let mut bench = Bench::new();
+        let mut bench = Fixture::new();
         let done = bench.unpack(form).unwrap();
         assert_eq!((done.size, done.uses_lower, done.diff_id.clone()), (3, false, Digest::of(&tar)));
         let su = fs::metadata(bench.top("bin/su")).unwrap();
@@ -111,25 +111,30 @@ fn owners_modes_times_links_and_attributes_are_kept() {
 /// A container's root directory comes from the image, and non-root processes must be able to
 /// traverse it.
 #[test]
-fn the_root_folder_lets_everybody_pass_unless_the_layer_says_otherwise() {
-    let mut bench = Bench::new();
+fn the_root_directory_is_world_accessible_by_default() {
+    let mut bench = Fixture::new();
     bench.unpack(layer("x")).unwrap();
     assert_eq!(fs::metadata(bench.top("")).unwrap().mode() & 0o7777, 0o755);
     let mut private = header(b"./", b'5', b"", 0);
     private.set_mode(0o711);
     private.set_uid(3);
     private.set_cksum();
-    bench.unpack(Tar::new().raw(&private, b"").file("x", "").done()).unwrap();
+    bench.unpack(Tar::new().raw(&private, b"").file("x", "").finish()).unwrap();
     let root = fs::metadata(bench.top("")).unwrap();
     assert_eq!((root.mode() & 0o7777, root.uid(), root.mtime()), (0o711, 3, 1_000_000_000));
 }
 
 #[test]
 fn whiteouts_become_what_overlayfs_reads() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     bench.unpack(layer("base")).unwrap();
-    let tar =
-        Tar::new().folder("etc/").file("etc/.wh.motd", "").folder("var/").file("var/.wh..wh..opq", "").file(".wh..wh.plnk", "").done();
+    let tar = Tar::new()
+        .directory("etc/")
+        .file("etc/.wh.motd", "")
+        .directory("var/")
+        .file("var/.wh..wh..opq", "")
+        .file(".wh..wh.plnk", "")
+        .finish();
     bench.unpack(tar).unwrap();
     assert!(is_whiteout(&bench.top("etc/motd")));
     assert_eq!(xattr(&bench.top("var"), "trusted.overlay.opaque").as_deref(), Some(&b"y"[..]));
@@ -138,16 +143,16 @@ fn whiteouts_become_what_overlayfs_reads() {
 
 #[test]
 fn a_whiteout_hides_lower_layers_only() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let tar = Tar::new()
-        .folder("a/")
+        .directory("a/")
         .file("a/new", "")
         .file(".wh.a", "")
         .file(".wh.b", "")
-        .folder("b/")
+        .directory("b/")
         .file("c", "kept")
         .file(".wh.c", "")
-        .done();
+        .finish();
     bench.unpack(tar).unwrap();
     assert!(bench.top("a/new").exists());
     assert_eq!(fs::read_to_string(bench.top("c")).unwrap(), "kept");
@@ -158,13 +163,13 @@ fn a_whiteout_hides_lower_layers_only() {
 
 #[test]
 fn a_hard_link_to_a_lower_layer_copies_the_file_up() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let mut file = header(b"lib/big", b'0', b"", 3);
     file.set_uid(5);
     file.set_cksum();
-    bench.unpack(Tar::new().folder("lib/").raw(&file, b"big").done()).unwrap();
-    bench.unpack(Tar::new().folder("usr/").done()).unwrap();
-    let done = bench.unpack(Tar::new().folder("usr/").link("usr/big", "lib/big").done()).unwrap();
+    bench.unpack(Tar::new().directory("lib/").raw(&file, b"big").finish()).unwrap();
+    bench.unpack(Tar::new().directory("usr/").finish()).unwrap();
+    let done = bench.unpack(Tar::new().directory("usr/").link("usr/big", "lib/big").finish()).unwrap();
     assert!(done.uses_lower);
     let (copy, link) = (fs::metadata(bench.top("lib/big")).unwrap(), fs::metadata(bench.top("usr/big")).unwrap());
     assert_eq!((copy.ino(), copy.uid(), copy.mtime()), (link.ino(), 5, 1_000_000_000));
@@ -174,26 +179,26 @@ fn a_hard_link_to_a_lower_layer_copies_the_file_up() {
 #[test]
 fn a_hard_link_to_a_hidden_file_of_a_lower_layer_is_refused() {
     for hide in [
-        Tar::new().folder("etc/").file("etc/.wh.motd", ""),
+        Tar::new().directory("etc/").file("etc/.wh.motd", ""),
         Tar::new().file(".wh.etc", ""),
-        Tar::new().folder("etc/").file("etc/.wh..wh..opq", ""),
+        Tar::new().directory("etc/").file("etc/.wh..wh..opq", ""),
     ] {
-        let mut bench = Bench::new();
+        let mut bench = Fixture::new();
         bench.unpack(layer("base")).unwrap();
-        bench.unpack(hide.done()).unwrap();
-        assert!(bench.refusal(Tar::new().link("x", "etc/motd").done()).contains("not in the image"));
+        bench.unpack(hide.finish()).unwrap();
+        assert!(bench.rejection(Tar::new().link("x", "etc/motd").finish()).contains("not in the image"));
     }
 }
 
 #[test]
 fn a_folder_that_the_layer_does_not_describe_looks_as_below() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let mut private = header(b"home/", b'5', b"", 0);
     private.set_mode(0o700);
     private.set_uid(9);
     private.set_cksum();
-    bench.unpack(Tar::new().raw(&private, b"").done()).unwrap();
-    assert!(bench.unpack(Tar::new().file("home/x", "").done()).unwrap().uses_lower);
+    bench.unpack(Tar::new().raw(&private, b"").finish()).unwrap();
+    assert!(bench.unpack(Tar::new().file("home/x", "").finish()).unwrap().uses_lower);
     let home = fs::metadata(bench.top("home")).unwrap();
     assert_eq!((home.uid(), home.mode() & 0o7777), (9, 0o700));
 }
@@ -201,19 +206,19 @@ fn a_folder_that_the_layer_does_not_describe_looks_as_below() {
 /// The result depends on the lower layers even if they lack the directory, so it must not be reused
 /// on top of other layers.
 #[test]
-fn a_layer_that_asked_the_layers_below_says_so() {
-    let mut bench = Bench::new();
-    assert!(bench.unpack(Tar::new().file("home/x", "").done()).unwrap().uses_lower);
-    assert!(!bench.unpack(Tar::new().folder("home/").file("home/x", "").done()).unwrap().uses_lower);
+fn a_layer_that_looked_up_lower_layers_depends_on_them() {
+    let mut bench = Fixture::new();
+    assert!(bench.unpack(Tar::new().file("home/x", "").finish()).unwrap().uses_lower);
+    assert!(!bench.unpack(Tar::new().directory("home/").file("home/x", "").finish()).unwrap().uses_lower);
 }
 
 #[test]
 fn devices_are_left_out_and_counted() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let mut disk = header(b"disk", b'4', b"", 0);
     disk.set_device_major(8).unwrap();
     disk.set_cksum();
-    let done = bench.unpack(Tar::new().raw(&disk, b"").raw(&header(b"null", b'3', b"", 0), b"").file("kept", "").done()).unwrap();
+    let done = bench.unpack(Tar::new().raw(&disk, b"").raw(&header(b"null", b'3', b"", 0), b"").file("kept", "").finish()).unwrap();
     assert_eq!(done.skipped.into_iter().collect::<Vec<_>>(), [("block device", 1), ("character device", 1)]);
     let left: Vec<_> = fs::read_dir(bench.top("")).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left, ["kept"], "a device 0:0 would be a forged whiteout");
@@ -221,11 +226,11 @@ fn devices_are_left_out_and_counted() {
 
 #[test]
 fn attributes_of_overlayfs_and_labels_are_not_taken_from_an_image() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     let names = ["trusted.overlay.redirect", "trusted.overlay.opaque", "user.overlay.opaque", "security.selinux"];
     let keys = names.map(|name| format!("SCHILY.xattr.{name}"));
     let records: Vec<_> = keys.iter().map(|key| (key.as_str(), &b"y"[..])).collect();
-    bench.unpack(Tar::new().pax(&records).folder("d/").done()).unwrap();
+    bench.unpack(Tar::new().pax(&records).directory("d/").finish()).unwrap();
     for name in names {
         assert_eq!(xattr(&bench.top("d"), name), None, "{name}");
     }
@@ -235,7 +240,7 @@ fn wide_size() -> Vec<u8> {
     // The header declares an empty file and the extension declares 512 bytes, so two parsers could
     // see different archives.
     let hidden = header(b"hidden", b'0', b"", 0);
-    Tar::new().pax(&[("size", b"512")]).raw(&header(b"cover", b'0', b"", 0), hidden.as_bytes()).done()
+    Tar::new().pax(&[("size", b"512")]).raw(&header(b"cover", b'0', b"", 0), hidden.as_bytes()).finish()
 }
 
 fn long_name() -> Vec<u8> {
@@ -244,13 +249,13 @@ fn long_name() -> Vec<u8> {
     extension.set_entry_type(tar::EntryType::GNULongName);
     extension.set_size(text.len() as u64);
     extension.set_cksum();
-    Tar::new().raw(&extension, &text).file("x", "").done()
+    Tar::new().raw(&extension, &text).file("x", "").finish()
 }
 
 /// Returns the malicious layers, each with a description and a substring of the expected error.
 fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     let tar = Tar::new;
-    let cut = tar().file("f", [1; 4096]).done();
+    let cut = tar().file("f", [1; 4096]).finish();
     let half_gzip = gzip(&cut);
     let mut bad_sum = layer("x");
     bad_sum[0] ^= 1;
@@ -258,38 +263,38 @@ fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
     big_owner.set_uid(u64::from(u32::MAX));
     big_owner.set_cksum();
     vec![
-        ("absolute climb", tar().file("/tmp/evil", "x").file("/../witness", "x").done(), "must not contain `..`"),
-        ("climb", tar().file("../witness", "x").done(), "must not contain `..`"),
-        ("climb in the middle", tar().file("a/../../witness", "x").done(), "must not contain `..`"),
-        ("climb by whiteout", tar().file("a/.wh...", "").done(), "does not name an entry"),
-        ("long path in a PAX header", tar().pax(&[("path", b"../../witness")]).file("x", "x").done(), "must not contain `..`"),
-        ("through a link", tar().symlink("a", "..").file("a/witness", "x").done(), "which is not a directory"),
-        ("through an absolute link", tar().symlink("a", "/tmp").file("a/evil", "x").done(), "which is not a directory"),
-        ("through a swapped parent", tar().folder("a/").file("a/x", "").symlink("a", "..").file("a/witness", "y").done(), "twice"),
-        ("folder through a link", tar().symlink("a", "..").folder("a/new/").done(), "which is not a directory"),
-        ("whiteout through a link", tar().symlink("a", "..").file("a/.wh.witness", "").done(), "which is not a directory"),
-        ("opaque through a link", tar().symlink("a", "..").file("a/.wh..wh..opq", "").done(), "which is not a directory"),
-        ("link through a link", tar().symlink("a", "..").link("x", "a/witness").done(), "not in the image"),
-        ("hard link out", tar().link("x", "../witness").done(), "must not contain `..`"),
-        ("absolute hard link", tar().link("x", "/etc/passwd").done(), "not in the image"),
-        ("hard link to nothing", tar().link("x", "nothing").done(), "not in the image"),
-        ("hard link to a folder", tar().folder("d/").link("x", "d").done(), "is not a file"),
-        ("hard link to a whiteout", tar().file(".wh.w", "").link("x", "w").done(), "is not a file"),
-        ("hard link to itself", tar().file("x", "").link("x", "x").done(), "itself"),
-        ("hard link to the root", tar().link("x", "./").done(), "root"),
-        ("link without a target", tar().symlink("x", "").done(), "invalid target"),
-        ("root as a file", tar().file("./", "x").done(), "root"),
-        ("unknown type", tar().raw(&header(b"x", b'Z', b"", 0), b"").done(), "unknown type"),
+        ("absolute climb", tar().file("/tmp/evil", "x").file("/../witness", "x").finish(), "must not contain `..`"),
+        ("climb", tar().file("../witness", "x").finish(), "must not contain `..`"),
+        ("climb in the middle", tar().file("a/../../witness", "x").finish(), "must not contain `..`"),
+        ("climb by whiteout", tar().file("a/.wh...", "").finish(), "does not name an entry"),
+        ("long path in a PAX header", tar().pax(&[("path", b"../../witness")]).file("x", "x").finish(), "must not contain `..`"),
+        ("through a link", tar().symlink("a", "..").file("a/witness", "x").finish(), "which is not a directory"),
+        ("through an absolute link", tar().symlink("a", "/tmp").file("a/evil", "x").finish(), "which is not a directory"),
+        ("through a swapped parent", tar().directory("a/").file("a/x", "").symlink("a", "..").file("a/witness", "y").finish(), "twice"),
+        ("folder through a link", tar().symlink("a", "..").directory("a/new/").finish(), "which is not a directory"),
+        ("whiteout through a link", tar().symlink("a", "..").file("a/.wh.witness", "").finish(), "which is not a directory"),
+        ("opaque through a link", tar().symlink("a", "..").file("a/.wh..wh..opq", "").finish(), "which is not a directory"),
+        ("link through a link", tar().symlink("a", "..").link("x", "a/witness").finish(), "not in the image"),
+        ("hard link out", tar().link("x", "../witness").finish(), "must not contain `..`"),
+        ("absolute hard link", tar().link("x", "/etc/passwd").finish(), "not in the image"),
+        ("hard link to nothing", tar().link("x", "nothing").finish(), "not in the image"),
+        ("hard link to a folder", tar().directory("d/").link("x", "d").finish(), "is not a file"),
+        ("hard link to a whiteout", tar().file(".wh.w", "").link("x", "w").finish(), "is not a file"),
+        ("hard link to itself", tar().file("x", "").link("x", "x").finish(), "itself"),
+        ("hard link to the root", tar().link("x", "./").finish(), "root"),
+        ("link without a target", tar().symlink("x", "").finish(), "invalid target"),
+        ("root as a file", tar().file("./", "x").finish(), "root"),
+        ("unknown type", tar().raw(&header(b"x", b'Z', b"", 0), b"").finish(), "unknown type"),
         ("two sizes", wide_size(), "two sizes"),
-        ("size behind a newline", tar().pax(&[("comment", b"\n"), ("size", b"512")]).file("x", "").done(), "two sizes"),
-        ("PAX sparse file", tar().pax(&[("GNU.sparse.major", b"1")]).file("x", "x").done(), "sparse"),
-        ("global path", tar().raw(&header(b"g", b'g', b"", 20), b"20 path=../../witn\n\n").done(), "global header sets"),
-        ("global size", tar().raw(&header(b"g", b'g', b"", 10), b"10 size=9\n").file("x", "x").done(), "global header sets"),
-        ("malformed PAX", tar().raw(&header(b"p", b'x', b"", 8), b"99 a=bc\n").file("x", "x").done(), "extension"),
-        ("owner beyond 32 bits", tar().raw(&big_owner, b"").done(), "32-bit range"),
+        ("size behind a newline", tar().pax(&[("comment", b"\n"), ("size", b"512")]).file("x", "").finish(), "two sizes"),
+        ("PAX sparse file", tar().pax(&[("GNU.sparse.major", b"1")]).file("x", "x").finish(), "sparse"),
+        ("global path", tar().raw(&header(b"g", b'g', b"", 20), b"20 path=../../witn\n\n").finish(), "global header sets"),
+        ("global size", tar().raw(&header(b"g", b'g', b"", 10), b"10 size=9\n").file("x", "x").finish(), "global header sets"),
+        ("malformed PAX", tar().raw(&header(b"p", b'x', b"", 8), b"99 a=bc\n").file("x", "x").finish(), "extension"),
+        ("owner beyond 32 bits", tar().raw(&big_owner, b"").finish(), "32-bit range"),
         ("endless name", gzip(&long_name()), "headers of one entry"),
-        ("name too long", tar().pax(&[("path", &[b'a'; 300])]).file("x", "").done(), "longer than 255"),
-        ("zero in a name", tar().pax(&[("path", b"a\0b")]).file("x", "").done(), "NUL byte"),
+        ("name too long", tar().pax(&[("path", &[b'a'; 300])]).file("x", "").finish(), "longer than 255"),
+        ("zero in a name", tar().pax(&[("path", b"a\0b")]).file("x", "").finish(), "NUL byte"),
         ("truncated", cut[..2000].to_vec(), "is truncated"),
         ("cut gzip", half_gzip[..half_gzip.len() / 2].to_vec(), "cannot be read"),
         ("wrong checksum", bad_sum, "checksum"),
@@ -300,8 +305,8 @@ fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 #[test]
 fn the_corpus_of_evil_layers_is_refused_and_touches_nothing() {
     for (case, blob, reason) in corpus() {
-        let mut bench = Bench::new();
-        let refusal = bench.refusal(blob);
+        let mut bench = Fixture::new();
+        let refusal = bench.rejection(blob);
         assert!(refusal.contains(reason), "{case}: {refusal}");
         bench.assert_untouched(case);
         assert!(!Path::new("/tmp/evil").exists(), "{case}");
@@ -318,33 +323,34 @@ fn filled(size: u64, byte: u8) -> Vec<u8> {
 
 #[test]
 fn a_bomb_is_stopped_before_it_fills_the_disk() {
-    let bomb = filled(RATIO_FROM + (8 << 20), 1);
-    let mut bench = Bench::new();
-    let refusal = bench.refusal(&bomb);
+    let bomb = filled(RATIO_EXEMPT_BYTES + (8 << 20), 1);
+    let mut bench = Fixture::new();
+    let refusal = bench.rejection(&bomb);
     assert!(refusal.contains("unpacks to more than 300 times its size"), "{refusal}");
-    assert!(written(&bench.top("")) <= RATIO_FROM);
-    bench.free = 4 * RATIO_FROM;
-    assert_eq!(bench.unpack(&bomb).unwrap().size, RATIO_FROM + (8 << 20), "with enough free space it is an ordinary layer");
+    assert!(written(&bench.top("")) <= RATIO_EXEMPT_BYTES);
+    bench.free = 4 * RATIO_EXEMPT_BYTES;
+    assert_eq!(bench.unpack(&bomb).unwrap().size, RATIO_EXEMPT_BYTES + (8 << 20), "with enough free space it is an ordinary layer");
 }
 
 /// `useradd -u 500000` leaves a `lastlog` of 146 MB.
 #[test]
 fn large_files_of_zeros_become_holes() {
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     bench.unpack(filled(146 << 20, 0)).unwrap();
     let file = fs::metadata(bench.top("big")).unwrap();
     assert!(file.len() == 146 << 20 && file.blocks() < 100, "{file:?}");
     let mut mixed = vec![0; 9 << 20];
     (mixed[70_000], mixed[5 << 20]) = (1, 2);
-    assert_eq!(bench.unpack(Tar::new().file("mixed", &mixed).done()).unwrap().size, 128 << 10);
+    assert_eq!(bench.unpack(Tar::new().file("mixed", &mixed).finish()).unwrap().size, 128 << 10);
     assert!(fs::read(bench.top("mixed")).unwrap() == mixed);
 }
 
 #[test]
 fn absolute_names_of_kaniko_ko_and_nix_start_at_the_layers_root() {
-    let mut bench = Bench::new();
-    let tar = Tar::new().folder("/").folder("/ko-app").file("/ko-app/web", "x").file("/nix/store/a", "y").link("again", "/ko-app/web");
-    bench.unpack(tar.file("/.wh.gone", "").done()).unwrap();
+    let mut bench = Fixture::new();
+    let tar =
+        Tar::new().directory("/").directory("/ko-app").file("/ko-app/web", "x").file("/nix/store/a", "y").link("again", "/ko-app/web");
+    bench.unpack(tar.file("/.wh.gone", "").finish()).unwrap();
     assert_eq!(["again", "nix/store/a"].map(|name| fs::read_to_string(bench.top(name)).unwrap()), ["x", "y"]);
     assert!(is_whiteout(&bench.top("gone")));
     bench.assert_untouched("absolute names");
@@ -357,8 +363,8 @@ fn a_newline_in_an_attribute_is_data() {
     let forged = b"\n13 path=evil\n\n";
     let records: [(&str, &[u8]); 4] =
         [("SCHILY.xattr.security.capability", &capability), ("SCHILY.xattr.user.note", forged), ("path", b"real"), ("uid", b"3000000")];
-    let mut bench = Bench::new();
-    bench.unpack(Tar::new().file("before", "unaligned").pax(&records).file("short", "x").file("after", "").done()).unwrap();
+    let mut bench = Fixture::new();
+    bench.unpack(Tar::new().file("before", "unaligned").pax(&records).file("short", "x").file("after", "").finish()).unwrap();
     assert_eq!(xattr(&bench.top("real"), "security.capability").as_deref(), Some(&capability[..]));
     assert_eq!(xattr(&bench.top("real"), "user.note").as_deref(), Some(&forged[..]));
     assert_eq!(["real", "after"].map(|name| fs::metadata(bench.top(name)).unwrap().uid()), [3_000_000, 0]);
@@ -376,23 +382,23 @@ fn written(folder: &Path) -> u64 {
 #[test]
 fn holes_are_counted_before_they_are_written() {
     let work = tempfile::tempdir().unwrap();
-    let script = format!("truncate -s 9M one && truncate -s {LAYER_BYTES} two && tar -c --sparse --format=gnu -f layer.tar one two");
+    let script = format!("truncate -s 9M one && truncate -s {MAX_LAYER_BYTES} two && tar -c --sparse --format=gnu -f layer.tar one two");
     let done = std::process::Command::new("bash").args(["-euc", &script]).current_dir(work.path()).output().unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    let mut bench = Bench::new();
-    let refusal = bench.refusal(fs::read(work.path().join("layer.tar")).unwrap());
+    let mut bench = Fixture::new();
+    let refusal = bench.rejection(fs::read(work.path().join("layer.tar")).unwrap());
     assert!(refusal.contains("exceeds the layer size limit at `two`"), "{refusal}");
-    assert!(written(&bench.top("")) < crate::limits::RATIO_FROM);
+    assert!(written(&bench.top("")) < crate::limits::RATIO_EXEMPT_BYTES);
 }
 
 /// One file with many hard links in a lower layer would be copied up once for each name.
 #[test]
 fn copies_of_lower_layers_are_counted_before_they_are_made() {
     let names: Vec<String> = (0..9).map(|number| format!("name{number}")).collect();
-    let mut bench = Bench::new();
+    let mut bench = Fixture::new();
     bench.copies = 2_500;
-    bench.unpack(names.iter().fold(Tar::new().file("big", [7; 1_000]), |tar, name| tar.link(name, "big")).done()).unwrap();
-    let refusal = bench.refusal(names.iter().fold(Tar::new(), |tar, name| tar.link(&format!("again-{name}"), name)).done());
+    bench.unpack(names.iter().fold(Tar::new().file("big", [7; 1_000]), |tar, name| tar.link(name, "big")).finish()).unwrap();
+    let refusal = bench.rejection(names.iter().fold(Tar::new(), |tar, name| tar.link(&format!("again-{name}"), name)).finish());
     assert!(refusal.contains("copies too much"), "{refusal}");
     assert_eq!(written(&bench.top("")), 2_000);
 }
@@ -420,20 +426,20 @@ mod random {
         /// layer.
         #[test]
         fn nothing_outside_is_touched(first in proptest::collection::vec(entry(), 0..6), second in proptest::collection::vec(entry(), 0..6)) {
-            let mut bench = Bench::new();
+            let mut bench = Fixture::new();
             for entries in [first, second] {
                 let tar = entries.iter().fold(Tar::new(), |tar, (kind, name, target)| {
                     let target = if matches!(kind, b'1' | b'2') { target.as_bytes() } else { b"" };
                     tar.raw(&header(name.as_bytes(), *kind, target, 0), b"")
                 });
-                let _ = bench.unpack(tar.done());
+                let _ = bench.unpack(tar.finish());
             }
             bench.assert_untouched("random layers");
         }
 
         #[test]
         fn noise_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..2048)) {
-            let mut bench = Bench::new();
+            let mut bench = Fixture::new();
             let _ = bench.unpack(&bytes);
             bytes.splice(0..0, layer("x"));
             let _ = bench.unpack(&bytes);
@@ -459,7 +465,7 @@ fn the_result_is_that_of_another_unpacker() {
         String::from_utf8(done.stdout).unwrap()
     };
     for form in ["--format=gnu", "--format=pax", "--format=gnu --sparse"] {
-        let mut bench = Bench::new();
+        let mut bench = Fixture::new();
         let work = tempfile::tempdir().unwrap();
         run(work.path(), make);
         run(work.path(), &format!("tar -c {form} -C tree -f layer.tar . && mkdir other && tar -xp --numeric-owner -C other -f layer.tar"));

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use cluster_raft::disk::{Directory, Disk};
 use cluster_raft::log::store::LogStore;
-use cluster_raft::machine::snapshots::Snapshots;
-use cluster_raft::{Remains, Seals};
+use cluster_raft::machine::snapshot_store::SnapshotStore;
+use cluster_raft::{KeySet, RecoveredState};
 
 use super::*;
 use crate::identity_store::StoredIdentity;
@@ -54,18 +54,18 @@ fn open(dir: &Path, keys: &[Option<UnlockKey>]) -> Sealed {
     let identities = IdentityStore::new(dir, &keyring);
     if let Some(stored) = identities.load().unwrap() {
         assert!(stored == identity());
-        let state = Remains::read(&dir.join("raft"), keyring.seals()).unwrap().state;
+        let state = RecoveredState::read(&dir.join("raft"), keyring.seals()).unwrap().state;
         assert!(state.view().services().any(|service| service.spec.name.as_bytes() == SERVICE));
     }
     Sealed { keyring, identities, replaced: dir.join("raft.before") }
 }
 
-async fn renew(dir: &Path, seals: &Seals) -> io::Result<()> {
+async fn renew(dir: &Path, seals: &KeySet) -> io::Result<()> {
     fuse::burn()?;
     let disk: Arc<dyn Disk> = Arc::new(Directory::open(&dir.join("raft"))?);
-    Snapshots::open(disk.clone(), seals.clone())?.renew()?;
+    SnapshotStore::open(disk.clone(), seals.clone())?.reencrypt()?;
     let log = LogStore::open_with(disk, seals.clone(), 64 << 10)?;
-    let renewed = log.renew().await;
+    let renewed = log.reencrypt().await;
     log.stop();
     renewed.and_then(|()| fuse::burn())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::{ApiError, pb};
-use cluster_network::probe::{self, Arrived, Exchange, Interface, Way};
+use cluster_network::probe::{self, Interface, ProbeExchange, ProbePath, ReceivedProbes};
 use cluster_types::NetworkPool;
 use tonic::Code;
 use tonic::transport::Channel;
@@ -78,10 +78,10 @@ impl Asked<'_> {
                 return Ok(Err(reason));
             }
         };
-        let _held = probe::hold(ends.port).await.map_err(|reason| ends.taken(&reason))?;
+        let _held = probe::bind_port(ends.port).await.map_err(|reason| ends.taken(&reason))?;
         let nonce: probe::Nonce = rand::random();
-        let way = Way { own: local, peer: ends.there.address, port: ends.port, nonce };
-        let exchange = match Exchange::open(way, ends.here.mtu).await {
+        let way = ProbePath { own: local, peer: ends.there.address, port: ends.port, nonce };
+        let exchange = match ProbeExchange::open(way, ends.here.mtu).await {
             Ok(exchange) => exchange,
             Err(error) => return Ok(Err(error.to_string())),
         };
@@ -90,7 +90,7 @@ impl Asked<'_> {
         if !answer.not_checked.is_empty() {
             return Ok(Err(answer.not_checked));
         }
-        let there = Arrived { small: answer.small_arrived, full: answer.full_arrived };
+        let there = ReceivedProbes { small: answer.small_arrived, full: answer.full_arrived };
         let there_trouble = Some(answer.trouble).filter(|trouble| !trouble.is_empty());
         Ok(Ok(Outcome { ends, here, there, here_trouble: trouble, there_trouble }))
     }

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use cluster_api::ApiError;
-use cluster_network::probe::Arrived;
+use cluster_network::probe::ReceivedProbes;
 
 /// One end of the way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,9 +29,9 @@ pub(super) struct Ends {
 pub(super) struct Outcome {
     pub(super) ends: Ends,
     /// What of the manager's arrived here.
-    pub(super) here: Arrived,
+    pub(super) here: ReceivedProbes,
     /// What of this host's arrived at the manager.
-    pub(super) there: Arrived,
+    pub(super) there: ReceivedProbes,
     /// What kept this host from sending.
     pub(super) here_trouble: Option<String>,
     /// What kept the manager from sending.
@@ -59,7 +59,7 @@ impl Ends {
 pub(super) fn judge(outcome: &Outcome) -> Result<[String; 2], ApiError> {
     let Ends { here, there, port, .. } = &outcome.ends;
     // What is full and arrived shows that the port is open as well as a small one does.
-    let passes = |arrived: Arrived| arrived.small || arrived.full;
+    let passes = |arrived: ReceivedProbes| arrived.small || arrived.full;
     if !passes(outcome.here) || !passes(outcome.there) {
         return Err(closed(outcome, passes(outcome.here), passes(outcome.there)));
     }
@@ -127,11 +127,11 @@ fn failed(what: String, fix: String) -> ApiError {
 mod tests {
     use super::*;
 
-    const ALL: Arrived = Arrived { small: true, full: true };
-    const SMALL: Arrived = Arrived { small: true, full: false };
-    const NONE: Arrived = Arrived { small: false, full: false };
+    const ALL: ReceivedProbes = ReceivedProbes { small: true, full: true };
+    const SMALL: ReceivedProbes = ReceivedProbes { small: true, full: false };
+    const NONE: ReceivedProbes = ReceivedProbes { small: false, full: false };
 
-    fn outcome(here: Arrived, there: Arrived) -> Outcome {
+    fn outcome(here: ReceivedProbes, there: ReceivedProbes) -> Outcome {
         let ends = Ends {
             here: End { address: Ipv4Addr::new(10, 0, 0, 2), mtu: 1500 },
             there: End { address: Ipv4Addr::new(10, 0, 0, 1), mtu: 9000 },
@@ -151,7 +151,7 @@ mod tests {
         let [data_port, mtu] = judge(&outcome(ALL, ALL)).unwrap();
         assert_eq!(data_port, "UDP 4789 is open both ways between 10.0.0.2 and 10.0.0.1");
         assert_eq!(mtu, "packets of 1500 bytes pass both ways");
-        let lost_a_small_one = Arrived { small: false, full: true };
+        let lost_a_small_one = ReceivedProbes { small: false, full: true };
         assert!(judge(&outcome(lost_a_small_one, ALL)).is_ok());
     }
 

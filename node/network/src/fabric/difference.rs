@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use cluster_types::Subnet;
 
-use super::{Entry, Policy, Target};
-use crate::places::Mac;
+use super::{FabricEntry, PolicyRule, RouteTarget};
+use crate::naming::Mac;
 
 /// One change to the kernel's tables.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Adds an entry, replacing any entry with the same key.
-    Put(Entry),
+    Put(FabricEntry),
     /// Removes an entry.
-    Remove(Entry),
+    Remove(FabricEntry),
 }
 
 /// The key by which the kernel identifies an entry. There is at most one entry per key.
@@ -23,38 +23,38 @@ enum Key {
     Neighbour(std::net::Ipv4Addr),
     /// Unreachable routes have their own metric and therefore a separate key.
     Route(u32, Subnet, bool),
-    Policy(Policy),
+    Policy(PolicyRule),
 }
 
 /// Returns the operations that turn `old` into `new`. Additions come first, so that an entry that
 /// stays is never missing. Removals follow in reverse creation order.
 #[must_use]
-pub fn difference(old: &BTreeSet<Entry>, new: &BTreeSet<Entry>) -> Vec<Operation> {
+pub fn difference(old: &BTreeSet<FabricEntry>, new: &BTreeSet<FabricEntry>) -> Vec<Operation> {
     let kept: BTreeSet<Key> = new.iter().map(key).collect();
     let puts = new.difference(old).cloned().map(Operation::Put);
     let gone = old.difference(new).filter(|entry| !kept.contains(&key(entry)));
     puts.chain(gone.collect::<Vec<_>>().into_iter().rev().cloned().map(Operation::Remove)).collect()
 }
 
-fn key(entry: &Entry) -> Key {
+fn key(entry: &FabricEntry) -> Key {
     match entry {
-        Entry::Tunnel { mac, .. } => Key::Tunnel(*mac),
-        Entry::Neighbour { address, .. } => Key::Neighbour(*address),
-        Entry::Route { table, destination, target } => Key::Route(*table, *destination, *target == Target::Unreachable),
-        Entry::Policy(policy) => Key::Policy(*policy),
+        FabricEntry::Tunnel { mac, .. } => Key::Tunnel(*mac),
+        FabricEntry::Neighbour { address, .. } => Key::Neighbour(*address),
+        FabricEntry::Route { table, destination, target } => Key::Route(*table, *destination, *target == RouteTarget::Unreachable),
+        FabricEntry::Policy(policy) => Key::Policy(*policy),
     }
 }
 
 impl Operation {
     /// Returns the kind of entry, for messages.
     #[must_use]
-    pub fn noun(&self) -> &'static str {
+    pub fn entry_kind(&self) -> &'static str {
         let (Self::Put(entry) | Self::Remove(entry)) = self;
         match entry {
-            Entry::Tunnel { .. } => "tunnel",
-            Entry::Neighbour { .. } => "neighbour",
-            Entry::Route { .. } => "route",
-            Entry::Policy(_) => "policy rule",
+            FabricEntry::Tunnel { .. } => "tunnel",
+            FabricEntry::Neighbour { .. } => "neighbour",
+            FabricEntry::Route { .. } => "route",
+            FabricEntry::Policy(_) => "policy rule",
         }
     }
 }

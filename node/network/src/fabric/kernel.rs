@@ -13,32 +13,32 @@ use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressSco
 use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteProtocol};
 use rtnetlink::{Handle, LinkUnspec, LinkVxlan, RouteMessageBuilder};
 
-use super::{Device, Entry, Fabric, Operation, Underlay};
-use crate::places::{Mac, Places, RESOLVER, VNI};
+use super::{Fabric, FabricEntry, Operation, Underlay, VxlanDevice};
+use crate::naming::{KernelNames, Mac, RESOLVER, VNI};
 use crate::{NetworkError, sysctl};
 
 pub(crate) mod entry;
 mod read;
 
 /// The protocol number that marks routes and policy rules as managed by this crate.
-pub(crate) const PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
+pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
 /// The maximum number of netlink requests in flight.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// A snapshot of the kernel's network state.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct KernelState {
     /// The state that this crate manages.
     pub(crate) fabric: Fabric,
     /// All interfaces of the host, by name.
-    pub(crate) links: BTreeMap<String, Link>,
+    pub(crate) links: BTreeMap<String, InterfaceInfo>,
     /// All IPv4 addresses of the host, each with its interface index.
     addresses: Vec<(Ipv4Addr, u32)>,
 }
 
 /// A network interface.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Link {
+pub(crate) struct InterfaceInfo {
     /// The interface index.
     pub(crate) index: u32,
     /// The MTU.
@@ -47,7 +47,7 @@ pub(crate) struct Link {
     pub(crate) up: bool,
 }
 
-impl Seen {
+impl KernelState {
     /// Returns the underlay of the interface that has `address`.
     pub(crate) fn underlay(&self, address: Ipv4Addr) -> Option<Underlay> {
         let (_, index) = self.addresses.iter().find(|(has, _)| *has == address)?;
@@ -85,7 +85,12 @@ pub(crate) async fn route_to(handle: &Handle, destination: Ipv4Addr) -> Option<C
 
 /// The underlay of a host whose advertised `address` is on no interface: the interface of the route
 /// to that address, or else to `peer`.
-pub(crate) async fn underlay_behind_nat(handle: &Handle, seen: &Seen, address: Ipv4Addr, peer: Option<Ipv4Addr>) -> Option<Underlay> {
+pub(crate) async fn underlay_behind_nat(
+    handle: &Handle,
+    seen: &KernelState,
+    address: Ipv4Addr,
+    peer: Option<Ipv4Addr>,
+) -> Option<Underlay> {
     for destination in [Some(address), peer].into_iter().flatten() {
         if let Some(local) = route_to(handle, destination).await.and_then(|route| seen.underlay(route.source?)) {
             return Some(Underlay { address, ..local });
@@ -95,9 +100,9 @@ pub(crate) async fn underlay_behind_nat(handle: &Handle, seen: &Seen, address: I
 }
 
 /// Reads only the interfaces and addresses.
-pub(crate) async fn see_links(handle: &Handle, places: &Places) -> Result<Seen, NetworkError> {
+pub(crate) async fn read_interfaces(handle: &Handle, places: &KernelNames) -> Result<KernelState, NetworkError> {
     let step = "listing network interfaces";
-    let mut seen = Seen::default();
+    let mut seen = KernelState::default();
     let mut links = handle.link().get().execute();
     while let Some(link) = links.try_next().await.map_err(NetworkError::kernel(step))? {
         let Some(name) = read::name(&link) else { continue };
@@ -119,8 +124,8 @@ pub(crate) async fn see_links(handle: &Handle, places: &Places) -> Result<Seen, 
 }
 
 /// Reads all managed kernel state.
-pub(crate) async fn see(handle: &Handle, places: &Places) -> Result<Seen, NetworkError> {
-    let mut seen = see_links(handle, places).await?;
+pub(crate) async fn read_state(handle: &Handle, places: &KernelNames) -> Result<KernelState, NetworkError> {
+    let mut seen = read_interfaces(handle, places).await?;
     let device = seen.links.get(&places.device).map(|link| link.index);
     let names: BTreeMap<u32, &str> = seen.links.iter().map(|(name, link)| (link.index, name.as_str())).collect();
     let mut entries = BTreeSet::new();
@@ -135,14 +140,19 @@ pub(crate) async fn see(handle: &Handle, places: &Places) -> Result<Seen, Networ
 
 /// Creates, updates or removes the VXLAN device to match `wanted`. Returns whether the device was
 /// replaced or removed, which drops its entries.
-pub(crate) async fn settle_device(handle: &Handle, places: &Places, seen: &Seen, wanted: Option<&Device>) -> Result<bool, NetworkError> {
+pub(crate) async fn reconcile_device(
+    handle: &Handle,
+    places: &KernelNames,
+    seen: &KernelState,
+    wanted: Option<&VxlanDevice>,
+) -> Result<bool, NetworkError> {
     let step = "configuring the VXLAN device";
     let index = seen.links.get(&places.device).map(|link| link.index);
     let has = seen.fabric.device.as_ref();
     if has == wanted {
         return Ok(false);
     }
-    let fits = |wanted: &Device| has.is_some_and(|has| (has.mac, has.local, has.port) == (wanted.mac, wanted.local, wanted.port));
+    let fits = |wanted: &VxlanDevice| has.is_some_and(|has| (has.mac, has.local, has.port) == (wanted.mac, wanted.local, wanted.port));
     let keep = wanted.is_some_and(fits);
     if let Some(index) = index.filter(|_| !keep) {
         handle.link().del(index).execute().await.map_err(NetworkError::kernel(step))?;
@@ -153,7 +163,7 @@ pub(crate) async fn settle_device(handle: &Handle, places: &Places, seen: &Seen,
         let new = new.address(wanted.mac.to_vec()).mtu(wanted.mtu).build();
         handle.link().add(new).execute().await.map_err(NetworkError::kernel(step))?;
     }
-    sysctl::settle_link(&places.device);
+    sysctl::configure_interface(&places.device);
     let index = link_index(handle, &places.device).await?;
     let up = LinkUnspec::new_with_index(index).mtu(wanted.mtu).up().build();
     handle.link().set(up).execute().await.map_err(NetworkError::kernel(step))?;
@@ -201,19 +211,19 @@ pub(crate) async fn link_index(handle: &Handle, name: &str) -> Result<u32, Netwo
 
 /// Applies all operations, continuing after errors, and returns the first error. Additions run
 /// before removals, and most of them run concurrently.
-pub(crate) async fn carry_out(handle: &Handle, places: &Places, operations: &[Operation]) -> Result<(), NetworkError> {
+pub(crate) async fn apply_operations(handle: &Handle, places: &KernelNames, operations: &[Operation]) -> Result<(), NetworkError> {
     if operations.is_empty() {
         return Ok(());
     }
-    let entry = entry::Writer { handle, places, device: link_index(handle, &places.device).await.ok() };
+    let entry = entry::EntryWriter { handle, places, device: link_index(handle, &places.device).await.ok() };
     let mut failed = Ok(());
     // Additions are independent of each other, except for policy rules, which need their goto
     // target and are added last, in order.
-    let is_policy = |operation: &&Operation| matches!(operation, Operation::Put(Entry::Policy(_)));
+    let is_policy = |operation: &&Operation| matches!(operation, Operation::Put(FabricEntry::Policy(_)));
     let (policies, others): (Vec<_>, Vec<_>) = operations.iter().filter(|step| matches!(step, Operation::Put(_))).partition(is_policy);
     let mut under_way = FuturesUnordered::new();
     for step in others {
-        if under_way.len() >= AT_ONCE {
+        if under_way.len() >= MAX_CONCURRENT_REQUESTS {
             failed = failed.and(under_way.next().await.unwrap_or(Ok(())));
         }
         under_way.push(entry.run(step));

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::ruleset::Hook;
-use crate::names::{PORT, RESOLVER};
-use crate::places::Places;
+use crate::dns::{PORT, RESOLVER};
+use crate::naming::KernelNames;
 
 /// The interfaces that the rules name. A name that ends in `+` is a prefix.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) struct Allowance<'a> {
 
 impl Interfaces {
     pub(super) fn new(tag: &str, docker_bridges: BTreeSet<String>) -> Self {
-        let places = Places::of(tag);
+        let places = KernelNames::of(tag);
         // `docker0` and `docker_gwbridge` are covered even before Docker starts.
         let docker = docker_bridges.into_iter().filter(|name| !name.starts_with("docker")).chain(["docker+".to_owned()]).collect();
         Self { tag: tag.to_owned(), containers: format!("{}+", places.links), overlay: places.device, docker }

@@ -10,8 +10,8 @@ use cluster_types::Protocol;
 
 use super::{PortCommands, program};
 use crate::NetworkError;
-use crate::names::{PORT, RESOLVER};
-use crate::places::{Places, hash};
+use crate::dns::{PORT, RESOLVER};
+use crate::naming::{KernelNames, hash};
 
 const COMMAND: &str = "firewall-cmd";
 
@@ -20,7 +20,7 @@ pub(super) struct Firewalld {
     zone: String,
     /// firewalld limits the name of a policy to 18 characters.
     policy: String,
-    places: Places,
+    places: KernelNames,
     /// The services and ports that were copied from the default zone, as pairs such as
     /// `("service", "ssh")`.
     copied: BTreeSet<Opening>,
@@ -36,7 +36,7 @@ type Opening = (&'static str, String);
 impl Firewalld {
     pub(super) fn new(tag: &str) -> Self {
         let (zone, policy) = (format!("cluster-{tag}"), format!("clu-{tag}-out"));
-        Self { zone, policy, places: Places::of(tag), copied: BTreeSet::new(), compared: None, has_reloaded: false }
+        Self { zone, policy, places: KernelNames::of(tag), copied: BTreeSet::new(), compared: None, has_reloaded: false }
     }
 
     /// Creates or removes the zone and the policy. `chains` are those of a running firewalld.
@@ -71,7 +71,7 @@ impl Firewalld {
     /// Returns the paths and contents of the files. The zone comes first, because the policy refers
     /// to it.
     fn files(&self) -> [(PathBuf, String); 2] {
-        let Self { zone, policy, places: Places { links, device, .. }, .. } = self;
+        let Self { zone, policy, places: KernelNames { links, device, .. }, .. } = self;
         let [udp, tcp] = ["udp", "tcp"].map(|protocol| {
             format!(r#"<rule family="ipv4"><destination address="{RESOLVER}"/><port port="{PORT}" protocol="{protocol}"/><accept/></rule>"#)
         });
@@ -158,7 +158,7 @@ fn openings(listing: &str) -> BTreeSet<Opening> {
 }
 
 pub(super) fn port_commands(ports: &[(u16, Protocol)]) -> PortCommands {
-    let flags: String = ports.iter().map(|(port, protocol)| format!(" --add-port={port}/{}", protocol.word())).collect();
+    let flags: String = ports.iter().map(|(port, protocol)| format!(" --add-port={port}/{}", protocol.as_str())).collect();
     let commands = vec![format!("{COMMAND} --permanent{flags}"), format!("{COMMAND}{flags}")];
     PortCommands { firewall: "firewalld".to_owned(), commands, persistent: true }
 }

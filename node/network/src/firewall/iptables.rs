@@ -63,7 +63,7 @@ impl Backend {
 
     pub(super) fn port_commands(self, ports: &[(u16, Protocol)]) -> PortCommands {
         let command =
-            |(port, protocol): &(u16, Protocol)| format!("{} -I INPUT -p {} --dport {port} -j ACCEPT", self.program(), protocol.word());
+            |(port, protocol): &(u16, Protocol)| format!("{} -I INPUT -p {} --dport {port} -j ACCEPT", self.program(), protocol.as_str());
         PortCommands { firewall: self.program().to_owned(), commands: ports.iter().map(command).collect(), persistent: false }
     }
 }

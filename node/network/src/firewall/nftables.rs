@@ -12,7 +12,7 @@ use super::allowance::{Allowance, Interfaces};
 use super::ruleset::{Chain, Effect, Hook, Rule, Table};
 use super::{PortCommands, program};
 use crate::NetworkError;
-use crate::places::{TABLE_PREFIX, hash};
+use crate::naming::{TABLE_PREFIX, hash};
 
 /// The names of the tables that iptables-nft uses in the family `ip`.
 const IPTABLES: [&str; 5] = ["filter", "nat", "mangle", "raw", "security"];
@@ -179,7 +179,7 @@ impl ForeignTable {
     pub(super) fn port_commands(&self, ports: &[(u16, Protocol)]) -> Option<PortCommands> {
         let chains: Vec<&Chain> = self.table.dropping(Hook::Input).collect();
         let command = |chain: &Chain, (port, protocol): &(u16, Protocol)| {
-            format!("nft insert rule {} {} {} dport {port} accept", self.name, chain.name, protocol.word())
+            format!("nft insert rule {} {} {} dport {port} accept", self.name, chain.name, protocol.as_str())
         };
         let commands = chains.iter().flat_map(|chain| ports.iter().map(|port| command(chain, port))).collect();
         (!chains.is_empty()).then(|| PortCommands { firewall: format!("nftables (table {})", self.name), commands, persistent: false })

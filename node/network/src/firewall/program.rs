@@ -11,7 +11,7 @@ use crate::NetworkError;
 
 /// The timeout of one command. It is long because reloading firewalld takes many seconds on a slow
 /// host.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs a program and returns its output, whatever its exit code.
 pub(super) async fn output(program: &str, arguments: &[&str], input: &str) -> io::Result<Output> {
@@ -26,7 +26,7 @@ pub(super) async fn output(program: &str, arguments: &[&str], input: &str) -> io
         }
         child.wait_with_output().await
     };
-    tokio::time::timeout(TIMEOUT, finished).await?
+    tokio::time::timeout(COMMAND_TIMEOUT, finished).await?
 }
 
 /// Runs a program that must succeed, and returns its standard output.

@@ -9,18 +9,18 @@ use std::time::Duration;
 use cluster_types::REGISTRY_PORT;
 
 use super::sandbox::Sandbox;
-use super::verdict::{Outbound, Peer, Reach};
-use crate::names::{PORT, RESOLVER, ROOT_QUERY};
-use crate::places::{CHECK_PORT, GATEWAY};
-use crate::{NetworkError, echo};
+use super::verdict::{Outbound, Peer, Reachability};
+use crate::dns::{PORT, RESOLVER, ROOT_QUERY};
+use crate::naming::{CHECK_PORT, GATEWAY};
+use crate::{NetworkError, ping};
 
 /// The timeout of a probe, which is long enough for one retransmission of a TCP SYN.
-const TIMEOUT: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The size of the smallest echo request.
-const SMALL: u16 = 28;
+const SMALL_PACKET_BYTES: u16 = 28;
 /// An echo request of this size and its reply are fragmented at each sender's own MTU. That finds a
 /// peer whose packets are too large for this host, even if this host's packets pass.
-const FRAGMENTED: u16 = 9000;
+const FRAGMENTED_PACKET_BYTES: u16 = 9000;
 
 /// Returns whether the cluster's DNS server responds to a container. It refuses the sandbox's
 /// query, which counts as a response.
@@ -28,7 +28,7 @@ pub(crate) async fn dns(container: &Sandbox) -> Result<bool, NetworkError> {
     let query = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((RESOLVER, PORT))?;
-        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.set_read_timeout(Some(PROBE_TIMEOUT))?;
         Ok((0..2).any(|_| socket.send(&ROOT_QUERY).and_then(|_| socket.recv(&mut [0; 512])).is_ok()))
     };
     container.run(query).await
@@ -37,12 +37,12 @@ pub(crate) async fn dns(container: &Sandbox) -> Result<bool, NetworkError> {
 /// Returns whether a client's connection to a published port of the host reaches a container.
 pub(crate) async fn published_port(client: &Sandbox, container: &Sandbox) -> Result<bool, NetworkError> {
     let _listener = container.run(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, CHECK_PORT))).await?;
-    client.run(|| Ok(TcpStream::connect_timeout(&(GATEWAY, CHECK_PORT).into(), TIMEOUT).is_ok())).await
+    client.run(|| Ok(TcpStream::connect_timeout(&(GATEWAY, CHECK_PORT).into(), PROBE_TIMEOUT).is_ok())).await
 }
 
 /// Checks whether a container reaches those `targets` that the host itself reaches.
 pub(crate) async fn outbound(container: &Sandbox, host: &Sandbox, targets: Vec<Ipv4Addr>) -> Result<Outbound, NetworkError> {
-    let requests: BTreeSet<(Ipv4Addr, u16)> = targets.into_iter().map(|target| (target, SMALL)).collect();
+    let requests: BTreeSet<(Ipv4Addr, u16)> = targets.into_iter().map(|target| (target, SMALL_PACKET_BYTES)).collect();
     let replies = ping(container, requests.clone()).await?;
     let missing = &requests - &replies;
     if !missing.is_empty() && !ping(host, missing).await?.is_empty() {
@@ -53,14 +53,19 @@ pub(crate) async fn outbound(container: &Sandbox, host: &Sandbox, targets: Vec<I
 
 /// Checks whether a container reaches each of the `peers` through the overlay with packets of up to
 /// `mtu` bytes.
-pub(crate) async fn overlay(container: &Sandbox, host: &Sandbox, peers: &[Peer], mtu: u16) -> Result<Vec<(Peer, Reach)>, NetworkError> {
-    let sizes = [SMALL, mtu, FRAGMENTED];
+pub(crate) async fn overlay(
+    container: &Sandbox,
+    host: &Sandbox,
+    peers: &[Peer],
+    mtu: u16,
+) -> Result<Vec<(Peer, Reachability)>, NetworkError> {
+    let sizes = [SMALL_PACKET_BYTES, mtu, FRAGMENTED_PACKET_BYTES];
     let replies = ping(container, peers.iter().flat_map(|peer| sizes.map(|size| (peer.overlay, size))).collect()).await?;
     let judge = async |peer: &Peer| {
         let reach = match sizes.iter().filter(|size| replies.contains(&(peer.overlay, **size))).count() {
-            0 => silent_peer(container, host, *peer).await?,
-            count if count == sizes.len() => Reach::Full,
-            _ => Reach::SmallOnly,
+            0 => diagnose_unreachable_peer(container, host, *peer).await?,
+            count if count == sizes.len() => Reachability::Full,
+            _ => Reachability::SmallOnly,
         };
         Ok::<_, NetworkError>((*peer, reach))
     };
@@ -69,17 +74,17 @@ pub(crate) async fn overlay(container: &Sandbox, host: &Sandbox, peers: &[Peer],
 
 /// Distinguishes a blocked overlay from a peer that is down or ignores echo requests. It connects
 /// to the registry port, on which every running daemon listens.
-async fn silent_peer(container: &Sandbox, host: &Sandbox, peer: Peer) -> Result<Reach, NetworkError> {
-    let connect = |address: Ipv4Addr| move || Ok(TcpStream::connect_timeout(&(address, REGISTRY_PORT).into(), TIMEOUT).map(drop));
+async fn diagnose_unreachable_peer(container: &Sandbox, host: &Sandbox, peer: Peer) -> Result<Reachability, NetworkError> {
+    let connect = |address: Ipv4Addr| move || Ok(TcpStream::connect_timeout(&(address, REGISTRY_PORT).into(), PROBE_TIMEOUT).map(drop));
     let (inner, outer) = tokio::try_join!(container.run(connect(peer.overlay)), host.run(connect(peer.underlay)))?;
     let responds = inner.err().is_none_or(|error: io::Error| error.kind() == ErrorKind::ConnectionRefused);
-    Ok(if !responds && outer.is_ok() { Reach::Blocked } else { Reach::Unknown })
+    Ok(if !responds && outer.is_ok() { Reachability::Blocked } else { Reachability::Unknown })
 }
 
 async fn ping(from: &Sandbox, requests: BTreeSet<(Ipv4Addr, u16)>) -> Result<BTreeSet<(Ipv4Addr, u16)>, NetworkError> {
     let twice = move || {
-        let first = echo::replies(&requests, TIMEOUT / 3)?;
-        Ok(&first | &echo::replies(&(&requests - &first), TIMEOUT * 2 / 3)?)
+        let first = ping::replies(&requests, PROBE_TIMEOUT / 3)?;
+        Ok(&first | &ping::replies(&(&requests - &first), PROBE_TIMEOUT * 2 / 3)?)
     };
     from.run(twice).await
 }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use cluster_types::{NetworkId, TaskAddress};
 use netlink_packet_route::RouteNetlinkMessage::NewRoute;
 
-use crate::places::CheckLink;
+use crate::naming::CheckLink;
 use crate::route_socket::RouteSocket;
-use crate::{NetworkError, link, namespace, sysctl};
+use crate::{NetworkError, namespace, sysctl, veth};
 
 /// A network namespace in which probes can run.
 #[derive(Clone)]
@@ -26,11 +26,11 @@ impl Sandbox {
     /// Creates a namespace and connects it to `host` in the same way as a container.
     pub(crate) async fn create(host: &Self, place: CheckLink, mtu: u32) -> Result<Self, NetworkError> {
         let host = host.clone();
-        namespace::nameless(move || {
-            sysctl::settle_inside();
+        namespace::run_in_anonymous(move || {
+            sysctl::configure_container_namespace();
             let own = File::open("/proc/thread-self/ns/net").map_err(NetworkError::file("opening a network namespace"))?;
-            let inside = link::plug(&place.name, mtu, host.0.as_raw_fd())?;
-            link::give(&inside, mtu, &[TaskAddress { network: NetworkId::from_bits(0), address: place.address }], &[])?;
+            let inside = veth::create_pair(&place.name, mtu, host.0.as_raw_fd())?;
+            veth::assign_addresses(&inside, mtu, &[TaskAddress { network: NetworkId::from_bits(0), address: place.address }], &[])?;
             namespace::enter(&host.0)?;
             connect(&place.name, place.address, mtu).map(|()| Self(Arc::new(own)))
         })
@@ -43,7 +43,7 @@ impl Sandbox {
         work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
     ) -> Result<T, NetworkError> {
         let namespace = Arc::clone(&self.0);
-        namespace::on_a_thread(move || namespace::enter(&namespace).and_then(|()| work().map_err(NetworkError::file("sending a probe"))))
+        namespace::run_on_thread(move || namespace::enter(&namespace).and_then(|()| work().map_err(NetworkError::file("sending a probe"))))
             .await
     }
 }
@@ -52,6 +52,6 @@ impl Sandbox {
 /// does not carry our protocol number, so the drift check ignores it.
 pub(crate) fn connect(name: &str, address: Ipv4Addr, mtu: u32) -> Result<(), NetworkError> {
     let socket = RouteSocket::open()?;
-    link::raise(&socket, name, mtu)?;
-    socket.tell("adding the route to the network check namespace", NewRoute(link::on_link(socket.index(name)?, address).build()))
+    veth::set_up(&socket, name, mtu)?;
+    socket.execute("adding the route to the network check namespace", NewRoute(veth::on_link(socket.index(name)?, address).build()))
 }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use super::{Check, Outcome};
+use crate::dns::RESOLVER;
 use crate::fabric::Underlay;
-use crate::names::RESOLVER;
-use crate::places::Places;
+use crate::naming::KernelNames;
 
 /// The number of consecutive failures after which a check flags the node. Until then, the daemon
 /// may still repair the cause.
-const FAILURES: u32 = 3;
+const FAILURE_THRESHOLD: u32 = 3;
 
 /// The name of the overlay's check.
 pub(crate) const OVERLAY: &str = "overlay";
@@ -24,7 +24,7 @@ pub(crate) struct Peer {
 
 /// The reachability of a peer through the overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum Reachability {
     Full,
     /// Packets of the full size are lost.
     SmallOnly,
@@ -45,7 +45,7 @@ pub(crate) enum Outbound {
     NoRoute,
 }
 
-pub(crate) fn firewall_fix(places: &Places, chain: &str) -> String {
+pub(crate) fn firewall_fix(places: &KernelNames, chain: &str) -> String {
     format!(
         "find the rule that drops these packets in the {chain} chains (`nft list ruleset`, `iptables-save`), and remove it or exempt the \
          interfaces {}* and {} from it",
@@ -53,7 +53,7 @@ pub(crate) fn firewall_fix(places: &Places, chain: &str) -> String {
     )
 }
 
-pub(crate) fn dns(places: &Places, responds: bool) -> Check {
+pub(crate) fn dns(places: &KernelNames, responds: bool) -> Check {
     if responds {
         return Check::new("dns", Outcome::Passed, format!("containers reach the cluster's DNS server at {RESOLVER}"));
     }
@@ -72,7 +72,7 @@ pub(crate) fn upstream_dns(responds: Option<bool>) -> Check {
     }
 }
 
-pub(crate) fn published_port(places: &Places, connects: bool) -> Check {
+pub(crate) fn published_port(places: &KernelNames, connects: bool) -> Check {
     if connects {
         return Check::new("published port", Outcome::Passed, "connections to a published port reach a container");
     }
@@ -80,7 +80,7 @@ pub(crate) fn published_port(places: &Places, connects: bool) -> Check {
         .fix(firewall_fix(places, "forward"))
 }
 
-pub(crate) fn outbound(places: &Places, outbound: Outbound) -> Check {
+pub(crate) fn outbound(places: &KernelNames, outbound: Outbound) -> Check {
     let check = |outcome, detail: &str| Check::new("outbound", outcome, detail);
     match outbound {
         Outbound::Reached(address) => check(Outcome::Passed, &format!("containers reach {address}")),
@@ -94,11 +94,11 @@ pub(crate) fn outbound(places: &Places, outbound: Outbound) -> Check {
 
 /// Evaluates the overlay probes. One working peer proves that this node works, and a peer that is
 /// down proves nothing.
-pub(crate) fn overlay(results: &[(Peer, Reach)], underlay: &Underlay, port: u16) -> Check {
-    let with = |wanted: Reach| -> Vec<String> {
+pub(crate) fn overlay(results: &[(Peer, Reachability)], underlay: &Underlay, port: u16) -> Check {
+    let with = |wanted: Reachability| -> Vec<String> {
         results.iter().filter(|(_, reach)| *reach == wanted).map(|(peer, _)| peer.underlay.to_string()).collect()
     };
-    let (full, small, blocked) = (with(Reach::Full).len(), with(Reach::SmallOnly), with(Reach::Blocked));
+    let (full, small, blocked) = (with(Reachability::Full).len(), with(Reachability::SmallOnly), with(Reachability::Blocked));
     let Underlay { address, local, interface, mtu } = underlay;
     let check = |outcome, detail: String| Check::new(OVERLAY, outcome, detail);
     match (full, small.len(), blocked.len()) {
@@ -124,21 +124,21 @@ pub(crate) fn overlay(results: &[(Peer, Reach)], underlay: &Underlay, port: u16)
 
 /// Counts the consecutive failures of each check.
 #[derive(Debug, Default)]
-pub(crate) struct Streaks(BTreeMap<&'static str, u32>);
+pub(crate) struct FailureStreaks(BTreeMap<&'static str, u32>);
 
-impl Streaks {
+impl FailureStreaks {
     /// Records the results of a round, and returns the failures that have lasted long enough to
     /// flag the node.
-    pub(crate) fn note(&mut self, checks: &[Check]) -> Option<String> {
+    pub(crate) fn record(&mut self, checks: &[Check]) -> Option<String> {
         let failed = || checks.iter().filter(|check| check.outcome == Outcome::Failed);
         self.0 = failed().map(|check| (check.name, self.0.get(check.name).map_or(1, |count| count.saturating_add(1)))).collect();
-        let lasting = failed().filter(|check| self.0.get(check.name).is_some_and(|count| *count >= FAILURES));
+        let lasting = failed().filter(|check| self.0.get(check.name).is_some_and(|count| *count >= FAILURE_THRESHOLD));
         Some(lasting.map(|check| check.detail.as_str()).collect::<Vec<_>>().join("; ")).filter(|text| !text.is_empty())
     }
 
     /// Returns whether a check has failed but has not reached the threshold yet.
     pub(crate) fn is_unconfirmed(&self) -> bool {
-        self.0.values().any(|count| *count < FAILURES)
+        self.0.values().any(|count| *count < FAILURE_THRESHOLD)
     }
 }
 
@@ -146,7 +146,7 @@ impl Streaks {
 mod tests {
     use super::*;
 
-    fn outcome(reaches: &[Reach]) -> Outcome {
+    fn outcome(reaches: &[Reachability]) -> Outcome {
         let address = Ipv4Addr::new(192, 0, 2, 1);
         let results: Vec<_> = reaches.iter().map(|reach| (Peer { overlay: address, underlay: address }, *reach)).collect();
         overlay(&results, &Underlay { address, local: address, interface: "eth0".to_owned(), mtu: 1500 }, 4789).outcome
@@ -155,18 +155,18 @@ mod tests {
     #[test]
     fn only_a_node_that_reaches_none_of_its_live_peers_fails() {
         assert_eq!(outcome(&[]), Outcome::Skipped);
-        assert_eq!(outcome(&[Reach::Unknown, Reach::Unknown]), Outcome::Skipped);
-        assert_eq!(outcome(&[Reach::Unknown, Reach::Full]), Outcome::Passed);
-        assert_eq!(outcome(&[Reach::Blocked, Reach::SmallOnly, Reach::Full]), Outcome::Warning);
-        assert_eq!(outcome(&[Reach::Blocked, Reach::Unknown]), Outcome::Failed);
-        assert_eq!(outcome(&[Reach::SmallOnly]), Outcome::Failed);
+        assert_eq!(outcome(&[Reachability::Unknown, Reachability::Unknown]), Outcome::Skipped);
+        assert_eq!(outcome(&[Reachability::Unknown, Reachability::Full]), Outcome::Passed);
+        assert_eq!(outcome(&[Reachability::Blocked, Reachability::SmallOnly, Reachability::Full]), Outcome::Warning);
+        assert_eq!(outcome(&[Reachability::Blocked, Reachability::Unknown]), Outcome::Failed);
+        assert_eq!(outcome(&[Reachability::SmallOnly]), Outcome::Failed);
     }
 
     #[test]
     fn three_failures_in_a_row_flag_a_node_and_one_success_clears_it() {
-        let (places, mut streaks) = (Places::of("x"), Streaks::default());
+        let (places, mut streaks) = (KernelNames::of("x"), FailureStreaks::default());
         let flags =
-            [false, false, true, false, false, false, false, true].map(|responds| streaks.note(&[dns(&places, responds)]).is_some());
+            [false, false, true, false, false, false, false, true].map(|responds| streaks.record(&[dns(&places, responds)]).is_some());
         assert_eq!(flags, [false, false, false, false, false, true, true, false]);
     }
 }

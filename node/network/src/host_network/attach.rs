@@ -7,17 +7,17 @@ use cluster_types::{Subnet, ViewKey};
 use tokio::time::Instant;
 
 use super::*;
-use crate::fabric::{Entry, Target, desired};
-use crate::{link, namespace};
+use crate::fabric::{FabricEntry, RouteTarget, desired};
+use crate::{namespace, veth};
 
 /// How long to wait for more containers to stop before deleting conntrack entries. Each deletion
 /// scans the whole table, which takes about 10 ms of CPU time even if it is empty.
-const GATHER: Duration = Duration::from_millis(200);
+const CONNTRACK_BATCH_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of times that this delay is repeated while containers keep stopping.
-const GATHERINGS: usize = 5;
+const MAX_CONNTRACK_BATCH_DELAYS: usize = 5;
 /// How long to wait for the previous task to release an address, or for a network to appear in the
 /// view.
-const PATIENCE: Duration = Duration::from_secs(5);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl HostNetwork {
     /// Creates a task's network namespace with its addresses and host-mode ports, and records its
@@ -33,7 +33,7 @@ impl HostNetwork {
         ports: &[PublishedPort],
         name_servers: &[IpAddr],
     ) -> Result<Attachment, NetworkError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + ATTACH_TIMEOUT;
         loop {
             let moved = self.shared.moved.notified();
             tokio::pin!(moved);
@@ -42,7 +42,7 @@ impl HostNetwork {
             if let Some(record) = state.attached.get(&task) {
                 return Ok(record.attachment.clone());
             }
-            match self.ready(&state, addresses) {
+            match self.check_attachable(&state, addresses) {
                 Ok(subnets) => {
                     let wish = Attachment {
                         netns: PathBuf::new(),
@@ -50,7 +50,7 @@ impl HostNetwork {
                         ports: ports.to_vec(),
                         name_servers: name_servers.to_vec(),
                     };
-                    let result = self.give(&mut state, task, wish, &subnets).await;
+                    let result = self.create_attachment(&mut state, task, wish, &subnets).await;
                     self.refill(&mut state);
                     return result;
                 }
@@ -70,10 +70,10 @@ impl HostNetwork {
     pub async fn detach(&self, task: TaskId) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let addresses = state.attached.get(&task).map(|record| record.attachment.addresses.clone()).unwrap_or_default();
-        self.leaving().extend(addresses.iter().map(|has| (has.address, task)));
-        let had_ports = self.take_back(&mut state, task).await;
+        self.releasing_addresses().extend(addresses.iter().map(|has| (has.address, task)));
+        let had_ports = self.remove_attachment(&mut state, task).await;
         if !addresses.is_empty() {
-            self.forget_leaving();
+            self.spawn_conntrack_flush();
         }
         if had_ports { self.write_rules(&mut state).await } else { Ok(()) }
     }
@@ -86,60 +86,62 @@ impl HostNetwork {
     pub async fn readdress(&self, task: TaskId, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;
-        let record = Record { attachment: Attachment { addresses: addresses.to_vec(), ..old.attachment.clone() }, ..old };
+        let record = AttachmentRecord { attachment: Attachment { addresses: addresses.to_vec(), ..old.attachment.clone() }, ..old };
         self.shared.ledger.save(task, &record)?;
-        link::unplug(&self.shared.handle, &self.link(old.index)).await;
+        veth::delete(&self.shared.handle, &self.veth_name(old.index)).await;
         self.routes(&old).iter().for_each(|route| _ = state.fabric.entries.remove(route));
         self.shared.askers.write().unwrap_or_else(PoisonError::into_inner).retain(|_, asker| asker.task != task);
-        self.remember(task, &record.attachment);
+        self.register_dns_client(task, &record.attachment);
         state.attached.insert(task, record);
-        self.plug_again(&mut state, task).await?;
+        self.recreate_veth(&mut state, task).await?;
         self.write_rules(&mut state).await?;
         drop(state);
         let lost = old.attachment.addresses.iter().filter(|has| !addresses.contains(has));
-        self.forget_connections(lost.map(|has| has.address).collect(), Which::Ongoing).await;
+        self.flush_conntrack(lost.map(|has| has.address).collect(), FlushScope::Active).await;
         Ok(())
     }
 
     /// Deletes the conntrack entries of released addresses in the background, because it is slow.
     /// Deletions run one at a time, so addresses released in the meantime are batched.
-    fn forget_leaving(&self) {
+    fn spawn_conntrack_flush(&self) {
         let network = self.clone();
         tokio::spawn(async move {
             let _turn = network.shared.forgetting.lock().await;
-            if network.leaving().is_empty() {
+            if network.releasing_addresses().is_empty() {
                 return;
             }
-            network.gather_leaving().await;
-            let gone: BTreeSet<Ipv4Addr> = network.leaving().keys().copied().collect();
-            network.forget_connections(gone.clone(), Which::Ongoing).await;
-            network.leaving().retain(|address, _| !gone.contains(address));
+            network.wait_for_more_detaches().await;
+            let gone: BTreeSet<Ipv4Addr> = network.releasing_addresses().keys().copied().collect();
+            network.flush_conntrack(gone.clone(), FlushScope::Active).await;
+            network.releasing_addresses().retain(|address, _| !gone.contains(address));
             network.shared.moved.notify_waiters();
         });
     }
 
     /// Waits for more containers to stop, unless a task is waiting for an address.
-    async fn gather_leaving(&self) {
-        for _ in 0..GATHERINGS {
-            let before = self.leaving().len();
-            if tokio::time::timeout(GATHER, self.shared.wanted_back.notified()).await.is_ok() || self.leaving().len() == before {
+    async fn wait_for_more_detaches(&self) {
+        for _ in 0..MAX_CONNTRACK_BATCH_DELAYS {
+            let before = self.releasing_addresses().len();
+            if tokio::time::timeout(CONNTRACK_BATCH_DELAY, self.shared.wanted_back.notified()).await.is_ok()
+                || self.releasing_addresses().len() == before
+            {
                 return;
             }
         }
     }
 
-    fn leaving(&self) -> std::sync::MutexGuard<'_, BTreeMap<Ipv4Addr, TaskId>> {
+    fn releasing_addresses(&self) -> std::sync::MutexGuard<'_, BTreeMap<Ipv4Addr, TaskId>> {
         self.shared.leaving.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that the addresses are free, and returns the subnets of all networks after the first.
-    pub(super) fn ready(&self, state: &State, addresses: &[TaskAddress]) -> Result<Vec<Subnet>, NetworkError> {
+    pub(super) fn check_attachable(&self, state: &State, addresses: &[TaskAddress]) -> Result<Vec<Subnet>, NetworkError> {
         if state.closed {
             return Err(NetworkError::Closed);
         }
         for TaskAddress { address, .. } in addresses {
-            let owner = self.asker(*address).map(|asker| asker.task);
-            if let Some(task) = owner.or_else(|| self.leaving().get(address).copied()) {
+            let owner = self.dns_client(*address).map(|asker| asker.task);
+            if let Some(task) = owner.or_else(|| self.releasing_addresses().get(address).copied()) {
                 return Err(NetworkError::AddressTaken { address: *address, task });
             }
         }
@@ -153,7 +155,13 @@ impl HostNetwork {
 
     /// Creates the attachment that `wish` describes, filling in the namespace and the allocated
     /// host-mode port numbers.
-    async fn give(&self, state: &mut State, task: TaskId, wish: Attachment, subnets: &[Subnet]) -> Result<Attachment, NetworkError> {
+    async fn create_attachment(
+        &self,
+        state: &mut State,
+        task: TaskId,
+        wish: Attachment,
+        subnets: &[Subnet],
+    ) -> Result<Attachment, NetworkError> {
         let held = state.take_ports(&wish.ports)?;
         let prepared = match state.prepared.pop() {
             Some(prepared) => prepared,
@@ -161,54 +169,60 @@ impl HostNetwork {
         };
         let index = prepared.index;
         let attachment = Attachment { netns: self.netns(index), ports: held.iter().map(|held| held.port).collect(), ..wish };
-        let record = Record { index, attachment: attachment.clone() };
-        self.remember(task, &attachment);
+        let record = AttachmentRecord { index, attachment: attachment.clone() };
+        self.register_dns_client(task, &attachment);
         state.attached.insert(task, record.clone());
         let has_ports = !held.is_empty();
         if has_ports {
             state.held.insert(task, held);
         }
-        let mut result = self.equip(state, prepared.inside, &record, subnets).await;
+        let mut result = self.configure_addresses(state, prepared.inside, &record, subnets).await;
         if has_ports && result.is_ok() {
             result = self.write_rules(state).await;
         }
         if let Err(error) = result.and_then(|()| self.shared.ledger.save(task, &record)) {
-            self.take_back(state, task).await;
+            self.remove_attachment(state, task).await;
             return Err(error);
         }
         Ok(attachment)
     }
 
     /// Assigns the addresses inside the container and adds the host's routes to them.
-    async fn equip(&self, state: &mut State, inside: link::Inside, record: &Record, subnets: &[Subnet]) -> Result<(), NetworkError> {
+    async fn configure_addresses(
+        &self,
+        state: &mut State,
+        inside: veth::ContainerInterface,
+        record: &AttachmentRecord,
+        subnets: &[Subnet],
+    ) -> Result<(), NetworkError> {
         let (mtu, addresses, subnets) = (pool::mtu(state), record.attachment.addresses.clone(), subnets.to_vec());
         let equip = move |host: &RouteSocket, link: &str| {
-            link::give(&inside, mtu, &addresses, &subnets)?;
+            veth::assign_addresses(&inside, mtu, &addresses, &subnets)?;
             if mtu != inside.mtu {
-                link::raise(host, link, mtu)?;
+                veth::set_up(host, link, mtu)?;
             }
-            link::route(host, link, &addresses)
+            veth::add_host_routes(host, link, &addresses)
         };
-        self.at_link(record.index, equip).await?;
+        self.with_host_interface(record.index, equip).await?;
         state.fabric.entries.extend(self.routes(record));
         Ok(())
     }
 
     /// Returns the host's routes to a container.
-    pub(super) fn routes(&self, record: &Record) -> Vec<Entry> {
-        let link = self.link(record.index);
-        let route = |has: &TaskAddress| Entry::Route {
+    pub(super) fn routes(&self, record: &AttachmentRecord) -> Vec<FabricEntry> {
+        let link = self.veth_name(record.index);
+        let route = |has: &TaskAddress| FabricEntry::Route {
             table: MAIN_TABLE,
-            destination: desired::host(has.address),
-            target: Target::Container(link.clone()),
+            destination: desired::host_prefix(has.address),
+            target: RouteTarget::Container(link.clone()),
         };
         record.attachment.addresses.iter().map(route).collect()
     }
 
     /// Removes a task's attachment. Returns whether any ports were released.
-    pub(super) async fn take_back(&self, state: &mut State, task: TaskId) -> bool {
+    pub(super) async fn remove_attachment(&self, state: &mut State, task: TaskId) -> bool {
         if let Some(record) = state.attached.remove(&task) {
-            self.shared.ledger.forget(task);
+            self.shared.ledger.remove(task);
             // The kernel removes the routes together with the interface.
             for route in self.routes(&record) {
                 state.fabric.entries.remove(&route);
@@ -220,16 +234,16 @@ impl HostNetwork {
         state.held.remove(&task).is_some()
     }
 
-    pub(super) fn remember(&self, task: TaskId, attachment: &Attachment) {
+    pub(super) fn register_dns_client(&self, task: TaskId, attachment: &Attachment) {
         let Attachment { addresses, name_servers, .. } = attachment;
         let networks = addresses.iter().map(|has| has.network).collect();
-        let asker = Asker { task, networks, name_servers: name_servers.clone() };
+        let asker = DnsClient { task, networks, name_servers: name_servers.clone() };
         let mut askers = self.shared.askers.write().unwrap_or_else(PoisonError::into_inner);
         askers.extend(addresses.iter().map(|has| (has.address, asker.clone())));
     }
 
     /// Recreates a container's veth pair after it was deleted.
-    pub(super) async fn plug_again(&self, state: &mut State, task: TaskId) -> Result<(), NetworkError> {
+    pub(super) async fn recreate_veth(&self, state: &mut State, task: TaskId) -> Result<(), NetworkError> {
         let Some(record) = state.attached.get(&task).cloned() else { return Ok(()) };
         let subnets = {
             let view = self.view();
@@ -239,7 +253,7 @@ impl HostNetwork {
             };
             record.attachment.addresses.iter().skip(1).map_while(subnet).collect::<Vec<_>>()
         };
-        let inside = namespace::visit(record.attachment.netns.clone(), self.plugging(record.index, pool::mtu(state))).await?;
-        self.equip(state, inside, &record, &subnets).await
+        let inside = namespace::run_in(record.attachment.netns.clone(), self.veth_setup(record.index, pool::mtu(state))).await?;
+        self.configure_addresses(state, inside, &record, &subnets).await
     }
 }

@@ -12,14 +12,14 @@ use tokio::time::Instant;
 use super::*;
 use crate::firewall::Firewalls;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The firewalls are listed after this time even if nothing seems to have changed.
-const RECHECK: Duration = Duration::from_secs(300);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// The delay before retrying after a failure.
-const RETRY: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long applying a view waits for the firewalls. After that, the synchronization continues in
 /// the background.
-const WAIT: Duration = Duration::from_secs(5);
+const SYNC_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The firewalls and the circumstances of their last synchronization.
 pub(super) struct FirewallState {
@@ -41,12 +41,12 @@ impl FirewallState {
 
     async fn is_due(&self, is_wanted: bool, foreign_transactions: Option<u32>) -> bool {
         let Some(last) = self.last.as_ref().filter(|last| last.was_wanted == is_wanted) else { return true };
-        if !last.errors.is_empty() && last.at.elapsed() >= RETRY {
+        if !last.errors.is_empty() && last.at.elapsed() >= RETRY_DELAY {
             return true;
         }
         is_wanted
             && (last.foreign_transactions != foreign_transactions
-                || last.at.elapsed() >= RECHECK
+                || last.at.elapsed() >= RECHECK_INTERVAL
                 || self.firewalls.has_legacy_changed().await)
     }
 }
@@ -62,7 +62,7 @@ impl HostNetwork {
                 }
                 network.sync_firewalls().await;
                 drop(network);
-                tokio::time::sleep(INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
     }
@@ -78,7 +78,7 @@ impl HostNetwork {
                     network.remove_sandboxes(&mut *network.shared.checker.lock().await).await;
                 }
             };
-            let _ = tokio::time::timeout(WAIT, tokio::spawn(follow)).await;
+            let _ = tokio::time::timeout(SYNC_WAIT_TIMEOUT, tokio::spawn(follow)).await;
         }
     }
 

@@ -5,26 +5,26 @@
 
 use std::time::Duration;
 
-use cluster_types::{OwnView, Protocol};
+use cluster_types::{LocalNodeView, Protocol};
 use rand::seq::SliceRandom as _;
 
 use super::*;
 use crate::firewall::{PortCommands, port_commands};
 use crate::health::sandbox::{self, Sandbox};
-use crate::health::verdict::{self, Outbound, Peer, Reach, Streaks};
+use crate::health::verdict::{self, FailureStreaks, Outbound, Peer, Reachability};
 use crate::health::{Check, Outcome, probes};
 use crate::namespace;
 
-const INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before a failed check is repeated.
-const CONFIRM: Duration = Duration::from_secs(1);
+const RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// The number of peers that are probed at once.
-const BATCH: usize = 8;
+const PEER_BATCH_SIZE: usize = 8;
 /// The maximum number of peers that a diagnosis probes.
-const DIAGNOSED_PEERS: usize = 32;
+const MAX_DIAGNOSED_PEERS: usize = 32;
 /// An address that is reserved for documentation. Its route is the default route; no packet is sent
 /// to it.
-const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+const DEFAULT_ROUTE_LOOKUP_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 
 /// The state that the checks keep between rounds.
 #[derive(Default)]
@@ -45,10 +45,10 @@ struct Sandboxes {
 impl HostNetwork {
     /// Checks the data path forever, and publishes the failures that persist.
     pub async fn watch_health(self, failures: watch::Sender<Option<String>>) {
-        let mut streaks = Streaks::default();
+        let mut streaks = FailureStreaks::default();
         loop {
-            tokio::time::sleep(if streaks.is_unconfirmed() { CONFIRM } else { INTERVAL }).await;
-            let found = streaks.note(&self.check(false).await);
+            tokio::time::sleep(if streaks.is_unconfirmed() { RECHECK_DELAY } else { CHECK_INTERVAL }).await;
+            let found = streaks.record(&self.check(false).await);
             if failures.send_if_modified(|before| std::mem::replace(before, found.clone()) != found) {
                 match found {
                     Some(failures) => tracing::error!(failures, "network checks are failing; run `cluster doctor` for suggested fixes"),
@@ -82,21 +82,21 @@ impl HostNetwork {
     /// Removes the namespaces of the checks and their interfaces.
     pub(super) async fn remove_sandboxes(&self, checker: &mut Checker) {
         for place in [&self.shared.places.checker, &self.shared.places.check_client] {
-            link::unplug(&self.shared.handle, &place.name).await;
+            veth::delete(&self.shared.handle, &place.name).await;
         }
         *checker = Checker::default();
     }
 
     /// Returns this node's own entry in the view, or `None` if it is not in a cluster.
-    fn membership(&self) -> Option<OwnView> {
+    fn membership(&self) -> Option<LocalNodeView> {
         let view = self.view();
-        crate::rules::desired::own(&view).copied().filter(|_| !local::is_alone(&view))
+        crate::rules::desired::own_view(&view).copied().filter(|_| !local::is_local_only(&view))
     }
 
     async fn check_configuration(&self) -> Check {
         let state = self.shared.state.lock().await;
         let check = |outcome, detail: String| Check::new("network", outcome, detail);
-        match (self.missing(&state), self.shared.report.borrow().trouble.clone(), &state.underlay) {
+        match (self.underlay_error(&state), self.shared.report.borrow().trouble.clone(), &state.underlay) {
             (Some(missing), ..) => check(Outcome::Failed, missing).fix(
                 "restore the host's IPv4 address, or run `cluster leave` and join again \
                  with `--advertise-addr` set to its current address",
@@ -154,25 +154,27 @@ impl HostNetwork {
     async fn probe(
         &self,
         checker: &mut Checker,
-        (own, underlay): (&OwnView, Option<&Underlay>),
+        (own, underlay): (&LocalNodeView, Option<&Underlay>),
         mtu: u32,
         is_thorough: bool,
     ) -> Result<Vec<Check>, NetworkError> {
         let boxes = self.sandboxes(checker, mtu).await?;
         let outbound = async {
-            let Some(route) = kernel::route_to(&self.shared.handle, ELSEWHERE).await else { return Ok(Outbound::NoRoute) };
+            let Some(route) = kernel::route_to(&self.shared.handle, DEFAULT_ROUTE_LOOKUP_ADDRESS).await else {
+                return Ok(Outbound::NoRoute);
+            };
             let targets = route.gateway.into_iter().chain(checker.good_peer.map(|peer| peer.underlay)).collect();
             probes::outbound(&boxes.container, &boxes.host, targets).await
         };
         let (dns, upstream, port, outbound, peers) = tokio::join!(
             probes::dns(&boxes.container),
-            self.shared.upstreams.respond(),
+            self.shared.upstreams.check_responding(),
             probes::published_port(&boxes.client, &boxes.container),
             outbound,
             self.probe_peers(&boxes, own, checker.good_peer, is_thorough),
         );
         let (places, peers) = (&self.shared.places, peers?);
-        checker.good_peer = peers.iter().find(|(_, reach)| *reach == Reach::Full).map(|(peer, _)| *peer);
+        checker.good_peer = peers.iter().find(|(_, reach)| *reach == Reachability::Full).map(|(peer, _)| *peer);
         let local = [
             verdict::dns(places, dns?),
             verdict::upstream_dns(upstream),
@@ -185,19 +187,19 @@ impl HostNetwork {
     async fn probe_peers(
         &self,
         boxes: &Sandboxes,
-        own: &OwnView,
+        own: &LocalNodeView,
         good_peer: Option<Peer>,
         is_thorough: bool,
-    ) -> Result<Vec<(Peer, Reach)>, NetworkError> {
+    ) -> Result<Vec<(Peer, Reachability)>, NetworkError> {
         let mtu = u16::try_from(boxes.mtu).unwrap_or(u16::MAX);
         if let Some(peer) = good_peer.filter(|_| !is_thorough) {
             let results = probes::overlay(&boxes.container, &boxes.host, &[peer], mtu).await?;
-            if results == [(peer, Reach::Full)] {
+            if results == [(peer, Reachability::Full)] {
                 return Ok(results);
             }
         }
         let mut results = Vec::new();
-        for batch in sample(&self.view(), own, if is_thorough { DIAGNOSED_PEERS } else { BATCH }).chunks(BATCH) {
+        for batch in sample(&self.view(), own, if is_thorough { MAX_DIAGNOSED_PEERS } else { PEER_BATCH_SIZE }).chunks(PEER_BATCH_SIZE) {
             results.extend(probes::overlay(&boxes.container, &boxes.host, batch, mtu).await?);
         }
         Ok(results)
@@ -218,13 +220,13 @@ impl HostNetwork {
     /// which must not count as a fault of the node.
     async fn reconnect_sandboxes(&self, mtu: u32) -> Result<(), NetworkError> {
         let places = [self.shared.places.checker.clone(), self.shared.places.check_client.clone()];
-        namespace::on_a_thread(move || places.iter().try_for_each(|place| sandbox::connect(&place.name, place.address, mtu))).await
+        namespace::run_on_thread(move || places.iter().try_for_each(|place| sandbox::connect(&place.name, place.address, mtu))).await
     }
 }
 
 /// Returns up to `count` peers in random order, so that the nodes of a cluster do not all probe the
 /// same one.
-fn sample(view: &ViewItems, own: &OwnView, count: usize) -> Vec<Peer> {
+fn sample(view: &ViewItems, own: &LocalNodeView, count: usize) -> Vec<Peer> {
     let peers = view.values().filter_map(|item| match &**item {
         ViewItem::Peer(peer) if peer.number != own.number => {
             Some(Peer { overlay: own.pool.node_address(peer.number)?, underlay: peer.underlay })

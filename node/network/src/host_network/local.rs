@@ -2,10 +2,10 @@
 //! items, but they do not come from a manager and other hosts never see them. If one overlaps the
 //! cluster's addresses, the cluster takes precedence.
 
-use cluster_types::{NetworkPool, NodeId, OwnView, Subnet, ViewKey};
+use cluster_types::{LocalNodeView, NetworkPool, NodeId, Subnet, ViewKey};
 
 use super::*;
-use crate::rules::desired::own;
+use crate::rules::desired::own_view;
 
 /// The placeholder node ID of a host that is not in a cluster.
 const NO_NODE: NodeId = NodeId::from_bits(0);
@@ -29,7 +29,7 @@ impl HostNetwork {
         let was_in_cluster = self.is_in_cluster();
         state.local = items;
         self.shared.view.send_replace(state.view());
-        let result = self.settle(&mut state).await;
+        let result = self.reconcile(&mut state).await;
         drop(state);
         self.follow_membership(was_in_cluster).await;
         result
@@ -44,17 +44,17 @@ impl HostNetwork {
 impl State {
     /// Returns the effective view.
     pub(super) fn view(&self) -> Arc<ViewItems> {
-        join(self.silence.leave_out(&self.told), &self.local)
+        merge_views(self.silence.filter_view(&self.told), &self.local)
     }
 }
 
 /// Returns whether a view contains only host-local networks.
-pub(super) fn is_alone(view: &ViewItems) -> bool {
-    own(view).is_some_and(|own| own.node == NO_NODE)
+pub(super) fn is_local_only(view: &ViewItems) -> bool {
+    own_view(view).is_some_and(|own| own.node == NO_NODE)
 }
 
 /// Merges the managers' view with the host-local items.
-pub(super) fn join(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<ViewItems> {
+pub(super) fn merge_views(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<ViewItems> {
     if local.is_empty() {
         return told;
     }
@@ -64,16 +64,16 @@ pub(super) fn join(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<ViewItems
     view.extend(local.iter().filter(|(_, item)| is_free(item)).map(|(key, item)| (*key, Arc::clone(item))));
     // The rules need a node number, so a host outside a cluster gets a placeholder. Its pool is not
     // used by any network, and it has no overlay.
-    let pool = Subnet::around(Ipv4Addr::new(169, 254, 2, 0), 24).map(|pool| NetworkPool { pool, network_prefix: 24, data_port: 0 });
+    let pool = Subnet::containing(Ipv4Addr::new(169, 254, 2, 0), 24).map(|pool| NetworkPool { pool, network_prefix: 24, data_port: 0 });
     if let Some(pool) = pool {
-        view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(OwnView { node: NO_NODE, number: 1, pool })));
+        view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(LocalNodeView { node: NO_NODE, number: 1, pool })));
     }
     told
 }
 
 fn subnets(view: &ViewItems) -> Vec<Subnet> {
     let blocks = view.values().flat_map(|item| if let ViewItem::Peer(peer) = &**item { peer.blocks.as_slice() } else { &[] });
-    let pool = own(view).map(|own| own.pool.pool);
+    let pool = own_view(view).map(|own| own.pool.pool);
     let outside = blocks.copied().filter(|block| pool.is_none_or(|pool| !pool.covers(*block)));
     pool.into_iter().chain(view.values().filter_map(|item| subnet(item))).chain(outside).collect()
 }
@@ -84,7 +84,7 @@ fn subnet(item: &ViewItem) -> Option<Subnet> {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::{Delivered as _, NetworkView};
+    use cluster_types::{NetworkView, SyncItem as _};
 
     use super::*;
 
@@ -106,11 +106,11 @@ mod tests {
     #[test]
     fn a_network_of_the_host_gives_way_to_the_cluster() {
         let local = items([network(7, "172.24.0.0/20"), network(8, "10.200.0.0/24")]);
-        let own = ViewItem::Own(OwnView { node: NodeId::from_bits(3), number: 2, pool: NetworkPool::standard() });
-        let joined = join(Arc::new(items([own.clone()])), &local);
+        let own = ViewItem::Own(LocalNodeView { node: NodeId::from_bits(3), number: 2, pool: NetworkPool::large() });
+        let joined = merge_views(Arc::new(items([own.clone()])), &local);
         assert_eq!(*joined, items([own, network(7, "172.24.0.0/20")]));
-        let alone = join(Arc::default(), &local);
-        assert!(!is_alone(&joined) && is_alone(&alone) && alone.len() == 3);
-        assert!(join(Arc::default(), &ViewItems::new()).is_empty());
+        let alone = merge_views(Arc::default(), &local);
+        assert!(!is_local_only(&joined) && is_local_only(&alone) && alone.len() == 3);
+        assert!(merge_views(Arc::default(), &ViewItems::new()).is_empty());
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::*;
 use crate::namespace;
-use crate::news::News;
+use crate::netlink_monitor::NetlinkMonitor;
 
 impl HostNetwork {
     /// Restores the attachments and the last view of the previous daemon, and reconciles the kernel
@@ -15,19 +15,19 @@ impl HostNetwork {
     /// # Errors
     /// Fails if the kernel, `nft` or the state directory cannot be used.
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
-        let ledger = Ledger::open(config.dir.join("attachments"))?;
+        let ledger = AttachmentStore::open(config.dir.join("attachments"))?;
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("creating the network namespaces directory"))?;
         // A full disk must not prevent the daemon from adopting its running containers.
-        let _ = File::create_new(config.dir.join(pool::BLANK));
+        let _ = File::create_new(config.dir.join(pool::BLANK_FILE));
         let handle = connect()?;
-        let news = News::open()?;
+        let news = NetlinkMonitor::open()?;
         let saved = SavedView::in_dir(&config.dir);
         let last = saved.load();
         let told = Arc::new(last.view());
         let saved_local = SavedView::local_in(&config.dir);
         let local = saved_local.load().view();
-        let shared = Shared {
-            places: Places::of(&config.tag),
+        let shared = HostNetworkInner {
+            places: KernelNames::of(&config.tag),
             ledger,
             saved,
             saved_local,
@@ -41,7 +41,7 @@ impl HostNetwork {
             upstreams: Upstreams::of_host(),
             connections: Arc::new(Netfilter::open()?),
             underlay: StdMutex::new(last.underlay),
-            view: watch::Sender::new(local::join(Arc::clone(&told), &local)),
+            view: watch::Sender::new(local::merge_views(Arc::clone(&told), &local)),
             is_alone: AtomicBool::new(false),
             askers: RwLock::default(),
             leaving: StdMutex::default(),
@@ -63,13 +63,13 @@ impl HostNetwork {
             let mut state = network.shared.state.lock().await;
             network.adopt(&mut state).await?;
             kernel::add_resolver(&network.shared.handle).await?;
-            if let Err(error) = network.settle(&mut state).await {
+            if let Err(error) = network.reconcile(&mut state).await {
                 // The interface may not be up yet. The drift check retries.
                 tracing::warn!(%error, "failed to apply the last network view; retrying");
             }
             network.refill(&mut state);
         }
-        network.start_audit(news);
+        network.spawn_drift_check(news);
         network.watch_firewalls();
         Ok(network)
     }
@@ -80,25 +80,25 @@ impl HostNetwork {
         for (task, record) in self.shared.ledger.load()? {
             if !namespace::is_alive(&record.attachment.netns) {
                 namespace::remove(&record.attachment.netns);
-                self.shared.ledger.forget(task);
+                self.shared.ledger.remove(task);
                 continue;
             }
             state.used.insert(record.index);
             let ports = &record.attachment.ports;
             if !ports.is_empty() {
-                state.held.insert(task, ports.iter().filter_map(|port| HeldPort::take(*port).ok()).collect());
+                state.held.insert(task, ports.iter().filter_map(|port| ReservedPort::reserve(*port).ok()).collect());
             }
-            self.remember(task, &record.attachment);
+            self.register_dns_client(task, &record.attachment);
             state.attached.insert(task, record);
         }
         let owned: BTreeSet<&Path> = state.attached.values().map(|record| record.attachment.netns.as_path()).collect();
         let files =
             std::fs::read_dir(self.shared.config.dir.join("netns")).map_err(NetworkError::file("listing the network namespaces"))?;
         files.flatten().map(|file| file.path()).filter(|path| !owned.contains(path.as_path())).for_each(|path| namespace::remove(&path));
-        let links: BTreeSet<String> = state.attached.values().map(|record| self.link(record.index)).collect();
-        let seen = kernel::see_links(&self.shared.handle, &self.shared.places).await?;
+        let links: BTreeSet<String> = state.attached.values().map(|record| self.veth_name(record.index)).collect();
+        let seen = kernel::read_interfaces(&self.shared.handle, &self.shared.places).await?;
         for stray in seen.links.keys().filter(|name| name.starts_with(&self.shared.places.links) && !links.contains(*name)) {
-            crate::link::unplug(&self.shared.handle, stray).await;
+            crate::veth::delete(&self.shared.handle, stray).await;
         }
         Ok(())
     }

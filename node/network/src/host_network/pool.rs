@@ -2,32 +2,32 @@
 //! kernel. They are fully configured except for their addresses.
 
 use super::*;
-use crate::places::OVERHEAD;
-use crate::{link, namespace};
+use crate::naming::VXLAN_OVERHEAD;
+use crate::{namespace, veth};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::time::Duration;
 
 /// The number of namespaces to keep ready. Creating one takes a fifth of a container's start time.
-const PREPARED: usize = 32;
+const POOL_SIZE: usize = 32;
 /// The pool is refilled only after no namespace has been taken for this long, so that starting
 /// containers go first.
-const AFTERWARDS: Duration = Duration::from_millis(100);
+const REFILL_DELAY: Duration = Duration::from_millis(100);
 /// The containers' MTU while the underlay's MTU is unknown.
-const USUAL_MTU: u32 = 1500 - OVERHEAD;
+const DEFAULT_MTU: u32 = 1500 - VXLAN_OVERHEAD;
 
 /// The name of an empty file. The mount points of the namespaces are hard links to it.
-pub(super) const BLANK: &str = "blank";
+pub(super) const BLANK_FILE: &str = "blank";
 
 /// A namespace in the pool.
-pub(super) struct Prepared {
+pub(super) struct PreparedNamespace {
     pub(super) index: u32,
-    pub(super) inside: link::Inside,
+    pub(super) inside: veth::ContainerInterface,
 }
 
 impl HostNetwork {
     /// Creates a namespace and reserves its index.
-    pub(super) async fn prepare(&self, state: &mut State) -> Result<Prepared, NetworkError> {
+    pub(super) async fn prepare(&self, state: &mut State) -> Result<PreparedNamespace, NetworkError> {
         // Indexes are allocated round-robin, so that a new interface does not collide with one that
         // is still being destroyed.
         let mut index = state.last;
@@ -40,9 +40,9 @@ impl HostNetwork {
         state.last = index;
         // A hard link is cheaper than a new file, for which ext4 searches past all recently deleted
         // inodes. If linking fails, a new file is created instead.
-        let _ = std::fs::hard_link(self.shared.config.dir.join(BLANK), self.netns(index));
-        match namespace::create(self.netns(index), self.plugging(index, mtu(state))).await {
-            Ok(inside) => Ok(Prepared { index, inside }),
+        let _ = std::fs::hard_link(self.shared.config.dir.join(BLANK_FILE), self.netns(index));
+        match namespace::create(self.netns(index), self.veth_setup(index, mtu(state))).await {
+            Ok(inside) => Ok(PreparedNamespace { index, inside }),
             Err(error) => {
                 self.destroy(state, index).await;
                 Err(error)
@@ -51,22 +51,22 @@ impl HostNetwork {
     }
 
     /// Returns the closure that creates a namespace's veth pair.
-    pub(super) fn plugging(&self, index: u32, mtu: u32) -> impl namespace::Work<link::Inside> + use<> {
-        let (shared, link) = (Arc::clone(&self.shared), self.link(index));
+    pub(super) fn veth_setup(&self, index: u32, mtu: u32) -> impl namespace::NamespaceWork<veth::ContainerInterface> + use<> {
+        let (shared, link) = (Arc::clone(&self.shared), self.veth_name(index));
         move || {
-            let inside = link::plug(&link, mtu, shared.host.as_raw_fd())?;
+            let inside = veth::create_pair(&link, mtu, shared.host.as_raw_fd())?;
             namespace::enter(&shared.host)?;
-            link::raise(&shared.links, &link, mtu).map(|()| inside)
+            veth::set_up(&shared.links, &link, mtu).map(|()| inside)
         }
     }
 
     /// Runs `work` on the host's end of a veth pair, on a blocking thread.
-    pub(super) async fn at_link(
+    pub(super) async fn with_host_interface(
         &self,
         index: u32,
         work: impl FnOnce(&RouteSocket, &str) -> Result<(), NetworkError> + Send + 'static,
     ) -> Result<(), NetworkError> {
-        let (shared, link) = (Arc::clone(&self.shared), self.link(index));
+        let (shared, link) = (Arc::clone(&self.shared), self.veth_name(index));
         tokio::task::spawn_blocking(move || work(&shared.links, &link))
             .await
             .map_err(NetworkError::kernel("configuring a container's interface"))?
@@ -76,11 +76,11 @@ impl HostNetwork {
     pub(super) async fn destroy(&self, state: &mut State, index: u32) {
         let netns = self.netns(index);
         let end = move |host: &RouteSocket, link: &str| {
-            link::lower(host, link);
+            veth::set_down(host, link);
             namespace::remove(&netns);
             Ok(())
         };
-        if let Err(error) = self.at_link(index, end).await {
+        if let Err(error) = self.with_host_interface(index, end).await {
             tracing::warn!(%error, "failed to remove a network namespace; it remains until the daemon restarts");
         }
         state.used.remove(&index);
@@ -91,10 +91,10 @@ impl HostNetwork {
         state.refills += 1;
         let (shared, turn) = (Arc::downgrade(&self.shared), state.refills);
         tokio::spawn(async move {
-            tokio::time::sleep(AFTERWARDS).await;
+            tokio::time::sleep(REFILL_DELAY).await;
             while let Some(network) = shared.upgrade().map(|shared| Self { shared }) {
                 let mut state = network.shared.state.lock().await;
-                if state.closed || state.refills != turn || state.prepared.len() >= PREPARED {
+                if state.closed || state.refills != turn || state.prepared.len() >= POOL_SIZE {
                     return;
                 }
                 match network.prepare(&mut state).await {
@@ -108,7 +108,7 @@ impl HostNetwork {
         });
     }
 
-    pub(super) fn link(&self, index: u32) -> String {
+    pub(super) fn veth_name(&self, index: u32) -> String {
         format!("{}{index:x}", self.shared.places.links)
     }
 
@@ -116,7 +116,7 @@ impl HostNetwork {
     #[must_use]
     pub fn link_to(&self, netns: &Path) -> Option<String> {
         let index = netns.file_name()?.to_str()?.parse().ok()?;
-        Some(self.link(index))
+        Some(self.veth_name(index))
     }
 
     pub(super) fn netns(&self, index: u32) -> PathBuf {
@@ -126,5 +126,5 @@ impl HostNetwork {
 
 /// Returns the containers' MTU.
 pub(super) fn mtu(state: &State) -> u32 {
-    state.underlay.as_ref().map_or(USUAL_MTU, |underlay| underlay.mtu.saturating_sub(OVERHEAD))
+    state.underlay.as_ref().map_or(DEFAULT_MTU, |underlay| underlay.mtu.saturating_sub(VXLAN_OVERHEAD))
 }

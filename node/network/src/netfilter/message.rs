@@ -17,10 +17,10 @@ const BATCH_BEGIN: u16 = 16;
 const BATCH_END: u16 = 17;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
-const HEADER: usize = 16;
+const NETLINK_HEADER_BYTES: usize = 16;
 /// The size of `nfgenmsg` (family, version and resource ID), which precedes the attributes of every
 /// netfilter message.
-const PREFIX: usize = 4;
+const NFGENMSG_BYTES: usize = 4;
 const AF_INET: u8 = 2;
 /// `NLA_F_NESTED`, and the mask that removes the flags from an attribute's type.
 const NESTED: u16 = 0x8000;
@@ -28,7 +28,7 @@ const TYPE_MASK: u16 = 0x3fff;
 
 /// One message of a response.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answer<'a> {
+pub(crate) enum NetlinkResponse<'a> {
     /// The attributes of a message.
     Body(&'a [u8]),
     /// The end of the response, with an error number or 0.
@@ -47,8 +47,8 @@ pub(crate) fn batch_of(messages: &[u8]) -> Vec<u8> {
 }
 
 fn message(kind: u16, flags: u16, sequence: u32, subsystem: u16, body: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(HEADER + PREFIX + body.len()).unwrap_or(u32::MAX);
-    let mut bytes = Vec::with_capacity(HEADER + PREFIX + body.len());
+    let length = u32::try_from(NETLINK_HEADER_BYTES + NFGENMSG_BYTES + body.len()).unwrap_or(u32::MAX);
+    let mut bytes = Vec::with_capacity(NETLINK_HEADER_BYTES + NFGENMSG_BYTES + body.len());
     bytes.extend(length.to_ne_bytes());
     bytes.extend(kind.to_ne_bytes());
     bytes.extend(flags.to_ne_bytes());
@@ -87,15 +87,15 @@ pub(crate) fn nested(kind: u16, inner: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Parses the messages of a datagram that have this sequence number.
-pub(crate) fn answers(mut bytes: &[u8], sequence: u32) -> Vec<Answer<'_>> {
+pub(crate) fn parse_responses(mut bytes: &[u8], sequence: u32) -> Vec<NetlinkResponse<'_>> {
     let mut found = Vec::new();
     while let Some((length, kind, number)) = header(bytes) {
-        let Some(message) = bytes.get(HEADER..length) else { break };
+        let Some(message) = bytes.get(NETLINK_HEADER_BYTES..length) else { break };
         if number == sequence {
             match kind {
-                ERROR => found.push(Answer::End(code(message).saturating_neg())),
-                DONE => found.push(Answer::End(0)),
-                _ => found.extend(message.get(PREFIX..).map(Answer::Body)),
+                ERROR => found.push(NetlinkResponse::End(code(message).saturating_neg())),
+                DONE => found.push(NetlinkResponse::End(0)),
+                _ => found.extend(message.get(NFGENMSG_BYTES..).map(NetlinkResponse::Body)),
             }
         }
         bytes = bytes.get(length.next_multiple_of(4)..).unwrap_or_default();
@@ -108,7 +108,7 @@ fn header(bytes: &[u8]) -> Option<(usize, u16, u32)> {
     let kind = u16::from_ne_bytes(bytes.get(4..6)?.try_into().ok()?);
     let sequence = u32::from_ne_bytes(bytes.get(8..12)?.try_into().ok()?);
     let length = usize::try_from(length).ok()?;
-    (length >= HEADER).then_some((length, kind, sequence))
+    (length >= NETLINK_HEADER_BYTES).then_some((length, kind, sequence))
 }
 
 fn code(message: &[u8]) -> i32 {
@@ -147,13 +147,13 @@ mod tests {
             }
             prop_assert_eq!(find(&body, 100), None);
             let message = request(7, REQUEST, 3, &body);
-            prop_assert_eq!(answers(&message, 3), vec![Answer::Body(body.as_slice())]);
-            prop_assert_eq!(answers(&message, 4), vec![]);
+            prop_assert_eq!(parse_responses(&message, 3), vec![NetlinkResponse::Body(body.as_slice())]);
+            prop_assert_eq!(parse_responses(&message, 4), vec![]);
         }
 
         #[test]
         fn any_bytes_are_read_without_a_panic(bytes: Vec<u8>) {
-            let _ = (answers(&bytes, 0), find(&bytes, 1));
+            let _ = (parse_responses(&bytes, 0), find(&bytes, 1));
         }
     }
 }

@@ -1,25 +1,25 @@
 //! Pure functions that encode probes and recognize them among all packets that a raw socket
 //! receives.
 
-use super::{Nonce, Way};
-use crate::places::PROBE_MAGIC;
+use super::{Nonce, ProbePath};
+use crate::naming::PROBE_MAGIC;
 
 /// The size of the IP and UDP headers.
-const HEADERS: usize = 28;
+const HEADER_BYTES: usize = 28;
 /// The payload size of a small probe.
-const SMALL: usize = 64;
+const SMALL_PAYLOAD_BYTES: usize = 64;
 /// The maximum UDP payload size.
-const LARGEST: usize = 65_507;
+const MAX_PAYLOAD_BYTES: usize = 65_507;
 
 /// The two kinds of probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Size {
+pub(super) enum ProbeSize {
     Small,
     Full,
 }
 
-impl Size {
-    fn word(self) -> u8 {
+impl ProbeSize {
+    fn as_byte(self) -> u8 {
         match self {
             Self::Small => b's',
             Self::Full => b'f',
@@ -28,11 +28,11 @@ impl Size {
 }
 
 /// Builds the payload of a probe. A full-size probe fills a packet of `mtu` bytes.
-pub(super) fn payload(size: Size, nonce: &Nonce, mtu: u32) -> Vec<u8> {
-    let mut payload = [PROBE_MAGIC.as_slice(), nonce, &[size.word()]].concat();
+pub(super) fn payload(size: ProbeSize, nonce: &Nonce, mtu: u32) -> Vec<u8> {
+    let mut payload = [PROBE_MAGIC.as_slice(), nonce, &[size.as_byte()]].concat();
     let length = match size {
-        Size::Small => SMALL,
-        Size::Full => usize::try_from(mtu).unwrap_or(LARGEST).saturating_sub(HEADERS).min(LARGEST),
+        ProbeSize::Small => SMALL_PAYLOAD_BYTES,
+        ProbeSize::Full => usize::try_from(mtu).unwrap_or(MAX_PAYLOAD_BYTES).saturating_sub(HEADER_BYTES).min(MAX_PAYLOAD_BYTES),
     };
     payload.resize(length.max(payload.len()), 0);
     payload
@@ -40,7 +40,7 @@ pub(super) fn payload(size: Size, nonce: &Nonce, mtu: u32) -> Vec<u8> {
 
 /// Returns the kind of probe that an IP packet contains, or `None` if it is not a probe of this
 /// exchange.
-pub(super) fn read(packet: &[u8], way: &Way) -> Option<Size> {
+pub(super) fn parse(packet: &[u8], way: &ProbePath) -> Option<ProbeSize> {
     /// The IP protocol number of UDP.
     const UDP: u8 = 17;
     let first = *packet.first()?;
@@ -53,7 +53,7 @@ pub(super) fn read(packet: &[u8], way: &Way) -> Option<Size> {
         return None;
     }
     let rest = payload.strip_prefix(PROBE_MAGIC.as_slice())?.strip_prefix(way.nonce.as_slice())?;
-    [Size::Small, Size::Full].into_iter().find(|size| rest.first() == Some(&size.word()))
+    [ProbeSize::Small, ProbeSize::Full].into_iter().find(|size| rest.first() == Some(&size.as_byte()))
 }
 
 #[cfg(test)]
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     /// Builds a packet as the local host of `way` would receive it.
-    fn packet(way: &Way, options: usize, payload: &[u8]) -> Vec<u8> {
+    fn packet(way: &ProbePath, options: usize, payload: &[u8]) -> Vec<u8> {
         let words = 5 + options;
         let mut packet = vec![0; words * 4];
         packet[0] = 0x40 | u8::try_from(words).unwrap();
@@ -79,8 +79,8 @@ mod tests {
         packet
     }
 
-    fn way() -> impl Strategy<Value = Way> {
-        (any::<Ipv4Addr>(), any::<Ipv4Addr>(), any::<u16>(), any::<Nonce>()).prop_map(|(own, peer, port, nonce)| Way {
+    fn way() -> impl Strategy<Value = ProbePath> {
+        (any::<Ipv4Addr>(), any::<Ipv4Addr>(), any::<u16>(), any::<Nonce>()).prop_map(|(own, peer, port, nonce)| ProbePath {
             own,
             peer,
             port,
@@ -91,38 +91,38 @@ mod tests {
     proptest! {
         #[test]
         fn a_probe_is_read_back_and_fills_its_packet(way in way(), mtu in 576u32..9001, options in 0usize..11) {
-            for size in [Size::Small, Size::Full] {
-                prop_assert_eq!(read(&packet(&way, options, &payload(size, &way.nonce, mtu)), &way), Some(size));
+            for size in [ProbeSize::Small, ProbeSize::Full] {
+                prop_assert_eq!(parse(&packet(&way, options, &payload(size, &way.nonce, mtu)), &way), Some(size));
             }
-            prop_assert_eq!(packet(&way, 0, &payload(Size::Full, &way.nonce, mtu)).len(), mtu as usize);
-            prop_assert!(payload(Size::Small, &way.nonce, mtu).len() < 500);
+            prop_assert_eq!(packet(&way, 0, &payload(ProbeSize::Full, &way.nonce, mtu)).len(), mtu as usize);
+            prop_assert!(payload(ProbeSize::Small, &way.nonce, mtu).len() < 500);
         }
 
         #[test]
         fn a_probe_of_another_way_does_not_count(way in way(), other in way()) {
-            let sent = packet(&way, 0, &payload(Size::Small, &way.nonce, 1500));
+            let sent = packet(&way, 0, &payload(ProbeSize::Small, &way.nonce, 1500));
             for wrong in [
-                Way { own: other.own, ..way },
-                Way { peer: other.peer, ..way },
-                Way { port: other.port, ..way },
-                Way { nonce: other.nonce, ..way },
+                ProbePath { own: other.own, ..way },
+                ProbePath { peer: other.peer, ..way },
+                ProbePath { port: other.port, ..way },
+                ProbePath { nonce: other.nonce, ..way },
             ] {
-                prop_assert_eq!(read(&sent, &wrong).is_some(), wrong == way);
+                prop_assert_eq!(parse(&sent, &wrong).is_some(), wrong == way);
             }
         }
 
         #[test]
         fn any_bytes_are_read_without_harm(way in way(), bytes in proptest::collection::vec(any::<u8>(), 0..80), cut in 0usize..90) {
-            let _ = read(&bytes, &way);
-            let sent = packet(&way, 0, &payload(Size::Small, &way.nonce, 1500));
+            let _ = parse(&bytes, &way);
+            let sent = packet(&way, 0, &payload(ProbeSize::Small, &way.nonce, 1500));
             let cut = cut.min(sent.len());
-            prop_assert_eq!(read(&sent[..cut], &way).is_some(), cut >= 28 + 25);
+            prop_assert_eq!(parse(&sent[..cut], &way).is_some(), cut >= 28 + 25);
         }
     }
 
     #[test]
     fn the_full_size_has_bounds() {
-        assert_eq!(payload(Size::Full, &[0; 16], 65_536).len(), 65_507);
-        assert_eq!(payload(Size::Full, &[0; 16], 0).len(), 25);
+        assert_eq!(payload(ProbeSize::Full, &[0; 16], 65_536).len(), 65_507);
+        assert_eq!(payload(ProbeSize::Full, &[0; 16], 0).len(), 25);
     }
 }

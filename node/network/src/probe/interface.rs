@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use crate::NetworkError;
 use crate::fabric::kernel;
-use crate::places::Places;
+use crate::naming::KernelNames;
 
 /// An interface of this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub async fn overlay_interface(advertised: Ipv4Addr, peer: Option<Ipv4Addr>) -> 
     let connection = tokio::spawn(connection);
     let find = async {
         // No daemon has the empty tag, so no VXLAN device matches.
-        let seen = kernel::see_links(&handle, &Places::of("")).await?;
+        let seen = kernel::read_interfaces(&handle, &KernelNames::of("")).await?;
         match seen.underlay(advertised) {
             Some(underlay) => Ok(Some(underlay)),
             None => Ok::<_, NetworkError>(kernel::underlay_behind_nat(&handle, &seen, advertised, peer).await),

@@ -5,23 +5,23 @@ use std::time::Duration;
 use rustix::net::{AddressFamily, SocketAddrV4, SocketFlags, SocketType, bind, connect, ipproto, socket_with};
 use tokio::net::UdpSocket;
 
-use super::datagram::{Size, read};
-use super::{Arrived, Way};
+use super::datagram::{ProbeSize, parse};
+use super::{ProbePath, ReceivedProbes};
 use crate::NetworkError;
 
 /// The maximum size of an IP packet.
-const PACKET: usize = 1 << 16;
+const MAX_PACKET_BYTES: usize = 1 << 16;
 
 /// A raw UDP socket. It is bound and connected, so that the kernel copies only the other host's
 /// packets to it and not all of the node's traffic.
 pub(super) struct Receiver {
-    way: Way,
+    way: ProbePath,
     /// Despite its type, this is a raw socket, so received data starts with the IP header.
     socket: UdpSocket,
 }
 
 impl Receiver {
-    pub(super) fn open(way: Way) -> Result<Self, NetworkError> {
+    pub(super) fn open(way: ProbePath) -> Result<Self, NetworkError> {
         let step = "listening for connectivity probes";
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = socket_with(AddressFamily::INET, SocketType::RAW, flags, Some(ipproto::UDP)).map_err(NetworkError::kernel(step))?;
@@ -32,20 +32,20 @@ impl Receiver {
 
     /// Waits until both kinds of probe are received or the timeout expires, and returns the
     /// received kinds.
-    pub(super) async fn arrived(&self, patience: Duration) -> Arrived {
-        let mut arrived = Arrived::default();
+    pub(super) async fn wait_for_probes(&self, patience: Duration) -> ReceivedProbes {
+        let mut arrived = ReceivedProbes::default();
         // Probes that were received before the timeout still count.
         drop(tokio::time::timeout(patience, self.listen(&mut arrived)).await);
         arrived
     }
 
-    async fn listen(&self, arrived: &mut Arrived) {
-        let mut packet = vec![0; PACKET];
+    async fn listen(&self, arrived: &mut ReceivedProbes) {
+        let mut packet = vec![0; MAX_PACKET_BYTES];
         while !arrived.all() {
             match self.socket.recv(&mut packet).await {
-                Ok(length) => match packet.get(..length).and_then(|packet| read(packet, &self.way)) {
-                    Some(Size::Small) => arrived.small = true,
-                    Some(Size::Full) => arrived.full = true,
+                Ok(length) => match packet.get(..length).and_then(|packet| parse(packet, &self.way)) {
+                    Some(ProbeSize::Small) => arrived.small = true,
+                    Some(ProbeSize::Full) => arrived.full = true,
                     None => {}
                 },
                 // Errors on a connected socket, such as an ICMP rejection from the other host, do

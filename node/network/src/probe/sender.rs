@@ -8,13 +8,13 @@ use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use tokio::net::UdpSocket;
 use tokio::time::Instant;
 
-use super::Way;
-use super::datagram::{Size, payload};
+use super::ProbePath;
+use super::datagram::{ProbeSize, payload};
 use crate::NetworkError;
 
 /// The times at which both probes are resent, in milliseconds after the first round. That makes ten
 /// datagrams in total.
-const AGAIN: [u64; 4] = [30, 150, 600, 1500];
+const RESEND_OFFSETS_MS: [u64; 4] = [30, 150, 600, 1500];
 
 pub(super) struct Sender {
     socket: UdpSocket,
@@ -25,12 +25,12 @@ pub(super) struct Sender {
 impl Sender {
     /// Opens a socket on an ephemeral source port, like VXLAN packets use, so that a stateful
     /// firewall does not treat the other host's probes as replies.
-    pub(super) async fn open(way: Way, mtu: u32) -> Result<Self, NetworkError> {
+    pub(super) async fn open(way: ProbePath, mtu: u32) -> Result<Self, NetworkError> {
         let step = "opening a socket for connectivity probes";
         let socket = UdpSocket::bind((way.own, 0)).await.map_err(NetworkError::kernel(step))?;
         // Disable fragmentation and ignore the kernel's cached path MTU.
         set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE).map_err(NetworkError::kernel(step))?;
-        let probes = [Size::Small, Size::Full].map(|size| payload(size, &way.nonce, mtu));
+        let probes = [ProbeSize::Small, ProbeSize::Full].map(|size| payload(size, &way.nonce, mtu));
         Ok(Self { socket, peer: (way.peer, way.port), probes })
     }
 
@@ -46,9 +46,9 @@ impl Sender {
     }
 
     /// Resends both probes on the schedule.
-    pub(super) async fn send_again(&self) {
+    pub(super) async fn resend(&self) {
         let start = Instant::now();
-        for at in AGAIN {
+        for at in RESEND_OFFSETS_MS {
             tokio::time::sleep_until(start + Duration::from_millis(at)).await;
             // Any send error was already reported for the first round.
             let _ = self.send().await;

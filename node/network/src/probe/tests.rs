@@ -5,19 +5,19 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use super::*;
-use crate::tests::lab::{Machine, Place};
+use crate::tests::lab::{Machine, TestNamespace};
 
 /// How long a test waits for probes, whether or not they are expected.
-const PATIENCE: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 struct Pair {
-    switch: Place,
+    switch: TestNamespace,
     hosts: [Machine; 2],
 }
 
 impl Pair {
     fn new() -> Self {
-        let pair = Self { switch: Place::new(), hosts: [Machine::new(), Machine::new()] };
+        let pair = Self { switch: TestNamespace::new(), hosts: [Machine::new(), Machine::new()] };
         pair.switch.sh("ip link add br0 type bridge; ip link set br0 up");
         for (host, last) in pair.hosts.iter().zip(1..) {
             host.place.plug(&pair.switch, last);
@@ -26,11 +26,11 @@ impl Pair {
     }
 
     /// Returns the received probes and the send error of the first and the second host.
-    fn exchange(&self) -> [(Arrived, Option<String>); 2] {
-        let run = |host: usize, way: Way| {
+    fn exchange(&self) -> [(ReceivedProbes, Option<String>); 2] {
+        let run = |host: usize, way: ProbePath| {
             self.hosts[host].run(async move {
                 let mtu = interface(way.own).await.unwrap().unwrap().mtu;
-                Exchange::open(way, mtu).await.unwrap().run(PATIENCE, ()).await
+                ProbeExchange::open(way, mtu).await.unwrap().run(PROBE_TIMEOUT, ()).await
             })
         };
         std::thread::scope(|scope| {
@@ -41,17 +41,17 @@ impl Pair {
     }
 }
 
-fn way(own: u8, peer: u8) -> Way {
-    Way { own: address(own), peer: address(peer), port: 4789, nonce: [7; 16] }
+fn way(own: u8, peer: u8) -> ProbePath {
+    ProbePath { own: address(own), peer: address(peer), port: 4789, nonce: [7; 16] }
 }
 
 fn address(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 91, 0, last)
 }
 
-const ALL: Arrived = Arrived { small: true, full: true };
-const SMALL: Arrived = Arrived { small: true, full: false };
-const NONE: Arrived = Arrived { small: false, full: false };
+const ALL: ReceivedProbes = ReceivedProbes { small: true, full: true };
+const SMALL: ReceivedProbes = ReceivedProbes { small: true, full: false };
+const NONE: ReceivedProbes = ReceivedProbes { small: false, full: false };
 
 #[test]
 fn probes_pass_both_ways_also_beside_a_vxlan_device() {
@@ -59,9 +59,9 @@ fn probes_pass_both_ways_also_beside_a_vxlan_device() {
     assert_eq!(pair.exchange(), [(ALL, None), (ALL, None)]);
     pair.hosts[0].place.sh("ip link add vx0 type vxlan id 9 dstport 4789 local 10.91.0.1; ip link set vx0 up");
     assert_eq!(pair.exchange(), [(ALL, None), (ALL, None)]);
-    let taken = pair.hosts[0].run(hold(4789)).unwrap_err();
+    let taken = pair.hosts[0].run(bind_port(4789)).unwrap_err();
     assert!(taken.contains("VXLAN device vx0"), "{taken}");
-    assert!(pair.hosts[1].run(hold(4789)).is_ok());
+    assert!(pair.hosts[1].run(bind_port(4789)).is_ok());
 }
 
 #[test]
@@ -78,15 +78,15 @@ fn a_firewall_keeps_out_its_direction_alone() {
 }
 
 #[test]
-fn what_keeps_a_host_from_sending_is_told_though_all_has_arrived_there_already() {
+fn a_send_error_is_reported_even_if_all_probes_were_already_received() {
     let pair = Pair::new();
     pair.hosts[0]
         .place
         .sh("nft add table ip t; nft 'add chain ip t c { type filter hook output priority 0; }'; nft add rule ip t c udp dport 4789 drop");
-    let open = |host: usize, way: Way| pair.hosts[host].run(async move { Exchange::open(way, 1500).await.unwrap() });
+    let open = |host: usize, way: ProbePath| pair.hosts[host].run(async move { ProbeExchange::open(way, 1500).await.unwrap() });
     let (first, second) = (open(0, way(1, 2)), open(1, way(2, 1)));
     pair.hosts[1].run(second.run(Duration::from_millis(500), ()));
-    let (arrived, refused) = pair.hosts[0].run(first.run(PATIENCE, ()));
+    let (arrived, refused) = pair.hosts[0].run(first.run(PROBE_TIMEOUT, ()));
     assert_eq!(arrived, ALL);
     assert!(refused.unwrap().contains("not permitted"));
 }

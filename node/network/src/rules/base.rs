@@ -3,12 +3,12 @@
 
 use std::net::Ipv4Addr;
 
-use cluster_types::OwnView;
+use cluster_types::LocalNodeView;
 use cluster_types::route::ROUTER_USER;
 
-use super::{Action, Condition, Rule};
-use crate::names::PORT;
-use crate::places::{CHECK_PORT, LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISHED_MARK, Places, RESOLVER};
+use super::{Condition, Rule, RuleAction};
+use crate::dns::PORT;
+use crate::naming::{CHECK_PORT, KernelNames, LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISHED_MARK, RESOLVER};
 
 /// Returns the text of the base chains.
 ///
@@ -38,7 +38,7 @@ use crate::places::{CHECK_PORT, LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MA
 ///
 /// The data path checks (`health`) have their own published port and may send anywhere. Nothing
 /// else can reach them.
-pub(super) fn chains(places: &Places, own: &OwnView, address: Ipv4Addr) -> String {
+pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Addr) -> String {
     let (device, nodes, port) = (&places.device, own.pool.nodes(), own.pool.data_port);
     let (checker, checker_address, client) = (&places.checker.name, places.checker.address, &places.check_client.name);
     let probe = u64::from_be_bytes(PROBE_MAGIC);
@@ -105,7 +105,7 @@ pub(super) fn chains(places: &Places, own: &OwnView, address: Ipv4Addr) -> Strin
 
 /// Returns the chain that stops other hosts from connecting into a host-local network. A
 /// compromised host could otherwise route to it through the overlay.
-pub(super) fn apart(places: &Places) -> String {
+pub(super) fn local_isolation_chain(places: &KernelNames) -> String {
     let device = &places.device;
     format!(
         "  chain apart {{\n    type filter hook forward priority filter - 10;\n    iifname \"{device}\" ct direction original goto local\n  }}\n"
@@ -115,11 +115,12 @@ pub(super) fn apart(places: &Places) -> String {
 /// Returns the rules for forwarded traffic that is neither from nor to a container. A host that was
 /// already a router forwards everything. Any other host forwards only traffic from other programs'
 /// bridges and connections that those programs translate with DNAT.
-pub(super) fn passing(is_router: bool) -> Vec<Rule> {
+pub(super) fn forwarding_rules(is_router: bool) -> Vec<Rule> {
     if is_router {
         return Vec::new();
     }
-    let ours = [LINK_PREFIX, OVERLAY_PREFIX].into_iter().flat_map(|links| [Condition::InBy(links), Condition::OutBy(links)]);
-    let passed = ours.chain([Condition::Bridged, Condition::Led]).map(|condition| Action::Accept.when(condition));
-    passed.chain([Action::Drop.always()]).collect()
+    let ours =
+        [LINK_PREFIX, OVERLAY_PREFIX].into_iter().flat_map(|links| [Condition::InputInterface(links), Condition::OutputInterface(links)]);
+    let passed = ours.chain([Condition::Bridged, Condition::Translated]).map(|condition| RuleAction::Accept.when(condition));
+    passed.chain([RuleAction::Drop.always()]).collect()
 }

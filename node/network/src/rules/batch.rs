@@ -11,7 +11,7 @@ mod expressions;
 
 use std::net::Ipv4Addr;
 
-use super::{Action, Rule, Step, Target};
+use super::{DnatTarget, Rule, RuleAction, RulesetStep};
 use crate::netfilter::message::{APPEND, CREATE, NFTABLES, REQUEST, attribute, batch_of, nested, put_number, put_text, request};
 
 /// `NFT_MSG_*`.
@@ -37,13 +37,13 @@ const LIST_SET_ID: u16 = 4;
 
 /// The name template of anonymous maps. The kernel fills in a number, and within a batch the maps
 /// are identified by IDs that we assign.
-const RULES_MAP: &str = "__map%d";
+const ANONYMOUS_MAP_NAME: &str = "__map%d";
 /// The maximum number of elements per message. Their attribute holds 64 KB, and an element with the
 /// longest chain name takes less than 400 bytes.
-const ELEMENTS_AT_ONCE: usize = 128;
+const MAX_ELEMENTS_PER_MESSAGE: usize = 128;
 
 /// Encodes a complete transaction on a table.
-pub(crate) fn batch(table: &str, steps: &[Step]) -> Vec<u8> {
+pub(crate) fn batch(table: &str, steps: &[RulesetStep]) -> Vec<u8> {
     let mut batch = Batch { table, messages: Vec::new(), maps: 0 };
     steps.iter().for_each(|step| batch.step(step));
     batch_of(&batch.messages)
@@ -57,27 +57,27 @@ struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    fn step(&mut self, step: &Step) {
+    fn step(&mut self, step: &RulesetStep) {
         match step {
-            Step::AddChain(chain) => self.message(NEW_CHAIN, CREATE, &[put_text(CHAIN_NAME, chain)]),
-            Step::FlushChain(chain) => self.message(DELETE_RULE, 0, &[put_text(RULE_CHAIN, chain)]),
-            Step::DeleteChain(chain) => self.message(DELETE_CHAIN, 0, &[put_text(CHAIN_NAME, chain)]),
-            Step::AddRules(chain, rules) => rules.iter().for_each(|rule| self.rule(chain, rule)),
-            Step::AddElements(set, come) => {
+            RulesetStep::AddChain(chain) => self.message(NEW_CHAIN, CREATE, &[put_text(CHAIN_NAME, chain)]),
+            RulesetStep::FlushChain(chain) => self.message(DELETE_RULE, 0, &[put_text(RULE_CHAIN, chain)]),
+            RulesetStep::DeleteChain(chain) => self.message(DELETE_CHAIN, 0, &[put_text(CHAIN_NAME, chain)]),
+            RulesetStep::AddRules(chain, rules) => rules.iter().for_each(|rule| self.rule(chain, rule)),
+            RulesetStep::AddElements(set, come) => {
                 let list = come.iter().map(|(key, value)| elements::element(*key, value.as_ref()));
                 self.elements(NEW_ELEMENTS, CREATE, &put_text(LIST_SET, set), list);
             }
-            Step::DeleteElements(set, gone) => {
+            RulesetStep::DeleteElements(set, gone) => {
                 self.elements(DELETE_ELEMENTS, 0, &put_text(LIST_SET, set), gone.iter().map(|key| elements::element(*key, None)));
             }
         }
     }
 
     fn rule(&mut self, chain: &str, rule: &Rule) {
-        if let Action::Lead(Target::Among(lot, addresses), _) = &rule.then {
+        if let RuleAction::Dnat(DnatTarget::Among(lot, addresses), _) = &rule.then {
             self.map(lot.among, addresses);
         }
-        let expressions = nested(RULE_EXPRESSIONS, &expressions::of(rule, self.maps));
+        let expressions = nested(RULE_EXPRESSIONS, &expressions::encode_rule(rule, self.maps));
         self.message(NEW_RULE, CREATE | APPEND, &[put_text(RULE_CHAIN, chain), expressions]);
     }
 
@@ -86,12 +86,12 @@ impl Batch<'_> {
     fn map(&mut self, size: u32, addresses: &[Ipv4Addr]) {
         self.maps += 1;
         self.message(NEW_SET, CREATE, &declaration(self.maps, size));
-        let set = [put_text(LIST_SET, RULES_MAP), put_number(LIST_SET_ID, self.maps)].concat();
-        self.elements(NEW_ELEMENTS, CREATE, &set, (0..).zip(addresses).map(|(at, address)| elements::place(at, *address)));
+        let set = [put_text(LIST_SET, ANONYMOUS_MAP_NAME), put_number(LIST_SET_ID, self.maps)].concat();
+        self.elements(NEW_ELEMENTS, CREATE, &set, (0..).zip(addresses).map(|(at, address)| elements::map_element(at, *address)));
     }
 
     fn elements(&mut self, kind: u16, flags: u16, set: &[u8], list: impl Iterator<Item = Vec<u8>>) {
-        for some in list.collect::<Vec<_>>().chunks(ELEMENTS_AT_ONCE) {
+        for some in list.collect::<Vec<_>>().chunks(MAX_ELEMENTS_PER_MESSAGE) {
             self.message(kind, flags, &[set.to_vec(), nested(LIST_ELEMENTS, some)]);
         }
     }
@@ -114,7 +114,7 @@ fn declaration(id: u32, size: u32) -> [Vec<u8>; 9] {
     let (integer, address) = (4, 7);
     let orders = [[0, 4].as_slice(), &1_u32.to_ne_bytes(), &[1, 4], &2_u32.to_ne_bytes()].concat();
     [
-        put_text(name, RULES_MAP),
+        put_text(name, ANONYMOUS_MAP_NAME),
         put_number(flags, anonymous | constant | map),
         put_number(key_type, integer),
         put_number(key_length, 4),

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use cluster_types::{
-    EndpointAffinity, EndpointMode, EndpointView, NetworkId, OwnView, Protocol, ServiceView, Subnet, ViewItem, ViewItems, ViewKey,
+    EndpointAffinity, EndpointMode, EndpointView, LocalNodeView, NetworkId, Protocol, ServiceView, Subnet, ViewItem, ViewItems, ViewKey,
 };
 
-use super::{Action, Condition, Key, Lot, Rule, Ruleset, Set, SetKind, Target, Value, base};
-use crate::places::{PUBLISHED_MARK, Places, node_mac};
+use super::{Condition, DnatTarget, ElementKey, ElementValue, Rule, RuleAction, Ruleset, Selector, Set, SetKind, base};
+use crate::naming::{KernelNames, PUBLISHED_MARK, node_mac};
 
 /// The borrowed inputs of a host's table.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted<'a> {
+pub struct RuleInputsRef<'a> {
     /// The daemon's tag.
     pub tag: &'a str,
     /// The network view. A node without a node number has no rules.
@@ -20,7 +20,7 @@ pub struct Wanted<'a> {
     /// The addresses of the containers on this host.
     pub attached: &'a BTreeSet<Ipv4Addr>,
     /// The host-mode ports of the containers on this host.
-    pub forwards: &'a [Forward],
+    pub forwards: &'a [PortForward],
     /// The ingress ports that this host could not reserve.
     pub closed: &'a BTreeSet<(u16, Protocol)>,
     /// Whether the host forwards traffic that is neither from nor to a container.
@@ -31,7 +31,7 @@ pub struct Wanted<'a> {
 
 /// A host-mode port that is forwarded to a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Forward {
+pub struct PortForward {
     /// The protocol.
     pub protocol: Protocol,
     /// The port on the host.
@@ -47,7 +47,7 @@ pub struct Forward {
 const ADDRESSES: SetKind = SetKind { word: "set", of: "type ipv4_addr", intervals: false };
 const SUBNETS: SetKind = SetKind { word: "set", of: "type ipv4_addr", intervals: true };
 const PAIRS: SetKind = SetKind { word: "set", of: "type ipv4_addr . ipv4_addr", intervals: false };
-const WAYS: SetKind = SetKind { word: "set", of: "type ipv4_addr . ipv4_addr", intervals: true };
+const ADDRESS_SUBNET_PAIRS: SetKind = SetKind { word: "set", of: "type ipv4_addr . ipv4_addr", intervals: true };
 const ORIGINS: SetKind = SetKind { word: "map", of: "type ether_addr : mark", intervals: false };
 const ZONES: SetKind = SetKind { word: "map", of: "typeof ether saddr : ct zone", intervals: false };
 const NETWORKS: SetKind = SetKind { word: "map", of: "type ipv4_addr : verdict", intervals: true };
@@ -56,15 +56,15 @@ const PORTS: SetKind = SetKind { word: "map", of: "type inet_service : verdict",
 
 /// Returns the desired table, which is empty if the node has no number yet.
 #[must_use]
-pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
-    let places = Places::of(wanted.tag);
+pub fn desired(wanted: &RuleInputsRef<'_>) -> Ruleset {
+    let places = KernelNames::of(wanted.tag);
     let mut rules = Ruleset { table: places.table.clone(), ..Ruleset::default() };
-    let Some(own) = own(wanted.view) else { return rules };
+    let Some(own) = own_view(wanted.view) else { return rules };
     let Some(address) = own.pool.node_address(own.number) else { return rules };
     rules.base = base::chains(&places, own, address);
-    rules.chains.insert("passing".to_owned(), base::passing(wanted.is_router));
+    rules.chains.insert("passing".to_owned(), base::forwarding_rules(wanted.is_router));
     rules.sets = sets();
-    ranges(own, wanted.view).iter().for_each(|range| rules.put("overlay", Key::Subnet(*range), None));
+    ranges(own, wanted.view).iter().for_each(|range| rules.put("overlay", ElementKey::Subnet(*range), None));
     for forward in sorted(wanted.forwards) {
         forward_port(&mut rules, forward);
     }
@@ -74,28 +74,28 @@ pub fn desired(wanted: &Wanted<'_>) -> Ruleset {
             ViewItem::Own(_) => {}
             ViewItem::Routing(_) => {}
             ViewItem::Peer(peer) => {
-                rules.put("peers", Key::Address(peer.underlay), None);
-                peer.blocks.iter().for_each(|block| rules.put("homeward", Key::Way(peer.underlay, *block), None));
-                let mac = Key::Mac(node_mac(peer.number));
-                rules.put("origins", mac, Some(Value::Mark(PUBLISHED_MARK | u32::from(peer.number))));
-                rules.put("zones", mac, Some(Value::Zone(peer.number)));
+                rules.put("peers", ElementKey::Address(peer.underlay), None);
+                peer.blocks.iter().for_each(|block| rules.put("homeward", ElementKey::AddressToSubnet(peer.underlay, *block), None));
+                let mac = ElementKey::Mac(node_mac(peer.number));
+                rules.put("origins", mac, Some(ElementValue::Mark(PUBLISHED_MARK | u32::from(peer.number))));
+                rules.put("zones", mac, Some(ElementValue::Zone(peer.number)));
             }
             ViewItem::Network(network) => {
-                let (name, inward) = (format!("net_{}", network.id), Condition::Into(network.subnet));
-                rules.chains.insert(name.clone(), vec![Action::Accept.when(inward), Action::Drop.always()]);
-                rules.put("networks", Key::Subnet(network.subnet), Some(Value::Goto(name)));
+                let (name, inward) = (format!("net_{}", network.id), Condition::DestinationSubnet(network.subnet));
+                rules.chains.insert(name.clone(), vec![RuleAction::Accept.when(inward), RuleAction::Drop.always()]);
+                rules.put("networks", ElementKey::Subnet(network.subnet), Some(ElementValue::Goto(name)));
                 if wanted.local.contains(&network.id) {
-                    rules.chains.entry("local".to_owned()).or_default().push(Action::Drop.when(inward));
+                    rules.chains.entry("local".to_owned()).or_default().push(RuleAction::Drop.when(inward));
                 }
                 if network.internal {
-                    rules.put("internal", Key::Subnet(network.subnet), None);
+                    rules.put("internal", ElementKey::Subnet(network.subnet), None);
                 }
             }
             ViewItem::Service(service) => add_service(&mut rules, wanted, service),
         }
     }
     if rules.chains.contains_key("local") {
-        rules.base.push_str(&base::apart(&places));
+        rules.base.push_str(&base::local_isolation_chain(&places));
     }
     rules
 }
@@ -107,7 +107,7 @@ fn sets() -> BTreeMap<String, Set> {
         ("internal", SUBNETS),
         ("peers", ADDRESSES),
         ("hairpin", PAIRS),
-        ("homeward", WAYS),
+        ("homeward", ADDRESS_SUBNET_PAIRS),
         ("origins", ORIGINS),
         ("zones", ZONES),
         ("networks", NETWORKS),
@@ -120,7 +120,7 @@ fn sets() -> BTreeMap<String, Set> {
 
 /// Returns the node's own entry in a view.
 #[must_use]
-pub fn own(view: &ViewItems) -> Option<&OwnView> {
+pub fn own_view(view: &ViewItems) -> Option<&LocalNodeView> {
     match view.get(&ViewKey::Own).map(|item| &**item) {
         Some(ViewItem::Own(own)) => Some(own),
         _ => None,
@@ -130,7 +130,7 @@ pub fn own(view: &ViewItems) -> Option<&OwnView> {
 /// Returns the overlay's address ranges, which do not overlap: the pool, and any user-defined
 /// subnets outside it.
 #[must_use]
-pub fn ranges(own: &OwnView, view: &ViewItems) -> BTreeSet<Subnet> {
+pub fn ranges(own: &LocalNodeView, view: &ViewItems) -> BTreeSet<Subnet> {
     let mut ranges = BTreeSet::from([own.pool.pool]);
     for item in view.values() {
         if let ViewItem::Network(network) = &**item
@@ -142,53 +142,53 @@ pub fn ranges(own: &OwnView, view: &ViewItems) -> BTreeSet<Subnet> {
     ranges
 }
 
-fn sorted(forwards: &[Forward]) -> BTreeSet<Forward> {
+fn sorted(forwards: &[PortForward]) -> BTreeSet<PortForward> {
     forwards.iter().copied().collect()
 }
 
-fn forward_port(rules: &mut Ruleset, forward: Forward) {
-    let name = format!("host_{}_{}", forward.protocol.word(), forward.published);
-    let lead = Action::Lead(Target::One(forward.address), Some((forward.protocol, forward.target)));
+fn forward_port(rules: &mut Ruleset, forward: PortForward) {
+    let name = format!("host_{}_{}", forward.protocol.as_str(), forward.published);
+    let lead = RuleAction::Dnat(DnatTarget::One(forward.address), Some((forward.protocol, forward.target)));
     // Several containers may publish the same port on different addresses.
-    let when = forward.at.map(Condition::To);
-    rules.chains.entry(name.clone()).or_default().extend([Action::Flag, lead].map(|then| Rule { when, then }));
-    rules.put(ports_of(forward.protocol), Key::Port(forward.published), Some(Value::Goto(name)));
+    let when = forward.at.map(Condition::Destination);
+    rules.chains.entry(name.clone()).or_default().extend([RuleAction::MarkPublished, lead].map(|then| Rule { when, then }));
+    rules.put(ports_of(forward.protocol), ElementKey::Port(forward.published), Some(ElementValue::Goto(name)));
 }
 
 /// Returns a partial table with only the rules and elements of these services.
-pub(super) fn part<'a>(wanted: &Wanted<'_>, services: impl IntoIterator<Item = &'a ServiceView>) -> Ruleset {
-    let mut rules = Ruleset { table: Places::of(wanted.tag).table, sets: sets(), ..Ruleset::default() };
+pub(super) fn service_rules<'a>(wanted: &RuleInputsRef<'_>, services: impl IntoIterator<Item = &'a ServiceView>) -> Ruleset {
+    let mut rules = Ruleset { table: KernelNames::of(wanted.tag).table, sets: sets(), ..Ruleset::default() };
     services.into_iter().for_each(|service| add_service(&mut rules, wanted, service));
     rules
 }
 
-fn add_service(rules: &mut Ruleset, wanted: &Wanted<'_>, service: &ServiceView) {
+fn add_service(rules: &mut Ruleset, wanted: &RuleInputsRef<'_>, service: &ServiceView) {
     for network in &service.networks {
         let Some(vip) = network.vip.filter(|_| service.mode == EndpointMode::Vip && !network.endpoints.is_empty()) else { continue };
         let name = format!("vip_{}_{}", service.id, network.network);
-        rules.chains.insert(name.clone(), choice(service.affinity, &network.endpoints, None));
-        rules.put("vips", Key::Address(vip), Some(Value::Goto(name)));
+        rules.chains.insert(name.clone(), load_balancing_rules(service.affinity, &network.endpoints, None));
+        rules.put("vips", ElementKey::Address(vip), Some(ElementValue::Goto(name)));
     }
     let Some(first) = service.networks.first().filter(|first| !first.endpoints.is_empty()) else { return };
     for port in service.ports.iter().filter(|port| !wanted.closed.contains(&(port.published, port.protocol))) {
-        let name = format!("port_{}_{}", port.protocol.word(), port.published);
-        if rules.has(ports_of(port.protocol), Key::Port(port.published)) {
+        let name = format!("port_{}_{}", port.protocol.as_str(), port.published);
+        if rules.has(ports_of(port.protocol), ElementKey::Port(port.published)) {
             continue;
         }
-        let chosen = choice(service.affinity, &first.endpoints, Some((port.protocol, port.target)));
-        rules.chains.insert(name.clone(), std::iter::once(Action::Flag.always()).chain(chosen).collect());
-        rules.put(ports_of(port.protocol), Key::Port(port.published), Some(Value::Goto(name)));
+        let chosen = load_balancing_rules(service.affinity, &first.endpoints, Some((port.protocol, port.target)));
+        rules.chains.insert(name.clone(), std::iter::once(RuleAction::MarkPublished.always()).chain(chosen).collect());
+        rules.put(ports_of(port.protocol), ElementKey::Port(port.published), Some(ElementValue::Goto(name)));
     }
 }
 
 /// Adds hairpin NAT for a container, so that replies pass through the host when a service forwards
 /// the container's connection back to itself.
 pub(super) fn add_hairpin(rules: &mut Ruleset, container: Ipv4Addr) {
-    rules.put("hairpin", Key::Pair(container, container), None);
+    rules.put("hairpin", ElementKey::Pair(container, container), None);
 }
 
 /// The maximum number of endpoints that get one rule each. Larger services use a map.
-const FEW: u32 = 64;
+const MAX_LINEAR_ENDPOINTS: u32 = 64;
 
 /// Returns the rules that select an endpoint, by round robin or by hashing the client's address.
 ///
@@ -197,18 +197,18 @@ const FEW: u32 = 64;
 /// would take quadratic time. Small services therefore get one rule per endpoint, which takes its
 /// share of the connections that the earlier rules did not match. Only new connections traverse
 /// these rules, at a cost of some tens of nanoseconds each.
-fn choice(affinity: EndpointAffinity, endpoints: &[EndpointView], port: Option<(Protocol, u16)>) -> Vec<Rule> {
+fn load_balancing_rules(affinity: EndpointAffinity, endpoints: &[EndpointView], port: Option<(Protocol, u16)>) -> Vec<Rule> {
     let addresses: BTreeSet<Ipv4Addr> = endpoints.iter().map(|endpoint| endpoint.address).collect();
-    let all = Lot { affinity, among: u32::try_from(addresses.len()).unwrap_or(u32::MAX) };
-    if all.among > FEW {
-        return vec![Action::Lead(Target::Among(all, addresses.into_iter().collect()), port).always()];
+    let all = Selector { affinity, among: u32::try_from(addresses.len()).unwrap_or(u32::MAX) };
+    if all.among > MAX_LINEAR_ENDPOINTS {
+        return vec![RuleAction::Dnat(DnatTarget::Among(all, addresses.into_iter().collect()), port).always()];
     }
     let share = |at: u32| match (all.among - at, affinity) {
         (1, _) => None,
-        (left, EndpointAffinity::None) => Some(Condition::Drawn(Lot { affinity, among: left }, 0)),
-        (_, EndpointAffinity::ClientIp) => Some(Condition::Drawn(all, at)),
+        (left, EndpointAffinity::None) => Some(Condition::Selected(Selector { affinity, among: left }, 0)),
+        (_, EndpointAffinity::ClientIp) => Some(Condition::Selected(all, at)),
     };
-    (0..).zip(addresses).map(|(at, address)| Rule { when: share(at), then: Action::Lead(Target::One(address), port) }).collect()
+    (0..).zip(addresses).map(|(at, address)| Rule { when: share(at), then: RuleAction::Dnat(DnatTarget::One(address), port) }).collect()
 }
 
 fn ports_of(protocol: Protocol) -> &'static str {
@@ -219,13 +219,13 @@ fn ports_of(protocol: Protocol) -> &'static str {
 }
 
 impl Ruleset {
-    fn put(&mut self, set: &str, key: Key, value: Option<Value>) {
+    fn put(&mut self, set: &str, key: ElementKey, value: Option<ElementValue>) {
         if let Some(set) = self.sets.get_mut(set) {
             set.elements.insert(key, value);
         }
     }
 
-    fn has(&self, set: &str, key: Key) -> bool {
+    fn has(&self, set: &str, key: ElementKey) -> bool {
         self.sets.get(set).is_some_and(|set| set.elements.contains_key(&key))
     }
 }
@@ -242,7 +242,7 @@ mod tests {
     /// reach it.
     fn walk(rules: &[Rule], counts: &mut [u32]) -> String {
         for (rule, count) in rules.iter().zip(counts) {
-            let Some(Condition::Drawn(lot, number)) = rule.when else { return rule.to_string() };
+            let Some(Condition::Selected(lot, number)) = rule.when else { return rule.to_string() };
             let turn = *count % lot.among;
             *count += 1;
             if turn == number {
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn endpoints_are_taken_in_turn() {
         for count in [1, 2, 3, 7, 64] {
-            let rules = choice(EndpointAffinity::None, &endpoints(count), None);
+            let rules = load_balancing_rules(EndpointAffinity::None, &endpoints(count), None);
             let mut counts = vec![0; rules.len()];
             for round in 0..3 {
                 let met: BTreeSet<String> = (0..count).map(|_| walk(&rules, &mut counts)).collect();
@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn many_endpoints_take_one_look_up() {
         for affinity in [EndpointAffinity::None, EndpointAffinity::ClientIp] {
-            let rules = choice(affinity, &endpoints(65), None).iter().map(Rule::to_string).collect::<Vec<_>>();
+            let rules = load_balancing_rules(affinity, &endpoints(65), None).iter().map(Rule::to_string).collect::<Vec<_>>();
             assert!(rules.len() == 1 && rules[0].contains("mod 65") && rules[0].ends_with("64 : 10.0.0.64 }"), "{rules:?}");
         }
     }

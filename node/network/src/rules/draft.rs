@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use cluster_types::{NetworkId, Protocol, ServiceView, ViewItem, ViewItems};
 
-use super::desired::{add_hairpin, part};
-use super::{Change, Forward, Ruleset, Wanted, change, desired};
+use super::desired::{add_hairpin, service_rules};
+use super::{PortForward, RuleInputsRef, Ruleset, RulesetChange, change, desired};
 
 /// The inputs of a host's table.
 #[derive(Debug, Clone, Default)]
-pub struct Basis {
+pub struct RuleInputs {
     /// The daemon's tag.
     pub tag: String,
     /// The network view.
@@ -21,7 +21,7 @@ pub struct Basis {
     /// The addresses of the containers on this host.
     pub attached: BTreeSet<Ipv4Addr>,
     /// The host-mode ports of the containers on this host.
-    pub forwards: Vec<Forward>,
+    pub forwards: Vec<PortForward>,
     /// The ingress ports that this host could not reserve.
     pub closed: BTreeSet<(u16, Protocol)>,
     /// Whether the host forwards traffic that is neither from nor to a container.
@@ -32,8 +32,8 @@ pub struct Basis {
 
 /// A table that has been or is about to be written, with its inputs.
 #[derive(Debug, Default)]
-pub struct Draft {
-    basis: Basis,
+pub struct RulesetDraft {
+    basis: RuleInputs,
     rules: Ruleset,
     written: bool,
 }
@@ -46,12 +46,12 @@ enum Claim {
     Port(u16, Protocol),
 }
 
-impl Basis {
+impl RuleInputs {
     /// Borrows the inputs for generating a whole table.
     #[must_use]
-    pub fn wanted(&self) -> Wanted<'_> {
+    pub fn as_borrowed(&self) -> RuleInputsRef<'_> {
         let Self { tag, view, attached, forwards, closed, is_router, local } = self;
-        Wanted { tag, view, attached, forwards, closed, is_router: *is_router, local }
+        RuleInputsRef { tag, view, attached, forwards, closed, is_router: *is_router, local }
     }
 
     fn claims_of_forwards(&self) -> impl Iterator<Item = Claim> + '_ {
@@ -59,18 +59,18 @@ impl Basis {
     }
 }
 
-impl Draft {
+impl RulesetDraft {
     /// Updates the table for new inputs and returns the change to apply, which is empty if the
     /// kernel is up to date. Until `mark_written` confirms a change, the next one replaces the
     /// whole table.
-    pub fn turn(&mut self, basis: Basis) -> Change {
+    pub fn update(&mut self, basis: RuleInputs) -> RulesetChange {
         if !self.written {
-            self.rules = desired(&basis.wanted());
+            self.rules = desired(&basis.as_borrowed());
             self.basis = basis;
-            return Change::Whole;
+            return RulesetChange::Whole;
         }
-        let way = self.turn_services(&basis).unwrap_or_else(|| {
-            let rules = desired(&basis.wanted());
+        let way = self.update_services(&basis).unwrap_or_else(|| {
+            let rules = desired(&basis.as_borrowed());
             let way = change(&self.rules, &rules);
             self.rules = rules;
             way
@@ -81,7 +81,7 @@ impl Draft {
     }
 
     /// Records that the kernel has this table.
-    pub fn written(&mut self) {
+    pub fn mark_written(&mut self) {
         self.written = true;
     }
 
@@ -99,20 +99,20 @@ impl Draft {
 
     /// Regenerates only the services that changed. Does nothing and returns `None` if anything else
     /// changed or a changed service conflicts with another.
-    fn turn_services(&mut self, basis: &Basis) -> Option<Change> {
+    fn update_services(&mut self, basis: &RuleInputs) -> Option<RulesetChange> {
         let old = &self.basis;
         // A host without a node number has no table.
         let same = old.tag == basis.tag && old.is_router == basis.is_router;
         if self.rules.base.is_empty() || !same || old.forwards != basis.forwards || old.closed != basis.closed {
             return None;
         }
-        let (before, after) = changed(&old.view, &basis.view)?;
+        let (before, after) = changed_services(&old.view, &basis.view)?;
         let touched: BTreeSet<Claim> = before.iter().chain(&after).flat_map(|service| claims(service)).collect();
         let forwarded = basis.claims_of_forwards().any(|claim| touched.contains(&claim));
-        if forwarded || meets(&old.view, &before, &touched) || meets(&basis.view, &after, &touched) {
+        if forwarded || has_conflict(&old.view, &before, &touched) || has_conflict(&basis.view, &after, &touched) {
             return None;
         }
-        let (mut before, mut after) = (part(&old.wanted(), before), part(&basis.wanted(), after));
+        let (mut before, mut after) = (service_rules(&old.as_borrowed(), before), service_rules(&basis.as_borrowed(), after));
         old.attached.difference(&basis.attached).for_each(|gone| add_hairpin(&mut before, *gone));
         basis.attached.difference(&old.attached).for_each(|come| add_hairpin(&mut after, *come));
         let way = change(&before, &after);
@@ -123,7 +123,7 @@ impl Draft {
 
 /// Returns the old and new versions of the services that differ, or `None` if any other item
 /// differs.
-fn changed<'a>(old: &'a ViewItems, new: &'a ViewItems) -> Option<(Vec<&'a ServiceView>, Vec<&'a ServiceView>)> {
+fn changed_services<'a>(old: &'a ViewItems, new: &'a ViewItems) -> Option<(Vec<&'a ServiceView>, Vec<&'a ServiceView>)> {
     let differ = |one: &'a ViewItems, other: &ViewItems| {
         // Unchanged items share their `Arc`, so they are compared by pointer.
         let items = one.iter().filter(|(key, item)| other.get(key) != Some(item));
@@ -134,7 +134,7 @@ fn changed<'a>(old: &'a ViewItems, new: &'a ViewItems) -> Option<(Vec<&'a Servic
 
 /// Returns whether two of `these` services claim the same resource, or another service claims one
 /// in `touched`.
-fn meets(view: &ViewItems, these: &[&ServiceView], touched: &BTreeSet<Claim>) -> bool {
+fn has_conflict(view: &ViewItems, these: &[&ServiceView], touched: &BTreeSet<Claim>) -> bool {
     let (mut own, mut ids) = (BTreeSet::new(), BTreeSet::new());
     for service in these {
         ids.insert(service.id);

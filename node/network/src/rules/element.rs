@@ -10,7 +10,7 @@ use cluster_types::Subnet;
 
 /// The key of a set or map element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Key {
+pub enum ElementKey {
     /// An address.
     Address(Ipv4Addr),
     /// All addresses of a subnet. The subnets in one set do not overlap.
@@ -18,7 +18,7 @@ pub enum Key {
     /// A source address and a destination address.
     Pair(Ipv4Addr, Ipv4Addr),
     /// A source address and a destination subnet.
-    Way(Ipv4Addr, Subnet),
+    AddressToSubnet(Ipv4Addr, Subnet),
     /// A MAC address.
     Mac([u8; 6]),
     /// A port.
@@ -27,7 +27,7 @@ pub enum Key {
 
 /// The value of a map element.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Value {
+pub enum ElementValue {
     /// A `goto` verdict to this chain.
     Goto(String),
     /// A conntrack mark.
@@ -36,20 +36,20 @@ pub enum Value {
     Zone(u16),
 }
 
-impl Display for Key {
+impl Display for ElementKey {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Address(address) => address.fmt(f),
             Self::Subnet(subnet) => subnet.fmt(f),
             Self::Pair(from, to) => write!(f, "{from} . {to}"),
-            Self::Way(from, into) => write!(f, "{from} . {into}"),
+            Self::AddressToSubnet(from, into) => write!(f, "{from} . {into}"),
             Self::Mac(bytes) => f.write_str(&bytes.map(|byte| format!("{byte:02x}")).join(":")),
             Self::Port(port) => port.fmt(f),
         }
     }
 }
 
-impl Display for Value {
+impl Display for ElementValue {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Goto(chain) => write!(f, "goto {chain}"),

@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 
 use cluster_types::{EndpointAffinity, Protocol, Subnet};
 
-use crate::places::PUBLISHED_MARK;
+use crate::naming::PUBLISHED_MARK;
 
 /// An nftables rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,60 +16,60 @@ pub struct Rule {
     /// The condition that a packet must match, or `None` for all packets.
     pub when: Option<Condition>,
     /// The action for matching packets.
-    pub then: Action,
+    pub then: RuleAction,
 }
 
 /// A condition on a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
     /// The destination is this address.
-    To(Ipv4Addr),
+    Destination(Ipv4Addr),
     /// The destination is in this subnet.
-    Into(Subnet),
+    DestinationSubnet(Subnet),
     /// The selector yields this number.
-    Drawn(Lot, u32),
+    Selected(Selector, u32),
     /// The input interface's name has this prefix.
-    InBy(&'static str),
+    InputInterface(&'static str),
     /// The output interface's name has this prefix.
-    OutBy(&'static str),
+    OutputInterface(&'static str),
     /// The input interface is a bridge.
     Bridged,
     /// The connection's destination was translated (DNAT).
-    Led,
+    Translated,
 }
 
 /// The action of a rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Action {
+pub enum RuleAction {
     /// Accept the packet.
     Accept,
     /// Drop the packet.
     Drop,
     /// Mark the flow as having arrived through a published port.
-    Flag,
+    MarkPublished,
     /// Translate the destination to a container's address, and to another port if one is given.
-    Lead(Target, Option<(Protocol, u16)>),
+    Dnat(DnatTarget, Option<(Protocol, u16)>),
 }
 
 /// The new destination address of a DNAT action.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Target {
+pub enum DnatTarget {
     /// This container.
     One(Ipv4Addr),
     /// The container at the index that the selector yields.
-    Among(Lot, Vec<Ipv4Addr>),
+    Among(Selector, Vec<Ipv4Addr>),
 }
 
 /// Maps each connection to a number, by round robin or by hashing the client's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Lot {
+pub struct Selector {
     /// Chooses between round robin and hashing.
     pub affinity: EndpointAffinity,
     /// The modulus. The results range from 0 to one less than this.
     pub among: u32,
 }
 
-impl Action {
+impl RuleAction {
     /// Returns a rule that applies this action to every packet.
     pub(super) fn always(self) -> Rule {
         Rule { when: None, then: self }
@@ -93,30 +93,30 @@ impl Display for Rule {
 impl Display for Condition {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Self::To(address) => write!(f, "ip daddr {address}"),
-            Self::Into(subnet) => write!(f, "ip daddr {subnet}"),
-            Self::Drawn(lot, number) => write!(f, "{lot} {number}"),
-            Self::InBy(prefix) => write!(f, "iifname \"{prefix}*\""),
-            Self::OutBy(prefix) => write!(f, "oifname \"{prefix}*\""),
+            Self::Destination(address) => write!(f, "ip daddr {address}"),
+            Self::DestinationSubnet(subnet) => write!(f, "ip daddr {subnet}"),
+            Self::Selected(lot, number) => write!(f, "{lot} {number}"),
+            Self::InputInterface(prefix) => write!(f, "iifname \"{prefix}*\""),
+            Self::OutputInterface(prefix) => write!(f, "oifname \"{prefix}*\""),
             Self::Bridged => f.write_str("meta iifkind \"bridge\""),
-            Self::Led => f.write_str("ct status dnat"),
+            Self::Translated => f.write_str("ct status dnat"),
         }
     }
 }
 
-impl Display for Action {
+impl Display for RuleAction {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Accept => f.write_str("accept"),
             Self::Drop => f.write_str("drop"),
-            Self::Flag => write!(f, "ct mark set ct mark | {PUBLISHED_MARK:#x}"),
-            Self::Lead(target, None) => write!(f, "dnat ip to {target}"),
-            Self::Lead(target, Some((protocol, port))) => write!(f, "meta l4proto {} dnat ip to {target}:{port}", protocol.word()),
+            Self::MarkPublished => write!(f, "ct mark set ct mark | {PUBLISHED_MARK:#x}"),
+            Self::Dnat(target, None) => write!(f, "dnat ip to {target}"),
+            Self::Dnat(target, Some((protocol, port))) => write!(f, "meta l4proto {} dnat ip to {target}:{port}", protocol.as_str()),
         }
     }
 }
 
-impl Display for Target {
+impl Display for DnatTarget {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::One(address) => address.fmt(f),
@@ -128,7 +128,7 @@ impl Display for Target {
     }
 }
 
-impl Display for Lot {
+impl Display for Selector {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.affinity {
             EndpointAffinity::None => write!(f, "numgen inc mod {}", self.among),

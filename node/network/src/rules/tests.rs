@@ -3,7 +3,7 @@
 
 mod golden;
 pub(super) mod model;
-pub(super) mod wishes;
+pub(super) mod strategies;
 
 use proptest::prelude::*;
 
@@ -11,23 +11,23 @@ use super::*;
 
 proptest! {
     #[test]
-    fn old_and_change_make_new(old in wishes::rules(), new in wishes::rules()) {
+    fn old_and_change_make_new(old in strategies::rules(), new in strategies::rules()) {
         prop_assert!(change(&old, &old).is_empty());
         prop_assert_eq!(model::apply(&old, &change(&old, &new)), Ok(new));
     }
 
     #[test]
-    fn a_change_is_no_longer_than_the_whole(rules in wishes::rules()) {
+    fn a_change_is_no_longer_than_the_whole(rules in strategies::rules()) {
         let mut less = rules.clone();
         if let Some(set) = less.sets.get_mut("hairpin") {
             set.elements.clear();
         }
         let way = change(&less, &rules);
-        prop_assert!(matches!(&way, Change::Steps(steps) if steps.len() <= 1), "{way:?}");
+        prop_assert!(matches!(&way, RulesetChange::Steps(steps) if steps.len() <= 1), "{way:?}");
     }
 
     #[test]
-    fn a_table_does_not_name_what_it_does_not_have(rules in wishes::rules()) {
+    fn a_table_does_not_name_what_it_does_not_have(rules in strategies::rules()) {
         let empty = Ruleset { base: rules.base.clone(), table: rules.table.clone(), chains: BTreeMap::new(), sets: rules.sets.iter()
             .map(|(name, set)| (name.clone(), Set { kind: set.kind, elements: BTreeMap::new() })).collect() };
         prop_assert_eq!(model::apply(&empty, &change(&empty, &rules)), Ok(rules));

@@ -18,11 +18,11 @@ use nix::sched::{CloneFlags, setns, unshare};
 
 /// A network namespace.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct TestNamespace {
     file: Arc<File>,
 }
 
-impl Place {
+impl TestNamespace {
     /// Creates a namespace with its loopback interface up.
     pub(crate) fn new() -> Self {
         let made = std::thread::spawn(|| {
@@ -77,7 +77,7 @@ impl Place {
     }
 
     /// Connects to a server over TCP and returns its response.
-    pub(crate) fn ask(&self, address: impl Into<SocketAddr>) -> Option<String> {
+    pub(crate) fn request(&self, address: impl Into<SocketAddr>) -> Option<String> {
         let address = address.into();
         self.within(move || {
             let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok()?;
@@ -89,19 +89,19 @@ impl Place {
     }
 
     /// Sends three requests and returns the sorted responses.
-    pub(crate) fn ask_often(&self, address: (Ipv4Addr, u16)) -> Vec<String> {
-        let mut answers: Vec<String> = (0..3).map(|_| self.ask(address).unwrap_or_else(|| "nothing".to_owned())).collect();
+    pub(crate) fn request_three_times(&self, address: (Ipv4Addr, u16)) -> Vec<String> {
+        let mut answers: Vec<String> = (0..3).map(|_| self.request(address).unwrap_or_else(|| "nothing".to_owned())).collect();
         answers.sort();
         answers
     }
 
     /// Sends a UDP request from port `from` and returns the response, regardless of its sender.
-    pub(crate) fn ask_udp(&self, from: u16, address: (Ipv4Addr, u16)) -> Option<String> {
-        self.answer_udp(from, address).map(|(answer, _)| answer)
+    pub(crate) fn request_udp(&self, from: u16, address: (Ipv4Addr, u16)) -> Option<String> {
+        self.request_udp_with_sender(from, address).map(|(answer, _)| answer)
     }
 
     /// Sends a UDP request and returns the response and its sender.
-    pub(crate) fn answer_udp(&self, from: u16, address: (Ipv4Addr, u16)) -> Option<(String, SocketAddr)> {
+    pub(crate) fn request_udp_with_sender(&self, from: u16, address: (Ipv4Addr, u16)) -> Option<(String, SocketAddr)> {
         self.within(move || {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, from)).unwrap();
             socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
@@ -199,13 +199,13 @@ impl Drop for Dir {
 
 /// A namespace with an async runtime whose threads run inside it.
 pub(crate) struct Machine {
-    pub(crate) place: Place,
+    pub(crate) place: TestNamespace,
     runtime: tokio::runtime::Runtime,
 }
 
 impl Machine {
     pub(crate) fn new() -> Self {
-        let place = Place::new();
+        let place = TestNamespace::new();
         let file = Arc::clone(&place.file);
         let enter = move || setns(file.as_fd(), CloneFlags::CLONE_NEWNET).unwrap();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).on_thread_start(enter).enable_all().build().unwrap();

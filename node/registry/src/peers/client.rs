@@ -11,13 +11,13 @@ use http::{StatusCode, header};
 use reqwest::{Body, Client, Response};
 use tokio::time::timeout;
 
+use crate::blob_store::Blob;
 use crate::cluster::Repository;
-use crate::depot::Blob;
 use crate::digest::Digest;
-use crate::patience::patiently;
+use crate::timeouts::with_timeouts;
 
 /// The timeout for a node's response headers.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An error from a blob transfer with another node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -63,9 +63,9 @@ pub struct Source {
 ///
 /// # Errors
 /// Fails if the node does not have the blob or is unreachable.
-pub async fn hold(client: &Client, peer: &str, digest: &Digest, repository: Option<&Repository>) -> Result<u64, PeerError> {
+pub async fn lease(client: &Client, peer: &str, digest: &Digest, repository: Option<&Repository>) -> Result<u64, PeerError> {
     let query = repository.map(|repository| [("for", repository.to_string())]);
-    let response = ask(peer, client.head(address(peer, digest)).query(&query)).await?;
+    let response = send_request(peer, client.head(blob_url(peer, digest)).query(&query)).await?;
     let length = response.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     length.ok_or_else(|| PeerError::Refused { peer: peer.to_owned(), reason: "the response has no Content-Length header".to_owned() })
 }
@@ -74,14 +74,14 @@ pub async fn hold(client: &Client, peer: &str, digest: &Digest, repository: Opti
 ///
 /// # Errors
 /// Fails if the node cannot fetch the blob or is unreachable.
-pub async fn bring(client: &Client, peer: &str, digest: &Digest, size: u64) -> Result<(), PeerError> {
-    ask(peer, client.head(address(peer, digest)).query(&[("bring", size)])).await.map(drop)
+pub async fn start_fetch(client: &Client, peer: &str, digest: &Digest, size: u64) -> Result<(), PeerError> {
+    send_request(peer, client.head(blob_url(peer, digest)).query(&[("bring", size)])).await.map(drop)
 }
 
 /// Returns whether a node has the complete blob on disk. If so, the blob is leased there for an
 /// hour.
-pub async fn keeps(client: &Client, peer: &str, digest: &Digest) -> bool {
-    ask(peer, client.head(address(peer, digest)).query(&[("whole", "")])).await.is_ok()
+pub async fn has_complete_blob(client: &Client, peer: &str, digest: &Digest) -> bool {
+    send_request(peer, client.head(blob_url(peer, digest)).query(&[("whole", "")])).await.is_ok()
 }
 
 /// Streams a blob from one node, starting at `offset`.
@@ -95,14 +95,14 @@ pub async fn read(
     offset: u64,
 ) -> Result<impl Stream<Item = Result<Bytes, PeerError>> + Send + use<>, PeerError> {
     let peer = &source.peer;
-    let mut request = client.get(address(peer, digest));
+    let mut request = client.get(blob_url(peer, digest));
     if !source.follow {
         request = request.query(&[("whole", "")]);
     }
     if offset > 0 {
         request = request.header(header::RANGE, format!("bytes={offset}-"));
     }
-    let response = ask(peer, request).await?;
+    let response = send_request(peer, request).await?;
     let expected = if offset > 0 { StatusCode::PARTIAL_CONTENT } else { StatusCode::OK };
     if response.status() != expected {
         return Err(PeerError::Refused {
@@ -111,7 +111,8 @@ pub async fn read(
         });
     }
     let peer = peer.clone();
-    Ok(patiently(response.bytes_stream()).map(move |piece| piece.map_err(|reason| PeerError::Unreachable { peer: peer.clone(), reason })))
+    Ok(with_timeouts(response.bytes_stream())
+        .map(move |piece| piece.map_err(|reason| PeerError::Unreachable { peer: peer.clone(), reason })))
 }
 
 /// Streams a whole blob from the first of `sources` that has it. If a node fails, the next one
@@ -123,7 +124,7 @@ pub fn read_any(
     digest: Digest,
     size: u64,
 ) -> impl Stream<Item = Result<Bytes, PeerError>> + Send {
-    let reader = Reader { client, sources: sources.into_iter().collect(), digest, size, offset: 0, from: None };
+    let reader = FailoverReader { client, sources: sources.into_iter().collect(), digest, size, offset: 0, from: None };
     unfold(reader, |mut reader| async move { reader.next().await.map(|piece| (piece, reader)) })
 }
 
@@ -133,12 +134,12 @@ pub fn read_any(
 /// Fails if the node rejects the blob or is unreachable.
 pub async fn write(client: &Client, peer: &str, digest: &Digest, content: Blob) -> Result<(), PeerError> {
     let size = content.size();
-    let request = client.put(address(peer, digest)).header(header::CONTENT_LENGTH, size);
+    let request = client.put(blob_url(peer, digest)).header(header::CONTENT_LENGTH, size);
     check(peer, request.body(Body::wrap_stream(content.read(0..size))).send().await).await.map(drop)
 }
 
 /// The state of [`read_any`].
-struct Reader {
+struct FailoverReader {
     client: Client,
     sources: VecDeque<Source>,
     digest: Digest,
@@ -147,12 +148,12 @@ struct Reader {
     from: Option<BoxStream<'static, Result<Bytes, PeerError>>>,
 }
 
-impl Reader {
+impl FailoverReader {
     async fn next(&mut self) -> Option<Result<Bytes, PeerError>> {
         let mut failed = None;
         while self.offset < self.size {
             let error = match &mut self.from {
-                None => match self.begin().await {
+                None => match self.open_next_source().await {
                     None => {
                         self.offset = self.size;
                         return Some(Err(failed.unwrap_or_else(|| PeerError::Missing("any other node".to_owned()))));
@@ -176,22 +177,22 @@ impl Reader {
     }
 
     /// Opens the blob on the next node. Returns `None` if no node is left.
-    async fn begin(&mut self) -> Option<Result<(), PeerError>> {
+    async fn open_next_source(&mut self) -> Option<Result<(), PeerError>> {
         let source = self.sources.pop_front()?;
         let from = read(&self.client, &source, &self.digest, self.offset).await;
         Some(from.map(|from| self.from = Some(from.boxed())))
     }
 }
 
-fn address(peer: &str, digest: &Digest) -> String {
+fn blob_url(peer: &str, digest: &Digest) -> String {
     format!("{}/depot/{digest}", peer.trim_end_matches('/'))
 }
 
-async fn ask(peer: &str, request: reqwest::RequestBuilder) -> Result<Response, PeerError> {
-    match timeout(PATIENCE, request.send()).await {
+async fn send_request(peer: &str, request: reqwest::RequestBuilder) -> Result<Response, PeerError> {
+    match timeout(RESPONSE_TIMEOUT, request.send()).await {
         Ok(answer) => check(peer, answer).await,
         Err(_) => {
-            let reason = format!("it did not respond within {} s", PATIENCE.as_secs());
+            let reason = format!("it did not respond within {} s", RESPONSE_TIMEOUT.as_secs());
             Err(PeerError::Unreachable { peer: peer.to_owned(), reason })
         }
     }

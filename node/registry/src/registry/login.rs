@@ -12,35 +12,35 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde_json::json;
 
 use super::Registry;
-use super::call::Call;
 use super::content::json;
-use super::fault::Fault;
-use crate::cluster::{Act, Caller};
+use super::error::RegistryError;
+use super::request::RequestInfo;
+use crate::cluster::{Action, Caller};
 
 /// The path of the token endpoint. No repository name can start with an underscore.
-pub(super) const TOKENS: &str = "/v2/_token";
+pub(super) const TOKEN_PATH: &str = "/v2/_token";
 /// How long a client may cache a token. The credentials in it are checked on every request
 /// regardless.
-const KEPT: u64 = 300;
+const TOKEN_LIFETIME_SECONDS: u64 = 300;
 
 impl Registry {
-    pub(super) async fn token(&self, call: &Call) -> Result<Response, Fault> {
-        call.only(&[Method::GET])?;
+    pub(super) async fn token(&self, call: &RequestInfo) -> Result<Response, RegistryError> {
+        call.allow_methods(&[Method::GET])?;
         let secret = match &call.caller {
-            Caller::Anyone => ":".to_owned(),
+            Caller::Anonymous => ":".to_owned(),
             Caller::Login { name, password } => {
-                self.cluster.admit(&call.caller, None, Act::Enter).await?;
+                self.cluster.authorize(&call.caller, None, Action::Login).await?;
                 format!("{name}:{password}")
             }
         };
         let token = BASE64_STANDARD.encode(secret);
-        Ok(json(&json!({ "token": token, "access_token": token, "expires_in": KEPT })))
+        Ok(json(&json!({ "token": token, "access_token": token, "expires_in": TOKEN_LIFETIME_SECONDS })))
     }
 }
 
 /// Extracts the caller from basic credentials or from a token issued for them.
-pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, Fault> {
-    let Some(header) = headers.get(header::AUTHORIZATION) else { return Ok(Caller::Anyone) };
+pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, RegistryError> {
+    let Some(header) = headers.get(header::AUTHORIZATION) else { return Ok(Caller::Anonymous) };
     let read = || {
         let (scheme, secret) = header.to_str().ok()?.split_once(' ')?;
         let known = ["basic", "bearer"].iter().any(|known| scheme.eq_ignore_ascii_case(known));
@@ -49,11 +49,15 @@ pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, Fault> {
         Some((name.to_owned(), password.to_owned()))
     };
     let wrong = || {
-        Fault::new(StatusCode::BAD_REQUEST, "UNAUTHORIZED", "invalid Authorization header: this registry expects a user name and password")
+        RegistryError::new(
+            StatusCode::BAD_REQUEST,
+            "UNAUTHORIZED",
+            "invalid Authorization header: this registry expects a user name and password",
+        )
     };
     Ok(match read().ok_or_else(wrong)? {
         // Podman and Skopeo send this when they have no credentials.
-        (name, password) if name.is_empty() && password.is_empty() => Caller::Anyone,
+        (name, password) if name.is_empty() && password.is_empty() => Caller::Anonymous,
         (name, password) => Caller::Login { name, password },
     })
 }
@@ -65,11 +69,11 @@ pub(super) fn challenge(request: &Parts, scheme: &Scheme) -> HeaderValue {
     let own = request.uri.authority().map(|host| host.as_str());
     let Some(host) = own.or_else(|| request.headers.get(header::HOST)?.to_str().ok()) else { return basic };
     let is_plain = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
-    if request.uri.path() == TOKENS || !is_plain {
+    if request.uri.path() == TOKEN_PATH || !is_plain {
         return basic;
     }
     // A reverse proxy may have terminated TLS.
     let is_covered = request.headers.get("x-forwarded-proto").is_some_and(|proto| proto == "https");
     let scheme = if is_covered { "https" } else { scheme.as_str() };
-    HeaderValue::try_from(format!("Bearer realm=\"{scheme}://{host}{TOKENS}\",service=\"cluster\"")).unwrap_or(basic)
+    HeaderValue::try_from(format!("Bearer realm=\"{scheme}://{host}{TOKEN_PATH}\",service=\"cluster\"")).unwrap_or(basic)
 }

@@ -10,37 +10,43 @@ use futures::StreamExt as _;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use tokio::time::timeout;
 
-use super::call::Call;
-use super::content::{DIGEST, describe, send};
-use super::fault::Fault;
-use super::route::read_tag;
+use super::content::{DIGEST_HEADER, blob_response, head_response};
+use super::error::RegistryError;
+use super::request::RequestInfo;
+use super::route::parse_tag;
 use super::{Registry, unsupported};
-use crate::cluster::{Manifest, Repository, Wanted};
-use crate::depot::Blob;
+use crate::blob_store::Blob;
+use crate::cluster::{Manifest, ManifestRef, Repository};
 use crate::digest::{Algorithm, Digest};
-use crate::manifest::{self, LARGEST, Read};
+use crate::manifest::{self, MAX_MANIFEST_BYTES, ParsedManifest};
 
 /// The timeout for receiving a manifest.
-const PATIENCE: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of tags in one push.
-const TAGS: usize = 100;
+const MAX_TAGS_PER_PUSH: usize = 100;
 
 impl Registry {
-    pub(super) async fn manifest(&self, call: &Call, at: &Repository, wanted: &Wanted, body: Body) -> Result<Response, Fault> {
-        let missing = || Fault::new(StatusCode::NOT_FOUND, "MANIFEST_UNKNOWN", format!("{at} has no manifest {wanted}"));
+    pub(super) async fn manifest(
+        &self,
+        call: &RequestInfo,
+        at: &Repository,
+        wanted: &ManifestRef,
+        body: Body,
+    ) -> Result<Response, RegistryError> {
+        let missing = || RegistryError::new(StatusCode::NOT_FOUND, "MANIFEST_UNKNOWN", format!("{at} has no manifest {wanted}"));
         match call.parts.method {
             Method::GET | Method::HEAD => {
-                let manifest = self.cluster.find(at, wanted).await?.ok_or_else(missing)?;
+                let manifest = self.cluster.find_manifest(at, wanted).await?.ok_or_else(missing)?;
                 if call.parts.method == Method::HEAD {
-                    return Ok(describe(manifest.size, &manifest.digest, &manifest.media_type));
+                    return Ok(head_response(manifest.size, &manifest.digest, &manifest.media_type));
                 }
-                let blob = self.bytes_of(at, &manifest).await?;
-                Ok(send(&call.parts, blob, &manifest.digest, &manifest.media_type))
+                let blob = self.open_manifest(at, &manifest).await?;
+                Ok(blob_response(&call.parts, blob, &manifest.digest, &manifest.media_type))
             }
             Method::PUT => self.push(call, at, wanted, body).await,
             Method::DELETE => {
-                let withdrawn = self.cluster.withdraw(&call.caller, at, wanted).await?;
-                if let Wanted::Digest(digest) = wanted {
+                let withdrawn = self.cluster.delete_manifest(&call.caller, at, wanted).await?;
+                if let ManifestRef::Digest(digest) = wanted {
                     self.depot.release(digest, &at.to_string())?;
                 }
                 withdrawn.then(|| StatusCode::ACCEPTED.into_response()).ok_or_else(missing)
@@ -50,61 +56,61 @@ impl Registry {
     }
 
     /// Opens the blob of a published manifest.
-    pub(super) async fn bytes_of(&self, at: &Repository, manifest: &Manifest) -> Result<Blob, Fault> {
+    pub(super) async fn open_manifest(&self, at: &Repository, manifest: &Manifest) -> Result<Blob, RegistryError> {
         let here = self.depot.read(&manifest.digest).await?;
-        let blob = if here.is_some() { here } else { self.open(at, &manifest.digest).await? };
+        let blob = if here.is_some() { here } else { self.open_blob(at, &manifest.digest).await? };
         let lost = || {
             let why = format!("manifest {} is not available on any reachable node", manifest.digest);
-            Fault::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", why)
+            RegistryError::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", why)
         };
         blob.ok_or_else(lost)
     }
 
-    async fn push(&self, call: &Call, at: &Repository, wanted: &Wanted, body: Body) -> Result<Response, Fault> {
+    async fn push(&self, call: &RequestInfo, at: &Repository, wanted: &ManifestRef, body: Body) -> Result<Response, RegistryError> {
         let tags = tags(call, wanted)?;
         let read = self.store(call, at, wanted, body).await?;
         let digest = read.manifest.digest.clone();
         // Check even a manifest that is already published, because a concurrent delete could remove
         // it along with its blobs.
-        let manifest = self.complete(at, read).await?;
+        let manifest = self.check_references(at, read).await?;
         let subject = manifest.subject.clone();
         self.cluster.publish(&call.caller, at, &tags, manifest).await?;
         Ok(published(at, &digest, subject, &tags))
     }
 
     /// Receives a manifest and stores it as a blob, without publishing it.
-    async fn store(&self, call: &Call, at: &Repository, wanted: &Wanted, body: Body) -> Result<Read, Fault> {
+    async fn store(&self, call: &RequestInfo, at: &Repository, wanted: &ManifestRef, body: Body) -> Result<ParsedManifest, RegistryError> {
         let _place = self.readers.acquire().await;
-        let bytes = timeout(PATIENCE, receive(call, body)).await.map_err(|_| slow())??;
+        let bytes = timeout(BODY_TIMEOUT, read_body(call, body)).await.map_err(|_| timeout_error())??;
         let digest = digest(wanted, &bytes)?;
-        let invalid = |why| Fault::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", format!("invalid manifest: {why}"));
-        let read = manifest::read(&bytes, digest.clone(), call.header(header::CONTENT_TYPE)).map_err(invalid)?;
+        let invalid = |why| RegistryError::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", format!("invalid manifest: {why}"));
+        let read = manifest::parse(&bytes, digest.clone(), call.header(header::CONTENT_TYPE)).map_err(invalid)?;
         let (size, now) = (bytes.len() as u64, (self.clock)());
         self.depot.receive(&digest, size, futures::stream::iter([Ok::<_, String>(bytes)]), now).await?;
-        self.depot.hold(&digest, &at.to_string(), now).await?;
+        self.depot.lease(&digest, &at.to_string(), now).await?;
         Ok(read)
     }
 
     /// Checks that all referenced blobs exist. Missing blobs that have external URLs are dropped
     /// from the returned metadata.
-    async fn complete(&self, at: &Repository, read: Read) -> Result<Manifest, Fault> {
-        let Read { mut manifest, is_index, elsewhere } = read;
+    async fn check_references(&self, at: &Repository, read: ParsedManifest) -> Result<Manifest, RegistryError> {
+        let ParsedManifest { mut manifest, is_index, elsewhere } = read;
         for (digest, size) in std::mem::take(&mut manifest.parts) {
             let found = if is_index {
-                self.cluster.find(at, &Wanted::Digest(digest.clone())).await?.map(|manifest| manifest.size)
+                self.cluster.find_manifest(at, &ManifestRef::Digest(digest.clone())).await?.map(|manifest| manifest.size)
             } else {
-                self.hold(at, &digest).await?
+                self.lease_blob(at, &digest).await?
             };
             match found {
                 Some(found) if found == size => manifest.parts.push((digest, size)),
                 Some(found) => {
                     let why = format!("the manifest lists {digest} with {size} bytes, but the blob has {found}");
-                    return Err(Fault::new(StatusCode::BAD_REQUEST, "SIZE_INVALID", why));
+                    return Err(RegistryError::new(StatusCode::BAD_REQUEST, "SIZE_INVALID", why));
                 }
                 None if elsewhere.contains(&digest) => {}
                 None => {
                     let why = format!("the manifest references {digest}, which is not in {at}; push it first");
-                    return Err(Fault::new(StatusCode::BAD_REQUEST, "MANIFEST_BLOB_UNKNOWN", why));
+                    return Err(RegistryError::new(StatusCode::BAD_REQUEST, "MANIFEST_BLOB_UNKNOWN", why));
                 }
             }
         }
@@ -113,32 +119,34 @@ impl Registry {
 }
 
 /// Returns the tags to assign. A push by digest can specify them in `tag` parameters.
-fn tags(call: &Call, wanted: &Wanted) -> Result<Vec<String>, Fault> {
-    let Wanted::Tag(tag) = wanted else {
-        let tags = call.get_all("tag").map(read_tag).collect::<Result<Vec<_>, _>>()?;
-        let many = || Fault::new(StatusCode::BAD_REQUEST, "TAG_INVALID", format!("cannot push more than {TAGS} tags at once"));
-        return if tags.len() <= TAGS { Ok(tags) } else { Err(many()) };
+fn tags(call: &RequestInfo, wanted: &ManifestRef) -> Result<Vec<String>, RegistryError> {
+    let ManifestRef::Tag(tag) = wanted else {
+        let tags = call.get_all("tag").map(parse_tag).collect::<Result<Vec<_>, _>>()?;
+        let many = || {
+            RegistryError::new(StatusCode::BAD_REQUEST, "TAG_INVALID", format!("cannot push more than {MAX_TAGS_PER_PUSH} tags at once"))
+        };
+        return if tags.len() <= MAX_TAGS_PER_PUSH { Ok(tags) } else { Err(many()) };
     };
     Ok(vec![tag.clone()])
 }
 
-fn slow() -> Fault {
-    Fault::new(StatusCode::REQUEST_TIMEOUT, "MANIFEST_INVALID", "timed out receiving the manifest")
+fn timeout_error() -> RegistryError {
+    RegistryError::new(StatusCode::REQUEST_TIMEOUT, "MANIFEST_INVALID", "timed out receiving the manifest")
 }
 
-async fn receive(call: &Call, body: Body) -> Result<Bytes, Fault> {
+async fn read_body(call: &RequestInfo, body: Body) -> Result<Bytes, RegistryError> {
     let large = || {
-        let why = format!("the manifest exceeds the limit of {LARGEST} bytes");
-        Fault::new(StatusCode::PAYLOAD_TOO_LARGE, "MANIFEST_INVALID", why)
+        let why = format!("the manifest exceeds the limit of {MAX_MANIFEST_BYTES} bytes");
+        RegistryError::new(StatusCode::PAYLOAD_TOO_LARGE, "MANIFEST_INVALID", why)
     };
-    if call.length().is_some_and(|length| length > LARGEST as u64) {
+    if call.content_length().is_some_and(|length| length > MAX_MANIFEST_BYTES as u64) {
         return Err(large());
     }
     let mut bytes = Vec::new();
     let mut stream = body.into_data_stream();
     while let Some(piece) = stream.next().await {
-        bytes.extend_from_slice(&piece.map_err(|error| Fault::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", error))?);
-        if bytes.len() > LARGEST {
+        bytes.extend_from_slice(&piece.map_err(|error| RegistryError::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", error))?);
+        if bytes.len() > MAX_MANIFEST_BYTES {
             return Err(large());
         }
     }
@@ -146,18 +154,22 @@ async fn receive(call: &Call, body: Body) -> Result<Bytes, Fault> {
 }
 
 /// Computes the manifest's digest, and verifies it if the push is by digest.
-fn digest(wanted: &Wanted, bytes: &[u8]) -> Result<Digest, Fault> {
-    let Wanted::Digest(expected) = wanted else { return Ok(Digest::of(Algorithm::Sha256, bytes)) };
+fn digest(wanted: &ManifestRef, bytes: &[u8]) -> Result<Digest, RegistryError> {
+    let ManifestRef::Digest(expected) = wanted else { return Ok(Digest::of(Algorithm::Sha256, bytes)) };
     let found = Digest::of(expected.algorithm(), bytes);
     let wrong = || {
-        Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", format!("the manifest was pushed as {expected}, but its digest is {found}"))
+        RegistryError::new(
+            StatusCode::BAD_REQUEST,
+            "DIGEST_INVALID",
+            format!("the manifest was pushed as {expected}, but its digest is {found}"),
+        )
     };
     if found == *expected { Ok(found.clone()) } else { Err(wrong()) }
 }
 
 fn published(at: &Repository, digest: &Digest, subject: Option<Digest>, tags: &[String]) -> Response {
     let location = format!("/v2/{}/manifests/{digest}", at.name);
-    let mut response = (StatusCode::CREATED, [(header::LOCATION, location), (DIGEST, digest.to_string())]).into_response();
+    let mut response = (StatusCode::CREATED, [(header::LOCATION, location), (DIGEST_HEADER, digest.to_string())]).into_response();
     let subject = subject.map(|subject| ("oci-subject", subject.to_string()));
     for (name, value) in subject.into_iter().chain(tags.iter().map(|tag| ("oci-tag", tag.clone()))) {
         if let Ok(value) = HeaderValue::try_from(value) {

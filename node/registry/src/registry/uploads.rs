@@ -4,32 +4,32 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderName, Method, StatusCode, header};
 
-use super::call::Call;
-use super::content::DIGEST;
-use super::fault::Fault;
-use super::range::read_piece;
-use super::route::{read_digest, read_name};
+use super::content::DIGEST_HEADER;
+use super::error::RegistryError;
+use super::range::parse_content_range;
+use super::request::RequestInfo;
+use super::route::{parse_digest, parse_name};
 use super::{Registry, unsupported};
-use crate::cluster::{Act, Repository};
-use crate::depot::{Depot, DepotError};
+use crate::blob_store::{BlobStore, BlobStoreError};
+use crate::cluster::{Action, Repository};
 use crate::digest::Digest;
-use crate::patience::patiently;
+use crate::timeouts::with_timeouts;
 
 impl Registry {
     /// Starts an upload, unless the blob can be mounted from another repository.
-    pub(super) async fn begin(&self, call: &Call, at: &Repository, body: Body) -> Result<Response, Fault> {
-        call.only(&[Method::POST])?;
+    pub(super) async fn start_upload(&self, call: &RequestInfo, at: &Repository, body: Body) -> Result<Response, RegistryError> {
+        call.allow_methods(&[Method::POST])?;
         if let Some(digest) = call.get("mount") {
-            let digest = read_digest(digest)?;
+            let digest = parse_digest(digest)?;
             if self.mount(call, at, &digest).await? {
                 return Ok(created(at, &digest));
             }
         }
-        let digest = call.get("digest").map(read_digest).transpose()?;
-        let upload = self.depot.begin(call.caller.password(), (self.clock)())?;
+        let digest = call.get("digest").map(parse_digest).transpose()?;
+        let upload = self.depot.start_upload(call.caller.password(), (self.clock)())?;
         match digest {
             Some(digest) => {
-                let _nameless = Nameless { depot: &self.depot, upload: &upload };
+                let _nameless = CancelOnDrop { depot: &self.depot, upload: &upload };
                 self.finish(at, &upload, None, body, &digest).await
             }
             None => Ok(accepted(at, &upload, 0)),
@@ -38,104 +38,116 @@ impl Registry {
 
     /// Mounts a blob from another repository that the caller may read, and returns whether that
     /// succeeded. Without a `from` parameter, tries the repositories that have a lease on the blob.
-    async fn mount(&self, call: &Call, at: &Repository, digest: &Digest) -> Result<bool, Fault> {
+    async fn mount(&self, call: &RequestInfo, at: &Repository, digest: &Digest) -> Result<bool, RegistryError> {
         let now = (self.clock)();
         let sources = match call.get("from") {
-            Some(from) => vec![read_name(from)?],
-            None => self.depot.holders(digest, now),
+            Some(from) => vec![parse_name(from)?],
+            None => self.depot.leaseholders(digest, now),
         };
         for name in sources {
             let source = Repository { mirrored: None, name };
-            let may_read = self.cluster.admit(&call.caller, Some(&source), Act::Pull).await.is_ok();
+            let may_read = self.cluster.authorize(&call.caller, Some(&source), Action::Pull).await.is_ok();
             // The blob must be stored or downloading on this node, because no manifest in this
             // repository records its location yet.
-            if may_read && self.open(&source, digest).await?.is_some() && self.depot.hold(digest, &at.to_string(), now).await? {
+            if may_read && self.open_blob(&source, digest).await?.is_some() && self.depot.lease(digest, &at.to_string(), now).await? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    pub(super) async fn upload(&self, call: &Call, at: &Repository, upload: &str, body: Body) -> Result<Response, Fault> {
+    pub(super) async fn upload(&self, call: &RequestInfo, at: &Repository, upload: &str, body: Body) -> Result<Response, RegistryError> {
         match call.parts.method {
             Method::PATCH => {
-                let offset = piece(call)?;
+                let offset = chunk_offset(call)?;
                 let length = self.append(at, upload, offset, body).await?;
                 Ok(accepted(at, upload, length))
             }
             Method::PUT => {
                 let digest = call.get("digest").ok_or_else(|| {
-                    Fault::new(StatusCode::BAD_REQUEST, "DIGEST_INVALID", "completing an upload requires a digest: `?digest=sha256:…`")
+                    RegistryError::new(
+                        StatusCode::BAD_REQUEST,
+                        "DIGEST_INVALID",
+                        "completing an upload requires a digest: `?digest=sha256:…`",
+                    )
                 })?;
-                self.finish(at, upload, piece(call)?, body, &read_digest(digest)?).await
+                self.finish(at, upload, chunk_offset(call)?, body, &parse_digest(digest)?).await
             }
             Method::GET | Method::HEAD => {
-                let length = self.depot.offset(upload)?;
-                Ok((StatusCode::NO_CONTENT, progress(at, upload, length)).into_response())
+                let length = self.depot.upload_offset(upload)?;
+                Ok((StatusCode::NO_CONTENT, progress_headers(at, upload, length)).into_response())
             }
             Method::DELETE => {
-                self.depot.cancel(upload)?;
+                self.depot.cancel_upload(upload)?;
                 Ok(StatusCode::NO_CONTENT.into_response())
             }
             _ => Err(unsupported()),
         }
     }
 
-    async fn append(&self, at: &Repository, upload: &str, offset: Option<u64>, body: Body) -> Result<u64, Fault> {
-        let added = self.depot.append(upload, offset, patiently(body.into_data_stream())).await;
+    async fn append(&self, at: &Repository, upload: &str, offset: Option<u64>, body: Body) -> Result<u64, RegistryError> {
+        let added = self.depot.append(upload, offset, with_timeouts(body.into_data_stream())).await;
         added.map_err(|error| match error {
-            DepotError::Offset { at: length } => {
-                let headers = progress(at, upload, length);
-                headers.into_iter().fold(Fault::from(error), |fault, (name, value)| fault.with(name, value))
+            BlobStoreError::Offset { at: length } => {
+                let headers = progress_headers(at, upload, length);
+                headers.into_iter().fold(RegistryError::from(error), |fault, (name, value)| fault.with_header(name, value))
             }
             error => error.into(),
         })
     }
 
-    async fn finish(&self, at: &Repository, upload: &str, offset: Option<u64>, body: Body, digest: &Digest) -> Result<Response, Fault> {
+    async fn finish(
+        &self,
+        at: &Repository,
+        upload: &str,
+        offset: Option<u64>,
+        body: Body,
+        digest: &Digest,
+    ) -> Result<Response, RegistryError> {
         self.append(at, upload, offset, body).await?;
-        self.depot.finish(upload, digest, &at.to_string(), (self.clock)()).await?;
+        self.depot.finish_upload(upload, digest, &at.to_string(), (self.clock)()).await?;
         Ok(created(at, digest))
     }
 }
 
 /// Cancels a single-request upload when dropped. The client never learns its ID, so it cannot be
 /// resumed.
-struct Nameless<'a> {
-    depot: &'a Depot,
+struct CancelOnDrop<'a> {
+    depot: &'a BlobStore,
     upload: &'a str,
 }
 
-impl Drop for Nameless<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         // The upload no longer exists if it was completed.
-        let _ = self.depot.cancel(self.upload);
+        let _ = self.depot.cancel_upload(self.upload);
     }
 }
 
 /// Returns the offset of an upload chunk, if the client specified it.
-fn piece(call: &Call) -> Result<Option<u64>, Fault> {
+fn chunk_offset(call: &RequestInfo) -> Result<Option<u64>, RegistryError> {
     let Some(header) = call.header(header::CONTENT_RANGE) else { return Ok(None) };
-    let wrong = |why: &str| Fault::new(StatusCode::BAD_REQUEST, "SIZE_INVALID", why);
-    let (first, length) = read_piece(header).ok_or_else(|| wrong("`Content-Range` must give the first and last byte, such as `0-1023`"))?;
-    if call.length().is_some_and(|sent| sent != length) {
+    let wrong = |why: &str| RegistryError::new(StatusCode::BAD_REQUEST, "SIZE_INVALID", why);
+    let (first, length) =
+        parse_content_range(header).ok_or_else(|| wrong("`Content-Range` must give the first and last byte, such as `0-1023`"))?;
+    if call.content_length().is_some_and(|sent| sent != length) {
         return Err(wrong("`Content-Range` does not match `Content-Length`"));
     }
     Ok(Some(first))
 }
 
 fn accepted(at: &Repository, upload: &str, length: u64) -> Response {
-    (StatusCode::ACCEPTED, progress(at, upload, length)).into_response()
+    (StatusCode::ACCEPTED, progress_headers(at, upload, length)).into_response()
 }
 
 fn created(at: &Repository, digest: &Digest) -> Response {
     let location = format!("/v2/{}/blobs/{digest}", at.name);
-    (StatusCode::CREATED, [(header::LOCATION, location), (DIGEST, digest.to_string())]).into_response()
+    (StatusCode::CREATED, [(header::LOCATION, location), (DIGEST_HEADER, digest.to_string())]).into_response()
 }
 
 /// Returns the headers with an upload's URL and received range. An empty upload is reported as
 /// `0-0`, because the specification has no form for it.
-fn progress(at: &Repository, upload: &str, length: u64) -> [(HeaderName, String); 3] {
+fn progress_headers(at: &Repository, upload: &str, length: u64) -> [(HeaderName, String); 3] {
     [
         (header::LOCATION, format!("/v2/{}/blobs/uploads/{upload}", at.name)),
         (header::RANGE, format!("0-{}", length.saturating_sub(1))),

@@ -6,17 +6,17 @@ use http::Method;
 use serde_json::json;
 use tempfile::tempdir;
 
-use crate::memory::Memory;
-use crate::server::{Answer, INDEX, MANIFEST, Server, descriptor, image};
+use crate::memory::MemoryCluster;
+use crate::server::{INDEX, MANIFEST, Server, TestResponse, descriptor, image};
 
-async fn manifest(server: &Server, repository: &str, layer: &Digest) -> Answer {
+async fn manifest(server: &Server, repository: &str, layer: &Digest) -> TestResponse {
     let config = descriptor(&server.push(repository, b"{}").await, 2);
     server.put(repository, "latest", MANIFEST, &image(&config, &[(layer, 5)])).await
 }
 
 #[tokio::test]
 async fn dockers_old_daemon_pushes_with_one_patch() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let layer = Digest::of(Algorithm::Sha256, b"layer");
     assert_eq!(server.get("/v2/").await.status, 200);
     assert_eq!(server.head(&format!("/v2/app/blobs/{layer}")).await.status, 404);
@@ -34,7 +34,7 @@ async fn dockers_old_daemon_pushes_with_one_patch() {
 
 #[tokio::test]
 async fn containerd_pushes_with_one_put_and_mounts_without_escapes() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let layer = Digest::of(Algorithm::Sha256, b"layer");
     let begun = server.send(Method::POST, "/v2/app/blobs/uploads/", &[], "").await;
     let put = server.send(Method::PUT, &format!("{}?digest={layer}", begun.location()), &[], "layer").await;
@@ -47,8 +47,8 @@ async fn containerd_pushes_with_one_put_and_mounts_without_escapes() {
 }
 
 #[tokio::test]
-async fn podman_says_what_it_accepts_in_six_lines() {
-    let server = Server::begin().await;
+async fn podman_sends_six_accept_headers() {
+    let server = Server::start().await;
     let layer = server.push("app", b"layer").await;
     manifest(&server, "app", &layer).await;
     let docker = "application/vnd.docker.distribution.manifest";
@@ -69,7 +69,7 @@ async fn podman_says_what_it_accepts_in_six_lines() {
 
 #[tokio::test]
 async fn crane_mounts_with_an_origin_and_deletes_by_tag() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let layer = server.push("app", b"layer").await;
     let query = format!("mount={layer}&from=app&origin=registry.example.com");
     assert_eq!(server.send(Method::POST, &format!("/v2/copy/blobs/uploads/?{query}"), &[], "").await.status, 201);
@@ -80,7 +80,7 @@ async fn crane_mounts_with_an_origin_and_deletes_by_tag() {
 
 /// Follows an authentication challenge as a client does, requesting a token with or without a
 /// password.
-async fn log_in(server: &Server, refused: &Answer, basic: Option<&str>) -> Answer {
+async fn log_in(server: &Server, refused: &TestResponse, basic: Option<&str>) -> TestResponse {
     let challenge = refused.header("www-authenticate");
     let realm = challenge.strip_prefix("Bearer realm=\"").unwrap().split('"').next().unwrap();
     let headers: Vec<_> = basic.iter().map(|secret| ("authorization", *secret)).collect();
@@ -89,15 +89,15 @@ async fn log_in(server: &Server, refused: &Answer, basic: Option<&str>) -> Answe
 }
 
 #[tokio::test]
-async fn who_reads_needs_no_login_and_who_writes_does() {
-    let server = Server::with(Memory::new(Some("secret".to_owned())), tempdir().unwrap()).await;
+async fn reads_are_anonymous_and_writes_need_a_login() {
+    let server = Server::with(MemoryCluster::new(Some("secret".to_owned())), tempdir().unwrap()).await;
     // These are me:secret, me:wrong, and Podman's anonymous credentials.
     let (good, bad, nobody) = ("Basic bWU6c2VjcmV0", "Basic bWU6d3Jvbmc=", "Basic Og==");
     let refused = server.get("/v2/").await;
-    assert_eq!(refused.fault(), (401, "UNAUTHORIZED".to_owned()));
+    assert_eq!(refused.status_and_code(), (401, "UNAUTHORIZED".to_owned()));
     let wrong = log_in(&server, &refused, Some(bad)).await;
     assert_eq!((wrong.status.as_u16(), wrong.header("www-authenticate")), (401, "Basic realm=\"cluster\""));
-    let token = |answer: Answer| format!("Bearer {}", answer.json()["token"].as_str().unwrap());
+    let token = |answer: TestResponse| format!("Bearer {}", answer.json()["token"].as_str().unwrap());
     let (mine, anyones) = (token(log_in(&server, &refused, Some(good)).await), token(log_in(&server, &refused, None).await));
     let layer = Digest::of(Algorithm::Sha256, b"layer");
     let path = format!("/v2/app/blobs/uploads/?digest={layer}");
@@ -117,7 +117,7 @@ async fn who_reads_needs_no_login_and_who_writes_does() {
 
 #[tokio::test]
 async fn a_mirror_is_asked_for_other_registries_and_only_read() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     server.push_image("library/base", "1", b"layer").await;
     assert_eq!(server.get("/v2/library/base/manifests/1").await.status, 200);
     assert_eq!(server.get("/v2/library/base/manifests/1?ns=docker.io").await.status, 404, "it is another repository");
@@ -126,16 +126,16 @@ async fn a_mirror_is_asked_for_other_registries_and_only_read() {
 }
 
 #[tokio::test]
-async fn what_a_client_was_told_to_be_there_stays_until_its_manifest_comes() {
-    let server = Server::begin().await;
+async fn a_blob_reported_as_present_is_kept_until_its_manifest_is_pushed() {
+    let server = Server::start().await;
     let digest = server.push_image("app", "latest", b"layer").await;
     let layer = Digest::of(Algorithm::Sha256, b"layer");
-    server.pass(24 * 60).await;
+    server.advance_minutes(24 * 60).await;
     assert_eq!(server.head(&format!("/v2/app/blobs/{layer}")).await.status, 200);
     assert_eq!(server.delete(&format!("/v2/app/manifests/{digest}")).await.status, 202);
-    server.pass(59).await;
+    server.advance_minutes(59).await;
     assert_eq!(manifest(&server, "app", &layer).await.status, 201, "the layer is leased");
     server.delete(&format!("/v2/app/manifests/{digest}")).await;
-    server.pass(61).await;
-    assert_eq!(server.depot.content().await.unwrap(), [], "the blobs are neither referenced nor leased");
+    server.advance_minutes(61).await;
+    assert_eq!(server.depot.list_blobs().await.unwrap(), [], "the blobs are neither referenced nor leased");
 }

@@ -6,7 +6,7 @@ use cluster_registry::{Algorithm, Digest};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::server::{Answer, INDEX, MANIFEST, Server, descriptor, image};
+use crate::server::{INDEX, MANIFEST, Server, TestResponse, descriptor, image};
 
 const UPLOADS: &str = "/v2/team/app/blobs/uploads/";
 const ARTIFACT: &str = "application/vnd.example.thing";
@@ -18,7 +18,7 @@ fn content(seed: u8, length: usize) -> Vec<u8> {
 
 /// How a blob is uploaded.
 #[derive(Debug, Clone, Copy)]
-enum Way {
+enum UploadMode {
     /// All data is in the initial POST.
     Post,
     /// All data is in the final PUT.
@@ -26,16 +26,16 @@ enum Way {
     /// One PATCH without a content length.
     Stream,
     /// Several chunks, followed by an empty PUT.
-    Pieces,
+    Chunked,
     /// Several chunks, the last of which is in the final PUT.
-    LastPiece,
+    ChunkedWithFinalData,
 }
 
-impl Way {
-    const ALL: [Self; 5] = [Self::Post, Self::Put, Self::Stream, Self::Pieces, Self::LastPiece];
+impl UploadMode {
+    const ALL: [Self; 5] = [Self::Post, Self::Put, Self::Stream, Self::Chunked, Self::ChunkedWithFinalData];
 
     /// Uploads content under this digest and returns the last response.
-    async fn send(self, server: &Server, digest: &Digest, bytes: &[u8]) -> Answer {
+    async fn send(self, server: &Server, digest: &Digest, bytes: &[u8]) -> TestResponse {
         let post = |path: String, body: Vec<u8>| async move { server.send(Method::POST, &path, &[], body).await };
         if let Self::Post = self {
             return post(format!("{UPLOADS}?digest={digest}"), bytes.to_vec()).await;
@@ -53,10 +53,10 @@ impl Way {
                 assert_eq!((added.status.as_u16(), added.header("range")), (202, format!("0-{}", bytes.len().max(1) - 1).as_str()));
                 rest = &[];
             }
-            Self::Pieces | Self::LastPiece => {
-                let kept = usize::from(matches!(self, Self::LastPiece));
+            Self::Chunked | Self::ChunkedWithFinalData => {
+                let kept = usize::from(matches!(self, Self::ChunkedWithFinalData));
                 for (number, piece) in pieces[..pieces.len() - kept].iter().enumerate() {
-                    let added = send_piece(server, Method::PATCH, &location, number * 1000, piece).await;
+                    let added = send_chunk(server, Method::PATCH, &location, number * 1000, piece).await;
                     assert_eq!(added.status, 202, "{added:?}");
                     added.location().clone_into(&mut location);
                 }
@@ -67,25 +67,25 @@ impl Way {
         if rest.is_empty() {
             server.send(Method::PUT, &end, &[], "").await
         } else {
-            send_piece(server, Method::PUT, &end, bytes.len() - rest.len(), rest).await
+            send_chunk(server, Method::PUT, &end, bytes.len() - rest.len(), rest).await
         }
     }
 }
 
-async fn send_piece(server: &Server, method: Method, path: &str, from: usize, piece: &[u8]) -> Answer {
+async fn send_chunk(server: &Server, method: Method, path: &str, from: usize, piece: &[u8]) -> TestResponse {
     let range = format!("{from}-{}", from + piece.len() - 1);
     server.send(method, path, &[("content-range", &range), ("content-type", "application/octet-stream")], piece.to_vec()).await
 }
 
 #[tokio::test]
 async fn a_blob_can_be_sent_in_every_way_and_is_then_there() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     for algorithm in Algorithm::ALL {
-        for (seed, way) in (0..).zip(Way::ALL) {
+        for (seed, way) in (0..).zip(UploadMode::ALL) {
             let bytes = content(seed, 2500);
             let digest = Digest::of(algorithm, &bytes);
             let path = format!("/v2/team/app/blobs/{digest}");
-            assert_eq!(server.get(&path).await.fault(), (404, "BLOB_UNKNOWN".to_owned()));
+            assert_eq!(server.get(&path).await.status_and_code(), (404, "BLOB_UNKNOWN".to_owned()));
             let sent = way.send(&server, &digest, &bytes).await;
             assert_eq!((sent.status.as_u16(), sent.location(), sent.digest()), (201, path.as_str(), digest.clone()), "{way:?}");
             let head = server.head(&path).await;
@@ -100,9 +100,9 @@ async fn a_blob_can_be_sent_in_every_way_and_is_then_there() {
 
 #[tokio::test]
 async fn an_empty_blob_is_a_blob() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     for algorithm in Algorithm::ALL {
-        for way in [Way::Post, Way::Put, Way::Stream] {
+        for way in [UploadMode::Post, UploadMode::Put, UploadMode::Stream] {
             let digest = Digest::of(algorithm, b"");
             assert_eq!(way.send(&server, &digest, b"").await.status, 201, "{way:?}");
             let got = server.get(&format!("/v2/team/app/blobs/{digest}")).await;
@@ -112,21 +112,25 @@ async fn an_empty_blob_is_a_blob() {
 }
 
 #[tokio::test]
-async fn what_is_not_what_it_should_be_is_refused_in_every_way() {
-    let server = Server::begin().await;
+async fn a_wrong_digest_is_rejected_in_every_upload_mode() {
+    let server = Server::start().await;
     for algorithm in Algorithm::ALL {
         let digest = Digest::of(algorithm, b"something else");
-        for way in Way::ALL {
-            assert_eq!(way.send(&server, &digest, &content(9, 2500)).await.fault(), (400, "DIGEST_INVALID".to_owned()), "{way:?}");
+        for way in UploadMode::ALL {
+            assert_eq!(
+                way.send(&server, &digest, &content(9, 2500)).await.status_and_code(),
+                (400, "DIGEST_INVALID".to_owned()),
+                "{way:?}"
+            );
             assert_eq!(server.head(&format!("/v2/team/app/blobs/{digest}")).await.status, 404);
         }
     }
-    assert!(server.depot.content().await.unwrap().is_empty());
+    assert!(server.depot.list_blobs().await.unwrap().is_empty());
 }
 
 #[tokio::test]
 async fn a_piece_out_of_order_is_refused_and_the_upload_goes_on() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let bytes = content(1, 3000);
     let begun = server.send(Method::POST, UPLOADS, &[], "").await;
     let location = begun.location();
@@ -138,14 +142,14 @@ async fn a_piece_out_of_order_is_refused_and_the_upload_goes_on() {
                 } else {
                     location.to_owned()
                 };
-                let refused = send_piece(&server, method, &path, wrong, piece).await;
-                assert_eq!((refused.fault(), refused.location()), ((416, "BLOB_UPLOAD_INVALID".to_owned()), location));
+                let refused = send_chunk(&server, method, &path, wrong, piece).await;
+                assert_eq!((refused.status_and_code(), refused.location()), ((416, "BLOB_UPLOAD_INVALID".to_owned()), location));
             }
         }
         let known = server.get(location).await;
         let last = (at * 1000).max(1) - 1;
         assert_eq!((known.status.as_u16(), known.header("range"), known.location()), (204, format!("0-{last}").as_str(), location));
-        assert_eq!(send_piece(&server, Method::PATCH, location, at * 1000, piece).await.status, 202);
+        assert_eq!(send_chunk(&server, Method::PATCH, location, at * 1000, piece).await.status, 202);
     }
     let end = format!("{location}?digest={}", Digest::of(Algorithm::Sha256, &bytes));
     assert_eq!(server.send(Method::PUT, &end, &[], "").await.status, 201);
@@ -153,17 +157,17 @@ async fn a_piece_out_of_order_is_refused_and_the_upload_goes_on() {
 
 #[tokio::test]
 async fn an_upload_can_be_cancelled() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let begun = server.send(Method::POST, UPLOADS, &[], "").await;
     assert_eq!(server.send(Method::PATCH, begun.location(), &[], "half").await.status, 202);
     assert_eq!(server.delete(begun.location()).await.status, 204);
-    assert_eq!(server.get(begun.location()).await.fault(), (404, "BLOB_UPLOAD_UNKNOWN".to_owned()));
+    assert_eq!(server.get(begun.location()).await.status_and_code(), (404, "BLOB_UPLOAD_UNKNOWN".to_owned()));
     assert_eq!(server.send(Method::PATCH, begun.location(), &[], "more").await.status, 404);
 }
 
 #[tokio::test]
 async fn a_blob_is_mounted_from_a_repository_that_has_it() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let digest = server.push("team/base", b"shared").await;
     for (from, status) in [("&from=team/base", 201), ("", 201), ("&from=team/none", 202)] {
         let mounted = server.send(Method::POST, &format!("{UPLOADS}?mount={digest}{from}"), &[], "").await;
@@ -181,7 +185,7 @@ async fn a_blob_is_mounted_from_a_repository_that_has_it() {
 
 #[tokio::test]
 async fn parts_of_a_blob_are_sent_as_asked() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let bytes = content(3, 2048);
     let path = format!("/v2/team/app/blobs/{}", server.push("team/app", &bytes).await);
     for (asked, first, last) in [("500-1499", 500, 1499), ("500-", 500, 2047), ("-500", 1548, 2047), ("2000-5000", 2000, 2047)] {
@@ -204,7 +208,7 @@ async fn check_manifest(server: &Server, tag: &str, algorithm: Algorithm, manife
     let by_tag = if algorithm == Algorithm::Sha256 { vec![tag.to_owned()] } else { Vec::new() };
     for reference in [digest.to_string()].into_iter().chain(by_tag) {
         let path = format!("/v2/team/app/manifests/{reference}");
-        assert_eq!(server.get(&path).await.fault(), (404, "MANIFEST_UNKNOWN".to_owned()));
+        assert_eq!(server.get(&path).await.status_and_code(), (404, "MANIFEST_UNKNOWN".to_owned()));
         let pushed = server.send(Method::PUT, &path, &[("content-type", media_type)], text.clone()).await;
         assert_eq!((pushed.status.as_u16(), pushed.digest()), (201, digest.clone()), "{}", String::from_utf8_lossy(&pushed.body));
         assert_eq!(pushed.header("oci-subject"), manifest["subject"]["digest"].as_str().unwrap_or_default());
@@ -220,7 +224,7 @@ async fn check_manifest(server: &Server, tag: &str, algorithm: Algorithm, manife
 
 #[tokio::test]
 async fn manifests_of_every_kind_are_kept_byte_for_byte() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let (config, layer) = (server.push("team/app", b"{}").await, server.push("team/app", b"layer").await);
     let plain = image(&descriptor(&config, 2), &[(&layer, 5)]);
     let with = |name: &str, value: Value| {
@@ -259,26 +263,26 @@ async fn manifests_of_every_kind_are_kept_byte_for_byte() {
 
 #[tokio::test]
 async fn a_manifest_is_refused_when_its_parts_are_missing_or_its_digest_is_wrong() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let config = descriptor(&server.push("team/app", b"{}").await, 2);
     let missing = Digest::of(Algorithm::Sha256, b"missing");
     let broken = image(&config, &[(&missing, 7)]);
     let refused = server.put("team/app", "v1", MANIFEST, &broken).await;
-    assert_eq!(refused.fault(), (400, "MANIFEST_BLOB_UNKNOWN".to_owned()));
+    assert_eq!(refused.status_and_code(), (400, "MANIFEST_BLOB_UNKNOWN".to_owned()));
     assert!(refused.json()["errors"][0]["message"].as_str().unwrap().contains(&missing.to_string()));
     let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": [descriptor(&missing, 7)] });
-    assert_eq!(server.put("team/app", "v1", INDEX, &index).await.fault(), (400, "MANIFEST_BLOB_UNKNOWN".to_owned()));
+    assert_eq!(server.put("team/app", "v1", INDEX, &index).await.status_and_code(), (400, "MANIFEST_BLOB_UNKNOWN".to_owned()));
     let whole = image(&config, &[]);
     for reference in [missing.to_string().as_str(), "sha256:baddigeststring"] {
-        assert_eq!(server.put("team/app", reference, MANIFEST, &whole).await.fault(), (400, "DIGEST_INVALID".to_owned()));
+        assert_eq!(server.put("team/app", reference, MANIFEST, &whole).await.status_and_code(), (400, "DIGEST_INVALID".to_owned()));
     }
     assert_eq!(server.get("/v2/team/app/manifests/sha256:baddigeststring").await.status, 400);
-    assert_eq!(server.get("/v2/team/app/tags/list").await.fault(), (404, "NAME_UNKNOWN".to_owned()));
+    assert_eq!(server.get("/v2/team/app/tags/list").await.status_and_code(), (404, "NAME_UNKNOWN".to_owned()));
 }
 
 #[tokio::test]
 async fn a_push_by_digest_can_name_tags() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let manifest = image(&descriptor(&server.push("team/app", b"{}").await, 2), &[]);
     for algorithm in Algorithm::ALL {
         let digest = Digest::of(algorithm, manifest.to_string().as_bytes());
@@ -291,7 +295,7 @@ async fn a_push_by_digest_can_name_tags() {
 
 #[tokio::test]
 async fn tags_and_repositories_are_listed_in_pages() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     for tag in ["b", "a", "c", "B"] {
         server.push_image("team/app", tag, b"layer").await;
     }
@@ -314,7 +318,7 @@ async fn tags_and_repositories_are_listed_in_pages() {
 
 #[tokio::test]
 async fn what_refers_to_a_manifest_is_found() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let subject = server.push_image("team/app", "v1", b"layer").await;
     let path = format!("/v2/team/app/referrers/{subject}");
     let index = |manifests: Value| json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": manifests });
@@ -345,16 +349,16 @@ async fn what_refers_to_a_manifest_is_found() {
 }
 
 #[tokio::test]
-async fn a_tag_goes_alone_and_a_manifest_with_its_tags() {
-    let server = Server::begin().await;
+async fn deleting_a_tag_keeps_the_manifest_and_deleting_a_manifest_removes_its_tags() {
+    let server = Server::start().await;
     let digest = server.push_image("team/app", "v1", b"layer").await;
     assert_eq!(server.push_image("team/app", "v2", b"layer").await, digest);
     let path = |reference: &str| format!("/v2/team/app/manifests/{reference}");
     assert_eq!(server.delete(&path("v1")).await.status, 202);
-    assert_eq!(server.delete(&path("v1")).await.fault(), (404, "MANIFEST_UNKNOWN".to_owned()));
+    assert_eq!(server.delete(&path("v1")).await.status_and_code(), (404, "MANIFEST_UNKNOWN".to_owned()));
     assert_eq!(server.get(&path("v2")).await.status, 200);
     let layer = format!("/v2/team/app/blobs/{}", Digest::of(Algorithm::Sha256, b"layer"));
-    assert_eq!(server.delete(&layer).await.fault(), (405, "UNSUPPORTED".to_owned()), "a manifest references the blob");
+    assert_eq!(server.delete(&layer).await.status_and_code(), (405, "UNSUPPORTED".to_owned()), "a manifest references the blob");
     assert_eq!(server.delete(&path(&digest.to_string())).await.status, 202);
     for reference in ["v2", &digest.to_string()] {
         assert_eq!(server.get(&path(reference)).await.status, 404);
@@ -363,15 +367,15 @@ async fn a_tag_goes_alone_and_a_manifest_with_its_tags() {
 }
 
 #[tokio::test]
-async fn what_a_push_needs_stays_also_when_it_was_known() {
-    let server = Server::begin().await;
+async fn pushing_an_existing_manifest_leases_its_blobs() {
+    let server = Server::start().await;
     let digest = server.push_image("team/app", "v1", b"layer").await;
     let manifest = server.get("/v2/team/app/manifests/v1").await.json();
-    server.pass(120).await;
+    server.advance_minutes(120).await;
     // Simulate a concurrent delete by another client, after which the push completes.
     assert_eq!(server.put("team/app", "v2", MANIFEST, &manifest).await.status, 201);
     assert_eq!(server.delete(&format!("/v2/team/app/manifests/{digest}")).await.status, 202);
-    server.pass(30).await;
+    server.advance_minutes(30).await;
     assert_eq!(server.put("team/app", "v2", MANIFEST, &manifest).await.status, 201);
     assert_eq!(server.get(&format!("/v2/team/app/blobs/{}", Digest::of(Algorithm::Sha256, b"layer"))).await.body, b"layer");
 }

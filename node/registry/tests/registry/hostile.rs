@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Write as _;
 use std::time::Duration;
 
-use cluster_registry::{Algorithm, Depot, DepotError, Digest};
+use cluster_registry::{Algorithm, BlobStore, BlobStoreError, Digest};
 use cluster_types::time::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::memory::Memory;
+use crate::memory::MemoryCluster;
 use crate::server::{INDEX, MANIFEST, Server, descriptor, image};
 
 /// Sends a raw request that an HTTP client would normalize or reject, and reads until the
@@ -28,8 +28,8 @@ async fn raw(server: &Server, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn names_lead_nowhere_else() {
-    let server = Server::begin().await;
+async fn invalid_names_and_path_traversal_are_rejected() {
+    let server = Server::start().await;
     let long = "a".repeat(256);
     let hex = Digest::of(Algorithm::Sha256, b"").hex().to_owned();
     let names =
@@ -61,8 +61,8 @@ async fn names_lead_nowhere_else() {
 }
 
 #[tokio::test]
-async fn a_manifest_has_a_bound_and_one_meaning() {
-    let server = Server::begin().await;
+async fn oversized_and_ambiguous_manifests_are_rejected() {
+    let server = Server::start().await;
     let config = descriptor(&server.push("app", b"{}").await, 2);
     let layers =
         |count: u32| -> Vec<Value> { (0..count).map(|at| descriptor(&Digest::of(Algorithm::Sha256, &at.to_le_bytes()), 4)).collect() };
@@ -72,10 +72,10 @@ async fn a_manifest_has_a_bound_and_one_meaning() {
         manifest
     };
     let huge = with("layers", vec![config.clone(); 100_000].into());
-    assert_eq!(server.put("app", "v1", MANIFEST, &huge).await.fault(), (413, "MANIFEST_INVALID".to_owned()));
+    assert_eq!(server.put("app", "v1", MANIFEST, &huge).await.status_and_code(), (413, "MANIFEST_INVALID".to_owned()));
     let stream = reqwest::Body::wrap_stream(futures::stream::repeat_with(|| Ok::<_, String>(vec![b' '; 1 << 20])));
     let endless = server.send(Method::PUT, "/v2/app/manifests/v1", &[("content-type", MANIFEST)], stream).await;
-    assert_eq!(endless.fault(), (413, "MANIFEST_INVALID".to_owned()));
+    assert_eq!(endless.status_and_code(), (413, "MANIFEST_INVALID".to_owned()));
     let wrong = [
         with("layers", layers(2000).into()),
         with("manifests", json!([])),
@@ -91,34 +91,34 @@ async fn a_manifest_has_a_bound_and_one_meaning() {
     ];
     for manifest in wrong {
         let refused = server.put("app", "v1", MANIFEST, &manifest).await;
-        assert_eq!(refused.fault(), (400, "MANIFEST_INVALID".to_owned()), "{:.300}", manifest.to_string());
+        assert_eq!(refused.status_and_code(), (400, "MANIFEST_INVALID".to_owned()), "{:.300}", manifest.to_string());
     }
     let false_size = with("config", descriptor(&Digest::of(Algorithm::Sha256, b"{}"), 3));
-    assert_eq!(server.put("app", "v1", MANIFEST, &false_size).await.fault(), (400, "SIZE_INVALID".to_owned()));
+    assert_eq!(server.put("app", "v1", MANIFEST, &false_size).await.status_and_code(), (400, "SIZE_INVALID".to_owned()));
     let nested = "[".repeat(1 << 20);
     assert_eq!(server.send(Method::PUT, "/v2/app/manifests/v1", &[("content-type", MANIFEST)], nested).await.status, 400);
 }
 
 #[tokio::test]
-async fn uploads_that_are_left_make_way() {
+async fn idle_uploads_are_evicted() {
     let folder = tempfile::tempdir().unwrap();
-    let depot = Depot::open(folder.path()).unwrap();
-    let start = Timestamp::of(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap());
+    let depot = BlobStore::open(folder.path()).unwrap();
+    let start = Timestamp::from_unix(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap());
     let minutes = |minutes: u64| start.plus(Duration::from_secs(60 * minutes));
-    let count = (0..10_000).take_while(|_| depot.begin("one", minutes(0)).is_ok()).count();
+    let count = (0..10_000).take_while(|_| depot.start_upload("one", minutes(0)).is_ok()).count();
     assert!((1000..10_000).contains(&count), "{count} uploads were started");
-    assert!(matches!(depot.begin("one", minutes(5)), Err(DepotError::Crowded)), "the uploads are not idle yet");
-    depot.begin("another", minutes(5)).expect("one client cannot use all upload slots");
-    let begun = depot.begin("one", minutes(20)).unwrap();
+    assert!(matches!(depot.start_upload("one", minutes(5)), Err(BlobStoreError::TooManyUploads)), "the uploads are not idle yet");
+    depot.start_upload("another", minutes(5)).expect("one client cannot use all upload slots");
+    let begun = depot.start_upload("one", minutes(20)).unwrap();
     assert_eq!(depot.append(&begun, None, futures::stream::iter([Ok::<_, String>("bytes".into())])).await.unwrap(), 5);
-    depot.collect(|_| false, minutes(25 * 60)).unwrap();
-    assert!(matches!(depot.offset(&begun), Err(DepotError::NoUpload)), "the upload expires after a day");
+    depot.collect_garbage(|_| false, minutes(25 * 60)).unwrap();
+    assert!(matches!(depot.upload_offset(&begun), Err(BlobStoreError::UnknownUpload)), "the upload expires after a day");
     assert_eq!(std::fs::read_dir(folder.path().join("uploads")).unwrap().count(), 0);
 }
 
 #[tokio::test]
 async fn a_push_that_breaks_goes_on_where_it_was() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let begun = server.send(Method::POST, "/v2/app/blobs/uploads/", &[], "").await;
     let mut stream = TcpStream::connect(server.url.trim_start_matches("http://")).await.unwrap();
     let head = format!("PATCH {} HTTP/1.1\r\nhost: x\r\ncontent-length: 1000\r\n\r\nhalf of ", begun.location());
@@ -134,20 +134,20 @@ async fn a_push_that_breaks_goes_on_where_it_was() {
 }
 
 /// A file system of a few megabytes that is unmounted when dropped.
-struct Small(std::path::PathBuf);
+struct SmallDisk(std::path::PathBuf);
 
-impl Drop for Small {
+impl Drop for SmallDisk {
     fn drop(&mut self) {
         let _ = rustix::mount::unmount(&self.0, rustix::mount::UnmountFlags::DETACH);
     }
 }
 
 /// Starts a registry on a small file system.
-async fn small() -> (Server, Small) {
+async fn small() -> (Server, SmallDisk) {
     let folder = tempfile::tempdir().unwrap();
-    let disk = Small(folder.path().to_owned());
+    let disk = SmallDisk(folder.path().to_owned());
     rustix::mount::mount("tmpfs", folder.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=4m").unwrap();
-    (Server::with(Memory::default(), folder).await, disk)
+    (Server::with(MemoryCluster::default(), folder).await, disk)
 }
 
 #[tokio::test]
@@ -167,16 +167,16 @@ async fn a_full_disk_says_so_and_gives_the_space_back() {
 }
 
 #[tokio::test]
-async fn uploads_without_an_end_fill_no_disk_for_long() {
+async fn unfinished_uploads_do_not_keep_the_disk_full() {
     let (server, _disk) = small().await;
     let (half, begun) = (vec![7; 5 << 19], server.send(Method::POST, "/v2/app/blobs/uploads/", &[], "").await);
     assert_eq!(server.send(Method::PATCH, begun.location(), &[], half.clone()).await.status, 202);
     let path = format!("/v2/app/blobs/uploads/?digest={}", Digest::of(Algorithm::Sha256, &half));
     assert_eq!(server.send(Method::POST, &path, &[], half.clone()).await.status, 507);
-    server.pass(0).await;
+    server.advance_minutes(0).await;
     assert_eq!(server.get(begun.location()).await.status, 204, "the client may still resume the upload");
     assert_eq!(server.send(Method::POST, &path, &[], half.clone()).await.status, 507);
-    server.pass(11).await;
+    server.advance_minutes(11).await;
     assert_eq!(server.get(begun.location()).await.status, 404);
     assert_eq!(server.send(Method::POST, &path, &[], half).await.status, 201);
     let endless = futures::stream::repeat_with(|| Ok::<_, String>(vec![7; 1 << 16]));
@@ -196,14 +196,14 @@ async fn what_is_on_a_disk_that_others_filled_can_be_read_and_deleted() {
     let more = Digest::of(Algorithm::Sha256, b"more");
     assert_eq!(server.send(Method::POST, &format!("/v2/app/blobs/uploads/?digest={more}"), &[], "more").await.status, 507);
     assert_eq!(server.delete(&format!("/v2/app/manifests/{digest}")).await.status, 202);
-    server.pass(61).await;
-    assert_eq!(server.depot.content().await.unwrap(), []);
+    server.advance_minutes(61).await;
+    assert_eq!(server.depot.list_blobs().await.unwrap(), []);
     server.push("app", &layer[..1 << 19]).await;
 }
 
 #[tokio::test]
 async fn one_address_cannot_take_all_connections() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let address = server.url.trim_start_matches("http://");
     let mut open = Vec::new();
     for _ in 0..300 {
@@ -219,7 +219,7 @@ async fn one_address_cannot_take_all_connections() {
 
 #[tokio::test]
 async fn a_page_in_a_browser_can_begin_nothing() {
-    let server = Server::begin().await;
+    let server = Server::start().await;
     let ask = async |origin: &str| {
         let request = format!("POST /v2/app/blobs/uploads/ HTTP/1.1\r\nhost: x\r\n{origin}content-length: 0\r\nconnection: close\r\n\r\n");
         raw(&server, &request).await

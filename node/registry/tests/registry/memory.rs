@@ -6,11 +6,11 @@ use std::ops::Bound;
 use std::sync::Mutex;
 
 use async_trait::async_trait;
-use cluster_registry::{Act, Caller, Cluster, Digest, Manifest, Refusal, Repository, Wanted};
+use cluster_registry::{Action, Caller, Cluster, ClusterError, Digest, Manifest, ManifestRef, Repository};
 
 /// Repositories with their manifests and tags.
 #[derive(Default)]
-pub(crate) struct Memory {
+pub(crate) struct MemoryCluster {
     /// The password that writes require, if any.
     password: Option<String>,
     repositories: Mutex<BTreeMap<String, Contents>>,
@@ -22,7 +22,7 @@ struct Contents {
     tags: BTreeMap<String, Digest>,
 }
 
-impl Memory {
+impl MemoryCluster {
     pub(crate) fn new(password: Option<String>) -> Self {
         Self { password, ..Self::default() }
     }
@@ -46,28 +46,28 @@ impl Contents {
 }
 
 #[async_trait]
-impl Cluster for Memory {
-    async fn admit(&self, caller: &Caller, _: Option<&Repository>, act: Act) -> Result<(), Refusal> {
+impl Cluster for MemoryCluster {
+    async fn authorize(&self, caller: &Caller, _: Option<&Repository>, act: Action) -> Result<(), ClusterError> {
         let Some(wanted) = &self.password else { return Ok(()) };
         match caller {
             Caller::Login { password, .. } if password == wanted => Ok(()),
-            Caller::Anyone if act == Act::Pull => Ok(()),
-            Caller::Login { .. } | Caller::Anyone => Err(Refusal::Login),
+            Caller::Anonymous if act == Action::Pull => Ok(()),
+            Caller::Login { .. } | Caller::Anonymous => Err(ClusterError::Unauthenticated),
         }
     }
 
-    async fn find(&self, repository: &Repository, wanted: &Wanted) -> Result<Option<Manifest>, Refusal> {
+    async fn find_manifest(&self, repository: &Repository, wanted: &ManifestRef) -> Result<Option<Manifest>, ClusterError> {
         let find = |contents: &Contents| {
             let digest = match wanted {
-                Wanted::Tag(tag) => contents.tags.get(tag)?,
-                Wanted::Digest(digest) => digest,
+                ManifestRef::Tag(tag) => contents.tags.get(tag)?,
+                ManifestRef::Digest(digest) => digest,
             };
             contents.manifests.get(digest).cloned()
         };
         Ok(self.read(repository, find).flatten())
     }
 
-    async fn publish(&self, _: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), Refusal> {
+    async fn publish(&self, _: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), ClusterError> {
         let mut all = self.repositories.lock().unwrap();
         let contents = all.entry(repository.to_string()).or_default();
         contents.tags.extend(tags.iter().map(|tag| (tag.clone(), manifest.digest.clone())));
@@ -75,34 +75,34 @@ impl Cluster for Memory {
         Ok(())
     }
 
-    async fn withdraw(&self, _: &Caller, repository: &Repository, wanted: &Wanted) -> Result<bool, Refusal> {
+    async fn delete_manifest(&self, _: &Caller, repository: &Repository, wanted: &ManifestRef) -> Result<bool, ClusterError> {
         let mut all = self.repositories.lock().unwrap();
         let Some(contents) = all.get_mut(&repository.to_string()) else { return Ok(false) };
         Ok(match wanted {
-            Wanted::Tag(tag) => contents.tags.remove(tag).is_some(),
-            Wanted::Digest(digest) => {
+            ManifestRef::Tag(tag) => contents.tags.remove(tag).is_some(),
+            ManifestRef::Digest(digest) => {
                 contents.tags.retain(|_, tagged| tagged != digest);
                 contents.manifests.remove(digest).is_some()
             }
         })
     }
 
-    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, Refusal> {
+    async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, ClusterError> {
         let after = (Bound::Excluded(after), Bound::Unbounded);
         Ok(self.read(repository, |contents| contents.tags.range::<str, _>(after).map(|(tag, _)| tag.clone()).take(most).collect()))
     }
 
-    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, Refusal> {
+    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
         let names: BTreeSet<String> = self.repositories.lock().unwrap().keys().cloned().collect();
         Ok(names.into_iter().filter(|name| name.as_str() > after).take(most).collect())
     }
 
-    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, Refusal> {
+    async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, ClusterError> {
         let refers = |manifest: &&Manifest| manifest.subject.as_ref() == Some(subject);
         Ok(self.read(repository, |contents| contents.manifests.values().filter(refers).cloned().collect()).unwrap_or_default())
     }
 
-    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, Refusal> {
+    async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         Ok(self.read(repository, |contents| contents.size(digest)).flatten())
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_registry::peers::client::{self, PeerError, Source};
-use cluster_registry::{Algorithm, Depot, DepotError, Digest, Repository};
+use cluster_registry::{Algorithm, BlobStore, BlobStoreError, Digest, Repository};
 use cluster_types::time::Timestamp;
 use futures::{StreamExt as _, TryStreamExt as _};
 use reqwest::Client;
@@ -19,17 +19,17 @@ use crate::server::Server;
 const NOW: Timestamp = Timestamp(1_000_000_000_000);
 
 /// A blob store with a download whose chunks the test supplies.
-struct Arriving {
-    depot: Arc<Depot>,
+struct PendingDownload {
+    depot: Arc<BlobStore>,
     pieces: mpsc::Sender<Result<Bytes, String>>,
-    received: tokio::task::JoinHandle<Result<(), DepotError>>,
+    received: tokio::task::JoinHandle<Result<(), BlobStoreError>>,
     _folder: tempfile::TempDir,
 }
 
-impl Arriving {
+impl PendingDownload {
     async fn begin(digest: &Digest, size: u64) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let (depot, digest) = (Arc::new(Depot::open(folder.path()).unwrap()), digest.clone());
+        let (depot, digest) = (Arc::new(BlobStore::open(folder.path()).unwrap()), digest.clone());
         let (pieces, received) = receive(&depot, &digest, size);
         while depot.read(&digest).await.unwrap().is_none() {
             tokio::task::yield_now().await;
@@ -42,9 +42,9 @@ impl Arriving {
     }
 }
 
-type Received = (mpsc::Sender<Result<Bytes, String>>, tokio::task::JoinHandle<Result<(), DepotError>>);
+type Received = (mpsc::Sender<Result<Bytes, String>>, tokio::task::JoinHandle<Result<(), BlobStoreError>>);
 
-fn receive(depot: &Arc<Depot>, digest: &Digest, size: u64) -> Received {
+fn receive(depot: &Arc<BlobStore>, digest: &Digest, size: u64) -> Received {
     let (pieces, mut stream) = mpsc::channel(1);
     let (depot, digest) = (Arc::clone(depot), digest.clone());
     let received =
@@ -55,9 +55,9 @@ fn receive(depot: &Arc<Depot>, digest: &Digest, size: u64) -> Received {
 }
 
 #[tokio::test]
-async fn what_arrives_can_be_read_at_once_but_for_its_end() {
+async fn a_download_is_readable_immediately_except_for_its_last_byte() {
     let digest = Digest::of(Algorithm::Sha256, b"one two three");
-    let arriving = Arriving::begin(&digest, 13).await;
+    let arriving = PendingDownload::begin(&digest, 13).await;
     let blob = arriving.depot.read(&digest).await.unwrap().unwrap();
     let mut reader = std::pin::pin!(blob.read(0..13));
     arriving.send("one ").await;
@@ -69,32 +69,32 @@ async fn what_arrives_can_be_read_at_once_but_for_its_end() {
     assert_eq!(reader.next().await.unwrap().unwrap(), "e");
     assert!(reader.next().await.is_none());
     arriving.received.await.unwrap().unwrap();
-    assert_eq!(arriving.depot.content().await.unwrap(), [(digest, 13)]);
+    assert_eq!(arriving.depot.list_blobs().await.unwrap(), [(digest, 13)]);
 }
 
 #[tokio::test]
-async fn nobody_gets_the_whole_of_what_is_wrong() {
+async fn a_corrupt_download_is_never_read_completely() {
     let digest = Digest::of(Algorithm::Sha256, b"right");
-    let arriving = Arriving::begin(&digest, 5).await;
+    let arriving = PendingDownload::begin(&digest, 5).await;
     let blob = arriving.depot.read(&digest).await.unwrap().unwrap();
     let reader = tokio::spawn(blob.read(0..5).map_ok(|piece| piece.len()).collect::<Vec<_>>());
     arriving.send("wrong").await;
     drop(arriving.pieces);
     let read = reader.await.unwrap();
-    assert!(matches!(read.last().unwrap(), Err(DepotError::Mismatch { .. })), "{read:?}");
+    assert!(matches!(read.last().unwrap(), Err(BlobStoreError::Mismatch { .. })), "{read:?}");
     assert!(read.iter().flatten().sum::<usize>() < 5, "{read:?}");
-    assert!(matches!(arriving.received.await.unwrap(), Err(DepotError::Mismatch { .. })));
+    assert!(matches!(arriving.received.await.unwrap(), Err(BlobStoreError::Mismatch { .. })));
     assert!(arriving.depot.read(&digest).await.unwrap().is_none());
 }
 
 #[tokio::test]
-async fn who_waits_for_another_ones_content_takes_over_when_that_fails() {
+async fn a_waiting_download_takes_over_when_the_first_fails() {
     let digest = Digest::of(Algorithm::Sha256, b"all of it");
-    let arriving = Arriving::begin(&digest, 9).await;
+    let arriving = PendingDownload::begin(&digest, 9).await;
     let (second, received) = receive(&arriving.depot, &digest, 9);
     arriving.send("all").await;
     arriving.pieces.send(Err("the node died".to_owned())).await.unwrap();
-    assert!(matches!(arriving.received.await.unwrap(), Err(DepotError::Source(_))));
+    assert!(matches!(arriving.received.await.unwrap(), Err(BlobStoreError::Source(_))));
     second.send(Ok("all of it".into())).await.unwrap();
     drop(second);
     received.await.unwrap().unwrap();
@@ -105,33 +105,33 @@ async fn who_waits_for_another_ones_content_takes_over_when_that_fails() {
 async fn content_has_the_size_that_was_promised() {
     let digest = Digest::of(Algorithm::Sha256, b"bomb");
     let folder = tempfile::tempdir().unwrap();
-    let depot = Depot::open(folder.path()).unwrap();
+    let depot = BlobStore::open(folder.path()).unwrap();
     for size in [3, 5] {
         let received = depot.receive(&digest, size, futures::stream::iter([Ok::<_, String>("bomb".into())]), NOW).await;
-        assert!(matches!(received, Err(DepotError::Size { found: 4, .. })), "{received:?}");
+        assert!(matches!(received, Err(BlobStoreError::Size { found: 4, .. })), "{received:?}");
     }
     assert_eq!(std::fs::read_dir(folder.path().join("arriving")).unwrap().count(), 0);
 }
 
 #[tokio::test]
 async fn nodes_hold_read_and_write_content_of_each_other() {
-    let (one, other, client) = (Server::begin().await, Server::begin().await, Client::new());
+    let (one, other, client) = (Server::start().await, Server::start().await, Client::new());
     let digest = one.push("team/app", b"content").await;
     let team = |name: &str| Repository { mirrored: None, name: name.to_owned() };
-    assert_eq!(client::hold(&client, &one.url, &digest, None).await, Ok(7));
-    assert_eq!(client::hold(&client, &one.url, &digest, Some(&team("team/app"))).await, Ok(7));
+    assert_eq!(client::lease(&client, &one.url, &digest, None).await, Ok(7));
+    assert_eq!(client::lease(&client, &one.url, &digest, Some(&team("team/app"))).await, Ok(7));
     let missing = Err(PeerError::Missing(one.url.clone()));
-    assert_eq!(client::hold(&client, &one.url, &digest, Some(&team("other"))).await, missing);
+    assert_eq!(client::lease(&client, &one.url, &digest, Some(&team("other"))).await, missing);
     let rest: Vec<Bytes> = client::read(&client, &source(&one.url, true), &digest, 3).await.unwrap().try_collect().await.unwrap();
     assert_eq!(rest.concat(), b"tent");
     let blob = one.depot.read(&digest).await.unwrap().unwrap();
     client::write(&client, &other.url, &digest, blob).await.unwrap();
-    assert_eq!(other.depot.content().await.unwrap(), [(digest.clone(), 7)]);
+    assert_eq!(other.depot.list_blobs().await.unwrap(), [(digest.clone(), 7)]);
     assert_eq!(other.get(&format!("/v2/team/app/blobs/{digest}")).await.status, 404, "no repository has it there");
-    other.pass(59).await;
-    assert_eq!(other.depot.content().await.unwrap().len(), 1, "the blob is leased until its manifest arrives");
-    other.pass(2).await;
-    assert_eq!(other.depot.content().await.unwrap(), []);
+    other.advance_minutes(59).await;
+    assert_eq!(other.depot.list_blobs().await.unwrap().len(), 1, "the blob is leased until its manifest arrives");
+    other.advance_minutes(2).await;
+    assert_eq!(other.depot.list_blobs().await.unwrap(), []);
 }
 
 fn source(peer: &str, follow: bool) -> Source {
@@ -152,8 +152,8 @@ async fn dying(begins: &'static str, length: usize) -> String {
 }
 
 #[tokio::test]
-async fn a_node_gives_on_what_is_still_arriving() {
-    let (one, two, client) = (Server::begin().await, Server::begin().await, Client::new());
+async fn a_node_serves_a_download_in_progress() {
+    let (one, two, client) = (Server::start().await, Server::start().await, Client::new());
     let digest = Digest::of(Algorithm::Sha256, b"one two");
     let (pieces, received) = receive(&one.depot, &digest, 7);
     pieces.send(Ok("one ".into())).await.unwrap();
@@ -169,14 +169,14 @@ async fn a_node_gives_on_what_is_still_arriving() {
 
 #[tokio::test]
 async fn a_read_goes_on_at_another_node() {
-    let (one, two, client) = (Server::begin().await, Server::begin().await, Client::new());
+    let (one, two, client) = (Server::start().await, Server::start().await, Client::new());
     let digest = one.push("app", b"in the middle").await;
     // The node lists itself as a source too, but does not follow its own download.
     let dying_one = dying("in the", 13).await;
     let sources = [source(&two.url, false), source(&dying_one, true), source("http://127.0.0.1:1", true), source(&one.url, false)];
     let stream = client::read_any(client.clone(), sources, digest.clone(), 13);
     two.depot.receive(&digest, 13, stream, NOW).await.unwrap();
-    assert_eq!(two.depot.content().await.unwrap(), [(digest.clone(), 13)]);
+    assert_eq!(two.depot.list_blobs().await.unwrap(), [(digest.clone(), 13)]);
     let nobody = client::read_any(client, [source(&dying("in", 13).await, true)], digest, 13).try_collect::<Vec<_>>().await;
     assert!(matches!(nobody, Err(PeerError::Unreachable { .. })), "{nobody:?}");
 }

@@ -5,8 +5,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use cluster_registry::depot::PROMISE;
-use cluster_registry::{Algorithm, Depot, Digest};
+use cluster_registry::blob_store::LEASE_DURATION;
+use cluster_registry::{Algorithm, BlobStore, Digest};
 use cluster_types::time::Timestamp;
 use futures::future::{join_all, select};
 use http::Method;
@@ -34,7 +34,7 @@ fn layer(seed: u32) -> Vec<u8> {
 }
 
 impl Client<'_> {
-    async fn send(&self, method: Method, path: &str, body: Vec<u8>, expected: u16) -> crate::server::Answer {
+    async fn send(&self, method: Method, path: &str, body: Vec<u8>, expected: u16) -> crate::server::TestResponse {
         let answer = self.server.send(method.clone(), path, &[("content-type", MANIFEST)], body).await;
         assert_eq!(answer.status, expected, "{method} {path}: {}", String::from_utf8_lossy(&answer.body));
         answer
@@ -42,7 +42,7 @@ impl Client<'_> {
 
     /// Pushes a blob as real clients do: checks whether it exists, tries to mount it, and otherwise
     /// uploads it.
-    async fn bring(&mut self, bytes: Vec<u8>) -> (Digest, usize) {
+    async fn ensure_blob(&mut self, bytes: Vec<u8>) -> (Digest, usize) {
         let (digest, size) = (Digest::of(Algorithm::Sha256, &bytes), bytes.len());
         let uploads = format!("/v2/{}/blobs/uploads/", self.repository);
         if self.server.head(&format!("/v2/{}/blobs/{digest}", self.repository)).await.status == 200 {
@@ -60,10 +60,10 @@ impl Client<'_> {
 
     async fn push(&mut self, tag: String) {
         let layers: Vec<u32> = (0..3).map(|_| self.chance.random_range(0..LAYERS)).collect();
-        let (config, size) = self.bring(format!("{{\"layers\":{layers:?}}}").into_bytes()).await;
+        let (config, size) = self.ensure_blob(format!("{{\"layers\":{layers:?}}}").into_bytes()).await;
         let mut parts = Vec::new();
         for seed in &layers {
-            parts.push(self.bring(layer(*seed)).await);
+            parts.push(self.ensure_blob(layer(*seed)).await);
         }
         let parts: Vec<_> = parts.iter().map(|(digest, size)| (digest, *size)).collect();
         let manifest = image(&descriptor(&config, size), &parts).to_string().into_bytes();
@@ -101,12 +101,12 @@ impl Client<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_notices_that_the_rest_is_deleted() {
+async fn garbage_collection_does_not_affect_clients() {
     let rounds = std::env::var("CLUSTER_REGISTRY_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
     for round in 0..rounds {
         let seed: u64 = rand::random();
         println!("round {round}: seed {seed}");
-        let (server, done) = (Server::begin().await, AtomicU64::new(0));
+        let (server, done) = (Server::start().await, AtomicU64::new(0));
         let client = |number| Client {
             server: &server,
             repository: format!("client{number}/app"),
@@ -119,7 +119,7 @@ async fn nobody_notices_that_the_rest_is_deleted() {
             let mut passed = 0;
             loop {
                 let minutes = done.load(Ordering::Relaxed) * 4 - passed;
-                server.pass(minutes).await;
+                server.advance_minutes(minutes).await;
                 passed += minutes;
             }
         };
@@ -131,22 +131,22 @@ async fn nobody_notices_that_the_rest_is_deleted() {
                 client.delete().await;
             }
         }
-        server.pass(61).await;
-        assert_eq!(server.depot.content().await.unwrap(), [], "no blob is referenced any more");
+        server.advance_minutes(61).await;
+        assert_eq!(server.depot.list_blobs().await.unwrap(), [], "no blob is referenced any more");
     }
 }
 
 #[tokio::test]
-async fn two_who_delete_at_once_are_not_in_each_others_way() {
+async fn concurrent_garbage_collections_do_not_conflict() {
     let folder = tempfile::tempdir().unwrap();
-    let depot = Depot::open(folder.path()).unwrap();
+    let depot = BlobStore::open(folder.path()).unwrap();
     for seed in 0..100_u32 {
         let bytes = seed.to_le_bytes().to_vec();
         let digest = Digest::of(Algorithm::Sha256, &bytes);
         depot.receive(&digest, 4, futures::stream::iter([Ok::<_, String>(bytes.into())]), Timestamp(0)).await.unwrap();
     }
-    let later = Timestamp(0).plus(PROMISE * 2);
-    let collect = || depot.collect(|_| false, later).unwrap().blobs;
+    let later = Timestamp(0).plus(LEASE_DURATION * 2);
+    let collect = || depot.collect_garbage(|_| false, later).unwrap().blobs;
     let (one, other) = std::thread::scope(|scope| {
         let one = scope.spawn(collect);
         (collect(), one.join().unwrap())

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
-use cluster_registry::{Algorithm, Clock, Depot, Digest, Registry, door, peers};
+use cluster_registry::{Algorithm, BlobStore, Clock, Digest, Registry, listener, peers};
 use cluster_types::time::Timestamp;
 use http::uri::Scheme;
 use http::{HeaderMap, Method, StatusCode, header};
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
 
-use crate::memory::Memory;
+use crate::memory::MemoryCluster;
 
 pub(crate) const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -24,8 +24,8 @@ pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) struct Server {
     /// `http://127.0.0.1:PORT`
     pub(crate) url: String,
-    pub(crate) depot: Arc<Depot>,
-    pub(crate) cluster: Arc<Memory>,
+    pub(crate) depot: Arc<BlobStore>,
+    pub(crate) cluster: Arc<MemoryCluster>,
     pub(crate) client: Client,
     /// The offset of the registry's clock in milliseconds.
     ahead: Arc<AtomicU64>,
@@ -35,23 +35,23 @@ pub(crate) struct Server {
 
 /// A fully buffered response.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct TestResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Vec<u8>,
 }
 
 impl Server {
-    pub(crate) async fn begin() -> Self {
-        Self::with(Memory::default(), tempfile::tempdir().unwrap()).await
+    pub(crate) async fn start() -> Self {
+        Self::with(MemoryCluster::default(), tempfile::tempdir().unwrap()).await
     }
 
-    pub(crate) async fn with(cluster: Memory, folder: TempDir) -> Self {
+    pub(crate) async fn with(cluster: MemoryCluster, folder: TempDir) -> Self {
         let ahead = Arc::<AtomicU64>::default();
-        let (depot, cluster) = (Arc::new(Depot::open(folder.path()).unwrap()), Arc::new(cluster));
+        let (depot, cluster) = (Arc::new(BlobStore::open(folder.path()).unwrap()), Arc::new(cluster));
         let lead = Arc::clone(&ahead);
         let clock: Clock =
-            Arc::new(move || Timestamp(Timestamp::of(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + lead.load(Ordering::Relaxed)));
+            Arc::new(move || Timestamp(Timestamp::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + lead.load(Ordering::Relaxed)));
         let registry = Arc::new(Registry::new(Arc::clone(&depot), cluster.clone(), Arc::clone(&clock)));
         let routes = registry.routes(Scheme::HTTP).merge(peers::routes(
             Arc::clone(&depot),
@@ -60,38 +60,38 @@ impl Server {
         ));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let served = tokio::spawn(door::serve(listener, move |stream| ready(Ok((stream, routes.clone()))))).abort_handle();
+        let served = tokio::spawn(listener::serve(listener, move |stream| ready(Ok((stream, routes.clone()))))).abort_handle();
         Self { url, depot, cluster, client: Client::new(), ahead, served, _folder: folder }
     }
 
     /// Advances the clock and runs garbage collection.
-    pub(crate) async fn pass(&self, minutes: u64) {
+    pub(crate) async fn advance_minutes(&self, minutes: u64) {
         let ahead = self.ahead.fetch_add(minutes * 60_000, Ordering::Relaxed) + minutes * 60_000;
-        let now = Timestamp(Timestamp::of(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + ahead);
+        let now = Timestamp(Timestamp::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + ahead);
         let (depot, cluster) = (Arc::clone(&self.depot), Arc::clone(&self.cluster));
-        tokio::task::spawn_blocking(move || depot.collect(|digest| cluster.needs(digest), now)).await.unwrap().unwrap();
+        tokio::task::spawn_blocking(move || depot.collect_garbage(|digest| cluster.needs(digest), now)).await.unwrap().unwrap();
     }
 
     /// Sends a request to a path, such as the `Location` of an earlier response.
-    pub(crate) async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> Answer {
+    pub(crate) async fn send(&self, method: Method, path: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> TestResponse {
         let mut request = self.client.request(method, format!("{}{path}", self.url)).body(body);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let response = request.send().await.unwrap();
         let (status, headers) = (response.status(), response.headers().clone());
-        Answer { status, headers, body: response.bytes().await.unwrap().to_vec() }
+        TestResponse { status, headers, body: response.bytes().await.unwrap().to_vec() }
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> TestResponse {
         self.send(Method::GET, path, &[], "").await
     }
 
-    pub(crate) async fn head(&self, path: &str) -> Answer {
+    pub(crate) async fn head(&self, path: &str) -> TestResponse {
         self.send(Method::HEAD, path, &[], "").await
     }
 
-    pub(crate) async fn delete(&self, path: &str) -> Answer {
+    pub(crate) async fn delete(&self, path: &str) -> TestResponse {
         self.send(Method::DELETE, path, &[], "").await
     }
 
@@ -103,7 +103,7 @@ impl Server {
         digest
     }
 
-    pub(crate) async fn put(&self, repository: &str, reference: &str, media_type: &str, manifest: &Value) -> Answer {
+    pub(crate) async fn put(&self, repository: &str, reference: &str, media_type: &str, manifest: &Value) -> TestResponse {
         let path = format!("/v2/{repository}/manifests/{reference}");
         self.send(Method::PUT, &path, &[("content-type", media_type)], manifest.to_string()).await
     }
@@ -123,7 +123,7 @@ impl Drop for Server {
     }
 }
 
-impl Answer {
+impl TestResponse {
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
@@ -146,7 +146,7 @@ impl Answer {
     }
 
     /// Returns the status and the error code.
-    pub(crate) fn fault(&self) -> (u16, String) {
+    pub(crate) fn status_and_code(&self) -> (u16, String) {
         (self.status.as_u16(), self.code())
     }
 }

@@ -3,20 +3,22 @@
 
 use http::uri::PathAndQuery;
 
-use crate::refusal::Refusal;
+use crate::error_response::ErrorResponse;
 
 /// Decodes percent-encoded unreserved characters and removes empty and `.` segments. `%2F` is kept.
 /// A path that any server could interpret as containing `..` is rejected.
-pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
+pub(super) fn normalize(target: PathAndQuery) -> Result<PathAndQuery, ErrorResponse> {
     let (path, refusal) = (
         target.path(),
-        Refusal::unclear("invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding"),
+        ErrorResponse::bad_request(
+            "invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding",
+        ),
     );
     let is_odd = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
     if path.starts_with('/') && !path.as_bytes().windows(2).any(is_odd) {
         return Ok(target);
     }
-    let decoded = decoded(path, "-._~").filter(|path| path.starts_with('/')).ok_or(refusal)?;
+    let decoded = percent_decode(path, "-._~").filter(|path| path.starts_with('/')).ok_or(refusal)?;
     let loose = decoded.replace("%2F", "/").replace("%5C", "/");
     if loose.split(['/', '\\']).any(|segment| segment.split(';').next() == Some("..")) {
         return Err(refusal);
@@ -32,14 +34,14 @@ pub(super) fn plain(target: PathAndQuery) -> Result<PathAndQuery, Refusal> {
 /// Returns a normalized path as lenient servers interpret it: they decode reserved characters,
 /// treat `\` as `/`, and drop the rest of a segment after `;`. Returns `None` if the path has no
 /// such character.
-pub(super) fn loose(path: &str) -> Option<String> {
-    let decoded = decoded(Some(path).filter(|path| path.contains(['%', ';', '\\']))?, "/\\;:@!$&'()*+,=")?;
+pub(super) fn lenient_path(path: &str) -> Option<String> {
+    let decoded = percent_decode(Some(path).filter(|path| path.contains(['%', ';', '\\']))?, "/\\;:@!$&'()*+,=")?;
     Some(decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/"))
 }
 
 /// Decodes percent-encoded alphanumeric characters and those in `signs`. Returns `None` if a `%`
 /// lacks two hex digits, because decoding the following text could produce them.
-fn decoded(path: &str, signs: &str) -> Option<String> {
+fn percent_decode(path: &str, signs: &str) -> Option<String> {
     let mut pieces = path.split('%');
     let mut decoded = pieces.next()?.to_owned();
     for piece in pieces {
@@ -62,8 +64,8 @@ mod tests {
     proptest! {
         #[test]
         fn a_plain_path_has_no_other_reading(path in r"/(/|\.|%2e|%2F|%61|%32|%|e|;|\?){0,10}") {
-            if let Ok(once) = plain(path.parse().unwrap()) {
-                prop_assert_eq!(plain(once.clone()), Ok(once.clone()));
+            if let Ok(once) = normalize(path.parse().unwrap()) {
+                prop_assert_eq!(normalize(once.clone()), Ok(once.clone()));
                 let path = format!("{}/", once.path().trim_end_matches('/'));
                 prop_assert!(["//", "/./", "/../", "%2e", "%61"].iter().all(|odd| !path.contains(odd)), "{}", once);
             }

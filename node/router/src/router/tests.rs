@@ -3,13 +3,13 @@
 mod clients;
 mod drain;
 mod framing;
+mod middleware;
 mod replicas;
-mod steps;
 
 use std::net::SocketAddr;
 
 use cluster_types::{
-    EndpointView, NetworkId, NodeId, RoutesView, Routing, RoutingView, Scheme, ServiceId, ServiceNetworkView, ServiceView,
+    EndpointView, NetworkId, NodeId, RoutesView, RoutingConfig, RoutingView, Scheme, ServiceId, ServiceNetworkView, ServiceView,
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -17,15 +17,15 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::door;
+use crate::listener;
 
 /// A timeout that expires only if a test hangs.
-const FOR_EVER: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const MOMENT: Duration = Duration::from_millis(100);
 
 /// A router with its HTTP and HTTPS ports, and one port on which each replica listens at its own
 /// address.
-struct Bed {
+struct TestRouter {
     router: Arc<Router>,
     plain: SocketAddr,
     secure: SocketAddr,
@@ -34,9 +34,9 @@ struct Bed {
 }
 
 /// One end of a connection.
-struct Wire(BufReader<TcpStream>);
+struct RawConnection(BufReader<TcpStream>);
 
-impl Bed {
+impl TestRouter {
     async fn new() -> Self {
         Self::with(Limits::default()).await
     }
@@ -45,7 +45,7 @@ impl Bed {
         let (router, bind) = (Router::new(limits).unwrap(), async || TcpListener::bind("127.0.0.1:0").await.unwrap());
         let [plain, secure] = [(bind().await, Scheme::Http), (bind().await, Scheme::Https)].map(|(listener, scheme)| {
             let address = listener.local_addr().unwrap();
-            tokio::spawn(door::accept(Arc::clone(&router), Arc::new(listener), scheme));
+            tokio::spawn(listener::accept(Arc::clone(&router), Arc::new(listener), scheme));
             address
         });
         let held = bind().await;
@@ -54,7 +54,7 @@ impl Bed {
 
     /// Adds the service `web` at `http://a` and returns the listener of its only replica, which the
     /// test scripts.
-    async fn played(&self, options: &str) -> TcpListener {
+    async fn scripted_replica(&self, options: &str) -> TcpListener {
         self.serve("web", &[&format!("http://a,{options}")], &[1]);
         self.listen(1).await
     }
@@ -69,12 +69,12 @@ impl Bed {
         let (listener, (tell, told)) = (self.listen(replica).await, mpsc::unbounded_channel());
         tokio::spawn(async move {
             loop {
-                let (mut wire, tell) = (Wire::accept(&listener).await, tell.clone());
+                let (mut wire, tell) = (RawConnection::accept(&listener).await, tell.clone());
                 tokio::spawn(async move {
                     while let Some(request) = wire.message().await {
                         let _ = tell.send(request.clone());
                         let status = header(&request, &format!("x-status-{replica}")).unwrap_or("200");
-                        wire.answer(&format!("{status} X\nx-replica: {replica}"), &request).await;
+                        wire.respond(&format!("{status} X\nx-replica: {replica}"), &request).await;
                     }
                 });
             }
@@ -92,7 +92,7 @@ impl Bed {
         let endpoint = |number: &u8| EndpointView {
             address: Ipv4Addr::new(127, 0, 1, *number),
             hostname: format!("{name}.{number}"),
-            replica: Some(cluster_types::Replica { node: NodeId::from_bits(1), revision: (*number).into() }),
+            replica: Some(cluster_types::ReplicaInfo { node: NodeId::from_bits(1), revision: (*number).into() }),
         };
         let endpoints = replicas.iter().map(endpoint).collect();
         let list = routes.iter().map(|route| format!("{route},port={}", self.port).parse().unwrap()).collect();
@@ -107,49 +107,49 @@ impl Bed {
         }
     }
 
-    fn set(&self, routing: Routing) {
+    fn set(&self, routing: RoutingConfig) {
         self.put(ViewItem::Routing(RoutingView { routing, ..RoutingView::default() }));
     }
 
     fn put(&self, item: ViewItem) -> usize {
-        self.router.apply(&Delivery { put: vec![Arc::new(item)], ..Delivery::default() }).len()
+        self.router.apply(&SyncUpdate { put: vec![Arc::new(item)], ..SyncUpdate::default() }).len()
     }
 
     async fn until_drained(&self) {
-        until(|| self.router.apply(&Delivery::default()).is_empty()).await;
+        until(|| self.router.apply(&SyncUpdate::default()).is_empty()).await;
     }
 
     /// Connects a client and sends `text`.
-    async fn client(&self, text: &str) -> Wire {
-        let mut wire = Wire(BufReader::new(TcpStream::connect(self.plain).await.unwrap()));
-        wire.say(text).await;
+    async fn client(&self, text: &str) -> RawConnection {
+        let mut wire = RawConnection(BufReader::new(TcpStream::connect(self.plain).await.unwrap()));
+        wire.send(text).await;
         wire
     }
 
     /// Sends a GET for `HOST/PATH` with extra header lines and returns the response.
     async fn get(&self, place: &str, lines: &str) -> String {
         let (host, path) = place.split_once('/').unwrap_or((place, ""));
-        self.client(&format!("GET /{path} HTTP/1.1\nHost: {host}\n{lines}\n")).await.hear().await
+        self.client(&format!("GET /{path} HTTP/1.1\nHost: {host}\n{lines}\n")).await.receive().await
     }
 }
 
-impl Wire {
+impl RawConnection {
     async fn accept(listener: &TcpListener) -> Self {
-        Self(BufReader::new(timeout(FOR_EVER, listener.accept()).await.unwrap().unwrap().0))
+        Self(BufReader::new(timeout(TEST_TIMEOUT, listener.accept()).await.unwrap().unwrap().0))
     }
 
     /// Sends text with its line endings converted to CRLF.
-    async fn say(&mut self, text: &str) {
+    async fn send(&mut self, text: &str) {
         let _ = self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await;
     }
 
-    async fn answer(&mut self, head: &str, body: &str) {
-        self.say(&format!("HTTP/1.1 {head}\ncontent-length: {}\n\n{body}", body.len() + body.matches('\n').count())).await;
+    async fn respond(&mut self, head: &str, body: &str) {
+        self.send(&format!("HTTP/1.1 {head}\ncontent-length: {}\n\n{body}", body.len() + body.matches('\n').count())).await;
     }
 
     async fn line(&mut self) -> Option<String> {
         let mut line = String::new();
-        timeout(FOR_EVER, self.0.read_line(&mut line)).await.unwrap().ok().filter(|read| *read > 0).map(|_| line.replace('\r', ""))
+        timeout(TEST_TIMEOUT, self.0.read_line(&mut line)).await.unwrap().ok().filter(|read| *read > 0).map(|_| line.replace('\r', ""))
     }
 
     async fn head(&mut self) -> Option<String> {
@@ -162,7 +162,7 @@ impl Wire {
 
     async fn bytes(&mut self, count: usize) -> Option<Vec<u8>> {
         let mut bytes = vec![0; count];
-        timeout(FOR_EVER, self.0.read_exact(&mut bytes)).await.unwrap().ok().map(|_| bytes)
+        timeout(TEST_TIMEOUT, self.0.read_exact(&mut bytes)).await.unwrap().ok().map(|_| bytes)
     }
 
     async fn chunk(&mut self) -> Option<Vec<u8>> {
@@ -182,7 +182,7 @@ impl Wire {
         Some(head + &String::from_utf8_lossy(&body).replace('\r', ""))
     }
 
-    async fn hear(&mut self) -> String {
+    async fn receive(&mut self) -> String {
         self.message().await.expect("a whole message")
     }
 
@@ -210,5 +210,5 @@ async fn until(holds: impl Fn() -> bool) {
             sleep(MOMENT / 10).await;
         }
     };
-    timeout(FOR_EVER, wait).await.unwrap();
+    timeout(TEST_TIMEOUT, wait).await.unwrap();
 }

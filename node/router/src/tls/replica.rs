@@ -15,15 +15,15 @@ use tokio_rustls::client::TlsStream;
 pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(stream: S, host: &str) -> io::Result<TlsStream<S>> {
     let builder =
         ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions().map_err(io::Error::other)?;
-    let config = builder.dangerous().with_custom_certificate_verifier(Arc::new(Anybody)).with_no_client_auth();
+    let config = builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate)).with_no_client_auth();
     let name = ServerName::try_from(host.to_owned()).unwrap_or(std::net::Ipv4Addr::LOCALHOST.into());
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }
 
 #[derive(Debug)]
-struct Anybody;
+struct AcceptAnyCertificate;
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &Der<'_>,

@@ -23,12 +23,12 @@ struct Instruction {
 }
 
 // Registers for the result, the access request, and the request's fields.
-const ANSWER: u8 = 0;
-const QUESTION: u8 = 1;
-const KIND: u8 = 2;
-const ACCESS: u8 = 3;
-const MAJOR: u8 = 4;
-const MINOR: u8 = 5;
+const REG_RESULT: u8 = 0;
+const REG_CONTEXT: u8 = 1;
+const REG_DEVICE_TYPE: u8 = 2;
+const REG_ACCESS: u8 = 3;
+const REG_MAJOR: u8 = 4;
+const REG_MINOR: u8 = 5;
 
 // Opcodes from `linux/bpf_common.h` and `linux/bpf.h`.
 const LOAD: u8 = 0x61;
@@ -36,46 +36,56 @@ const AND: u8 = 0x54;
 const SHIFT_RIGHT: u8 = 0x74;
 const COPY: u8 = 0xbc;
 const SET: u8 = 0xb7;
-const JUMP_UNLESS: u8 = 0x55;
-const JUMP_UNLESS_SAME: u8 = 0x5d;
-const END: u8 = 0x95;
+const JNE_IMMEDIATE: u8 = 0x55;
+const JNE_REGISTER: u8 = 0x5d;
+const EXIT: u8 = 0x95;
 
-fn plain(code: u8, register: u8, value: i32) -> Instruction {
+fn with_immediate(code: u8, register: u8, value: i32) -> Instruction {
     Instruction { code, registers: register, offset: 0, value }
 }
 
-fn between(code: u8, to: u8, from: u8) -> Instruction {
+fn with_registers(code: u8, to: u8, from: u8) -> Instruction {
     Instruction { code, registers: to | from << 4, offset: 0, value: 0 }
 }
 
 /// Compiles the rules. The last matching rule wins, so they are checked in reverse order.
 fn program(rules: &[Rule]) -> Vec<Instruction> {
-    let load = |register, offset| Instruction { offset, ..between(LOAD, register, QUESTION) };
-    let mut program =
-        vec![load(KIND, 0), plain(AND, KIND, 0xffff), load(ACCESS, 0), plain(SHIFT_RIGHT, ACCESS, 16), load(MAJOR, 4), load(MINOR, 8)];
-    rules.iter().rev().for_each(|rule| program.extend(check(rule)));
-    program.extend([plain(SET, ANSWER, 0), plain(END, 0, 0)]);
+    let load = |register, offset| Instruction { offset, ..with_registers(LOAD, register, REG_CONTEXT) };
+    let mut program = vec![
+        load(REG_DEVICE_TYPE, 0),
+        with_immediate(AND, REG_DEVICE_TYPE, 0xffff),
+        load(REG_ACCESS, 0),
+        with_immediate(SHIFT_RIGHT, REG_ACCESS, 16),
+        load(REG_MAJOR, 4),
+        load(REG_MINOR, 8),
+    ];
+    rules.iter().rev().for_each(|rule| program.extend(compile_rule(rule)));
+    program.extend([with_immediate(SET, REG_RESULT, 0), with_immediate(EXIT, 0, 0)]);
     program
 }
 
 /// Compiles one rule. The code returns the rule's verdict if it matches, and otherwise falls
 /// through.
-fn check(rule: &Rule) -> Vec<Instruction> {
+fn compile_rule(rule: &Rule) -> Vec<Instruction> {
     let access: i32 =
         [('m', 1), ('r', 2), ('w', 4)].into_iter().filter(|(letter, _)| rule.access.contains(*letter)).map(|(_, bit)| bit).sum();
     let number = |number: i64| i32::try_from(number).unwrap_or(-1);
     let mut checks = Vec::new();
     if rule.kind != 'a' {
-        checks.push(plain(JUMP_UNLESS, KIND, if rule.kind == 'b' { 1 } else { 2 }));
+        checks.push(with_immediate(JNE_IMMEDIATE, REG_DEVICE_TYPE, if rule.kind == 'b' { 1 } else { 2 }));
     }
     // A single rule must cover all requested access types.
-    checks.extend([between(COPY, QUESTION, ACCESS), plain(AND, QUESTION, access), between(JUMP_UNLESS_SAME, QUESTION, ACCESS)]);
-    checks.extend(rule.major.map(|major| plain(JUMP_UNLESS, MAJOR, number(major))));
-    checks.extend(rule.minor.map(|minor| plain(JUMP_UNLESS, MINOR, number(minor))));
-    checks.extend([plain(SET, ANSWER, rule.allow.into()), plain(END, 0, 0)]);
+    checks.extend([
+        with_registers(COPY, REG_CONTEXT, REG_ACCESS),
+        with_immediate(AND, REG_CONTEXT, access),
+        with_registers(JNE_REGISTER, REG_CONTEXT, REG_ACCESS),
+    ]);
+    checks.extend(rule.major.map(|major| with_immediate(JNE_IMMEDIATE, REG_MAJOR, number(major))));
+    checks.extend(rule.minor.map(|minor| with_immediate(JNE_IMMEDIATE, REG_MINOR, number(minor))));
+    checks.extend([with_immediate(SET, REG_RESULT, rule.allow.into()), with_immediate(EXIT, 0, 0)]);
     let end = checks.len();
     for (place, instruction) in checks.iter_mut().enumerate() {
-        if [JUMP_UNLESS, JUMP_UNLESS_SAME].contains(&instruction.code) {
+        if [JNE_IMMEDIATE, JNE_REGISTER].contains(&instruction.code) {
             instruction.offset = i16::try_from(end - place - 1).unwrap_or(i16::MAX);
         }
     }
@@ -85,7 +95,7 @@ fn check(rule: &Rule) -> Vec<Instruction> {
 /// The arguments of `BPF_PROG_LOAD` (`union bpf_attr`).
 #[repr(C)]
 #[derive(Default)]
-struct Load {
+struct ProgLoadAttr {
     kind: u32,
     count: u32,
     instructions: u64,
@@ -99,7 +109,7 @@ struct Load {
 
 /// The arguments of `BPF_PROG_ATTACH`.
 #[repr(C)]
-struct Attach {
+struct ProgAttachAttr {
     group: u32,
     program: u32,
     kind: u32,
@@ -117,11 +127,12 @@ const ALLOW_MULTI: u32 = 2;
 ///
 /// # Errors
 /// Fails if the cgroup does not exist or the kernel does not support device programs.
-pub(super) fn hold(group: &Path, rules: &[Rule]) -> io::Result<()> {
+pub(super) fn attach_filter(group: &Path, rules: &[Rule]) -> io::Result<()> {
     let (program, group) = (load(rules)?, File::open(group)?);
     let number = |fd: i32| u32::try_from(fd).unwrap_or(u32::MAX);
-    let attach = Attach { group: number(group.as_raw_fd()), program: number(program.as_raw_fd()), kind: CGROUP_DEVICE, flags: ALLOW_MULTI };
-    ask(PROG_ATTACH, &attach).map(drop)
+    let attach =
+        ProgAttachAttr { group: number(group.as_raw_fd()), program: number(program.as_raw_fd()), kind: CGROUP_DEVICE, flags: ALLOW_MULTI };
+    bpf(PROG_ATTACH, &attach).map(drop)
 }
 
 /// Checks that the kernel accepts device programs, without attaching one.
@@ -131,20 +142,20 @@ pub(crate) fn probe_device_filter() -> io::Result<()> {
 
 fn load(rules: &[Rule]) -> io::Result<OwnedFd> {
     let (instructions, license) = (program(rules), c"GPL");
-    let load = Load {
+    let load = ProgLoadAttr {
         kind: TYPE_CGROUP_DEVICE,
         count: u32::try_from(instructions.len()).unwrap_or(u32::MAX),
         instructions: instructions.as_ptr() as u64,
         license: license.as_ptr() as u64,
-        ..Load::default()
+        ..ProgLoadAttr::default()
     };
-    let program = ask(PROG_LOAD, &load)?;
+    let program = bpf(PROG_LOAD, &load)?;
     #[expect(unsafe_code, reason = "the system call returns a new descriptor as an integer")]
     let program = unsafe { OwnedFd::from_raw_fd(program) };
     Ok(program)
 }
 
-fn ask<T>(what: libc::c_int, attributes: &T) -> io::Result<i32> {
+fn bpf<T>(what: libc::c_int, attributes: &T) -> io::Result<i32> {
     #[expect(unsafe_code, reason = "libc has no wrapper for bpf(2); the attributes outlive the call and have the size passed")]
     let answer = unsafe { libc::syscall(libc::SYS_bpf, what, std::ptr::from_ref(attributes), size_of::<T>()) };
     if answer < 0 { Err(io::Error::last_os_error()) } else { Ok(i32::try_from(answer).unwrap_or(-1)) }
@@ -182,7 +193,7 @@ mod tests {
             rule(true, 'c', (Some(5), None), "rw"),
             rule(false, 'c', (Some(1), Some(7)), "rwm"),
         ];
-        let held = hold(&group, &rules);
+        let held = attach_filter(&group, &rules);
         let node = std::env::temp_dir().join(format!("cluster-node-{}", std::process::id()));
         let script = r#"
             echo $$ >"$0/cgroup.procs"
@@ -198,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_use_all_is_not_held_up() {
+    fn allow_all_rule_compiles_to_a_minimal_program() {
         let program = program(&[rule(true, 'a', (None, None), "rwm")]);
         assert_eq!(program.len(), 6 + 5 + 2);
         assert_eq!(size_of::<Instruction>(), 8);

@@ -16,14 +16,14 @@ pub(crate) struct Freezer {
 impl Layout {
     /// Returns the cgroup's freezer, or `None` if the host has no freezer controller.
     pub(crate) fn freezer(&self, group: &str) -> Option<Freezer> {
-        let folder = self.folder("freezer", group)?;
+        let folder = self.directory("freezer", group)?;
         Some(Freezer { folder, is_unified: *self == Self::Unified })
     }
 }
 
 impl Freezer {
     /// Starts freezing the processes, or thaws them.
-    pub(crate) fn hold(&self, is_held: bool) -> io::Result<()> {
+    pub(crate) fn set_frozen(&self, is_held: bool) -> io::Result<()> {
         let (file, word) = match (self.is_unified, is_held) {
             (true, true) => ("cgroup.freeze", "1"),
             (true, false) => ("cgroup.freeze", "0"),
@@ -35,7 +35,7 @@ impl Freezer {
 
     /// Returns whether all processes are frozen. A process that is waiting for disk I/O freezes
     /// slightly later.
-    pub(crate) fn is_still(&self) -> io::Result<bool> {
+    pub(crate) fn is_frozen(&self) -> io::Result<bool> {
         if self.is_unified {
             return Ok(fs::read_to_string(self.folder.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"));
         }

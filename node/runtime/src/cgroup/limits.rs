@@ -3,15 +3,15 @@
 use std::{fs, io};
 
 use cluster_types::Limits;
-use cluster_types::limits::PIDS_MAX;
+use cluster_types::limits::MAX_PIDS;
 
 use super::Layout;
-use crate::Standalone;
-use crate::spec::{CPU_PERIOD, cpu_quota, memory_and_swap, most_processes};
+use crate::StandaloneOptions;
+use crate::spec::{CPU_PERIOD, cpu_quota, max_processes, memory_and_swap};
 
 impl Layout {
     /// Updates the limits of an existing cgroup.
-    pub(crate) fn limit(&self, group: &str, limits: &Limits, more: &Standalone) -> io::Result<()> {
+    pub(crate) fn update_limits(&self, group: &str, limits: &Limits, more: &StandaloneOptions) -> io::Result<()> {
         let files = files(*self == Self::Unified, limits, more);
         // The memory limit may never exceed the memory+swap limit, so the required order depends on
         // the old values. Retry the writes that fail the first time.
@@ -20,16 +20,17 @@ impl Layout {
     }
 
     /// Sets the limits of a new cgroup, skipping values that equal the kernel's defaults.
-    pub(super) fn limit_new(&self, group: &str, limits: &Limits, more: &Standalone) -> io::Result<()> {
-        let free = files(*self == Self::Unified, &Limits { pids: PIDS_MAX, ..Limits::default() }, &Standalone::default());
+    pub(super) fn set_initial_limits(&self, group: &str, limits: &Limits, more: &StandaloneOptions) -> io::Result<()> {
+        let free = files(*self == Self::Unified, &Limits { pids: MAX_PIDS, ..Limits::default() }, &StandaloneOptions::default());
         // The default PID limit was not requested explicitly, so skip it on hosts without the pids
         // controller.
-        let is_needed = |file: &&(&str, String)| !free.contains(file) && (file.0 != "pids.max" || limits.pids > 0 || self.has("pids"));
+        let is_needed =
+            |file: &&(&str, String)| !free.contains(file) && (file.0 != "pids.max" || limits.pids > 0 || self.has_controller("pids"));
         files(*self == Self::Unified, limits, more).iter().filter(is_needed).try_for_each(|file| self.write(group, file))
     }
 
     fn write(&self, group: &str, (file, value): &(&str, String)) -> io::Result<()> {
-        let path = self.folder(file.split('.').next().unwrap_or_default(), group).map(|folder| folder.join(file));
+        let path = self.directory(file.split('.').next().unwrap_or_default(), group).map(|folder| folder.join(file));
         match path.filter(|path| path.exists()) {
             Some(path) => fs::write(path, value).map_err(|error| io::Error::new(error.kind(), format!("{file}: {error}"))),
             // Swap accounting may be disabled on this host.
@@ -40,7 +41,7 @@ impl Layout {
 }
 
 /// Returns the control files to write and their values.
-fn files(is_unified: bool, limits: &Limits, more: &Standalone) -> Vec<(&'static str, String)> {
+fn files(is_unified: bool, limits: &Limits, more: &StandaloneOptions) -> Vec<(&'static str, String)> {
     let none = if is_unified { "max" } else { "-1" };
     let text = |value: Option<u64>| value.map_or(none.to_owned(), |value| value.to_string());
     let set = |value: u64| Some(value).filter(|value| *value > 0);
@@ -64,7 +65,7 @@ fn files(is_unified: bool, limits: &Limits, more: &Standalone) -> Vec<(&'static 
     };
     // v1 and v2 have different default weights, so set the weight only if shares were specified.
     files.retain(|(file, _)| *file != "cpu.weight" || more.cpu_shares > 0);
-    files.push(("pids.max", most_processes(limits).map_or("max".to_owned(), |most| most.to_string())));
+    files.push(("pids.max", max_processes(limits).map_or("max".to_owned(), |most| most.to_string())));
     files.extend(Some(("cpuset.cpus", more.cpus.clone())).filter(|_| !more.cpus.is_empty()));
     files
 }
@@ -85,7 +86,7 @@ mod tests {
     #[test]
     fn more_shares_than_the_default_give_more_weight_than_the_default() {
         let weight = |cpu_shares| {
-            let files = files(true, &Limits::default(), &Standalone { cpu_shares, ..Standalone::default() });
+            let files = files(true, &Limits::default(), &StandaloneOptions { cpu_shares, ..StandaloneOptions::default() });
             files.into_iter().find(|(name, _)| *name == "cpu.weight").unwrap().1
         };
         assert_eq!([1, 2, 512, 1024, 2048, 262_144, u64::MAX].map(weight), ["1", "1", "59", "100", "174", "10000", "10000"]);
@@ -93,8 +94,10 @@ mod tests {
 
     #[test]
     fn one_version_counts_swap_with_memory_and_the_other_alone() {
-        let (limits, more) =
-            (Limits { memory: 100, nano_cpus: 500_000_000, pids: 7 }, Standalone { memory_and_swap: 250, ..Standalone::default() });
+        let (limits, more) = (
+            Limits { memory: 100, nano_cpus: 500_000_000, pids: 7 },
+            StandaloneOptions { memory_and_swap: 250, ..StandaloneOptions::default() },
+        );
         let has = |is_unified, file: &str| files(is_unified, &limits, &more).into_iter().find(|(name, _)| *name == file).unwrap().1;
         assert_eq!([has(true, "memory.swap.max"), has(true, "cpu.max"), has(true, "pids.max")], ["150", "50000 100000", "7"]);
         assert_eq!([has(false, "memory.memsw.limit_in_bytes"), has(false, "cpu.cfs_quota_us")], ["250", "50000"]);

@@ -14,16 +14,16 @@ use tokio::time::timeout;
 use super::container::Container;
 use super::{Shared, failed, release, remove, start, watch};
 use crate::RuntimeError;
-use crate::record::{self, Exit, Record, Started};
-use crate::shim::{UNKNOWN_CODE, UNKNOWN_END};
+use crate::record::{self, ExitRecord, Record, StartRecord};
+use crate::shim::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
 
 /// How long to wait for a killed container to exit.
-const PATIENCE: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Loads the container table from disk.
 pub(super) async fn adopt(shared: &Arc<Shared>) -> Result<(), RuntimeError> {
-    for task in folders(&shared.containers_dir()).map_err(failed("read the containers directory"))? {
-        match find(shared, task).await {
+    for task in container_ids(&shared.containers_dir()).map_err(failed("read the containers directory"))? {
+        match recover_container(shared, task).await {
             Some(container) => drop(shared.map().insert(task, container)),
             None => {
                 abandon(shared, task).await;
@@ -32,22 +32,22 @@ pub(super) async fn adopt(shared: &Arc<Shared>) -> Result<(), RuntimeError> {
         }
     }
     for parent in shared.cgroup_parents() {
-        clear_groups(shared, &parent).await;
+        remove_orphaned_cgroups(shared, &parent).await;
     }
     Ok(())
 }
 
 /// Kills any container that runs from an unusable directory, because it could not be stopped later.
 async fn abandon(shared: &Shared, task: TaskId) {
-    let Ok(Some(started)) = record::load::<Started>(&shared.folder(task).state()) else { return };
+    let Ok(Some(started)) = record::load::<StartRecord>(&shared.container_dir(task).state()) else { return };
     tracing::warn!(%task, "removing a container whose record is unreadable");
     started.init.signal(libc::SIGKILL);
-    if timeout(PATIENCE, watch::gone(started.keeper)).await.is_err() {
+    if timeout(KILL_TIMEOUT, watch::wait_for_process_exit(started.keeper)).await.is_err() {
         tracing::warn!(%task, "the container did not exit after SIGKILL");
     }
 }
 
-fn folders(dir: &Path) -> io::Result<Vec<TaskId>> {
+fn container_ids(dir: &Path) -> io::Result<Vec<TaskId>> {
     let mut tasks = Vec::new();
     for entry in std::fs::read_dir(dir)? {
         // Ignore entries whose names are not task IDs.
@@ -57,25 +57,29 @@ fn folders(dir: &Path) -> io::Result<Vec<TaskId>> {
 }
 
 /// Recovers the container in a directory. Returns `None` if the directory is unusable.
-async fn find(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
-    let folder = shared.folder(task);
+async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
+    let folder = shared.container_dir(task);
     let record = record::load::<Record>(&folder.container()).ok()??;
     let same_boot = record.boot == shared.boot;
     if same_boot && !folder.state().exists() {
-        start::settled(&folder).await;
+        start::wait_for_pending_start(&folder).await;
     }
-    let started = record::load::<Started>(&folder.state()).unwrap_or_default();
-    let exit = record::load::<Exit>(&folder.exit()).unwrap_or_default();
+    let started = record::load::<StartRecord>(&folder.state()).unwrap_or_default();
+    let exit = record::load::<ExitRecord>(&folder.exit()).unwrap_or_default();
     let hold = shared.config.images.hold(&record.image_id);
     let container = Arc::new(Container::prepared(folder, record, hold));
     match (started, exit) {
         (_, Some(exit)) => {
-            watch::send_on(&container);
+            watch::start_log_forwarding(&container);
             release::exited(shared, &container, &exit).await;
         }
         (Some(_), None) if !same_boot => {
-            let exit =
-                Exit { code: UNKNOWN_CODE, oom: false, at: watch::now_ms(), error: Some(format!("the host was restarted: {UNKNOWN_END}")) };
+            let exit = ExitRecord {
+                code: UNKNOWN_EXIT_CODE,
+                oom: false,
+                at: watch::now_ms(),
+                error: Some(format!("the host was restarted: {UNKNOWN_EXIT_REASON}")),
+            };
             if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
                 tracing::warn!(%error, %task, "failed to record the container's exit");
             }
@@ -83,7 +87,7 @@ async fn find(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
         }
         (Some(started), None) => {
             // Thaw the container in case the previous agent exited while it was frozen.
-            if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.hold(false)) {
+            if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.set_frozen(false)) {
                 tracing::debug!(%error, %task, "failed to thaw a possibly frozen container");
             }
             container.set_running(&started);
@@ -104,7 +108,7 @@ fn has_network(record: &Record) -> bool {
 }
 
 /// Kills and removes the cgroups below this node's parent cgroup that belong to no container.
-async fn clear_groups(shared: &Shared, parent: &str) {
+async fn remove_orphaned_cgroups(shared: &Shared, parent: &str) {
     let known: BTreeSet<String> = shared.map().values().map(|container| container.record.cgroup.clone()).collect();
     for group in groups(shared, parent).difference(&known) {
         tracing::info!(group, "removing an orphaned cgroup");
@@ -121,7 +125,7 @@ async fn clear_groups(shared: &Shared, parent: &str) {
 /// Returns the children of a cgroup across all hierarchies.
 fn groups(shared: &Shared, parent: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for folder in shared.layout.folders(parent) {
+    for folder in shared.layout.directories(parent) {
         let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
         let groups = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         names.extend(groups.map(|entry| format!("{parent}/{}", entry.file_name().to_string_lossy())));

@@ -19,7 +19,7 @@ use crate::{RuntimeError, signal};
 pub(super) fn attach(shared: &Shared, task: TaskId) -> Result<Execution, RuntimeError> {
     let (container, _) = (shared.find(task)?, running(shared, task)?);
     let streams = Streams::pipes().map_err(failed("create pipes for the client"))?;
-    call_monitor(&container.folder, TerminalSize::default(), &streams.theirs).map_err(|error| refused(&error))?;
+    call_monitor(&container.folder, TerminalSize::default(), &streams.theirs).map_err(|error| attach_error(&error))?;
     Ok(execution(container, streams))
 }
 
@@ -37,15 +37,15 @@ pub(super) fn execution(container: Arc<Container>, Streams { input, output, erro
             }
         }
     };
-    Execution { input, output, errors, control: Box::new(control), ended: end(ended).boxed() }
+    Execution { input, output, errors, control: Box::new(control), ended: wait_for_exit(ended).boxed() }
 }
 
-async fn end(container: Arc<Container>) -> Result<i32, RuntimeError> {
-    container.ended().await;
+async fn wait_for_exit(container: Arc<Container>) -> Result<i32, RuntimeError> {
+    container.wait_for_exit().await;
     Ok(container.observed().container.exit_code.unwrap_or_default())
 }
 
-fn refused(error: &io::Error) -> RuntimeError {
+fn attach_error(error: &io::Error) -> RuntimeError {
     match error.kind() {
         io::ErrorKind::NotFound => RuntimeError::Rejected(
             "the container was started by an older version of cluster: restart the service to attach to it".to_owned(),

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{EmbeddedRuntime, prepare};
-use crate::record::{Folder, private_dir};
+use crate::record::{ContainerDir, private_dir};
 use crate::spec::{self, Accounts};
 use crate::{ContainerConfig, RuntimeError};
 
@@ -29,7 +29,7 @@ impl EmbeddedRuntime {
         for part in ["rootfs", "upper", "work"] {
             private_dir(&dir.join(part)).map_err(|error| failed(&error))?;
         }
-        let spec = spec::build(&record, &Folder(dir.to_owned()), &Accounts::default()).map_err(|error| failed(&error))?;
+        let spec = spec::build(&record, &ContainerDir(dir.to_owned()), &Accounts::default()).map_err(|error| failed(&error))?;
         let config = spec::oci::config(&record, &spec).to_string();
         for (file, text) in [("hosts", ""), ("hostname", ""), ("resolv.conf", ""), ("config.json", &config)] {
             fs::write(dir.join(file), text).map_err(|error| failed(&error))?;

@@ -9,9 +9,9 @@ use async_trait::async_trait;
 use cluster_network::HostNetwork;
 
 use crate::log::LogLimits;
-use crate::record::Tree;
+use crate::record::LayerSubtree;
 use crate::spec::ImageSettings;
-use crate::{DockerSockets, ImageHold, RuntimeError};
+use crate::{DockerSockets, ImageLease, RuntimeError};
 
 /// The configuration of the embedded runtime.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ pub struct LocalImage {
     pub layers: Vec<PathBuf>,
     /// The contents of anonymous volumes, by mount target. Volumes that are not listed get their
     /// own directory.
-    pub trees: BTreeMap<String, Tree>,
+    pub trees: BTreeMap<String, LayerSubtree>,
 }
 
 /// Provides images to the runtime.
@@ -76,9 +76,9 @@ pub trait ImageSource: Send + Sync {
     ///
     /// # Errors
     /// Returns [`RuntimeError::Image`] with the underlying cause.
-    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageHold), RuntimeError>;
+    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageLease), RuntimeError>;
 
     /// Returns a lease that protects an image from removal until it is dropped, or `None` if the
     /// image is not on this host.
-    fn hold(&self, id: &str) -> Option<ImageHold>;
+    fn hold(&self, id: &str) -> Option<ImageLease>;
 }

@@ -15,7 +15,7 @@ use super::{Shared, failed};
 use crate::RuntimeError;
 
 /// The timeout of one connection attempt.
-const ANSWER: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn connect(shared: &Shared, task: TaskId, port: u16) -> Result<tokio::net::TcpStream, RuntimeError> {
     let container = shared.find(task)?;
@@ -24,18 +24,18 @@ pub(super) async fn connect(shared: &Shared, task: TaskId, port: u16) -> Result<
     let addresses: Vec<SocketAddr> = [Some(Ipv4Addr::LOCALHOST), own].into_iter().flatten().map(|address| (address, port).into()).collect();
     let (sender, connected) = oneshot::channel();
     // Use a dedicated thread, because it never leaves the container's network namespace.
-    let enter = move || drop(sender.send(enter(&process, &addresses)));
+    let enter = move || drop(sender.send(connect_in_namespace(&process, &addresses)));
     std::thread::Builder::new().name("connect".to_owned()).spawn(enter).map_err(failed("spawn a thread"))?;
     let stream = connected.await.map_err(failed("get the result of the connection attempt"))?;
     let stream = stream.map_err(|error| RuntimeError::Rejected(format!("cannot connect to port {port} in the container: {error}")))?;
     stream.set_nonblocking(true).and_then(|()| tokio::net::TcpStream::from_std(stream)).map_err(failed("use the connection"))
 }
 
-fn enter(process: &OwnedFd, addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+fn connect_in_namespace(process: &OwnedFd, addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     setns(process, CloneFlags::CLONE_NEWNET)?;
     let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in addresses {
-        match TcpStream::connect_timeout(address, ANSWER) {
+        match TcpStream::connect_timeout(address, CONNECT_TIMEOUT) {
             Ok(stream) => return Ok(stream),
             Err(error) => refused = error,
         }

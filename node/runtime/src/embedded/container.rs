@@ -2,47 +2,47 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cluster_types::{ContainerPhase, ContainerStatus, Observed, PortBinding, Timestamp};
+use cluster_types::{ContainerPhase, ContainerStatus, ObservedContainer, PortBinding, Timestamp};
 use tokio::sync::watch;
 
-use crate::ImageHold;
-use crate::record::{Exit, Folder, Record, Started};
+use crate::ImageLease;
+use crate::record::{ContainerDir, ExitRecord, Record, StartRecord};
 
 /// A container that was prepared by this agent or a previous one.
 pub(super) struct Container {
-    pub(super) folder: Folder,
+    pub(super) folder: ContainerDir,
     pub(super) record: Record,
     /// The current status. Tasks that wait for the exit subscribe to this channel.
-    observed: watch::Sender<Observed>,
-    life: Mutex<Life>,
+    observed: watch::Sender<ObservedContainer>,
+    life: Mutex<RunState>,
     /// Held while a probe runs.
     pub(super) probing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
-struct Life {
+struct RunState {
     /// The image lease. It is released on exit, because the container never starts again.
-    image: Option<ImageHold>,
-    started: Option<Started>,
+    image: Option<ImageLease>,
+    started: Option<StartRecord>,
     start_error: Option<String>,
     stopping: bool,
 }
 
 impl Container {
     /// Creates a container in the `Prepared` phase.
-    pub(super) fn prepared(folder: Folder, record: Record, image: Option<ImageHold>) -> Self {
+    pub(super) fn prepared(folder: ContainerDir, record: Record, image: Option<ImageLease>) -> Self {
         let container = ContainerStatus {
             address: record.address.clone(),
             ports: record.ports.iter().map(|port| PortBinding { port: *port }).collect(),
             ..ContainerStatus::default()
         };
         let checks = Arc::new(record.checks.clone());
-        let observed = Observed { phase: ContainerPhase::Prepared, container, checks, ..Observed::default() };
-        let life = Mutex::new(Life { image, ..Life::default() });
+        let observed = ObservedContainer { phase: ContainerPhase::Prepared, container, checks, ..ObservedContainer::default() };
+        let life = Mutex::new(RunState { image, ..RunState::default() });
         Self { folder, record, observed: watch::channel(observed).0, life, probing: Arc::default() }
     }
 
-    pub(super) fn observed(&self) -> Observed {
+    pub(super) fn observed(&self) -> ObservedContainer {
         self.observed.borrow().clone()
     }
 
@@ -54,13 +54,13 @@ impl Container {
         self.record.config.standalone.is_some()
     }
 
-    pub(super) fn started(&self) -> Option<Started> {
-        self.life().started.clone()
+    pub(super) fn started(&self) -> Option<StartRecord> {
+        self.run_state().started.clone()
     }
 
     /// Marks the container as running. Also called when a new monitor has adopted it.
-    pub(super) fn set_running(&self, started: &Started) {
-        self.life().started = Some(started.clone());
+    pub(super) fn set_running(&self, started: &StartRecord) {
+        self.run_state().started = Some(started.clone());
         self.observed.send_modify(|observed| {
             observed.phase = ContainerPhase::Running;
             observed.container.pid = u32::try_from(started.init.pid).ok();
@@ -69,10 +69,10 @@ impl Container {
     }
 
     /// Marks the container as exited.
-    pub(super) fn set_exited(&self, exit: &Exit) {
-        let image = self.life().image.take();
+    pub(super) fn set_exited(&self, exit: &ExitRecord) {
+        let image = self.run_state().image.take();
         drop(image);
-        let start_error = self.life().start_error.clone();
+        let start_error = self.run_state().start_error.clone();
         let oom = exit.oom.then(|| "OOMKilled: the container reached its memory limit".to_owned());
         self.observed.send_modify(|observed| {
             observed.phase = ContainerPhase::Exited;
@@ -86,7 +86,7 @@ impl Container {
 
     /// Records why the command failed to start. The error is reported with the container's exit.
     pub(super) fn set_start_error(&self, reason: &str) {
-        self.life().start_error = Some(reason.to_owned());
+        self.run_state().start_error = Some(reason.to_owned());
     }
 
     /// Reports an error without changing the container's phase.
@@ -97,16 +97,16 @@ impl Container {
     /// Marks the container as stopping. Returns true only on the first call, so that only one stop
     /// runs.
     pub(super) fn begin_stop(&self) -> bool {
-        !std::mem::replace(&mut self.life().stopping, true)
+        !std::mem::replace(&mut self.run_state().stopping, true)
     }
 
     /// Waits until the container has exited.
-    pub(super) async fn ended(&self) {
+    pub(super) async fn wait_for_exit(&self) {
         // `self` owns the sender, so the wait cannot fail.
         let _ = self.observed.subscribe().wait_for(|observed| observed.phase == ContainerPhase::Exited).await;
     }
 
-    fn life(&self) -> std::sync::MutexGuard<'_, Life> {
+    fn run_state(&self) -> std::sync::MutexGuard<'_, RunState> {
         self.life.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -14,12 +14,12 @@ use crate::cgroup::Freezer;
 use crate::record::Record;
 
 /// How many times, and at what interval, to check whether all processes are frozen.
-const TRIES: u32 = 1_000;
-const PAUSE: Duration = Duration::from_millis(5);
+const FREEZE_POLL_ATTEMPTS: u32 = 1_000;
+const FREEZE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A guard that keeps a container frozen until it is dropped.
 #[derive(Debug)]
-pub struct Frozen {
+pub struct FrozenContainer {
     written: PathBuf,
     /// `None` if the container was not frozen.
     freezer: Option<Freezer>,
@@ -27,17 +27,17 @@ pub struct Frozen {
     _no_check: Option<OwnedMutexGuard<()>>,
 }
 
-impl Frozen {
+impl FrozenContainer {
     /// Returns the overlay upper directory, which holds the container's writes outside of mounts.
     #[must_use]
-    pub fn written(&self) -> &Path {
+    pub fn upper_dir(&self) -> &Path {
         &self.written
     }
 }
 
-impl Drop for Frozen {
+impl Drop for FrozenContainer {
     fn drop(&mut self) {
-        if let Some(Err(error)) = self.freezer.as_ref().map(|freezer| freezer.hold(false)) {
+        if let Some(Err(error)) = self.freezer.as_ref().map(|freezer| freezer.set_frozen(false)) {
             // This happens if the container has exited.
             tracing::debug!(%error, "failed to thaw a container");
         }
@@ -58,7 +58,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if a task's container is not running, or if its processes cannot be frozen.
-    pub async fn freeze(&self, task: TaskId, goes_on: bool) -> Result<Frozen, RuntimeError> {
+    pub async fn freeze(&self, task: TaskId, goes_on: bool) -> Result<FrozenContainer, RuntimeError> {
         let container = self.shared.find(task)?;
         let runs = container.phase() == ContainerPhase::Running;
         if !runs && !container.is_standalone() {
@@ -67,16 +67,16 @@ impl EmbeddedRuntime {
         let written = container.folder.upper();
         if goes_on || !runs {
             crate::record::private_dir(&written).map_err(failed("read the container's files"))?;
-            return Ok(Frozen { written, freezer: None, _no_check: None });
+            return Ok(FrozenContainer { written, freezer: None, _no_check: None });
         }
         let no_check = Arc::clone(&container.probing).lock_owned().await;
         let freezer = self.shared.layout.freezer(&container.record.cgroup);
         let freezer =
             freezer.ok_or_else(|| RuntimeError::Failed("cannot pause the container: this host has no cgroup freezer".to_owned()))?;
-        let frozen = Frozen { written, freezer: Some(freezer.clone()), _no_check: Some(no_check) };
-        let mut is_still = freezer.hold(true).map(|()| false);
-        for _ in 0..TRIES {
-            is_still = is_still.and_then(|_| freezer.is_still());
+        let frozen = FrozenContainer { written, freezer: Some(freezer.clone()), _no_check: Some(no_check) };
+        let mut is_still = freezer.set_frozen(true).map(|()| false);
+        for _ in 0..FREEZE_POLL_ATTEMPTS {
+            is_still = is_still.and_then(|_| freezer.is_frozen());
             match &is_still {
                 Ok(true) => return Ok(frozen),
                 Ok(false) => {}
@@ -84,7 +84,7 @@ impl EmbeddedRuntime {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound && container.is_standalone() => return Ok(frozen),
                 Err(error) => return Err(failed("pause the container")(error)),
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(FREEZE_POLL_INTERVAL).await;
         }
         Err(RuntimeError::Failed("timed out pausing the container: a process may be blocked on disk I/O".to_owned()))
     }

@@ -8,7 +8,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use libc::{MAP_ANONYMOUS, MAP_FAILED, MAP_FIXED, MAP_PRIVATE, PROT_NONE, PROT_READ};
 
 /// Available since Linux 6.1.
-const COLLAPSE: libc::c_int = 25;
+const MADV_COLLAPSE: libc::c_int = 25;
 
 /// Collapses the file into huge pages. Its contents are unchanged, even on failure.
 pub(super) fn collapse(file: &OwnedFd) -> io::Result<()> {
@@ -25,7 +25,7 @@ pub(super) fn collapse(file: &OwnedFd) -> io::Result<()> {
         }
         let at = room.map_addr(|address| address.next_multiple_of(huge_page));
         let is_mapped = libc::mmap(at, length, PROT_READ, MAP_PRIVATE | MAP_FIXED, file.as_raw_fd(), 0) == at;
-        let result = if is_mapped && libc::madvise(at, length, COLLAPSE) == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
+        let result = if is_mapped && libc::madvise(at, length, MADV_COLLAPSE) == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
         libc::munmap(room, length + huge_page);
         result
     }

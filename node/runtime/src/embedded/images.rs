@@ -5,18 +5,18 @@ use cluster_image::{Image, ImageStore};
 
 use super::config::{ImageSource, LocalImage};
 use crate::spec::ImageSettings;
-use crate::{ImageHold, RuntimeError};
+use crate::{ImageLease, RuntimeError};
 
 #[async_trait]
 impl ImageSource for ImageStore {
-    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageHold), RuntimeError> {
+    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageLease), RuntimeError> {
         let found = ImageStore::ensure(self, reference).await;
         let (image, hold) = found.map_err(|error| RuntimeError::Image { image: reference.to_owned(), reason: error.to_string() })?;
         Ok((local(image), Box::new(hold)))
     }
 
-    fn hold(&self, id: &str) -> Option<ImageHold> {
-        ImageStore::hold(self, id).ok().map(|hold| Box::new(hold) as ImageHold)
+    fn hold(&self, id: &str) -> Option<ImageLease> {
+        ImageStore::lease(self, id).ok().map(|hold| Box::new(hold) as ImageLease)
     }
 }
 

@@ -6,44 +6,45 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_network::{Attachment, HostNetwork};
-use cluster_types::{Checks, ContainerPhase, NetworkMode, Shared as Common};
+use cluster_types::{Checks, ContainerPhase, HostNamespace as Common, NetworkMode};
 
 use super::config::LocalImage;
 use super::container::Container;
-use super::{Shared, failed, files};
+use super::{Shared, etc_files, failed};
 use crate::record::{self, Record, private_dir};
-use crate::{ContainerConfig, ImageHold, RuntimeError, docker_socket, grant};
+use crate::{ContainerConfig, ImageLease, RuntimeError, devices, docker_socket};
 
 /// Prepares a container. Does nothing if it already exists.
 pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> Result<(), RuntimeError> {
     if shared.map().contains_key(&config.task) {
         return Ok(());
     }
-    let (record, hold) = gather(shared, config).await?;
-    if let Err(error) = write_folder(shared, &record) {
+    let (record, hold) = acquire_resources(shared, config).await?;
+    if let Err(error) = write_directory(shared, &record) {
         super::remove::discard(shared, config.task).await?;
         return Err(failed("write the container's directory")(error));
     }
-    enter(shared, record, hold);
+    register(shared, record, hold);
     Ok(())
 }
 
 /// Acquires a container's image, devices and network.
-pub(super) async fn gather(shared: &Shared, config: &ContainerConfig) -> Result<(Record, ImageHold), RuntimeError> {
+pub(super) async fn acquire_resources(shared: &Shared, config: &ContainerConfig) -> Result<(Record, ImageLease), RuntimeError> {
     let (image, hold) = shared.config.images.ensure(&config.spec.container.image).await?;
-    let cdi_dirs = grant::CDI_DIRS.map(Path::new);
-    let mut edits = grant::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
-    grant::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
-    let docker_socket = docker_socket::folder(shared.config.docker.as_ref(), &config.spec.container, config.standalone.is_none())?;
+    let cdi_dirs = devices::CDI_DIRS.map(Path::new);
+    let mut edits = devices::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
+    devices::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
+    let docker_socket =
+        docker_socket::socket_directory(shared.config.docker.as_ref(), &config.spec.container, config.standalone.is_none())?;
     let attachment = attach(shared, config).await?;
     Ok((Record { edits, docker_socket, ..record(shared, config, image, attachment) }, hold))
 }
 
 /// Adds the container to the table in the `Prepared` phase and notifies subscribers.
-pub(super) fn enter(shared: &Shared, record: Record, hold: ImageHold) {
+pub(super) fn register(shared: &Shared, record: Record, hold: ImageLease) {
     let task = record.config.task;
-    shared.map().insert(task, Arc::new(Container::prepared(shared.folder(task), record, Some(hold))));
-    shared.tell(task);
+    shared.map().insert(task, Arc::new(Container::prepared(shared.container_dir(task), record, Some(hold))));
+    shared.notify(task);
 }
 
 /// Builds the record from which the container is started.
@@ -64,11 +65,11 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         cgroup: format!("{}/{}", shared.cgroup_parent(), group_name(config)),
         layout: shared.layout.clone(),
         hostname: hostname(config),
-        log: shared.config.log.of(&container.logging),
+        log: shared.config.log.with_overrides(&container.logging),
         boot: shared.boot.clone(),
         ports: attachment.map(|attachment| attachment.ports).unwrap_or_default(),
         checks,
-        edits: grant::Edits::default(),
+        edits: devices::DeviceEdits::default(),
         volumes: shared.config.volumes_dir.clone(),
         trees: image.trees,
         docker_socket: None,
@@ -77,7 +78,7 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
 
 async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Attachment>, RuntimeError> {
     match (&config.spec.network, &shared.config.network) {
-        (NetworkMode::Service(name), _) => share(shared, config, name).map(Some),
+        (NetworkMode::Service(name), _) => share_network(shared, config, name).map(Some),
         (NetworkMode::Host | NetworkMode::None, _) => Ok(None),
         (NetworkMode::Default, None) => {
             Err(RuntimeError::Rejected("this daemon has no container network; use `host` or `none`".to_owned()))
@@ -95,7 +96,7 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
 
 /// Returns the network namespace and addresses of the network parent. The parent's ports are not
 /// included.
-fn share(shared: &Shared, config: &ContainerConfig, name: &str) -> Result<Attachment, RuntimeError> {
+fn share_network(shared: &Shared, config: &ContainerConfig, name: &str) -> Result<Attachment, RuntimeError> {
     let other = config.beside.and_then(|task| shared.map().get(&task).cloned());
     let other = other.filter(|other| other.phase() == ContainerPhase::Running);
     let record = other.as_ref().map(|other| &other.record);
@@ -110,13 +111,13 @@ fn name_servers(config: &ContainerConfig) -> Vec<IpAddr> {
     config.spec.container.dns.iter().filter_map(|server| server.parse().ok()).collect()
 }
 
-pub(super) fn write_folder(shared: &Shared, record: &Record) -> std::io::Result<()> {
-    let folder = shared.folder(record.config.task);
+pub(super) fn write_directory(shared: &Shared, record: &Record) -> std::io::Result<()> {
+    let folder = shared.container_dir(record.config.task);
     private_dir(&folder.0)?;
     let host = shared.config.network.as_ref().and_then(HostNetwork::host_address);
-    files::write(&folder, record, host)?;
+    etc_files::write(&folder, record, host)?;
     // Write the record last. A directory without one was left by an agent that crashed here.
-    record::save(&folder.container(), record, record.config.is_lasting())
+    record::save(&folder.container(), record, record.config.is_durable())
 }
 
 /// Returns the cgroup name: the sanitized container name and the task's short ID.
@@ -128,7 +129,7 @@ fn group_name(config: &ContainerConfig) -> String {
 
 fn hostname(config: &ContainerConfig) -> String {
     let given = config.spec.container.hostname.clone();
-    let is_hosts = config.spec.network == NetworkMode::Host || config.spec.container.isolation.has(Common::Uts);
+    let is_hosts = config.spec.network == NetworkMode::Host || config.spec.container.isolation.shares_namespace(Common::Uts);
     given.unwrap_or_else(|| match is_hosts {
         true => rustix::system::uname().nodename().to_string_lossy().into_owned(),
         // A hostname is limited to 64 bytes (`HOST_NAME_MAX`).

@@ -11,14 +11,14 @@ use tokio::time::timeout;
 
 use super::Shared;
 use super::container::Container;
-use crate::record::Exit;
+use crate::record::ExitRecord;
 
 /// How long to wait for the network detach. An unreported exit would be worse than an address that
 /// is still in use.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Releases the container's network, then marks it as exited.
-pub(super) async fn exited(shared: &Shared, container: &Arc<Container>, exit: &Exit) {
+pub(super) async fn exited(shared: &Shared, container: &Arc<Container>, exit: &ExitRecord) {
     if container.record.netns.is_some() && container.record.config.beside.is_none() {
         release(shared, container.record.config.task).await;
     }
@@ -29,7 +29,7 @@ async fn release(shared: &Shared, task: TaskId) {
     let Some(network) = shared.config.network.clone() else { return };
     // Spawn a task so that the detach continues after a timeout.
     let detached = tokio::spawn(async move { network.detach(task).await });
-    match timeout(PATIENCE, detached).await {
+    match timeout(DETACH_TIMEOUT, detached).await {
         Ok(Ok(Ok(()))) => {}
         Ok(Ok(Err(error))) => tracing::warn!(%error, %task, "failed to detach an exited container from the network"),
         Ok(Err(error)) => tracing::error!(%error, %task, "the task that detaches a container from the network was aborted"),

@@ -13,17 +13,17 @@ use crate::RuntimeError;
 use crate::cgroup::Layout;
 
 /// How long to wait for a killed container to exit.
-const PATIENCE: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Removes a container. Succeeds if it does not exist.
 pub(super) async fn remove(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeError> {
     let Ok(container) = shared.find(task) else { return discard(shared, task).await };
-    end(shared, &container).await?;
+    kill_and_wait(shared, &container).await?;
     remove_group(&shared.layout, &container.record.cgroup).await.map_err(failed("remove the cgroup"))?;
     discard(shared, task).await?;
     let waiting = Arc::clone(shared);
-    tokio::task::spawn_blocking(move || forget(&waiting, task)).await.map_err(failed("unregister the container"))?;
-    shared.tell(task);
+    tokio::task::spawn_blocking(move || unregister(&waiting, task)).await.map_err(failed("unregister the container"))?;
+    shared.notify(task);
     Ok(())
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn remove_group(layout: &Layout, group: &str) -> io::Result<()>
 
 /// Removes the container from the table, and the parent cgroup if it was the last one. The table
 /// stays locked so that no container can start in between.
-fn forget(shared: &Shared, task: TaskId) {
+fn unregister(shared: &Shared, task: TaskId) {
     let mut containers = shared.map();
     containers.remove(&task);
     if containers.is_empty() {
@@ -56,19 +56,19 @@ fn forget(shared: &Shared, task: TaskId) {
 }
 
 /// Kills the container if it is running, and waits for its monitor to exit.
-pub(super) async fn end(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
+pub(super) async fn kill_and_wait(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
     let Some(started) = container.started() else {
-        start::settled(&container.folder).await;
+        start::wait_for_pending_start(&container.folder).await;
         return Ok(());
     };
     if container.phase() == ContainerPhase::Running {
         stop::kill(container, &started);
-        if timeout(PATIENCE, container.ended()).await.is_err() {
+        if timeout(KILL_TIMEOUT, container.wait_for_exit()).await.is_err() {
             shared.layout.kill(&container.record.cgroup);
             return Err(RuntimeError::Failed("the container did not exit after SIGKILL; its files are kept until it does".to_owned()));
         }
     }
-    timeout(PATIENCE, watch::gone(started.keeper))
+    timeout(KILL_TIMEOUT, watch::wait_for_process_exit(started.keeper))
         .await
         .map_err(failed("wait for the container monitor"))?
         .map_err(failed("watch the container monitor"))
@@ -77,7 +77,7 @@ pub(super) async fn end(shared: &Shared, container: &Container) -> Result<(), Ru
 /// Detaches a task's network and removes its directory, whether or not it is in the table.
 pub(super) async fn discard(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
     detach(shared, task).await?;
-    match tokio::fs::remove_dir_all(shared.folder(task).0).await {
+    match tokio::fs::remove_dir_all(shared.container_dir(task).0).await {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove the container's files")(error)),
         Ok(()) | Err(_) => Ok(()),
     }

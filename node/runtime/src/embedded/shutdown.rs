@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::container::Container;
 use super::{Shared, stop};
-use crate::record::{self, Exit};
+use crate::record::{self, ExitRecord};
 
 /// How long a container may take to exit after its grace period. A container that survives SIGKILL
 /// must not block the shutdown.
@@ -31,11 +31,11 @@ pub(super) async fn stop_all(shared: &Arc<Shared>) {
 async fn stop_one(shared: &Arc<Shared>, container: &Container) {
     let config = &container.record.config;
     // A paused container cannot handle its signal.
-    if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.hold(false)) {
+    if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.set_frozen(false)) {
         tracing::debug!(%error, name = config.name, "failed to unpause a container");
     }
     let stopped = stop::stop(shared, config.task).is_ok()
-        && timeout(config.spec.container.stop_grace.saturating_add(KILL_TIMEOUT), container.ended()).await.is_ok();
+        && timeout(config.spec.container.stop_grace.saturating_add(KILL_TIMEOUT), container.wait_for_exit()).await.is_ok();
     if !stopped {
         return tracing::warn!(name = config.name, "a container did not stop in time for the host shutdown");
     }
@@ -48,10 +48,10 @@ async fn stop_one(shared: &Arc<Shared>, container: &Container) {
 /// after the boot, so that it is restarted.
 fn record_reason(container: &Container) -> std::io::Result<()> {
     let path = container.folder.exit();
-    match record::load::<Exit>(&path)?.filter(|_| !container.is_standalone()) {
+    match record::load::<ExitRecord>(&path)?.filter(|_| !container.is_standalone()) {
         Some(exit) => {
             let error = Some(format!("stopped because the host shut down (exit code {})", exit.code));
-            record::save(&path, &Exit { error, ..exit }, true)
+            record::save(&path, &ExitRecord { error, ..exit }, true)
         }
         None => Ok(()),
     }

@@ -21,11 +21,11 @@ use crate::shim::message::{self, Reply, Request};
 
 /// The number of requests after which the binary is moved into huge pages. That takes about 100 ms
 /// and does not pay off on a host with few containers.
-const BUSY: u64 = 20;
+const HUGE_PAGES_AFTER_REQUESTS: u64 = 20;
 
 /// How many times, and at what interval, joining the scope is retried.
 const SCOPE_RETRIES: usize = 20;
-const SCOPE_PAUSE: Duration = Duration::from_millis(250);
+const SCOPE_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A handle to the spawner process, which starts container monitors on request.
 pub(super) struct Spawner {
@@ -44,10 +44,10 @@ struct Process {
 
 /// The sealed copies that are in use, by path. Builds have their own runtimes, which share the copy
 /// with the node's runtime.
-static COPIES: Mutex<BTreeMap<PathBuf, Weak<OwnedFd>>> = Mutex::new(BTreeMap::new());
+static SEALED_BINARIES: Mutex<BTreeMap<PathBuf, Weak<OwnedFd>>> = Mutex::new(BTreeMap::new());
 
-fn sealed(program: &Path) -> io::Result<Arc<OwnedFd>> {
-    let mut copies = COPIES.lock().unwrap_or_else(PoisonError::into_inner);
+fn sealed_copy(program: &Path) -> io::Result<Arc<OwnedFd>> {
+    let mut copies = SEALED_BINARIES.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(copy) = copies.get(program).and_then(Weak::upgrade) {
         return Ok(copy);
     }
@@ -64,7 +64,12 @@ fn sealed(program: &Path) -> io::Result<Arc<OwnedFd>> {
 impl Spawner {
     /// Copies the shim binary into memory. The spawner process is started on first use.
     pub(super) fn new(command: &ShimCommand) -> io::Result<Self> {
-        Ok(Self { program: sealed(&command.program)?, args: command.args.clone(), process: Mutex::new(None), asked: AtomicU64::new(0) })
+        Ok(Self {
+            program: sealed_copy(&command.program)?,
+            args: command.args.clone(),
+            process: Mutex::new(None),
+            asked: AtomicU64::new(0),
+        })
     }
 
     /// Ensures that the spawner runs in the containers' systemd scope, and thereby that the scope
@@ -80,7 +85,7 @@ impl Spawner {
             if attempt().await.is_ok() {
                 return Ok(());
             }
-            tokio::time::sleep(SCOPE_PAUSE).await;
+            tokio::time::sleep(SCOPE_RETRY_INTERVAL).await;
         }
         attempt().await
     }
@@ -94,28 +99,28 @@ impl Spawner {
     }
 
     /// Sends a request and waits for the reply. Returns `None` if the shim died without replying.
-    pub(super) async fn ask(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
-        match self.ask_once(request, streams).await? {
+    pub(super) async fn call(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
+        match self.call_once(request, streams).await? {
             Some(reply) => Ok(Some(reply)),
             // The request was lost with a killed spawner. No process is still handling it, or the
             // pipe would be open, so it is safe to resend. The monitor rejects a request that was
             // already carried out.
-            None => self.ask_once(request, streams).await,
+            None => self.call_once(request, streams).await,
         }
     }
 
-    async fn ask_once(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
-        self.put(request, streams)?.await
+    async fn call_once(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
+        self.submit(request, streams)?.await
     }
 
     /// Sends a request with streams and returns a future for the reply. Dropping the future cancels
     /// the request.
-    pub(super) fn put(
+    pub(super) fn submit(
         &self,
         request: &Request,
         streams: &[OwnedFd],
     ) -> io::Result<impl Future<Output = io::Result<Option<Reply>>> + Send + use<>> {
-        if self.asked.fetch_add(1, Ordering::Relaxed) == BUSY {
+        if self.asked.fetch_add(1, Ordering::Relaxed) == HUGE_PAGES_AFTER_REQUESTS {
             let program = Arc::clone(&self.program);
             tokio::task::spawn_blocking(move || {
                 huge_pages::collapse(&program)
@@ -125,7 +130,7 @@ impl Spawner {
         let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
         self.send(request, &writer, streams)?;
         rustix::io::ioctl_fionbio(&reader, true)?;
-        Ok(answer(Receiver::from_owned_fd(reader)?))
+        Ok(read_reply(Receiver::from_owned_fd(reader)?))
     }
 
     /// Sends a request to the spawner, restarting it if it has died.
@@ -163,7 +168,7 @@ impl Spawner {
     }
 }
 
-async fn answer(mut pipe: Receiver) -> io::Result<Option<Reply>> {
+async fn read_reply(mut pipe: Receiver) -> io::Result<Option<Reply>> {
     let mut answer = Vec::new();
     pipe.read_to_end(&mut answer).await?;
     if answer.is_empty() {

@@ -6,14 +6,14 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use cluster_types::{ContainerPhase, Limits, Observed, TaskId};
+use cluster_types::{ContainerPhase, Limits, ObservedContainer, TaskId};
 
 use super::streams::Streams;
 use super::{EmbeddedRuntime, attach, exec, failed, prepare, remove, start};
-use crate::record::Folder;
-use crate::shim::message::Verb;
+use crate::record::ContainerDir;
+use crate::shim::message::ShimOperation;
 use crate::{ContainerConfig, Execution, RuntimeError, overlay, signal};
-use cluster_archive::Copy;
+use cluster_archive::CopyOperation;
 
 impl EmbeddedRuntime {
     /// Prepares a container even if it was prepared before or has exited. Its files and log are
@@ -21,20 +21,20 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if the container is running, or for the same reasons as [`crate::Runtime::prepare`].
-    pub async fn renew(&self, config: &ContainerConfig) -> Result<(), RuntimeError> {
+    pub async fn prepare_again(&self, config: &ContainerConfig) -> Result<(), RuntimeError> {
         let _one = self.shared.lock(config.task).await;
         let Ok(old) = self.shared.find(config.task) else { return prepare::prepare(&self.shared, config).await };
         if old.phase() == ContainerPhase::Running {
             return Err(RuntimeError::Rejected("the container is running".to_owned()));
         }
-        remove::end(&self.shared, &old).await?;
+        remove::kill_and_wait(&self.shared, &old).await?;
         remove::detach(&self.shared, config.task).await?;
-        let (record, hold) = prepare::gather(&self.shared, config).await?;
-        if let Err(error) = forget_run(&old.folder).and_then(|()| prepare::write_folder(&self.shared, &record)) {
+        let (record, hold) = prepare::acquire_resources(&self.shared, config).await?;
+        if let Err(error) = clear_run_state(&old.folder).and_then(|()| prepare::write_directory(&self.shared, &record)) {
             remove::detach(&self.shared, config.task).await?;
             return Err(failed("write the container's directory")(error));
         }
-        prepare::enter(&self.shared, record, hold);
+        prepare::register(&self.shared, record, hold);
         Ok(())
     }
 
@@ -48,15 +48,15 @@ impl EmbeddedRuntime {
         let _one = self.shared.lock(task).await;
         let container = self.shared.find(task)?;
         let streams = Streams::pipes().map_err(failed("create pipes for the client"))?;
-        start::launch(&self.shared, &container, Verb::StartAttached { once }, &streams.theirs).await?;
+        start::launch(&self.shared, &container, ShimOperation::StartAttached { once }, &streams.theirs).await?;
         Ok(attach::execution(container, streams))
     }
 
     /// Waits until a container is not running and returns its status.
-    pub async fn ended(&self, task: TaskId) -> Observed {
-        let Ok(container) = self.shared.find(task) else { return Observed::default() };
+    pub async fn wait_for_exit(&self, task: TaskId) -> ObservedContainer {
+        let Ok(container) = self.shared.find(task) else { return ObservedContainer::default() };
         if container.phase() == ContainerPhase::Running {
-            container.ended().await;
+            container.wait_for_exit().await;
         }
         container.observed()
     }
@@ -88,9 +88,9 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if the kernel rejects a limit, for example because the container already uses more.
-    pub fn limit(&self, task: TaskId, limits: &Limits, more: &crate::Standalone) -> Result<(), RuntimeError> {
+    pub fn update_limits(&self, task: TaskId, limits: &Limits, more: &crate::StandaloneOptions) -> Result<(), RuntimeError> {
         let group = &self.shared.find(task)?.record.cgroup;
-        self.shared.layout.limit(group, limits, more).map_err(failed("change the container's limits"))
+        self.shared.layout.update_limits(group, limits, more).map_err(failed("change the container's limits"))
     }
 
     /// Copies files into or out of a stopped container. The caller must ensure that it is not
@@ -98,8 +98,8 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if the shim is unreachable.
-    pub fn visit(&self, task: TaskId, copy: Copy) -> Result<Execution, RuntimeError> {
-        exec::put(&self.shared, task, Verb::Visit(copy), Streams::pipes())
+    pub fn copy_offline(&self, task: TaskId, copy: CopyOperation) -> Result<Execution, RuntimeError> {
+        exec::submit(&self.shared, task, ShimOperation::Visit(copy), Streams::pipes())
     }
 
     /// Opens a read-only view of a container's root file system, without its mounts.
@@ -115,7 +115,7 @@ impl EmbeddedRuntime {
 
     /// Returns the IDs of all standalone containers.
     #[must_use]
-    pub fn standalones(&self) -> Vec<TaskId> {
+    pub fn standalone_containers(&self) -> Vec<TaskId> {
         self.shared.map().iter().filter(|(_, container)| container.is_standalone()).map(|(task, _)| *task).collect()
     }
 
@@ -128,7 +128,7 @@ impl EmbeddedRuntime {
 
 /// Removes the state and exit files. The state file goes first, because without an exit file it
 /// would mean that the container is running.
-fn forget_run(folder: &Folder) -> io::Result<()> {
+fn clear_run_state(folder: &ContainerDir) -> io::Result<()> {
     [folder.state(), folder.exit()].into_iter().try_for_each(|file| match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 use super::container::Container;
 use super::{Shared, failed, inherit, release, watch};
 use crate::RuntimeError;
-use crate::record::{self, Exit, Folder, Started};
-use crate::shim::message::{Reply, Request, Verb};
-use crate::shim::values;
+use crate::record::{self, ContainerDir, ExitRecord, StartRecord};
+use crate::shim::message::{Reply, Request, ShimOperation};
+use crate::shim::versioned_files;
 
 /// Starts a container. Does nothing if it is running or has exited.
 pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]) -> Result<(), RuntimeError> {
@@ -24,12 +24,17 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
     inherit::volumes(shared, &container).await?;
-    let (contents, sizes) = values::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
-    launch(shared, &container, Verb::Start(sizes), &contents).await
+    let (contents, sizes) = versioned_files::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
+    launch(shared, &container, ShimOperation::Start(sizes), &contents).await
 }
 
 /// Sends the start request for a prepared container to the shim and handles the reply.
-pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, verb: Verb, given: &[OwnedFd]) -> Result<(), RuntimeError> {
+pub(super) async fn launch(
+    shared: &Arc<Shared>,
+    container: &Arc<Container>,
+    verb: ShimOperation,
+    given: &[OwnedFd],
+) -> Result<(), RuntimeError> {
     let launching = shared.launches.read().await;
     if shared.is_shutting_down.load(std::sync::atomic::Ordering::SeqCst) {
         drop(launching);
@@ -39,66 +44,67 @@ pub(super) async fn launch(shared: &Arc<Shared>, container: &Arc<Container>, ver
     }
     if container.record.config.beside.is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
         let reason = "the container whose network it shares has exited".to_owned();
-        not_started(shared, container, &reason).await;
+        record_start_failure(shared, container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
     if crate::cgroup::scope::contains(&container.record.cgroup) {
         shared.spawner.join_scope().await.map_err(failed("start the systemd scope for containers"))?;
     }
     let request = Request { verb, dir: container.folder.0.clone() };
-    let reply = shared.spawner.ask(&request, given).await.map_err(failed("contact the shim"))?;
+    let reply = shared.spawner.call(&request, given).await.map_err(failed("contact the shim"))?;
     match reply {
         Some(Reply::Started(started)) => {
             container.set_running(&started);
             watch::spawn(shared, container);
-            shared.tell(container.record.config.task);
+            shared.notify(container.record.config.task);
             Ok(())
         }
         Some(Reply::Rejected(reason)) => {
-            not_started(shared, container, &reason).await;
+            record_start_failure(shared, container, &reason).await;
             Err(RuntimeError::Rejected(reason))
         }
         Some(Reply::Failed(reason)) => {
-            not_started(shared, container, &reason).await;
+            record_start_failure(shared, container, &reason).await;
             Err(RuntimeError::Failed(reason))
         }
         Some(Reply::Probed(_) | Reply::Executed(_)) | None => {
             let reason = "the shim exited before the container was started".to_owned();
-            not_started(shared, container, &reason).await;
+            record_start_failure(shared, container, &reason).await;
             Err(RuntimeError::Failed(reason))
         }
     }
 }
 
 /// How long to wait for a start whose caller has gone away.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PENDING_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until no start is in progress in a container's directory. The monitor holds a lock there
 /// during the start.
-pub(super) async fn settled(folder: &Folder) {
+pub(super) async fn wait_for_pending_start(folder: &ContainerDir) {
     let Ok(file) = std::fs::File::open(folder.lock()) else { return };
     let locked = tokio::task::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
-    if timeout(PATIENCE, locked).await.is_err() {
+    if timeout(PENDING_START_TIMEOUT, locked).await.is_err() {
         tracing::warn!(folder = %folder.0.display(), "a container start is still in progress");
     }
 }
 
 /// Records a failed start as an exit. If PID 1 was already created, it exits by itself and the
 /// monitor records its exit code.
-async fn not_started(shared: &Arc<Shared>, container: &Arc<Container>, reason: &str) {
+async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, reason: &str) {
     container.set_start_error(reason);
-    match record::load::<Started>(&container.folder.state()) {
+    match record::load::<StartRecord>(&container.folder.state()) {
         Ok(Some(started)) => {
             container.set_running(&started);
             watch::spawn(shared, container);
         }
         Ok(None) | Err(_) => {
-            let exit = Exit { code: crate::shim::NOT_STARTED, oom: false, at: watch::now_ms(), error: Some(reason.to_owned()) };
+            let exit =
+                ExitRecord { code: crate::shim::START_FAILED_EXIT_CODE, oom: false, at: watch::now_ms(), error: Some(reason.to_owned()) };
             if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
                 tracing::warn!(%error, task = %container.record.config.task, "failed to record a failed start");
             }
             release::exited(shared, container, &exit).await;
         }
     }
-    shared.tell(container.record.config.task);
+    shared.notify(container.record.config.task);
 }

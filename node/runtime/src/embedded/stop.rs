@@ -9,11 +9,11 @@ use tokio::time::timeout;
 use super::Shared;
 use super::container::Container;
 use crate::RuntimeError;
-use crate::record::Started;
+use crate::record::StartRecord;
 use crate::signal;
 
 /// How long to wait after SIGKILL before reporting the container as stuck.
-const KILL_PATIENCE: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts stopping a running container. Does nothing if a stop is already in progress.
 pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeError> {
@@ -26,7 +26,7 @@ pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeErro
     tracing::debug!(%task, signal, "stopping");
     started.init.signal(signal);
     let shared = shared.clone();
-    tokio::spawn(async move { finish(&shared, &container, &started).await });
+    tokio::spawn(async move { kill_after_grace_period(&shared, &container, &started).await });
     Ok(())
 }
 
@@ -36,28 +36,28 @@ fn stop_signal(container: &Container) -> i32 {
     signal::number(given).unwrap_or(libc::SIGTERM)
 }
 
-async fn finish(shared: &Shared, container: &Container, started: &Started) {
+async fn kill_after_grace_period(shared: &Shared, container: &Container, started: &StartRecord) {
     let spec = &container.record.config.spec.container;
-    if timeout(spec.stop_grace, container.ended()).await.is_ok() {
+    if timeout(spec.stop_grace, container.wait_for_exit()).await.is_ok() {
         return;
     }
     kill(container, started);
-    if timeout(KILL_PATIENCE, container.ended()).await.is_err() {
+    if timeout(KILL_TIMEOUT, container.wait_for_exit()).await.is_err() {
         shared.layout.kill(&container.record.cgroup);
         let state = if started.init.is_stuck() {
             "its main process is in uninterruptible sleep (state D)"
         } else {
             "one of its processes has not exited"
         };
-        let error = format!("stuck: SIGKILL had no effect for {} s, {state}", KILL_PATIENCE.as_secs());
+        let error = format!("stuck: SIGKILL had no effect for {} s, {state}", KILL_TIMEOUT.as_secs());
         tracing::warn!(task = %container.record.config.task, error);
         container.set_error(error);
-        shared.tell(container.record.config.task);
+        shared.notify(container.record.config.task);
     }
 }
 
 /// Sends SIGKILL to PID 1, which makes the kernel kill the whole PID namespace.
-pub(super) fn kill(container: &Container, started: &Started) {
+pub(super) fn kill(container: &Container, started: &StartRecord) {
     tracing::debug!(task = %container.record.config.task, "killing");
     started.init.signal(libc::SIGKILL);
 }

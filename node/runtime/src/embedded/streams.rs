@@ -14,13 +14,13 @@ use tokio::net::unix::pipe::{Receiver, Sender};
 
 use crate::exec::{Control, TerminalSize};
 use crate::process_id::ProcessId;
-use crate::terminal::{USUAL, resize};
+use crate::terminal::{DEFAULT_TERMINAL_SIZE, resize};
 
 /// The device number of the pseudo-terminal multiplexer.
 const PTMX: (u32, u32) = (5, 2);
 
 /// The pipe capacity in bytes. Memory is used only for data that is in the pipe.
-const PIPE: usize = 1 << 20;
+const PIPE_CAPACITY: usize = 1 << 20;
 
 /// Both ends of a process's standard streams.
 pub(super) struct Streams {
@@ -52,7 +52,7 @@ impl Streams {
             rustix::io::ioctl_fionbio(ours, true)?;
             // A larger pipe makes both sides block less often. If resizing fails, the default size
             // is used.
-            let _ = fcntl_setpipe_size(ours, PIPE);
+            let _ = fcntl_setpipe_size(ours, PIPE_CAPACITY);
         }
         Ok(Self {
             input: Box::new(Sender::from_owned_fd(input)?),
@@ -66,10 +66,10 @@ impl Streams {
     /// Allocates a terminal in the container's devpts, so that its name is valid inside the
     /// container.
     pub(super) fn terminal(init: ProcessId, size: TerminalSize) -> io::Result<Self> {
-        let ours = master(init)?;
+        let ours = open_pty_master(init)?;
         unlockpt(&ours)?;
         let theirs = ioctl_tiocgptpeer(&ours, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
-        resize(&ours, USUAL);
+        resize(&ours, DEFAULT_TERMINAL_SIZE);
         resize(&ours, size);
         let (input, output) = (Sender::from_owned_fd_unchecked(ours.try_clone()?)?, Receiver::from_owned_fd_unchecked(ours.try_clone()?)?);
         Ok(Self {
@@ -88,7 +88,7 @@ impl Streams {
 
 /// Opens the master side of a new terminal. The container may have replaced `ptmx`, so its device
 /// number is verified first.
-fn master(init: ProcessId) -> io::Result<OwnedFd> {
+fn open_pty_master(init: ProcessId) -> io::Result<OwnedFd> {
     let folder = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let root = rustix::fs::openat(CWD, format!("/proc/{}/root", init.pid), folder, Mode::empty())?;
     if !init.is_alive() {

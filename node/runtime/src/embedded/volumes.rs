@@ -20,18 +20,18 @@ use crate::{RuntimeError, VolumeSize, disk, spec};
 pub(super) use transfer::{export, import};
 
 /// The time limit for measuring all requested volumes, because a client is waiting.
-const COUNTING: Duration = Duration::from_secs(1);
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The name prefix of directories that are being deleted. No volume name starts with it.
-const GONE: &str = ".gone-";
+const DELETING_PREFIX: &str = ".gone-";
 /// The name prefix of directories that are being imported.
-const COMES: &str = ".comes-";
+const IMPORTING_PREFIX: &str = ".comes-";
 
 /// Returns the sizes of the named volumes, omitting those that are not on this node.
 pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<String, VolumeSize> {
     let dir = shared.config.volumes_dir.clone();
     let names: Vec<String> = names.iter().filter(|name| spec::is_volume_name(name)).cloned().collect();
     let count = move || {
-        let until = Instant::now() + COUNTING;
+        let until = Instant::now() + MEASURE_TIMEOUT;
         let size = |name: String| {
             let data = dir.join(&name).join("data");
             data.is_dir().then(|| (name, disk::size(&data, until)))
@@ -45,30 +45,30 @@ pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<St
 /// Imports in progress are discarded too, because they could otherwise recreate a volume that the
 /// managers no longer track.
 pub(super) async fn remove(shared: &Arc<Shared>, name: &str) -> Result<(), RuntimeError> {
-    if let Some(user) = user(shared, named(name)?) {
+    if let Some(user) = container_using(shared, validate_name(name)?) {
         return Err(RuntimeError::Failed(format!("the volume is in use by {user}")));
     }
     let dir = &shared.config.volumes_dir;
     let mut gone = Vec::new();
     // Move the imports aside first, so that none can complete after the volume is removed.
-    for entry in transfer::coming(dir, name).map_err(failed("delete the volume"))?.into_iter().chain([dir.join(name)]) {
-        let aside = dir.join(format!("{GONE}{name}-{}-{}", now_ns(), gone.len()));
+    for entry in transfer::imports_in_progress(dir, name).map_err(failed("delete the volume"))?.into_iter().chain([dir.join(name)]) {
+        let aside = dir.join(format!("{DELETING_PREFIX}{name}-{}-{}", now_ns(), gone.len()));
         match fs::rename(entry, &aside) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed.map(|()| gone.push(aside)).map_err(failed("delete the volume"))?,
         }
     }
-    delete(gone);
+    delete_in_background(gone);
     Ok(())
 }
 
 /// Validates a volume name, which is used as a directory name.
-fn named(name: &str) -> Result<&str, RuntimeError> {
+fn validate_name(name: &str) -> Result<&str, RuntimeError> {
     if spec::is_volume_name(name) { Ok(name) } else { Err(RuntimeError::Rejected(format!("invalid volume name `{name}`"))) }
 }
 
 /// Returns the name of a prepared or running container that uses the volume.
-fn user(shared: &Shared, name: &str) -> Option<String> {
+fn container_using(shared: &Shared, name: &str) -> Option<String> {
     let containers = shared.map();
     let is_used = |phase| matches!(phase, ContainerPhase::Prepared | ContainerPhase::Running);
     let runs = containers.values().filter(|container| is_used(container.phase())).map(|container| &container.record.config);
@@ -76,14 +76,16 @@ fn user(shared: &Shared, name: &str) -> Option<String> {
 }
 
 /// Deletes the directories of removals and imports that a previous agent did not finish.
-pub(super) fn clear(dir: &Path) -> io::Result<()> {
+pub(super) fn remove_leftovers(dir: &Path) -> io::Result<()> {
     let entries = fs::read_dir(dir)?.collect::<Result<Vec<_>, _>>()?;
-    let gone = |entry: &fs::DirEntry| [GONE, COMES].iter().any(|begins| entry.file_name().to_string_lossy().starts_with(begins));
-    delete(entries.iter().filter(|entry| gone(entry)).map(fs::DirEntry::path).collect());
+    let gone = |entry: &fs::DirEntry| {
+        [DELETING_PREFIX, IMPORTING_PREFIX].iter().any(|begins| entry.file_name().to_string_lossy().starts_with(begins))
+    };
+    delete_in_background(entries.iter().filter(|entry| gone(entry)).map(fs::DirEntry::path).collect());
     Ok(())
 }
 
-fn delete(folders: Vec<PathBuf>) {
+fn delete_in_background(folders: Vec<PathBuf>) {
     drop(tokio::task::spawn_blocking(move || {
         for folder in folders {
             if let Err(error) = fs::remove_dir_all(&folder) {

@@ -8,20 +8,20 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use super::container::Container;
 use super::{Shared, release};
 use crate::async_fd;
-use crate::log::send::{Sending, Source, attributes};
+use crate::log::send::{ContainerMetadata, LogForwarder, attributes};
 use crate::process_id::ProcessId;
-use crate::record::{self, Exit, Started};
-use crate::shim::message::{Reply, Request, Verb};
-use crate::shim::{UNKNOWN_CODE, UNKNOWN_END};
+use crate::record::{self, ExitRecord, StartRecord};
+use crate::shim::message::{Reply, Request, ShimOperation};
+use crate::shim::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
 
 /// Starts forwarding the container's output if its log driver requires it.
-pub(super) fn send_on(container: &Container) {
+pub(super) fn start_log_forwarding(container: &Container) {
     let (record, folder) = (&container.record, &container.folder);
     let logging = &record.config.spec.container.logging;
-    if !logging.driver.sends() {
+    if !logging.driver.forwards() {
         return;
     }
-    let source = Source {
+    let source = ContainerMetadata {
         name: record.config.name.clone(),
         id: record.config.task.to_string(),
         image: record.config.spec.container.image.clone(),
@@ -29,51 +29,51 @@ pub(super) fn send_on(container: &Container) {
         host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         attributes: attributes::of(logging, &record.config.spec.container, &record.image.env),
     };
-    let sending = Sending { dir: folder.0.clone(), end_mark: folder.exit(), logging: logging.clone(), source };
+    let sending = LogForwarder { dir: folder.0.clone(), end_mark: folder.exit(), logging: logging.clone(), source };
     tokio::spawn(sending.run());
 }
 
 /// Spawns a task that watches a running container until it exits.
 pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
-    send_on(container);
+    start_log_forwarding(container);
     // Hold a weak reference: the runtime may be dropped while containers keep running.
     let (shared, container) = (Arc::downgrade(shared), container.clone());
     tokio::spawn(async move {
         while let Some(started) = container.started() {
-            if let Err(error) = gone(started.keeper).await {
+            if let Err(error) = wait_for_process_exit(started.keeper).await {
                 tracing::warn!(%error, task = %container.record.config.task, "cannot watch the container monitor");
             }
             let Some(shared) = shared.upgrade() else { return };
-            let exit = match record::load::<Exit>(&container.folder.exit()) {
+            let exit = match record::load::<ExitRecord>(&container.folder.exit()) {
                 Ok(Some(exit)) => exit,
                 Ok(None) | Err(_) if started.init.is_alive() => match adopt(&shared, &container).await {
                     Some(again) => {
                         container.set_running(&again);
                         continue;
                     }
-                    None => lost(&shared, &container, &started),
+                    None => record_unknown_exit(&shared, &container, &started),
                 },
-                Ok(None) | Err(_) => lost(&shared, &container, &started),
+                Ok(None) | Err(_) => record_unknown_exit(&shared, &container, &started),
             };
             release::exited(&shared, &container, &exit).await;
-            shared.tell(container.record.config.task);
+            shared.notify(container.record.config.task);
             return;
         }
     });
 }
 
 /// Waits until a process has exited.
-pub(super) async fn gone(process: ProcessId) -> io::Result<()> {
+pub(super) async fn wait_for_process_exit(process: ProcessId) -> io::Result<()> {
     let Some(fd) = process.open() else { return Ok(()) };
     let _ended = async_fd::readable(fd)?.readable().await?;
     Ok(())
 }
 
 /// Starts a new monitor for a container whose monitor was killed.
-async fn adopt(shared: &Shared, container: &Container) -> Option<Started> {
-    let request = Request { verb: Verb::Adopt, dir: container.folder.0.clone() };
+async fn adopt(shared: &Shared, container: &Container) -> Option<StartRecord> {
+    let request = Request { verb: ShimOperation::Adopt, dir: container.folder.0.clone() };
     tracing::warn!(task = %container.record.config.task, "the container monitor has exited; starting a new one");
-    match shared.spawner.ask(&request, &[]).await {
+    match shared.spawner.call(&request, &[]).await {
         Ok(Some(Reply::Started(started))) => Some(started),
         Ok(Some(Reply::Rejected(_) | Reply::Failed(_) | Reply::Probed(_) | Reply::Executed(_)) | None) | Err(_) => None,
     }
@@ -81,11 +81,11 @@ async fn adopt(shared: &Shared, container: &Container) -> Option<Started> {
 
 /// Records an exit whose status is unknown. Remaining processes are killed, so that nothing runs
 /// unmonitored.
-fn lost(shared: &Shared, container: &Container, started: &Started) -> Exit {
+fn record_unknown_exit(shared: &Shared, container: &Container, started: &StartRecord) -> ExitRecord {
     super::stop::kill(container, started);
     shared.layout.kill(&container.record.cgroup);
     let oom = shared.layout.oom_kills(&container.record.cgroup) > 0;
-    let exit = Exit { code: UNKNOWN_CODE, oom, at: now_ms(), error: Some(UNKNOWN_END.to_owned()) };
+    let exit = ExitRecord { code: UNKNOWN_EXIT_CODE, oom, at: now_ms(), error: Some(UNKNOWN_EXIT_REASON.to_owned()) };
     if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
         tracing::warn!(%error, task = %container.record.config.task, "failed to record the container's exit");
     }

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use futures::{StreamExt, stream};
 
-use super::changes::Changes;
+use super::dir_watch::DirWatch;
 use super::{files, format};
 use crate::{LogLine, LogOptions, LogStream, RuntimeError};
 
 /// The size of one read.
-const CHUNK: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// The state of one log stream.
 struct Reader {
@@ -24,7 +24,7 @@ struct Reader {
     /// The bytes of an incomplete record.
     torn: Vec<u8>,
     ready: VecDeque<LogLine>,
-    watch: Option<Changes>,
+    watch: Option<DirWatch>,
     /// The file that appears when the container has exited and the log is complete.
     end_mark: PathBuf,
     finished: bool,
@@ -34,7 +34,7 @@ struct Reader {
 /// have been read, or when the directory is removed.
 pub(crate) fn read(dir: &Path, end_mark: PathBuf, options: LogOptions) -> Result<LogStream, RuntimeError> {
     let failed = |error: io::Error| RuntimeError::Failed(format!("cannot read the log in {}: {error}", dir.display()));
-    let watch = if options.follow { Some(Changes::of(dir).map_err(failed)?) } else { None };
+    let watch = if options.follow { Some(DirWatch::of(dir).map_err(failed)?) } else { None };
     let current = match options.tail {
         Some(count) => tail_start(dir, count).map_err(failed)?,
         None => None,
@@ -85,30 +85,30 @@ impl Reader {
 
     /// Reads the next chunk of the log. Returns false if no data is available.
     fn fill(&mut self) -> io::Result<bool> {
-        let mut chunk = vec![0; CHUNK];
+        let mut chunk = vec![0; CHUNK_BYTES];
         loop {
             let Some((number, file)) = &mut self.current else {
-                match self.following(0)? {
+                match self.open_next_file(0)? {
                     true => continue,
                     false => return Ok(false),
                 }
             };
             let number = *number;
-            let next_exists = newer(&self.dir, number)?.is_some();
+            let next_exists = next_file_number(&self.dir, number)?.is_some();
             let count = file.read(&mut chunk)?;
             if count > 0 {
-                self.take(&chunk[..count]);
+                self.parse_records(&chunk[..count]);
                 return Ok(true);
             }
-            if !next_exists || !self.following(number)? {
+            if !next_exists || !self.open_next_file(number)? {
                 return Ok(false);
             }
         }
     }
 
     /// Opens the first file after `number`. Returns false if there is none.
-    fn following(&mut self, number: u64) -> io::Result<bool> {
-        while let Some(next) = newer(&self.dir, number)? {
+    fn open_next_file(&mut self, number: u64) -> io::Result<bool> {
+        while let Some(next) = next_file_number(&self.dir, number)? {
             match std::fs::File::open(files::path(&self.dir, next)) {
                 Ok(file) => {
                     if number > 0 && next > number + 1 {
@@ -126,7 +126,7 @@ impl Reader {
         Ok(false)
     }
 
-    fn take(&mut self, bytes: &[u8]) {
+    fn parse_records(&mut self, bytes: &[u8]) {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.torn.extend_from_slice(part);
             if self.torn.last() == Some(&b'\n') {
@@ -139,7 +139,7 @@ impl Reader {
     }
 }
 
-fn newer(dir: &Path, number: u64) -> io::Result<Option<u64>> {
+fn next_file_number(dir: &Path, number: u64) -> io::Result<Option<u64>> {
     match files::numbers(dir) {
         Ok(numbers) => Ok(numbers.into_iter().find(|next| *next > number)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -164,10 +164,10 @@ fn tail_start(dir: &Path, count: u64) -> io::Result<Option<(u64, std::fs::File)>
 /// Like [`start_of_last`], but for a file. The file can be very large, so it is read backward in
 /// chunks.
 fn start_in(file: &std::fs::File, wanted: &mut u64) -> io::Result<Option<u64>> {
-    let (mut end, mut chunk) = (file.metadata()?.len(), vec![0; CHUNK]);
+    let (mut end, mut chunk) = (file.metadata()?.len(), vec![0; CHUNK_BYTES]);
     loop {
-        let begin = end.saturating_sub(CHUNK as u64);
-        let count = file.read_at(&mut chunk[..usize::try_from(end - begin).unwrap_or(CHUNK)], begin)?;
+        let begin = end.saturating_sub(CHUNK_BYTES as u64);
+        let count = file.read_at(&mut chunk[..usize::try_from(end - begin).unwrap_or(CHUNK_BYTES)], begin)?;
         // A record that crosses the chunk's start is left for the next read. No valid record is as
         // long as a chunk.
         let cut = chunk[..count.saturating_sub(1)].iter().position(|byte| *byte == b'\n').filter(|_| begin > 0).map_or(0, |at| at + 1);

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use super::{LogLimits, MAX_LINE, files, format};
+use super::{LogLimits, MAX_LINE_BYTES, files, format};
 use crate::LogLine;
 
 /// Writes a container's log, buffering the incomplete line of each stream.
@@ -102,8 +102,8 @@ impl LogWriter {
 
 /// Appends `text` to the pending line, passing each maximum-length chunk to `part`.
 fn take_text(pending: &mut Vec<u8>, mut text: &[u8], part: &mut dyn FnMut(&[u8])) {
-    while pending.len() + text.len() > MAX_LINE {
-        let (head, tail) = text.split_at(MAX_LINE - pending.len());
+    while pending.len() + text.len() > MAX_LINE_BYTES {
+        let (head, tail) = text.split_at(MAX_LINE_BYTES - pending.len());
         pending.extend_from_slice(head);
         part(pending);
         pending.clear();
@@ -137,13 +137,13 @@ mod tests {
         writer.push(false, b"one\ntw", 1);
         writer.push(true, b"err\n", 2);
         writer.push(false, b"o\n\n", 3);
-        writer.push(false, &[b'x'; MAX_LINE + 5], 4);
+        writer.push(false, &[b'x'; MAX_LINE_BYTES + 5], 4);
         writer.finish(5, false);
         let lines = all_lines(dir.path());
         let texts: Vec<(usize, bool, bool)> = lines.iter().map(|line| (line.text.len(), line.stderr, line.partial)).collect();
         assert_eq!(
             texts,
-            [(3, false, false), (3, true, false), (3, false, false), (0, false, false), (MAX_LINE, false, true), (5, false, false)]
+            [(3, false, false), (3, true, false), (3, false, false), (0, false, false), (MAX_LINE_BYTES, false, true), (5, false, false)]
         );
     }
 

@@ -9,14 +9,14 @@ use std::io;
 
 use libc::{BPF_ABS, BPF_JA, BPF_JEQ, BPF_JGE, BPF_JGT, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, sock_filter as Instruction};
 
-use super::profile::Test;
+use super::profile::ArgumentTest;
 
 /// The filter's decision for a system call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Allow,
     /// Allows the call if its first argument passes one of the tests.
-    AllowIf(&'static [Test]),
+    AllowIf(&'static [ArgumentTest]),
     /// Fails the call with this errno.
     Refuse(i32),
 }
@@ -28,21 +28,21 @@ pub(super) const FORBIDDEN: Verdict = Verdict::Refuse(libc::EPERM);
 pub(super) const UNKNOWN: Verdict = Verdict::Refuse(libc::ENOSYS);
 
 // Field offsets in `struct seccomp_data`.
-const NUMBER: u32 = 0;
-const ARCHITECTURE: u32 = 4;
-const FIRST_ARGUMENT: u32 = 16;
+const NUMBER_OFFSET: u32 = 0;
+const ARCHITECTURE_OFFSET: u32 = 4;
+const FIRST_ARGUMENT_OFFSET: u32 = 16;
 
 /// Compiles the verdicts on call numbers, given for each audit architecture. A call of any other
 /// architecture kills the process.
 pub(super) fn compile(architectures: BTreeMap<u32, Vec<(u32, Verdict)>>) -> io::Result<Vec<Instruction>> {
-    let mut program = vec![read(ARCHITECTURE)];
+    let mut program = vec![read(ARCHITECTURE_OFFSET)];
     for (architecture, verdicts) in architectures {
-        let section = [vec![read(NUMBER)], search(&ranges(verdicts))?].concat();
+        let section = [vec![read(NUMBER_OFFSET)], search(&ranges(verdicts))?].concat();
         // A conditional jump can skip only 255 instructions.
         let skip = instruction(BPF_JMP | BPF_JA, u32::try_from(section.len()).map_err(io::Error::other)?);
         program.extend([jump(BPF_JEQ, architecture, 1, 0), skip].into_iter().chain(section));
     }
-    program.push(answer(libc::SECCOMP_RET_KILL_PROCESS));
+    program.push(return_action(libc::SECCOMP_RET_KILL_PROCESS));
     Ok(program)
 }
 
@@ -63,8 +63,8 @@ fn ranges(mut verdicts: Vec<(u32, Verdict)>) -> Vec<(u32, Verdict)> {
 
 fn search(ranges: &[(u32, Verdict)]) -> io::Result<Vec<Instruction>> {
     match ranges.split_at(ranges.len() / 2) {
-        (_, []) => Ok(say(UNKNOWN)),
-        ([], [(_, verdict), ..]) => Ok(say(*verdict)),
+        (_, []) => Ok(compile_verdict(UNKNOWN)),
+        ([], [(_, verdict), ..]) => Ok(compile_verdict(*verdict)),
         (below, above @ [(first, _), ..]) => {
             let below = search(below)?;
             let over = u8::try_from(below.len()).map_err(io::Error::other)?;
@@ -73,24 +73,24 @@ fn search(ranges: &[(u32, Verdict)]) -> io::Result<Vec<Instruction>> {
     }
 }
 
-fn say(verdict: Verdict) -> Vec<Instruction> {
-    let allow = answer(libc::SECCOMP_RET_ALLOW);
+fn compile_verdict(verdict: Verdict) -> Vec<Instruction> {
+    let allow = return_action(libc::SECCOMP_RET_ALLOW);
     match verdict {
         Verdict::Allow => vec![allow],
-        Verdict::Refuse(error) => vec![answer(libc::SECCOMP_RET_ERRNO | error.unsigned_abs())],
+        Verdict::Refuse(error) => vec![return_action(libc::SECCOMP_RET_ERRNO | error.unsigned_abs())],
         Verdict::AllowIf(tests) => {
             let tests = tests.iter().flat_map(|test| [skip_unless(*test), allow]);
-            std::iter::once(read(FIRST_ARGUMENT)).chain(tests).chain(say(FORBIDDEN)).collect()
+            std::iter::once(read(FIRST_ARGUMENT_OFFSET)).chain(tests).chain(compile_verdict(FORBIDDEN)).collect()
         }
     }
 }
 
-fn skip_unless(test: Test) -> Instruction {
+fn skip_unless(test: ArgumentTest) -> Instruction {
     match test {
-        Test::Equal(value) => jump(BPF_JEQ, value, 0, 1),
-        Test::Above(value) => jump(BPF_JGT, value, 0, 1),
-        Test::Below(value) => jump(BPF_JGE, value, 1, 0),
-        Test::Without(mask) => jump(BPF_JSET, mask, 1, 0),
+        ArgumentTest::Equal(value) => jump(BPF_JEQ, value, 0, 1),
+        ArgumentTest::Above(value) => jump(BPF_JGT, value, 0, 1),
+        ArgumentTest::Below(value) => jump(BPF_JGE, value, 1, 0),
+        ArgumentTest::Without(mask) => jump(BPF_JSET, mask, 1, 0),
     }
 }
 
@@ -98,7 +98,7 @@ fn read(place: u32) -> Instruction {
     instruction(BPF_LD | BPF_ABS, place)
 }
 
-fn answer(answer: u32) -> Instruction {
+fn return_action(answer: u32) -> Instruction {
     instruction(BPF_RET, answer)
 }
 
@@ -132,7 +132,7 @@ pub(crate) fn probe() -> io::Result<()> {
 
 /// Interprets a program as the kernel would and returns the action.
 #[cfg(test)]
-pub(super) fn run(program: &[Instruction], architecture: u32, number: u32, argument: u32) -> u32 {
+pub(super) fn interpret(program: &[Instruction], architecture: u32, number: u32, argument: u32) -> u32 {
     let (mut next, mut held) = (0, 0);
     loop {
         let Instruction { code, jt, jf, k } = program[next];

@@ -67,7 +67,7 @@ pub(super) const WITH_CAPABILITY: &[(&str, &str)] = &[
 
 /// A condition on the low 32 bits of a call's first argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Test {
+pub(super) enum ArgumentTest {
     /// The argument equals the value.
     Equal(u32),
     /// The argument is less than the value.
@@ -83,17 +83,26 @@ pub(super) enum Test {
 const NAMESPACES: u32 = 0x7E02_0000;
 
 /// Allowed if the first argument passes one of the tests.
-pub(super) const CONDITIONAL: &[(&str, &[Test])] = &[
+pub(super) const CONDITIONAL: &[(&str, &[ArgumentTest])] = &[
     // Allow threads and processes, but not namespaces. `clone3` passes its flags behind a pointer,
     // so it gets ENOSYS and libraries fall back to `clone`.
-    ("clone", &[Test::Without(NAMESPACES)]),
+    ("clone", &[ArgumentTest::Without(NAMESPACES)]),
     // Allow `PER_LINUX` and `PER_LINUX32`, each with or without `UNAME26` (0x20000), and querying
     // the current personality.
-    ("personality", &[Test::Equal(0), Test::Equal(8), Test::Equal(0x2_0000), Test::Equal(0x2_0008), Test::Equal(u32::MAX)]),
+    (
+        "personality",
+        &[
+            ArgumentTest::Equal(0),
+            ArgumentTest::Equal(8),
+            ArgumentTest::Equal(0x2_0000),
+            ArgumentTest::Equal(0x2_0008),
+            ArgumentTest::Equal(u32::MAX),
+        ],
+    ),
     // Deny AF_ALG (38, the kernel crypto API) and AF_VSOCK (40, the hypervisor).
-    ("socket", &[Test::Below(38), Test::Equal(39), Test::Above(40)]),
+    ("socket", &[ArgumentTest::Below(38), ArgumentTest::Equal(39), ArgumentTest::Above(40)]),
     // i386 multiplexes all socket calls through this one. Call 1 is `socket` with the family behind
     // a pointer, which would bypass the rule above. Docker closes that gap with AppArmor or
     // SELinux, which this runtime does not use.
-    ("socketcall", &[Test::Above(1)]),
+    ("socketcall", &[ArgumentTest::Above(1)]),
 ];

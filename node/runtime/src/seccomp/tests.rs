@@ -58,7 +58,7 @@ fn header(abi: Abi) -> BTreeMap<String, u32> {
 /// Returns a function from a call's number and first argument to the filter's response.
 fn filter_for(abi: Abi, capabilities: &Capabilities) -> impl Fn(u32, u32) -> u32 + use<> {
     let program = program(if AMD64.contains(&abi) { AMD64 } else { ARM64 }, capabilities).unwrap();
-    move |number, argument| filter::run(&program, abi.audit_arch(), number, argument)
+    move |number, argument| filter::interpret(&program, abi.audit_arch(), number, argument)
 }
 
 /// Everything that Docker's default profile refuses even with all capabilities, among the calls of
@@ -145,7 +145,7 @@ fn unknown_calls_get_enosys_and_unknown_architectures_are_killed() {
     }
     assert_eq!(filter_for(Abi::X86_64, &ALL.into())(521, 0), ENOSYS, "an x32 number without the x32 bit");
     let arm64 = program(ARM64, &Capabilities::new()).unwrap();
-    assert_eq!(filter::run(&arm64, Abi::I386.audit_arch(), 1, 0), libc::SECCOMP_RET_KILL_PROCESS);
+    assert_eq!(filter::interpret(&arm64, Abi::I386.audit_arch(), 1, 0), libc::SECCOMP_RET_KILL_PROCESS);
 }
 
 #[test]

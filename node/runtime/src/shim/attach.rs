@@ -20,30 +20,30 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, bind, connect, socket};
 
 use super::fork;
-use super::message::{collect, post};
+use super::message::{receive_packet, send_packet};
 use crate::exec::TerminalSize;
-use crate::record::Folder;
+use crate::record::ContainerDir;
 use crate::terminal::resize;
 
 /// The size of one read from a client's input.
-const CHUNK: usize = 4096;
+const INPUT_CHUNK_BYTES: usize = 4096;
 
 /// The maximum output buffered per stream for the initial client. An exiting container can leave a
 /// full pipe of output.
-const OWED: usize = 2 << 20;
+const MAX_PENDING_BYTES: usize = 2 << 20;
 
 /// The attach socket and the attached clients of one container.
-pub(super) struct Attached {
+pub(super) struct AttachedClients {
     /// The attach socket. If `None`, no client can attach.
     door: Option<OwnedFd>,
     /// The container's standard input, if it is open.
     pub(super) input: Option<File>,
     /// Client input that has not been written to the container yet.
     waiting: Vec<u8>,
-    callers: Vec<Caller>,
+    callers: Vec<AttachedClient>,
 }
 
-struct Caller {
+struct AttachedClient {
     input: Option<File>,
     /// The client's stdout and stderr.
     output: [File; 2],
@@ -53,69 +53,69 @@ struct Caller {
     owed: Option<[Vec<u8>; 2]>,
 }
 
-impl Attached {
+impl AttachedClients {
     /// Opens the attach socket. Requests are queued until the monitor handles them.
-    pub(super) fn new(folder: &Folder) -> Self {
+    pub(super) fn new(folder: &ContainerDir) -> Self {
         Self { door: listen(folder).ok(), input: None, waiting: Vec::new(), callers: Vec::new() }
     }
 
     /// Adds the client that was attached at the start.
-    pub(super) fn admit_first(&mut self, streams: Vec<OwnedFd>) {
-        self.callers.extend(Caller::new(streams).map(|mut caller| {
+    pub(super) fn add_initial_client(&mut self, streams: Vec<OwnedFd>) {
+        self.callers.extend(AttachedClient::new(streams).map(|mut caller| {
             caller.owed = Some(Default::default());
             caller
         }));
     }
 
     /// Returns whether reading the container's output must pause until a client catches up.
-    pub(super) fn is_behind(&self) -> bool {
-        self.callers.iter().any(|caller| caller.behind().next().is_some())
+    pub(super) fn has_pending_output(&self) -> bool {
+        self.callers.iter().any(|caller| caller.pending_poll_fds().next().is_some())
     }
 
     /// Flushes pending output after the container has exited. A child process does this, because
     /// the monitor's exit notifies the agent and must not wait for a client.
-    pub(super) fn part(mut self) {
-        self.callers.retain(|caller| caller.behind().next().is_some());
+    pub(super) fn flush_in_background(mut self) {
+        self.callers.retain(|caller| caller.pending_poll_fds().next().is_some());
         let Some(caller) = self.callers.first_mut() else { return };
         let _ = fork::child(|| {
-            while caller.behind().next().is_some() {
-                let _ = poll(&mut caller.behind().collect::<Vec<_>>(), PollTimeout::NONE);
-                caller.pay();
+            while caller.pending_poll_fds().next().is_some() {
+                let _ = poll(&mut caller.pending_poll_fds().collect::<Vec<_>>(), PollTimeout::NONE);
+                caller.flush_pending();
             }
             0
         });
     }
 
     /// Returns the descriptors to poll.
-    pub(super) fn awaited(&self) -> impl Iterator<Item = PollFd<'_>> {
+    pub(super) fn poll_fds(&self) -> impl Iterator<Item = PollFd<'_>> {
         let is_read = self.waiting.is_empty();
         let door = self.door.iter().map(|door| PollFd::new(door.as_fd(), PollFlags::POLLIN));
         let callers = self.callers.iter().flat_map(move |caller| {
             let input = caller.input.iter().filter(move |_| is_read);
             // `poll` always reports a closed pipe, which means that the client has disconnected.
             let output = PollFd::new(caller.output[0].as_fd(), PollFlags::empty());
-            input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLIN)).chain([output]).chain(caller.behind())
+            input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLIN)).chain([output]).chain(caller.pending_poll_fds())
         });
         let input = self.input.iter().filter(move |_| !is_read);
         door.chain(callers).chain(input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLOUT)))
     }
 
     /// Accepts new clients, drops disconnected ones, and forwards their input.
-    pub(super) fn attend(&mut self) {
-        self.admit();
+    pub(super) fn handle_events(&mut self) {
+        self.accept_clients();
         self.callers.retain(|caller| !is_gone(caller.output[0].as_fd()));
-        self.callers.iter_mut().for_each(Caller::pay);
+        self.callers.iter_mut().for_each(AttachedClient::flush_pending);
         if self.waiting.is_empty() {
-            self.waiting = self.callers.iter_mut().flat_map(Caller::read).collect();
+            self.waiting = self.callers.iter_mut().flat_map(AttachedClient::read).collect();
         }
         if !self.waiting.is_empty() {
-            self.feed();
+            self.write_input();
         }
     }
 
     /// Writes as much input as the container accepts. Input is discarded if the container has
     /// closed its stdin.
-    fn feed(&mut self) {
+    fn write_input(&mut self) {
         match self.input.as_mut().map(|input| input.write(&self.waiting)) {
             Some(Ok(count)) => drop(self.waiting.drain(..count)),
             Some(Err(error)) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
@@ -123,28 +123,28 @@ impl Attached {
         }
     }
 
-    fn admit(&mut self) {
+    fn accept_clients(&mut self) {
         let Some(door) = &self.door else { return };
         let mut packet = [0; 4];
-        while let Ok((length, streams)) = collect(door.as_fd(), &mut packet) {
+        while let Ok((length, streams)) = receive_packet(door.as_fd(), &mut packet) {
             if let (4, Some(terminal)) = (length, &self.input) {
                 let [lines, more_lines, columns, more_columns] = packet;
                 let (rows, columns) = (u16::from_le_bytes([lines, more_lines]), u16::from_le_bytes([columns, more_columns]));
                 resize(terminal, TerminalSize { rows, columns });
             }
-            self.callers.extend(Caller::new(streams));
+            self.callers.extend(AttachedClient::new(streams));
         }
     }
 
     /// Sends output of the container to all clients.
-    pub(super) fn hear(&mut self, number: usize, bytes: &[u8]) {
+    pub(super) fn broadcast_output(&mut self, number: usize, bytes: &[u8]) {
         for caller in &mut self.callers {
-            caller.hear(number, bytes);
+            caller.write_output(number, bytes);
         }
     }
 }
 
-impl Caller {
+impl AttachedClient {
     fn new(streams: Vec<OwnedFd>) -> Option<Self> {
         let [input, output, errors] = <[OwnedFd; 3]>::try_from(streams).ok()?;
         for stream in [&input, &output, &errors] {
@@ -154,14 +154,14 @@ impl Caller {
     }
 
     /// Returns the descriptors of the streams that have pending output.
-    fn behind(&self) -> impl Iterator<Item = PollFd<'_>> {
+    fn pending_poll_fds(&self) -> impl Iterator<Item = PollFd<'_>> {
         let streams = self.owed.iter().flatten().zip(&self.output);
         streams.filter(|(owed, _)| !owed.is_empty()).map(|(_, output)| PollFd::new(output.as_fd(), PollFlags::POLLOUT))
     }
 
     /// Writes as much pending output as the client accepts. It is discarded if the client has
     /// disconnected.
-    fn pay(&mut self) {
+    fn flush_pending(&mut self) {
         for (owed, output) in self.owed.iter_mut().flatten().zip(&mut self.output).filter(|(owed, _)| !owed.is_empty()) {
             match output.write(owed) {
                 Ok(count) => drop(owed.drain(..count)),
@@ -173,7 +173,7 @@ impl Caller {
 
     fn read(&mut self) -> Vec<u8> {
         let Some(input) = &mut self.input else { return Vec::new() };
-        let mut chunk = vec![0; CHUNK];
+        let mut chunk = vec![0; INPUT_CHUNK_BYTES];
         match input.read(&mut chunk) {
             Ok(count @ 1..) => chunk.truncate(count),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => chunk.clear(),
@@ -185,20 +185,20 @@ impl Caller {
         chunk
     }
 
-    fn hear(&mut self, number: usize, bytes: &[u8]) {
-        if let Some(owed) = self.owed.as_mut().filter(|owed| owed[number].len() < OWED) {
+    fn write_output(&mut self, number: usize, bytes: &[u8]) {
+        if let Some(owed) = self.owed.as_mut().filter(|owed| owed[number].len() < MAX_PENDING_BYTES) {
             owed[number].extend_from_slice(bytes);
-            return self.pay();
+            return self.flush_pending();
         }
         let has_read = |output: &File| rustix::io::ioctl_fionread(output).is_ok_and(|left| left == 0);
         if self.missed > 0 && self.output.iter().all(has_read) {
-            self.tell_missed();
+            self.report_dropped_bytes();
         }
         let written = if self.missed > 0 { 0 } else { self.output[number].write(bytes).unwrap_or(0) };
         self.missed += bytes.len() - written;
     }
 
-    fn tell_missed(&mut self) {
+    fn report_dropped_bytes(&mut self) {
         let words = format!("\r\ncluster: {} bytes of output were dropped because they were not read in time\r\n", self.missed);
         // This fails only if the client is no longer reading.
         let _ = self.output[1].write(words.as_bytes());
@@ -206,10 +206,10 @@ impl Caller {
     }
 }
 
-impl Drop for Caller {
+impl Drop for AttachedClient {
     fn drop(&mut self) {
         if self.missed > 0 {
-            self.tell_missed();
+            self.report_dropped_bytes();
         }
     }
 }
@@ -220,9 +220,9 @@ fn is_gone(output: BorrowedFd<'_>) -> bool {
 }
 
 /// Binds the monitor's attach socket.
-fn listen(folder: &Folder) -> io::Result<OwnedFd> {
+fn listen(folder: &ContainerDir) -> io::Result<OwnedFd> {
     // Remove the socket of a previous monitor, if any.
-    let _ = fs::remove_file(folder.door());
+    let _ = fs::remove_file(folder.attach_socket());
     let parent = File::open(&folder.0)?;
     let door = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
     bind(door.as_raw_fd(), &address(&parent, folder)?)?;
@@ -231,17 +231,21 @@ fn listen(folder: &Folder) -> io::Result<OwnedFd> {
 
 /// Sends a terminal size from the agent to a container's monitor. If `streams` is not empty, it
 /// also attaches a client.
-pub(crate) fn call(folder: &Folder, TerminalSize { rows, columns }: TerminalSize, streams: &[OwnedFd]) -> io::Result<()> {
+pub(crate) fn send_attach_request(
+    folder: &ContainerDir,
+    TerminalSize { rows, columns }: TerminalSize,
+    streams: &[OwnedFd],
+) -> io::Result<()> {
     let parent = File::open(&folder.0)?;
     let door = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
     connect(door.as_raw_fd(), &address(&parent, folder)?)?;
     let packet = [rows.to_le_bytes(), columns.to_le_bytes()].concat();
-    post(door.as_fd(), &packet, &streams.iter().map(AsFd::as_fd).collect::<Vec<_>>())
+    send_packet(door.as_fd(), &packet, &streams.iter().map(AsFd::as_fd).collect::<Vec<_>>())
 }
 
 /// Returns the socket's address. Socket paths are limited in length, so the directory is referenced
 /// by its descriptor.
-fn address(parent: &File, folder: &Folder) -> io::Result<UnixAddr> {
-    let name = folder.door().file_name().map(Path::new).map(Path::to_owned).unwrap_or_default();
+fn address(parent: &File, folder: &ContainerDir) -> io::Result<UnixAddr> {
+    let name = folder.attach_socket().file_name().map(Path::new).map(Path::to_owned).unwrap_or_default();
     Ok(UnixAddr::new(&Path::new("/proc/self/fd").join(parent.as_raw_fd().to_string()).join(name))?)
 }

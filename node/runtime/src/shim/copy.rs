@@ -8,39 +8,39 @@ use std::os::fd::OwnedFd;
 
 use nix::sched::{CloneFlags, setns};
 
-use super::exec::{Execution, answer};
-use super::guest::House;
-use super::{fork, visit};
-use crate::record::Folder;
-use cluster_archive::Copy;
+use super::exec::{ExecChild, send_result};
+use super::exec_process::TargetContainer;
+use super::{fork, offline_root};
+use crate::record::ContainerDir;
+use cluster_archive::CopyOperation;
 
 /// Runs a copy and sends the reply, like [`super::exec::run`].
-pub(super) fn run(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
-    let begun = begin(folder, copy, &streams);
+pub(super) fn run(folder: &ContainerDir, copy: &CopyOperation, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
+    let begun = spawn_copy(folder, copy, &streams);
     drop(streams);
-    answer(begun.and_then(|execution| execution.attend(&reply)), &reply);
+    send_result(begun.and_then(|execution| execution.supervise(&reply)), &reply);
     0
 }
 
 /// Like [`run`], but for a stopped container, whose root is mounted just for this copy. The copy
 /// stops when its streams are closed.
-pub(super) fn visit(folder: &Folder, copy: &Copy, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
-    let child = fork::child(|| code(work(|| visit::enter(folder), copy, &streams), &streams));
+pub(super) fn run_offline(folder: &ContainerDir, copy: &CopyOperation, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
+    let child = fork::child(|| report_exit_code(enter_and_copy(|| offline_root::enter(folder), copy, &streams), &streams));
     drop(streams);
-    answer(child.and_then(|child| Execution { child, group: None, spares: false }.attend(&reply)), &reply);
+    send_result(child.and_then(|child| ExecChild { child, group: None, spares: false }.supervise(&reply)), &reply);
     0
 }
 
-fn begin(folder: &Folder, copy: &Copy, streams: &[OwnedFd]) -> io::Result<Execution> {
-    let house = House::find(folder)?.ok_or_else(|| io::Error::other("the container has exited"))?;
+fn spawn_copy(folder: &ContainerDir, copy: &CopyOperation, streams: &[OwnedFd]) -> io::Result<ExecChild> {
+    let house = TargetContainer::find(folder)?.ok_or_else(|| io::Error::other("the container has exited"))?;
     let group = house.record.layout.exec_group(&house.record.cgroup)?;
     nix::sys::prctl::set_dumpable(false)?;
     let enter = || group.join().and_then(|()| Ok(setns(&house.process, CloneFlags::CLONE_NEWNS)?));
-    let child = fork::child(|| code(work(enter, copy, streams), streams))?;
-    Ok(Execution { child, group: Some(group), spares: false })
+    let child = fork::child(|| report_exit_code(enter_and_copy(enter, copy, streams), streams))?;
+    Ok(ExecChild { child, group: Some(group), spares: false })
 }
 
-fn work(enter: impl FnOnce() -> io::Result<()>, copy: &Copy, streams: &[OwnedFd]) -> io::Result<()> {
+fn enter_and_copy(enter: impl FnOnce() -> io::Result<()>, copy: &CopyOperation, streams: &[OwnedFd]) -> io::Result<()> {
     let [input, output, _] = streams else { return Err(io::Error::other("the request does not include the standard streams")) };
     let descriptors = File::open("/proc/self/fd")?;
     enter()?;
@@ -48,7 +48,7 @@ fn work(enter: impl FnOnce() -> io::Result<()>, copy: &Copy, streams: &[OwnedFd]
     copy.run(&descriptors, io::BufReader::with_capacity(1 << 16, input), io::BufWriter::with_capacity(1 << 16, output))
 }
 
-fn code(outcome: io::Result<()>, streams: &[OwnedFd]) -> i32 {
+fn report_exit_code(outcome: io::Result<()>, streams: &[OwnedFd]) -> i32 {
     let Err(error) = outcome else { return 0 };
     let errors = streams.get(2).and_then(|errors| errors.try_clone().ok());
     // If the stream is closed, the error cannot be reported.

@@ -23,7 +23,7 @@ pub(super) fn apply(process: &Process) -> io::Result<()> {
         set.map_err(|error| io::Error::other(format!("ulimit {}: {error}", limit.name)))?;
     }
     let bounding = CapabilitySet::from_bits_retain(capabilities::bits(&process.capabilities));
-    bound(bounding)?;
+    restrict_bounding_set(bounding)?;
     setgroups(&process.groups.iter().copied().map(Gid::from_raw).collect::<Vec<_>>())?;
     let (uid, gid) = (Uid::from_raw(process.uid), Gid::from_raw(process.gid));
     setresgid(gid, gid, gid)?;
@@ -31,7 +31,7 @@ pub(super) fn apply(process: &Process) -> io::Result<()> {
         filter()?;
     }
     setresuid(uid, uid, uid)?;
-    hold(if uid.is_root() { bounding } else { CapabilitySet::empty() })?;
+    set_effective_capabilities(if uid.is_root() { bounding } else { CapabilitySet::empty() })?;
     // Change directory as the final user, who may have less access than root. The directory must be
     // inside the container's root (CVE-2024-21626).
     nix::unistd::chdir(process.dir.as_str())?;
@@ -47,7 +47,7 @@ pub(super) fn apply(process: &Process) -> io::Result<()> {
 
 /// Permanently drops all other capabilities from the bounding set, including any that newer kernels
 /// add.
-fn bound(kept: CapabilitySet) -> io::Result<()> {
+fn restrict_bounding_set(kept: CapabilitySet) -> io::Result<()> {
     for one in (0..64).map(|number| CapabilitySet::from_bits_retain(1 << number)).filter(|one| !kept.contains(*one)) {
         match rustix::thread::remove_capability_from_bounding_set(one) {
             Err(Errno::INVAL) => break,
@@ -59,7 +59,7 @@ fn bound(kept: CapabilitySet) -> io::Result<()> {
 
 /// Sets the effective and permitted sets. The inheritable and ambient sets are always empty
 /// (CVE-2022-24769).
-fn hold(wanted: CapabilitySet) -> io::Result<()> {
+fn set_effective_capabilities(wanted: CapabilitySet) -> io::Result<()> {
     // Capabilities that the daemon itself lacks cannot be granted.
     let held = wanted & rustix::thread::capabilities(None)?.permitted;
     rustix::thread::clear_ambient_capability_set()?;

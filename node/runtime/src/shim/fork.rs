@@ -27,20 +27,20 @@ pub(super) fn child(body: impl FnOnce() -> i32) -> io::Result<Pid> {
     #[expect(unsafe_code, reason = "fork has no safe wrapper")]
     match unsafe { fork() }? {
         ForkResult::Parent { child } => Ok(child),
-        ForkResult::Child => end_with(body),
+        ForkResult::Child => run_and_exit(body),
     }
 }
 
 /// Runs `body` and exits with its result. Panics are caught so that they do not unwind into the
 /// parent's code.
-pub(super) fn end_with(body: impl FnOnce() -> i32) -> ! {
+pub(super) fn run_and_exit(body: impl FnOnce() -> i32) -> ! {
     exit_now(std::panic::catch_unwind(std::panic::AssertUnwindSafe(body)).unwrap_or(70))
 }
 
 /// The arguments of `clone3` (`struct clone_args`).
 #[repr(C)]
 #[derive(Default)]
-struct Birth {
+struct CloneArgs {
     flags: u64,
     ids: [u64; 3],
     exit_signal: u64,
@@ -49,19 +49,19 @@ struct Birth {
 }
 
 /// Creates the child in the cgroup given by `CloneArgs::group`.
-const INTO_GROUP: u64 = 1 << 33;
+const CLONE_INTO_CGROUP: u64 = 1 << 33;
 
 /// Forks into new namespaces and optionally into a v2 cgroup. Returns the child's PID in the
 /// parent, and `None` in the child.
-pub(super) fn split(namespaces: CloneFlags, group: Option<&File>) -> io::Result<Option<Pid>> {
+pub(super) fn fork_into(namespaces: CloneFlags, group: Option<&File>) -> io::Result<Option<Pid>> {
     let (flags, exit_signal) = (u64::from(namespaces.bits().cast_unsigned()), u64::from(libc::SIGCHLD.cast_unsigned()));
     // SAFETY: as for `child`. No stack is passed, so the child continues on a copy of this one.
     #[expect(unsafe_code, reason = "libc's fork takes no clone flags")]
     let result = unsafe {
         match group.map(|group| u64::from(group.as_raw_fd().cast_unsigned())) {
             Some(group) => {
-                let birth = Birth { flags: flags | INTO_GROUP, exit_signal, group, ..Birth::default() };
-                libc::syscall(libc::SYS_clone3, &raw const birth, size_of::<Birth>())
+                let birth = CloneArgs { flags: flags | CLONE_INTO_CGROUP, exit_signal, group, ..CloneArgs::default() };
+                libc::syscall(libc::SYS_clone3, &raw const birth, size_of::<CloneArgs>())
             }
             None => libc::syscall(libc::SYS_clone, flags | exit_signal, 0, 0, 0, 0),
         }
@@ -75,18 +75,18 @@ pub(super) fn split(namespaces: CloneFlags, group: Option<&File>) -> io::Result<
 
 /// Like [`child`], for a body that calls `exec`. The child shares this process's memory until then,
 /// which avoids copying it.
-pub(super) fn to_execute(body: impl Fn() -> i32) -> io::Result<Pid> {
+pub(super) fn vfork_for_exec(body: impl Fn() -> i32) -> io::Result<Pid> {
     let mut stack = [0; 64 << 10];
     let flags = CloneFlags::CLONE_VM | CloneFlags::CLONE_VFORK;
     // SAFETY: this process has one thread, which is suspended until the child calls `exec` or
     // exits. The body does not recurse, so the stack is more than large enough.
     #[expect(unsafe_code, reason = "clone has no safe wrapper")]
-    Ok(unsafe { nix::sched::clone(Box::new(|| end_with(&body)), &mut stack, flags, Some(libc::SIGCHLD)) }?)
+    Ok(unsafe { nix::sched::clone(Box::new(|| run_and_exit(&body)), &mut stack, flags, Some(libc::SIGCHLD)) }?)
 }
 
 /// Closes all descriptors except the standard streams and `kept`. The caller must never return to
 /// code that owns the closed descriptors.
-pub(super) fn close_all_but(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
+pub(super) fn close_all_except(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
     let mut kept: Vec<u32> = kept.iter().map(|fd| fd.as_raw_fd().cast_unsigned()).chain([2, u32::MAX]).collect();
     kept.sort_unstable();
     for (first, last) in kept.windows(2).map(|pair| (pair[0] + 1, pair[1] - 1)).filter(|(first, last)| first <= last) {
@@ -154,7 +154,7 @@ pub(super) fn wait_for_signal(blocked: &SigSet) -> i32 {
 }
 
 /// Sends a signal by number, including real-time signals.
-pub(super) fn send(pid: Pid, number: i32) {
+pub(super) fn send_signal(pid: Pid, number: i32) {
     // SAFETY: `kill` accepts any integer arguments.
     #[expect(unsafe_code, reason = "no safe wrapper of kill supports real-time signals")]
     unsafe {

@@ -12,24 +12,24 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use super::launch::LaunchError;
-use super::{credentials, fork, program, slim, stdio};
+use super::{credentials, fork, program, stdio, trim_memory};
 use crate::spec::Process;
 
 /// The exit code when the container could not be set up, as in Docker.
-pub(crate) const NOT_STARTED: i32 = 128;
+pub(crate) const START_FAILED_EXIT_CODE: i32 = 128;
 
 /// Runs the command. Start errors are reported on the monitor's socket `keeper`. If the container
 /// has a terminal, its master side is sent through `console`.
 pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
-    let terminal = match console.map(|console| stdio::make_terminal(console, process.uid)).transpose() {
+    let terminal = match console.map(|console| stdio::create_terminal(console, process.uid)).transpose() {
         Ok(terminal) => terminal,
-        Err(error) => return report(keeper, format!("cannot create the container's terminal: {error}"), NOT_STARTED),
+        Err(error) => return report(keeper, format!("cannot create the container's terminal: {error}"), START_FAILED_EXIT_CODE),
     };
     // Close descriptors before following any user-supplied path, because each host descriptor is an
     // escape route through `/proc` (CVE-2024-21626).
     let kept: Vec<_> = std::iter::once(keeper).chain(&terminal).map(|kept| kept.as_fd()).collect();
-    if let Err(error) = fork::close_all_but(&kept).and_then(|()| credentials::apply(process)) {
-        return report(keeper, format!("cannot set the user and privileges of the container's process: {error}"), NOT_STARTED);
+    if let Err(error) = fork::close_all_except(&kept).and_then(|()| credentials::apply(process)) {
+        return report(keeper, format!("cannot set the user and privileges of the container's process: {error}"), START_FAILED_EXIT_CODE);
     }
     let execute = || execute(process, terminal.as_ref(), keeper);
     if !as_init {
@@ -38,16 +38,16 @@ pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: O
     // This is the name that `ps` shows in the container.
     let _ = nix::sys::prctl::set_name(c"init");
     let all = SigSet::all();
-    match all.thread_block().map_err(Into::into).and_then(|()| fork::to_execute(execute)) {
-        Ok(program) => attend(program, all),
-        Err(error) => report(keeper, format!("cannot fork: {error}"), NOT_STARTED),
+    match all.thread_block().map_err(Into::into).and_then(|()| fork::vfork_for_exec(execute)) {
+        Ok(program) => supervise(program, all),
+        Err(error) => report(keeper, format!("cannot fork: {error}"), START_FAILED_EXIT_CODE),
     }
 }
 
 /// Executes the command. Returns an exit code only on failure.
 fn execute(process: &Process, terminal: Option<&OwnedFd>, keeper: &OwnedFd) -> i32 {
     if let Some(Err(error)) = terminal.map(stdio::enter_terminal) {
-        return report(keeper, format!("cannot set the container's controlling terminal: {error}"), NOT_STARTED);
+        return report(keeper, format!("cannot set the container's controlling terminal: {error}"), START_FAILED_EXIT_CODE);
     }
     // Reset signal state: Rust ignores SIGPIPE, the monitor blocks SIGCHLD, and the init blocks all
     // signals.
@@ -58,17 +58,17 @@ fn execute(process: &Process, terminal: Option<&OwnedFd>, keeper: &OwnedFd) -> i
 }
 
 fn report(keeper: &OwnedFd, reason: String, code: i32) -> i32 {
-    LaunchError::Rejected(reason).tell(keeper);
+    LaunchError::Rejected(reason).report(keeper);
     code
 }
 
 /// The init's main loop. It only makes system calls and frees all memory except its stack, because
 /// every container has an init.
-fn attend(program: Pid, all: SigSet) -> ! {
+fn supervise(program: Pid, all: SigSet) -> ! {
     // Closing the socket signals to the monitor that the command is running. The standard streams
     // stay open so that a replacement monitor can find the log pipes.
-    let _ = fork::close_all_but(&[]);
-    slim::slim_without_heap(|| {
+    let _ = fork::close_all_except(&[]);
+    trim_memory::discard_memory_and_run(|| {
         loop {
             match fork::wait_for_signal(&all) {
                 number if number == Signal::SIGCHLD as i32 => {
@@ -76,7 +76,7 @@ fn attend(program: Pid, all: SigSet) -> ! {
                         fork::exit_now(code);
                     }
                 }
-                number => fork::send(program, number),
+                number => fork::send_signal(program, number),
             }
         }
     })

@@ -9,23 +9,23 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
-use cluster_types::Shared;
+use cluster_types::HostNamespace;
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::Pid;
 
+use super::empty_mount_ns::EmptyMountNamespace;
 use super::message::{self, Reply};
-use super::stdio::Theirs;
-use super::values::Contents;
-use super::void::Void;
-use super::{files, fork, init, landing, loopback, root, stage, values, volumes};
+use super::stdio::ContainerStdio;
+use super::versioned_files::Contents;
+use super::{filesystem, fork, init, loopback, resolve_path, root, staging, versioned_files, volumes};
 use crate::docker_socket;
-use crate::record::{Folder, Record};
-use crate::spec::{self, Network, Process, Spec, SpecError};
+use crate::record::{ContainerDir, Record};
+use crate::spec::{self, NetworkNamespace, Process, Spec, SpecError};
 
 /// The maximum size of an error message from the launcher.
-const REASON: usize = 2048;
+const MAX_ERROR_BYTES: usize = 2048;
 /// The packet with which the launcher and the monitor signal success to each other.
-const GO_ON: &[u8] = b"+";
+const PROCEED: &[u8] = b"+";
 
 /// The reason why a container did not start.
 #[derive(Debug, thiserror::Error)]
@@ -55,9 +55,9 @@ impl From<LaunchError> for Reply {
 
 impl LaunchError {
     /// Sends the error to the monitor, if it is still running.
-    pub(super) fn tell(&self, keeper: &OwnedFd) {
+    pub(super) fn report(&self, keeper: &OwnedFd) {
         let packet = format!("{}{self}", if matches!(self, Self::Rejected(_)) { 'R' } else { 'F' });
-        let _ = message::post(keeper.as_fd(), packet.as_bytes(), &[]);
+        let _ = message::send_packet(keeper.as_fd(), packet.as_bytes(), &[]);
     }
 }
 
@@ -68,12 +68,12 @@ pub(super) fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E)
 
 /// The inputs for launching a container.
 pub(super) struct Launch<'a> {
-    pub(super) folder: &'a Folder,
+    pub(super) folder: &'a ContainerDir,
     pub(super) record: &'a Record,
-    pub(super) void: &'a Void,
+    pub(super) void: &'a EmptyMountNamespace,
     /// The size of each secret and config, and the file that holds their contents.
     pub(super) values: (Vec<usize>, Vec<OwnedFd>),
-    pub(super) streams: Theirs,
+    pub(super) streams: ContainerStdio,
 }
 
 /// The monitor's handle to a launcher.
@@ -84,46 +84,46 @@ pub(super) struct Launcher {
 
 impl Launcher {
     /// Waits until the container is set up.
-    pub(super) fn made(&self) -> Result<(), LaunchError> {
-        self.hear()?
+    pub(super) fn wait_until_ready(&self) -> Result<(), LaunchError> {
+        self.receive_status()?
             .then_some(())
             .ok_or_else(|| LaunchError::Failed("the container was killed during setup; its memory limit may be too low".to_owned()))
     }
 
     /// Lets the command run and waits for the `exec`, which closes the socket.
     pub(super) fn run(self) -> Result<(), LaunchError> {
-        message::post(self.socket.as_fd(), GO_ON, &[]).map_err(failed("contact the container's init process"))?;
-        self.hear().map(drop)
+        message::send_packet(self.socket.as_fd(), PROCEED, &[]).map_err(failed("contact the container's init process"))?;
+        self.receive_status().map(drop)
     }
 
     /// Receives the launcher's next packet. Returns false if the socket was closed.
-    fn hear(&self) -> Result<bool, LaunchError> {
-        let mut packet = [0; REASON];
+    fn receive_status(&self) -> Result<bool, LaunchError> {
+        let mut packet = [0; MAX_ERROR_BYTES];
         let (length, _) =
-            message::collect(self.socket.as_fd(), &mut packet).map_err(failed("read the status of the container's init process"))?;
+            message::receive_packet(self.socket.as_fd(), &mut packet).map_err(failed("read the status of the container's init process"))?;
         match &packet[..length] {
             [b'R', reason @ ..] => Err(LaunchError::Rejected(String::from_utf8_lossy(reason).into_owned())),
             [b'F', reason @ ..] => Err(LaunchError::Failed(String::from_utf8_lossy(reason).into_owned())),
-            word => Ok(word == GO_ON),
+            word => Ok(word == PROCEED),
         }
     }
 }
 
 impl Launch<'_> {
     /// Creates the cgroup and forks the launcher.
-    pub(super) fn begin(self) -> Result<Launcher, LaunchError> {
+    pub(super) fn spawn(self) -> Result<Launcher, LaunchError> {
         let Record { layout, cgroup, .. } = self.record;
-        layout.make(self.record).map_err(failed("create the container's cgroup"))?;
+        layout.create(self.record).map_err(failed("create the container's cgroup"))?;
         // Populating a volume must not count against the container's limits, so in that case the
         // launcher joins the cgroup later.
-        let group = layout.unified(cgroup).filter(|_| !stage::is_needed(self.record)).map(File::open);
+        let group = layout.unified(cgroup).filter(|_| !staging::is_needed(self.record)).map(File::open);
         let group = group.transpose().map_err(failed("open the container's cgroup"))?;
         let (socket, keeper) = message::pair().map_err(failed("create a socket pair"))?;
-        match fork::split(self.namespaces(), group.as_ref()).map_err(failed("create the container's init process"))? {
+        match fork::fork_into(self.namespaces(), group.as_ref()).map_err(failed("create the container's init process"))? {
             Some(pid) => Ok(Launcher { pid, socket }),
             None => {
                 drop(socket);
-                fork::end_with(|| self.run(group.is_some(), &keeper))
+                fork::run_and_exit(|| self.run(group.is_some(), &keeper))
             }
         }
     }
@@ -132,90 +132,94 @@ impl Launch<'_> {
     /// entered later.
     fn namespaces(&self) -> CloneFlags {
         let isolation = &self.record.config.spec.container.isolation;
-        let kinds =
-            [(Shared::Pid, CloneFlags::CLONE_NEWPID), (Shared::Ipc, CloneFlags::CLONE_NEWIPC), (Shared::Uts, CloneFlags::CLONE_NEWUTS)];
-        kinds.into_iter().filter(|(shared, _)| !isolation.has(*shared)).map(|(_, flag)| flag).collect()
+        let kinds = [
+            (HostNamespace::Pid, CloneFlags::CLONE_NEWPID),
+            (HostNamespace::Ipc, CloneFlags::CLONE_NEWIPC),
+            (HostNamespace::Uts, CloneFlags::CLONE_NEWUTS),
+        ];
+        kinds.into_iter().filter(|(shared, _)| !isolation.shares_namespace(*shared)).map(|(_, flag)| flag).collect()
     }
 
     /// The launcher's main function. Returns the container's exit code.
     fn run(mut self, is_in_group: bool, keeper: &OwnedFd) -> i32 {
-        let process = match self.make(is_in_group) {
+        let process = match self.set_up_container(is_in_group) {
             Ok(process) => process,
             Err(error) => {
-                error.tell(keeper);
-                return init::NOT_STARTED;
+                error.report(keeper);
+                return init::START_FAILED_EXIT_CODE;
             }
         };
-        let answer = message::post(keeper.as_fd(), GO_ON, &[]).and_then(|()| message::collect(keeper.as_fd(), &mut [0]));
+        let answer = message::send_packet(keeper.as_fd(), PROCEED, &[]).and_then(|()| message::receive_packet(keeper.as_fd(), &mut [0]));
         if !matches!(answer, Ok((1, _))) {
-            return init::NOT_STARTED;
+            return init::START_FAILED_EXIT_CODE;
         }
         // `init::run` closes all descriptors, so exit without dropping their owners.
         fork::exit_now(init::run(&process, self.record.config.spec.container.init, keeper, self.streams.console.as_ref()))
     }
 
-    fn make(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
+    fn set_up_container(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
         let Record { layout, cgroup, config, .. } = self.record;
         // A process that could inspect this one could use its host descriptors.
         nix::sys::prctl::set_dumpable(false)
             .and_then(|()| nix::unistd::setsid())
             .map_err(failed("isolate the container's init process"))?;
-        let (root, spec) = self.gather()?;
-        let groups =
-            layout.entrance(layout.folders(cgroup).into_iter().filter(|_| !is_in_group)).map_err(failed("open the container's cgroup"))?;
+        let (root, spec) = self.prepare_root()?;
+        let groups = layout
+            .joiner(layout.directories(cgroup).into_iter().filter(|_| !is_in_group))
+            .map_err(failed("open the container's cgroup"))?;
         std::fs::write("/proc/self/oom_score_adj", spec.process.oom_score.to_string()).map_err(failed("set the container's OOM score"))?;
         enter_network(spec::network(self.record)).map_err(failed("enter the container's network namespace"))?;
-        name(&spec).map_err(failed("set the container's hostname"))?;
-        let null = files::enter(self.void, root.as_fd(), &spec)?;
+        set_hostname(&spec).map_err(failed("set the container's hostname"))?;
+        let null = filesystem::enter(self.void, root.as_fd(), &spec)?;
         groups.enter().map_err(failed("join the container's cgroup"))?;
-        if !config.spec.container.isolation.has(Shared::Cgroup) {
+        if !config.spec.container.isolation.shares_namespace(HostNamespace::Cgroup) {
             unshare(CloneFlags::CLONE_NEWCGROUP).map_err(failed("create the container's cgroup namespace"))?;
         }
-        self.streams.take(&null, spec.process.uid).map_err(failed("set up the container's standard streams"))?;
+        self.streams.install(&null, spec.process.uid).map_err(failed("set up the container's standard streams"))?;
         Ok(spec.process)
     }
 
     /// Performs the steps that need the host's file system and network. Returns the root mount and
     /// the spec.
-    fn gather(&mut self) -> Result<(OwnedFd, Spec), LaunchError> {
-        let is_staged = stage::is_needed(self.record);
+    fn prepare_root(&mut self) -> Result<(OwnedFd, Spec), LaunchError> {
+        let is_staged = staging::is_needed(self.record);
         if is_staged {
-            stage::enter(self.folder).map_err(failed("mount the staging tmpfs"))?;
+            staging::enter(self.folder).map_err(failed("mount the staging tmpfs"))?;
         }
-        let root = root::make(self.folder, self.record, is_staged).map_err(failed("mount the root file system"))?;
-        landing::check(root.as_fd()).map_err(LaunchError::Rejected)?;
+        let root = root::create(self.folder, self.record, is_staged).map_err(failed("mount the root file system"))?;
+        resolve_path::check_system_dirs(root.as_fd()).map_err(LaunchError::Rejected)?;
         let mut spec = spec::build(self.record, self.folder, &root::accounts(root.as_fd()))?;
-        spec.process.add(self.unpack(root.as_fd())?);
+        spec.process.set_env(self.stage_files(root.as_fd())?);
         let dir = &spec.process.dir;
-        landing::ensure_dir(root.as_fd(), dir)
+        resolve_path::ensure_dir(root.as_fd(), dir)
             .map_err(|error| LaunchError::Rejected(format!("cannot use `{dir}` as the working directory: {error}")))?;
         Ok((root, spec))
     }
 
     /// Puts the secrets, configs and volumes in the staging directory. Returns the secrets that are
     /// passed as environment variables.
-    fn unpack(&mut self, root: BorrowedFd<'_>) -> Result<Vec<String>, LaunchError> {
+    fn stage_files(&mut self, root: BorrowedFd<'_>) -> Result<Vec<String>, LaunchError> {
         let ((sizes, file), wanted) = (std::mem::take(&mut self.values), &self.record.config.spec.container.values);
         let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
-        values::unpack(&self.folder.values(), &contents).map_err(failed("write the container's secrets and configs"))?;
+        versioned_files::unpack(&self.folder.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.folder, self.record, root, &contents)?;
         if self.record.docker_socket.is_some() {
-            std::os::unix::fs::symlink(docker_socket::inside(), self.folder.socket_link())
+            std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.folder.socket_link())
                 .map_err(failed("create the symlink to the Docker socket"))?;
         }
         contents.variables().map_err(failed("read the secrets for the container's environment"))
     }
 }
 
-fn enter_network(network: Network<'_>) -> io::Result<()> {
+fn enter_network(network: NetworkNamespace<'_>) -> io::Result<()> {
     match network {
-        Network::Hosts => Ok(()),
-        Network::Kept(path) => Ok(setns(File::open(path)?, CloneFlags::CLONE_NEWNET)?),
-        Network::Empty => unshare(CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| loopback::bring_up()),
+        NetworkNamespace::Host => Ok(()),
+        NetworkNamespace::Existing(path) => Ok(setns(File::open(path)?, CloneFlags::CLONE_NEWNET)?),
+        NetworkNamespace::Empty => unshare(CloneFlags::CLONE_NEWNET).map_err(io::Error::from).and_then(|()| loopback::bring_up()),
     }
 }
 
-fn name(spec: &Spec) -> rustix::io::Result<()> {
+fn set_hostname(spec: &Spec) -> rustix::io::Result<()> {
     spec.hostname.iter().try_for_each(|name| rustix::system::sethostname(name.as_bytes()))?;
     spec.domain.iter().try_for_each(|name| rustix::system::setdomainname(name.as_bytes()))
 }

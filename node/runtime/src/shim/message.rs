@@ -9,25 +9,25 @@ use std::io::{self, IoSlice, IoSliceMut, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::path::PathBuf;
 
-use cluster_types::Check;
+use cluster_types::CheckKind;
 use nix::sys::socket::{
     AddressFamily, ControlMessage, ControlMessageOwned, MsgFlags, SockFlag, SockType, UnixAddr, recvmsg, sendmsg, socketpair,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::record::{Folder, Started};
+use crate::record::{ContainerDir, StartRecord};
 use crate::{Exec, ProbeOutcome};
-use cluster_archive::Copy;
+use cluster_archive::CopyOperation;
 
 /// The maximum size of a request. An exec request includes its arguments and environment. The
 /// kernel's packet limit is somewhat higher.
-pub(crate) const MAX_REQUEST: usize = 128 << 10;
+pub(crate) const MAX_REQUEST_BYTES: usize = 128 << 10;
 /// The maximum number of descriptors in a request: the reply pipe and three streams.
-const DESCRIPTORS: usize = 4;
+const MAX_DESCRIPTORS: usize = 4;
 
 /// The operation that a forked shim process performs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Verb {
+pub(crate) enum ShimOperation {
     /// Starts the prepared container. Its secrets and configs are attached as one file, and this
     /// holds the size of each.
     Start(Vec<usize>),
@@ -37,27 +37,27 @@ pub(crate) enum Verb {
     /// Adopts a container whose monitor died.
     Adopt,
     /// Runs a check inside the container.
-    Probe(Check),
+    Probe(CheckKind),
     /// Runs a user's command inside the container, with the three attached streams.
     Exec(Exec),
     /// Copies files into or out of the running container, with the three attached streams.
-    Copy(Copy),
+    Copy(CopyOperation),
     /// Copies files into or out of a stopped container, with the three attached streams.
-    Visit(Copy),
+    Visit(CopyOperation),
 }
 
 /// A request to the shim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Request {
     /// The operation to perform.
-    pub(crate) verb: Verb,
+    pub(crate) verb: ShimOperation,
     /// The container's directory.
     pub(crate) dir: PathBuf,
 }
 
 impl Request {
-    pub(crate) fn folder(&self) -> Folder {
-        Folder(self.dir.clone())
+    pub(crate) fn container_dir(&self) -> ContainerDir {
+        ContainerDir(self.dir.clone())
     }
 }
 
@@ -65,7 +65,7 @@ impl Request {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// The container's command is running.
-    Started(Started),
+    Started(StartRecord),
     /// The user's command exited with this code. For a detached command, this means that it has
     /// started.
     Executed(i32),
@@ -82,7 +82,7 @@ pub(crate) enum Reply {
 pub(crate) fn send(spawner: BorrowedFd<'_>, request: &Request, reply: &OwnedFd, streams: &[OwnedFd]) -> io::Result<()> {
     let packet = serde_json::to_vec(request).map_err(io::Error::other)?;
     let fds: Vec<BorrowedFd<'_>> = std::iter::once(reply).chain(streams).map(AsFd::as_fd).collect();
-    post(spawner, &packet, &fds)
+    send_packet(spawner, &packet, &fds)
 }
 
 /// Creates a `SOCK_SEQPACKET` socket pair.
@@ -91,7 +91,7 @@ pub(crate) fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
 }
 
 /// Sends a packet with descriptors.
-pub(crate) fn post(socket: BorrowedFd<'_>, packet: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<()> {
+pub(crate) fn send_packet(socket: BorrowedFd<'_>, packet: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<()> {
     let fds: Vec<RawFd> = fds.iter().map(AsRawFd::as_raw_fd).collect();
     let attached = [ControlMessage::ScmRights(&fds)];
     let attached = if fds.is_empty() { &[] } else { &attached[..] };
@@ -108,7 +108,7 @@ pub(super) struct Received {
 
 /// Waits for the next request. Returns `None` if the agent has closed the socket.
 pub(super) fn receive(agent: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<Option<Received>> {
-    let (length, mut streams) = collect(agent, packet)?;
+    let (length, mut streams) = receive_packet(agent, packet)?;
     if streams.is_empty() {
         return Ok(None);
     }
@@ -121,8 +121,8 @@ pub(super) fn receive(agent: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<Op
 
 /// Receives a packet and returns its length and attached descriptors. Both are empty at
 /// end-of-file.
-pub(super) fn collect(socket: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
-    let mut attached = nix::cmsg_space!([RawFd; DESCRIPTORS]);
+pub(super) fn receive_packet(socket: BorrowedFd<'_>, packet: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
+    let mut attached = nix::cmsg_space!([RawFd; MAX_DESCRIPTORS]);
     let mut parts = [IoSliceMut::new(packet)];
     let got = loop {
         match recvmsg::<UnixAddr>(socket.as_raw_fd(), &mut parts, Some(&mut attached), MsgFlags::MSG_CMSG_CLOEXEC) {

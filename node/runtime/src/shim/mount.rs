@@ -12,17 +12,17 @@ use rustix::mount::{
     fsmount, fsopen, move_mount, open_tree,
 };
 
-use crate::spec::{Mount, Source};
+use crate::spec::{Mount, MountSource};
 
 /// Creates a detached mount from a spec. Unless it is attached, it disappears when the descriptor
 /// is closed.
-pub(super) fn make(mount: &Mount) -> io::Result<OwnedFd> {
+pub(super) fn create(mount: &Mount) -> io::Result<OwnedFd> {
     let copy = |path, how| copy(CWD, path, how).and_then(|copy| restrict(&copy, mount.flags).map(|()| copy));
     match &mount.source {
-        Source::New(kind, options) => new(kind, options, mount.flags),
-        Source::Path(path) => copy(path, OpenTreeFlags::empty()),
-        Source::Tree(path) => copy(path, OpenTreeFlags::AT_RECURSIVE),
-        Source::Link(path) => copy(path, OpenTreeFlags::AT_SYMLINK_NOFOLLOW),
+        MountSource::New(kind, options) => new(kind, options, mount.flags),
+        MountSource::Path(path) => copy(path, OpenTreeFlags::empty()),
+        MountSource::Tree(path) => copy(path, OpenTreeFlags::AT_RECURSIVE),
+        MountSource::Link(path) => copy(path, OpenTreeFlags::AT_SYMLINK_NOFOLLOW),
     }
 }
 
@@ -45,7 +45,7 @@ pub(super) fn empty() -> io::Result<OwnedFd> {
 }
 
 /// Creates a detached bind mount of an open file or directory.
-pub(super) fn again(open: impl AsFd) -> io::Result<OwnedFd> {
+pub(super) fn clone_mount(open: impl AsFd) -> io::Result<OwnedFd> {
     copy(open, Path::new(""), OpenTreeFlags::AT_EMPTY_PATH)
 }
 
@@ -60,10 +60,12 @@ pub(super) fn attach(mount: impl AsFd, place: impl AsFd) -> io::Result<()> {
 
 /// Makes an open file or directory read-only, without affecting submounts.
 pub(super) fn make_read_only(open: impl AsFd) -> io::Result<()> {
-    let set = |mount: &dyn AsFd| set(mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0);
+    let set = |mount: &dyn AsFd| set_attributes(mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0);
     match set(&open) {
         // Flags can only be set on the root of a mount, so bind-mount the path onto itself.
-        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => again(&open).and_then(|own| set(&own).and_then(|()| attach(own, open))),
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
+            clone_mount(&open).and_then(|own| set(&own).and_then(|()| attach(own, open)))
+        }
         other => other,
     }
 }
@@ -75,12 +77,12 @@ pub(crate) fn probe_mount_setattr() -> io::Result<()> {
 
 /// Adds flags to a mount and all its submounts.
 fn restrict(mount: &OwnedFd, flags: MountAttrFlags) -> io::Result<()> {
-    set(mount, flags, libc::AT_RECURSIVE)
+    set_attributes(mount, flags, libc::AT_RECURSIVE)
 }
 
 /// Sets mount flags. Also makes the mount private, because a clone of a host mount would otherwise
 /// propagate mounts in both directions.
-fn set(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
+fn set_attributes(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
     let times = if flags.contains(MountAttrFlags::MOUNT_ATTR_STRICTATIME) { libc::MOUNT_ATTR__ATIME } else { 0 };
     let wish = libc::mount_attr { attr_set: flags.bits().into(), attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 };
     let (mount, how) = (mount.as_fd().as_raw_fd(), libc::AT_EMPTY_PATH | how);

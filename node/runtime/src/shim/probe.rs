@@ -6,43 +6,43 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use cluster_types::Check;
-use cluster_types::limits::PROBE_BYTES;
+use cluster_types::CheckKind;
+use cluster_types::limits::MAX_PROBE_OUTPUT_BYTES;
 use nix::poll::PollFlags;
 use nix::sys::signal::Signal;
 use nix::sys::wait::{WaitStatus, waitpid};
 use nix::unistd::Pid;
 use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::guest::{Guest, House, Streams, process, wait};
+use super::exec_process::{ExecProcess, Streams, TargetContainer, open_pidfd, wait_ready};
 use super::message;
 use crate::ProbeOutcome;
 use crate::process_id::ProcessId;
-use crate::record::Folder;
+use crate::record::ContainerDir;
 
 /// How long to wait to see whether a killed probe was caused by the container's exit.
-const ENDING: Duration = Duration::from_secs(1);
+const CONTAINER_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the check and sends the reply. Returns the prober's own exit code.
-pub(super) fn run(folder: &Folder, check: Check, reply: &OwnedFd) -> i32 {
+pub(super) fn run(folder: &ContainerDir, check: CheckKind, reply: &OwnedFd) -> i32 {
     let outcome = probe(folder, check).unwrap_or_else(|error| ProbeOutcome::NotRun(format!("cannot run the probe: {error}")));
     message::reply(reply, &message::Reply::Probed(outcome));
     0
 }
 
-fn probe(folder: &Folder, check: Check) -> io::Result<ProbeOutcome> {
-    let Some(house) = House::find(folder)? else { return Ok(gone()) };
-    let how = house.record.checks.of(check).ok_or_else(|| io::Error::other("the container has no such check"))?;
+fn probe(folder: &ContainerDir, check: CheckKind) -> io::Result<ProbeOutcome> {
+    let Some(house) = TargetContainer::find(folder)? else { return Ok(container_exited()) };
+    let how = house.record.checks.get(check).ok_or_else(|| io::Error::other("the container has no such check"))?;
     nix::sys::prctl::set_name(c"cluster-probe")?;
     let credentials = house.credentials(&how.command)?;
-    let group = house.record.layout.check_group(&house.record.cgroup)?;
-    let guest = Guest { house: &house, credentials, group };
-    let outcome = attend(&guest, how.timeout);
-    let cleared = guest.group.end();
+    let group = house.record.layout.probe_group(&house.record.cgroup)?;
+    let guest = ExecProcess { house: &house, credentials, group };
+    let outcome = supervise(&guest, how.timeout);
+    let cleared = guest.group.kill_and_remove();
     match outcome? {
         // The kernel kills all processes in a container whose PID 1 exits.
-        ProbeOutcome::Exited { code, .. } if code == 128 + libc::SIGKILL && ends(house.init) => Ok(gone()),
-        _ if !house.init.is_alive() => Ok(gone()),
+        ProbeOutcome::Exited { code, .. } if code == 128 + libc::SIGKILL && is_exiting(house.init) => Ok(container_exited()),
+        _ if !house.init.is_alive() => Ok(container_exited()),
         ProbeOutcome::TimedOut { output } if !cleared => {
             Ok(ProbeOutcome::TimedOut { output: format!("{output}\n(a process of the probe did not exit after SIGKILL)") })
         }
@@ -50,23 +50,23 @@ fn probe(folder: &Folder, check: Check) -> io::Result<ProbeOutcome> {
     }
 }
 
-fn gone() -> ProbeOutcome {
+fn container_exited() -> ProbeOutcome {
     ProbeOutcome::NotRun("the container has exited".to_owned())
 }
 
 /// Returns whether the container has exited or is about to.
-fn ends(init: ProcessId) -> bool {
-    init.open().is_none_or(|process| wait([(process.as_fd(), PollFlags::POLLIN)], ENDING).is_ok_and(|[ended]| ended))
+fn is_exiting(init: ProcessId) -> bool {
+    init.open().is_none_or(|process| wait_ready([(process.as_fd(), PollFlags::POLLIN)], CONTAINER_EXIT_TIMEOUT).is_ok_and(|[ended]| ended))
 }
 
-fn attend(guest: &Guest<'_>, time: Duration) -> io::Result<ProbeOutcome> {
+fn supervise(guest: &ExecProcess<'_>, time: Duration) -> io::Result<ProbeOutcome> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
     let deadline = Instant::now() + time;
     let streams = Streams { input: None, output: writer.as_fd(), errors: writer.as_fd(), terminal: false };
     let (child, mut failed) = guest.start(&streams)?;
     drop(writer);
-    let mut attended = Attended::new(child, reader)?;
-    let ended = attended.until(deadline)?;
+    let mut attended = RunningProbe::new(child, reader)?;
+    let ended = attended.wait_until(deadline)?;
     if !ended {
         guest.group.kill();
         // The child may not have joined its cgroup yet.
@@ -86,21 +86,21 @@ fn attend(guest: &Guest<'_>, time: Duration) -> io::Result<ProbeOutcome> {
 }
 
 /// A running check and its output so far.
-struct Attended {
+struct RunningProbe {
     process: OwnedFd,
     /// `None` after all writers have closed the pipe.
     pipe: Option<File>,
     bytes: Vec<u8>,
 }
 
-impl Attended {
+impl RunningProbe {
     fn new(child: Pid, pipe: OwnedFd) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&pipe, true)?;
-        Ok(Self { process: process(child)?, pipe: Some(File::from(pipe)), bytes: Vec::new() })
+        Ok(Self { process: open_pidfd(child)?, pipe: Some(File::from(pipe)), bytes: Vec::new() })
     }
 
     /// Collects output until the check exits. Returns false if the deadline passes first.
-    fn until(&mut self, deadline: Instant) -> io::Result<bool> {
+    fn wait_until(&mut self, deadline: Instant) -> io::Result<bool> {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -108,7 +108,7 @@ impl Attended {
             }
             // Once the pipe is closed, wait only for the process.
             let pipe = self.pipe.as_ref().map_or(self.process.as_fd(), File::as_fd);
-            let [ended, _] = wait([(self.process.as_fd(), PollFlags::POLLIN), (pipe, PollFlags::POLLIN)], left)?;
+            let [ended, _] = wait_ready([(self.process.as_fd(), PollFlags::POLLIN), (pipe, PollFlags::POLLIN)], left)?;
             self.drain();
             if ended {
                 return Ok(true);
@@ -119,12 +119,12 @@ impl Attended {
     /// Reads the available output. Output beyond the limit is read and discarded, so that the check
     /// does not block.
     fn drain(&mut self) {
-        let mut chunk = [0; PROBE_BYTES];
+        let mut chunk = [0; MAX_PROBE_OUTPUT_BYTES];
         let Some(pipe) = &mut self.pipe else { return };
         match pipe.read(&mut chunk) {
             Ok(0) => self.pipe = None,
             Ok(count) => {
-                let room = PROBE_BYTES.saturating_sub(self.bytes.len()).min(count);
+                let room = MAX_PROBE_OUTPUT_BYTES.saturating_sub(self.bytes.len()).min(count);
                 self.bytes.extend_from_slice(&chunk[..room]);
             }
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
@@ -134,7 +134,7 @@ impl Attended {
 
     fn output(&self) -> String {
         let mut text = String::from_utf8_lossy(&self.bytes).into_owned();
-        text.truncate(text.floor_char_boundary(PROBE_BYTES));
+        text.truncate(text.floor_char_boundary(MAX_PROBE_OUTPUT_BYTES));
         text
     }
 }

@@ -9,7 +9,7 @@ use nix::unistd::{AccessFlags, access, execve};
 
 /// The reason why the program could not be executed.
 #[derive(Debug)]
-pub(super) struct NotExecuted {
+pub(super) struct ExecFailure {
     /// The message for the user.
     pub(super) reason: String,
     /// The exit code: 127 if the program was not found, 126 if it is not executable.
@@ -17,7 +17,7 @@ pub(super) struct NotExecuted {
 }
 
 /// Replaces this process with the program. Returns only on failure.
-pub(super) fn execute(args: &[String], env: &[String]) -> NotExecuted {
+pub(super) fn execute(args: &[String], env: &[String]) -> ExecFailure {
     let Some(name) = args.first() else { return not_found("", "no command specified") };
     let file = match find(name, search_path(env)) {
         Ok(file) => file,
@@ -30,7 +30,7 @@ pub(super) fn execute(args: &[String], env: &[String]) -> NotExecuted {
         Ok(never) => match never {},
         // The file exists, so its interpreter or dynamic loader is missing.
         Err(Errno::ENOENT) => not_found(name, "no such file or directory"),
-        Err(error) => NotExecuted { reason: format!("exec {}: {}", file.display(), error.desc().to_lowercase()), code: 126 },
+        Err(error) => ExecFailure { reason: format!("exec {}: {}", file.display(), error.desc().to_lowercase()), code: 126 },
     }
 }
 
@@ -40,7 +40,7 @@ fn search_path(env: &[String]) -> &str {
 
 /// Finds an executable. A name that contains a slash is used as a path; others are searched in
 /// `PATH`.
-fn find(name: &str, search: &str) -> Result<PathBuf, NotExecuted> {
+fn find(name: &str, search: &str) -> Result<PathBuf, ExecFailure> {
     if name.contains('/') {
         return match check(Path::new(name)) {
             Ok(()) => Ok(PathBuf::from(name)),
@@ -70,13 +70,13 @@ fn check(file: &Path) -> io::Result<()> {
     Ok(access(file, AccessFlags::X_OK)?)
 }
 
-fn not_found(name: &str, reason: &str) -> NotExecuted {
-    NotExecuted { reason: format!("exec: \"{name}\": {reason}"), code: 127 }
+fn not_found(name: &str, reason: &str) -> ExecFailure {
+    ExecFailure { reason: format!("exec: \"{name}\": {reason}"), code: 127 }
 }
 
-fn denied(name: &str, error: &io::Error) -> NotExecuted {
+fn denied(name: &str, error: &io::Error) -> ExecFailure {
     let reason = Errno::from_raw(error.raw_os_error().unwrap_or(0)).desc().to_lowercase();
-    NotExecuted { reason: format!("exec: \"{name}\": {reason}"), code: 126 }
+    ExecFailure { reason: format!("exec: \"{name}\": {reason}"), code: 126 }
 }
 
 fn c_string(text: &str) -> Result<CString, std::ffi::NulError> {

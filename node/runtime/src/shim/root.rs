@@ -11,43 +11,43 @@ use std::path::PathBuf;
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, openat2};
 use rustix::io::Errno;
 
-use super::{mount, stage};
+use super::{mount, staging};
 use crate::overlay::{Overlay, Upper};
-use crate::record::{Folder, Record, private_dir};
+use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec::Accounts;
-use crate::standalone::DOCKER_MARK;
+use crate::standalone::DOCKERENV_PATH;
 
 /// The maximum number of bytes read from `/etc/passwd` or `/etc/group`.
-const MAX_ACCOUNT_FILE: u64 = 1 << 20;
+const MAX_ACCOUNT_FILE_BYTES: u64 = 1 << 20;
 /// How many times to try a path resolution that concurrent mounts or renames interrupt.
-const TRIES: usize = 100;
+const MAX_OPEN_ATTEMPTS: usize = 100;
 
 /// Creates the container's root as a detached mount.
-pub(super) fn make(folder: &Folder, record: &Record, is_staged: bool) -> io::Result<OwnedFd> {
+pub(super) fn create(folder: &ContainerDir, record: &Record, is_staged: bool) -> io::Result<OwnedFd> {
     if let Some(root) = overlay(folder, record)?.try_detached()? {
         return Ok(root);
     }
     // The fallback needs a mount point.
     if !is_staged {
-        stage::enter(folder)?;
+        staging::enter(folder)?;
     }
-    mount::again(on_stage(folder, record)?)
+    mount::clone_mount(mount_in_staging(folder, record)?)
 }
 
 /// Mounts the container's root in the staging directory.
-pub(super) fn on_stage(folder: &Folder, record: &Record) -> io::Result<OwnedFd> {
+pub(super) fn mount_in_staging(folder: &ContainerDir, record: &Record) -> io::Result<OwnedFd> {
     private_dir(&folder.root())?;
     overlay(folder, record)?.mount_at(&folder.root())?;
     Ok(rustix::fs::open(folder.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-fn overlay(folder: &Folder, record: &Record) -> io::Result<Overlay> {
-    let upper = Upper { dir: folder.upper(), work: folder.work(), is_volatile: !record.config.is_lasting() };
+fn overlay(folder: &ContainerDir, record: &Record) -> io::Result<Overlay> {
+    let upper = Upper { dir: folder.upper(), work: folder.work(), is_volatile: !record.config.is_durable() };
     Ok(Overlay { lower: prepare(folder, record)?, upper: Some(upper) })
 }
 
 /// Creates the overlay's directories and returns its lower layers, topmost first.
-fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
+fn prepare(folder: &ContainerDir, record: &Record) -> io::Result<Vec<PathBuf>> {
     // An earlier volatile mount may have left a marker in the work directory, which would make the
     // kernel refuse the mount.
     let _ = record.config.standalone.as_ref().map(|_| std::fs::remove_dir_all(folder.work()));
@@ -57,9 +57,9 @@ fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
     rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
     if record.config.standalone.is_some() {
         // This fails after the first start, when the file exists or the container has replaced it.
-        let _ = File::create_new(folder.upper().join(DOCKER_MARK.trim_start_matches('/')));
+        let _ = File::create_new(folder.upper().join(DOCKERENV_PATH.trim_start_matches('/')));
     }
-    let floor = folder.floor();
+    let floor = folder.base_layer();
     if !floor.is_dir() {
         return lower_dirs(folder, &record.layers);
     }
@@ -67,7 +67,7 @@ fn prepare(folder: &Folder, record: &Record) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Returns the layers topmost first, or one empty directory if there are none.
-pub(super) fn lower_dirs(folder: &Folder, layers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
+pub(super) fn lower_dirs(folder: &ContainerDir, layers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     if !layers.is_empty() {
         return Ok(layers.iter().rev().cloned().collect());
     }
@@ -92,7 +92,7 @@ fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
         return String::new();
     }
     let mut bytes = Vec::new();
-    match File::from(fd).take(MAX_ACCOUNT_FILE).read_to_end(&mut bytes) {
+    match File::from(fd).take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut bytes) {
         Ok(_) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(_) => String::new(),
     }
@@ -111,5 +111,5 @@ pub(super) fn open_dir(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Errn
 /// See `openat2(2)`.
 pub fn open_in(root: BorrowedFd<'_>, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
     let open = || openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
-    (1..TRIES).map(|_| open()).find(|result| !matches!(result, Err(Errno::AGAIN))).unwrap_or_else(open)
+    (1..MAX_OPEN_ATTEMPTS).map(|_| open()).find(|result| !matches!(result, Err(Errno::AGAIN))).unwrap_or_else(open)
 }

@@ -18,7 +18,7 @@ use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 
 use super::message;
 use crate::process_id::ProcessId;
-use crate::terminal::{USUAL, resize};
+use crate::terminal::{DEFAULT_TERMINAL_SIZE, resize};
 
 /// The pseudo-terminal multiplexer in a container.
 const PTMX: &str = "/dev/pts/ptmx";
@@ -26,7 +26,7 @@ const PTMX: &str = "/dev/pts/ptmx";
 const CONSOLE: &str = "/dev/console";
 
 /// The monitor's ends of the streams.
-pub(super) struct Ours {
+pub(super) struct MonitorStdio {
     /// The container's stdout and stderr. With a terminal, all output arrives on the first.
     pub(super) readers: [Option<File>; 2],
     /// The container's stdin.
@@ -37,7 +37,7 @@ pub(super) struct Ours {
 }
 
 /// The container's ends of the streams.
-pub(super) struct Theirs {
+pub(super) struct ContainerStdio {
     /// If `None`, stdin is `/dev/null`.
     pub(super) input: Option<OwnedFd>,
     output: [OwnedFd; 2],
@@ -47,7 +47,7 @@ pub(super) struct Theirs {
 
 /// Creates both ends of the streams, and the socket on which the monitor receives the terminal, if
 /// there is one.
-pub(super) fn connect(container: &ContainerSpec) -> io::Result<(Ours, Theirs, Option<OwnedFd>)> {
+pub(super) fn connect(container: &ContainerSpec) -> io::Result<(MonitorStdio, ContainerStdio, Option<OwnedFd>)> {
     let ((out_reader, out_writer), (err_reader, err_writer)) = (output()?, output()?);
     let (input, their_input) = if container.interactive && !container.tty {
         let (writer, reader) = input()?;
@@ -61,34 +61,34 @@ pub(super) fn connect(container: &ContainerSpec) -> io::Result<(Ours, Theirs, Op
     } else {
         (None, None)
     };
-    let ours = Ours { readers: [Some(out_reader), Some(err_reader)], input, _terminal: None };
-    Ok((ours, Theirs { input: their_input, output: [out_writer, err_writer], console }, comes))
+    let ours = MonitorStdio { readers: [Some(out_reader), Some(err_reader)], input, _terminal: None };
+    Ok((ours, ContainerStdio { input: their_input, output: [out_writer, err_writer], console }, comes))
 }
 
 /// Creates an output pipe whose container end is also readable. If the monitor dies, writes then
 /// block until a new monitor attaches, instead of raising SIGPIPE.
 fn output() -> io::Result<(File, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-    Ok((File::from(reader), both_ways(&writer)?))
+    Ok((File::from(reader), reopen_read_write(&writer)?))
 }
 
 /// Creates an input pipe whose container end is also writable, so that stdin does not reach
 /// end-of-file if the monitor dies.
 fn input() -> io::Result<(File, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-    Ok((File::from(writer), both_ways(&reader)?))
+    Ok((File::from(writer), reopen_read_write(&reader)?))
 }
 
-fn both_ways(end: &OwnedFd) -> io::Result<OwnedFd> {
+fn reopen_read_write(end: &OwnedFd) -> io::Result<OwnedFd> {
     let path = format!("/proc/self/fd/{}", end.as_raw_fd());
     Ok(rustix::fs::open(path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-impl Theirs {
+impl ContainerStdio {
     /// Installs the streams in the calling process. `null` must be the container's own `/dev/null`,
     /// because root in the container could change the owner and mode of the host's.
-    pub(super) fn take(&self, null: &OwnedFd, user: u32) -> io::Result<()> {
-        self.input.iter().chain(&self.output).try_for_each(|pipe| own(pipe, user))?;
+    pub(super) fn install(&self, null: &OwnedFd, user: u32) -> io::Result<()> {
+        self.input.iter().chain(&self.output).try_for_each(|pipe| set_owner(pipe, user))?;
         nix::unistd::dup2_stdin(self.input.as_ref().unwrap_or(null))?;
         nix::unistd::dup2_stdout(&self.output[0])?;
         Ok(nix::unistd::dup2_stderr(&self.output[1])?)
@@ -96,15 +96,15 @@ impl Theirs {
 }
 
 /// Makes `user` the owner of a pipe or terminal, because programs reopen their streams by path.
-pub(super) fn own(stream: impl AsFd, user: u32) -> io::Result<()> {
+pub(super) fn set_owner(stream: impl AsFd, user: u32) -> io::Result<()> {
     std::os::unix::fs::fchown(stream, Some(user), None)
 }
 
-impl Ours {
+impl MonitorStdio {
     /// Waits for the container's terminal. If the container fails to start, none arrives and the
     /// pipes are kept.
     pub(super) fn with_terminal(self, comes: &OwnedFd) -> Self {
-        match message::collect(comes.as_fd(), &mut [0]) {
+        match message::receive_packet(comes.as_fd(), &mut [0]) {
             Ok((1.., mut given)) if !given.is_empty() => Self::of_terminal(given.remove(0)).unwrap_or(self),
             Ok(_) | Err(_) => self,
         }
@@ -118,7 +118,7 @@ impl Ours {
     }
 
     /// Recovers the streams of a container whose monitor has died.
-    pub(super) fn found(init: ProcessId, container: &ContainerSpec) -> Self {
+    pub(super) fn recover(init: ProcessId, container: &ContainerSpec) -> Self {
         if container.tty {
             let held = init.open().ok_or_else(|| io::Error::other("the container has exited"));
             let found = held.and_then(|process| Ok(pidfd_getfd(process, 0, PidfdGetfdFlags::empty())?)).and_then(Self::of_terminal);
@@ -140,16 +140,16 @@ fn pipe_of(init: ProcessId, number: u8, way: OFlags) -> Option<File> {
 
 /// Creates the container's terminal in PID 1 and sends the master side to the monitor. Returns the
 /// container's side.
-pub(super) fn make_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedFd> {
+pub(super) fn create_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedFd> {
     let ours = rustix::fs::open(PTMX, OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty())?;
     unlockpt(&ours)?;
     let theirs = ioctl_tiocgptpeer(&ours, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
-    resize(&ours, USUAL);
-    own(&theirs, user)?;
+    resize(&ours, DEFAULT_TERMINAL_SIZE);
+    set_owner(&theirs, user)?;
     File::create(CONSOLE)?;
     let found = format!("/proc/self/fd/{}", theirs.as_raw_fd());
     nix::mount::mount(Some(found.as_str()), CONSOLE, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
-    message::post(console.as_fd(), &[0], &[ours.as_fd()])?;
+    message::send_packet(console.as_fd(), &[0], &[ours.as_fd()])?;
     // A replacement monitor looks for the master side at descriptor 0. A command that runs as PID 1
     // overwrites it with its own side.
     nix::unistd::dup2_stdin(&ours)?;

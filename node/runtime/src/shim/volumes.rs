@@ -21,15 +21,15 @@ use rustix::mount::mount_bind;
 
 use super::launch::LaunchError;
 use super::root;
-use super::values::Contents;
-use crate::record::{Folder, Record, private_dir};
+use super::versioned_files::Contents;
+use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec;
 use cluster_archive as archive;
 
 /// Mounts each volume in the staging directory under its index.
-pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {
+pub(super) fn stage(folder: &ContainerDir, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {
     let mounts = spec::wanted_mounts(record);
-    for (place, (mount, volume)) in mounts.iter().filter_map(of).enumerate() {
+    for (place, (mount, volume)) in mounts.iter().filter_map(as_volume).enumerate() {
         let failed = |error: io::Error| LaunchError::Failed(format!("volume {}: {error}", name(volume, mount)));
         let at = folder.volume(place);
         if let Some(tree) = record.trees.get(&mount.target).filter(|_| volume.name.is_empty()) {
@@ -38,8 +38,9 @@ pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, cont
         }
         private_dir(&at).map_err(failed)?;
         if volume.options.is_empty() {
-            let keeps = if volume.name.is_empty() { folder.own_volumes().join(place.to_string()) } else { kept(record, volume)? };
-            let data = data(&keeps, root, mount, volume, contents.filling(&mount.target)).map_err(failed)?;
+            let keeps =
+                if volume.name.is_empty() { folder.own_volumes().join(place.to_string()) } else { named_volume_dir(record, volume)? };
+            let data = ensure_data_dir(&keeps, root, mount, volume, contents.initial_volume_archive(&mount.target)).map_err(failed)?;
             mount_bind(data, &at).map_err(|error| failed(error.into()))?;
         } else {
             device::mount(&volume.options, &at).map_err(failed)?;
@@ -48,7 +49,7 @@ pub(super) fn stage(folder: &Folder, record: &Record, root: BorrowedFd<'_>, cont
     Ok(())
 }
 
-fn of(mount: &Mount) -> Option<(&Mount, &VolumeMount)> {
+fn as_volume(mount: &Mount) -> Option<(&Mount, &VolumeMount)> {
     match &mount.kind {
         MountKind::Volume(volume) => Some((mount, volume)),
         MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
@@ -61,7 +62,7 @@ fn name<'a>(volume: &'a VolumeMount, mount: &'a Mount) -> &'a str {
 
 /// Returns the directory of a named volume. The managers validate names too, but an invalid one
 /// could refer to another directory.
-fn kept(record: &Record, volume: &VolumeMount) -> Result<PathBuf, LaunchError> {
+fn named_volume_dir(record: &Record, volume: &VolumeMount) -> Result<PathBuf, LaunchError> {
     match spec::is_volume_name(&volume.name) {
         true => Ok(record.volumes.join(&volume.name)),
         false => Err(LaunchError::Rejected(format!("invalid volume name `{}`", volume.name))),
@@ -69,7 +70,13 @@ fn kept(record: &Record, volume: &VolumeMount) -> Result<PathBuf, LaunchError> {
 }
 
 /// Returns the volume's data directory, creating and populating it if necessary.
-fn data(keeps: &Path, root: BorrowedFd<'_>, mount: &Mount, volume: &VolumeMount, filling: Option<impl io::Read>) -> io::Result<PathBuf> {
+fn ensure_data_dir(
+    keeps: &Path,
+    root: BorrowedFd<'_>,
+    mount: &Mount,
+    volume: &VolumeMount,
+    filling: Option<impl io::Read>,
+) -> io::Result<PathBuf> {
     private_dir(keeps)?;
     let data = keeps.join("data");
     // Another container may be creating the volume. The lock is released if this process dies.
@@ -85,8 +92,8 @@ fn data(keeps: &Path, root: BorrowedFd<'_>, mount: &Mount, volume: &VolumeMount,
     }
     rustix::fs::chmod(&next, Mode::from_raw_mode(0o755))?;
     match (filling, root::open_dir(root, &mount.target).ok().filter(|_| !volume.no_copy)) {
-        (Some(tar), _) => archive::fill(tar, &next)?,
-        (None, Some(image)) => copy::contents(Path::new(&format!("/proc/self/fd/{}", image.as_raw_fd())), &next)?,
+        (Some(tar), _) => archive::populate_volume(tar, &next)?,
+        (None, Some(image)) => copy::copy_directory(Path::new(&format!("/proc/self/fd/{}", image.as_raw_fd())), &next)?,
         (None, None) => {}
     }
     if !volume.name.is_empty() {

@@ -39,8 +39,8 @@ pub fn of(spec: &ContainerSpec) -> Result<Capabilities, SpecError> {
         // As in Docker, `cap_drop` is ignored for privileged containers.
         return Ok(ALL.into_iter().collect());
     }
-    let (add_all, added) = named(&spec.cap_add)?;
-    let (drop_all, dropped) = named(&spec.cap_drop)?;
+    let (add_all, added) = parse_names(&spec.cap_add)?;
+    let (drop_all, dropped) = parse_names(&spec.cap_drop)?;
     let base: Capabilities = match (add_all, drop_all) {
         (true, _) => ALL.into_iter().collect(),
         (false, true) => Capabilities::new(),
@@ -56,7 +56,7 @@ pub fn bits(capabilities: &Capabilities) -> u64 {
     numbers.fold(0, |bits, (number, _)| bits | 1 << number)
 }
 
-fn named(names: &[String]) -> Result<(bool, Capabilities), SpecError> {
+fn parse_names(names: &[String]) -> Result<(bool, Capabilities), SpecError> {
     let mut all = false;
     let mut found = Capabilities::new();
     for name in names {

@@ -7,7 +7,7 @@ use std::fmt;
 use cluster_types::{DeviceRule, Isolation};
 use serde::Serialize;
 
-use crate::grant::Device;
+use crate::devices::Device;
 use crate::record::Record;
 
 /// A device access rule in the format of the OCI runtime spec. The last matching rule wins.
@@ -34,11 +34,12 @@ impl fmt::Display for Rule {
 }
 
 /// The device nodes that every container has.
-const NODES: [(&str, i64, i64); 6] = [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
+const DEFAULT_NODES: [(&str, i64, i64); 6] =
+    [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
 
 /// Returns the nodes to create. A granted device replaces a default one at the same path.
 pub(super) fn nodes(granted: &[Device]) -> Vec<Device> {
-    let usual = NODES.into_iter().map(|(name, major, minor)| Device {
+    let usual = DEFAULT_NODES.into_iter().map(|(name, major, minor)| Device {
         path: format!("/dev/{name}"),
         block: false,
         major,
@@ -57,7 +58,7 @@ pub(super) fn kind(device: &Device) -> char {
 
 /// The devices that every container may use: null, zero, full, random, urandom, tty, console, ptmx
 /// and pseudo-terminals.
-const USUAL: [(i64, Option<i64>); 9] =
+const DEFAULT_ALLOWED: [(i64, Option<i64>); 9] =
     [(1, Some(3)), (1, Some(5)), (1, Some(7)), (1, Some(8)), (1, Some(9)), (5, Some(0)), (5, Some(1)), (5, Some(2)), (136, None)];
 
 /// Returns a container's rules: deny everything, allow `mknod` of any device, then allow the
@@ -69,7 +70,7 @@ pub(crate) fn rules(record: &Record) -> Vec<Rule> {
         return vec![rule(true, 'a', None, None, "rwm")];
     }
     let first = [rule(false, 'a', None, None, "rwm"), rule(true, 'c', None, None, "m"), rule(true, 'b', None, None, "m")];
-    let usual = USUAL.into_iter().map(|(major, minor)| rule(true, 'c', Some(major), minor, "rwm"));
+    let usual = DEFAULT_ALLOWED.into_iter().map(|(major, minor)| rule(true, 'c', Some(major), minor, "rwm"));
     let granted =
         record.edits.devices.iter().map(|device| rule(true, kind(device), Some(device.major), Some(device.minor), &device.access));
     let asked = isolation.device_rules.iter().filter_map(|text| DeviceRule::parse(text));

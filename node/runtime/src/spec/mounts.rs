@@ -3,27 +3,27 @@
 
 use std::path::PathBuf;
 
-use cluster_types::{self as types, Guard, Isolation, MountKind, Shared, VolumeMount};
+use cluster_types::{self as types, HostNamespace, Isolation, MountKind, Protection, VolumeMount};
 use rustix::mount::MountAttrFlags as Flags;
 
 use super::SpecError;
 use crate::cgroup::Layout;
+use crate::devices::BindMount;
 use crate::docker_socket;
-use crate::grant::BindMount;
-use crate::record::{Folder, Record};
+use crate::record::{ContainerDir, Record};
 
 /// A mount in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mount {
     pub(crate) target: String,
-    pub(crate) source: Source,
+    pub(crate) source: MountSource,
     /// The mount flags, which also apply to submounts of the source.
     pub(crate) flags: Flags,
 }
 
 /// The source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum MountSource {
     /// A new file system of this type, with options.
     New(&'static str, Vec<String>),
     /// A bind mount of a host path.
@@ -38,26 +38,21 @@ const WRITABLE: Flags = Flags::empty();
 const READ_ONLY: Flags = Flags::MOUNT_ATTR_RDONLY;
 const NO_DEVICES: Flags = Flags::MOUNT_ATTR_NODEV;
 const NO_SETUID: Flags = Flags::MOUNT_ATTR_NOSUID;
-const NO_PROGRAMS: Flags = Flags::MOUNT_ATTR_NOEXEC;
+const NO_EXEC: Flags = Flags::MOUNT_ATTR_NOEXEC;
 /// `nodev`, `nosuid` and `noexec`.
-const INERT: Flags = NO_DEVICES.union(NO_SETUID).union(NO_PROGRAMS);
+const DATA_ONLY: Flags = NO_DEVICES.union(NO_SETUID).union(NO_EXEC);
 
 /// The option names of the flags, as used by `mount` and OCI runtimes.
-pub(super) const FLAGS: [(&str, Flags); 5] = [
-    ("ro", READ_ONLY),
-    ("nodev", NO_DEVICES),
-    ("nosuid", NO_SETUID),
-    ("noexec", NO_PROGRAMS),
-    ("strictatime", Flags::MOUNT_ATTR_STRICTATIME),
-];
+pub(super) const FLAGS: [(&str, Flags); 5] =
+    [("ro", READ_ONLY), ("nodev", NO_DEVICES), ("nosuid", NO_SETUID), ("noexec", NO_EXEC), ("strictatime", Flags::MOUNT_ATTR_STRICTATIME)];
 
 impl Mount {
-    fn of(target: &str, source: Source, flags: Flags) -> Self {
+    fn of(target: &str, source: MountSource, flags: Flags) -> Self {
         Self { target: target.to_owned(), source, flags }
     }
 
     fn new(target: &str, kind: &'static str, options: &[&str], flags: Flags) -> Self {
-        Self::of(target, Source::New(kind, options.iter().map(|option| (*option).to_owned()).collect()), flags)
+        Self::of(target, MountSource::New(kind, options.iter().map(|option| (*option).to_owned()).collect()), flags)
     }
 }
 
@@ -83,17 +78,17 @@ const MASKED_PATHS: [&str; 12] = [
 
 /// The paths that are made read-only. The cgroup root is listed here because it must stay writable
 /// until its submounts exist.
-const READ_ONLY_PATHS: [&str; 6] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", GROUPS];
+const READ_ONLY_PATHS: [&str; 6] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", CGROUP_ROOT];
 
 /// The mount point of the cgroup hierarchies.
-const GROUPS: &str = "/sys/fs/cgroup";
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// Returns the masked paths and the read-only paths.
-pub(super) fn guarded(isolation: &Isolation) -> (&'static [&'static str], &'static [&'static str]) {
-    match (isolation.privileged, isolation.keeps(Guard::Paths)) {
+pub(super) fn protected_paths(isolation: &Isolation) -> (&'static [&'static str], &'static [&'static str]) {
+    match (isolation.privileged, isolation.is_enabled(Protection::Paths)) {
         (true, _) => (&[], &[]),
         (false, true) => (&MASKED_PATHS, &READ_ONLY_PATHS),
-        (false, false) => (&[], &[GROUPS]),
+        (false, false) => (&[], &[CGROUP_ROOT]),
     }
 }
 
@@ -109,15 +104,15 @@ pub(super) fn system(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
     let shm_size = record.config.standalone.as_ref().map(|more| more.shm_size).filter(|size| *size > 0);
     let shm_size = shm_size.map_or(SHM_SIZE.to_owned(), |size| format!("size={size}"));
-    let shm = match isolation.has(Shared::Ipc) {
-        true => Mount::of("/dev/shm", Source::Tree("/dev/shm".into()), INERT),
-        false => Mount::new("/dev/shm", "tmpfs", &["mode=1777", &shm_size], INERT),
+    let shm = match isolation.shares_namespace(HostNamespace::Ipc) {
+        true => Mount::of("/dev/shm", MountSource::Tree("/dev/shm".into()), DATA_ONLY),
+        false => Mount::new("/dev/shm", "tmpfs", &["mode=1777", &shm_size], DATA_ONLY),
     };
     let mut all = vec![
-        Mount::new("/proc", "proc", &[], INERT),
-        Mount::new("/dev/pts", "devpts", &["newinstance", "ptmxmode=0666", "mode=0620", "gid=5"], NO_SETUID | NO_PROGRAMS),
-        Mount::new("/sys", "sysfs", &[], INERT | access(!isolation.privileged)),
-        Mount::new("/dev/mqueue", "mqueue", &[], INERT),
+        Mount::new("/proc", "proc", &[], DATA_ONLY),
+        Mount::new("/dev/pts", "devpts", &["newinstance", "ptmxmode=0666", "mode=0620", "gid=5"], NO_SETUID | NO_EXEC),
+        Mount::new("/sys", "sysfs", &[], DATA_ONLY | access(!isolation.privileged)),
+        Mount::new("/dev/mqueue", "mqueue", &[], DATA_ONLY),
         shm,
     ];
     all.extend(cgroup_mounts(record));
@@ -129,15 +124,16 @@ pub(super) fn system(record: &Record) -> Vec<Mount> {
 /// its limits.
 fn cgroup_mounts(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
-    let group = if isolation.has(Shared::Cgroup) { "" } else { &record.cgroup };
-    let shown = |target: &str| Mount::of(target, Source::Path(format!("{target}{group}").into()), INERT | access(!isolation.privileged));
-    let Layout::Split { controllers } = &record.layout else { return vec![shown(GROUPS)] };
-    let root = Mount::new(GROUPS, "tmpfs", &["mode=755", "size=64k"], INERT);
-    std::iter::once(root).chain(controllers.iter().map(|controller| shown(&format!("{GROUPS}/{controller}")))).collect()
+    let group = if isolation.shares_namespace(HostNamespace::Cgroup) { "" } else { &record.cgroup };
+    let shown =
+        |target: &str| Mount::of(target, MountSource::Path(format!("{target}{group}").into()), DATA_ONLY | access(!isolation.privileged));
+    let Layout::Split { controllers } = &record.layout else { return vec![shown(CGROUP_ROOT)] };
+    let root = Mount::new(CGROUP_ROOT, "tmpfs", &["mode=755", "size=64k"], DATA_ONLY);
+    std::iter::once(root).chain(controllers.iter().map(|controller| shown(&format!("{CGROUP_ROOT}/{controller}")))).collect()
 }
 
 /// Returns the generated files in `/etc` and the requested mounts, in mount order.
-pub(super) fn asked(record: &Record, folder: &Folder) -> Result<Vec<Mount>, SpecError> {
+pub(super) fn container_mounts(record: &Record, folder: &ContainerDir) -> Result<Vec<Mount>, SpecError> {
     let spec = &record.config.spec.container;
     let executable = record.config.standalone.as_ref().map_or(&[][..], |more| &more.executable);
     let mut all = Vec::new();
@@ -146,28 +142,32 @@ pub(super) fn asked(record: &Record, folder: &Folder) -> Result<Vec<Mount>, Spec
     {
         // A user's mount at the same target replaces the generated file.
         if !spec.mounts.iter().any(|mount| mount.target == target) {
-            all.push(Mount::of(target, Source::Path(source), access(spec.read_only)));
+            all.push(Mount::of(target, MountSource::Path(source), access(spec.read_only)));
         }
     }
     let mut volumes = (0..).map(|place| folder.volume(place));
-    for mount in &wanted(record) {
+    for mount in &requested_mounts(record) {
         all.push(user_mount(mount, &mut volumes, executable.contains(&mount.target))?);
     }
     // Secrets and configs come later, because their targets may be inside a user's mount.
     for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
-        all.push(Mount::of(&value.target, Source::Path(folder.values().join(place.to_string())), READ_ONLY | NO_SETUID | NO_DEVICES));
+        all.push(Mount::of(
+            &value.target,
+            MountSource::Path(folder.staged_files().join(place.to_string())),
+            READ_ONLY | NO_SETUID | NO_DEVICES,
+        ));
     }
     all.extend(record.edits.mounts.iter().map(granted));
     // Mount the symlink instead of creating it, because the target may be read-only or in a shared
     // volume.
     let sockets = docker_socket::targets(spec).filter(|_| record.docker_socket.is_some());
-    all.extend(sockets.map(|target| Mount::of(target, Source::Link(folder.socket_link()), READ_ONLY)));
+    all.extend(sockets.map(|target| Mount::of(target, MountSource::Link(folder.socket_link()), READ_ONLY)));
     Ok(all)
 }
 
 fn granted(mount: &BindMount) -> Mount {
     let has = |word: &str| mount.options.iter().any(|option| option == word || option.strip_prefix('r') == Some(word));
-    let source = if has("rbind") { Source::Tree } else { Source::Path };
+    let source = if has("rbind") { MountSource::Tree } else { MountSource::Path };
     Mount::of(
         &mount.target,
         source(mount.source.clone().into()),
@@ -176,7 +176,7 @@ fn granted(mount: &BindMount) -> Mount {
 }
 
 /// Returns the spec's mounts and the image's volumes, with parent targets before nested ones.
-pub(crate) fn wanted(record: &Record) -> Vec<types::Mount> {
+pub(crate) fn requested_mounts(record: &Record) -> Vec<types::Mount> {
     let mut all = docker_socket::mounts(&record.config.spec.container, record.docker_socket.as_deref());
     for target in &record.image.volumes {
         let place = components(target);
@@ -208,12 +208,15 @@ fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>,
         MountKind::Bind { source } if !source.starts_with('/') => {
             return Err(SpecError(format!("the mount source `{source}` is not an absolute path")));
         }
-        MountKind::Bind { source } => (Source::Tree(source.into()), WRITABLE),
+        MountKind::Bind { source } => (MountSource::Tree(source.into()), WRITABLE),
         // Otherwise a device node in a volume would be usable in every container that mounts it.
-        MountKind::Volume(_) => (Source::Tree(volumes.next().unwrap_or_default()), NO_DEVICES),
+        MountKind::Volume(_) => (MountSource::Tree(volumes.next().unwrap_or_default()), NO_DEVICES),
         MountKind::Tmpfs { size, mode } => {
             let options = [Some(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777)), size.map(|bytes| format!("size={bytes}"))];
-            (Source::New("tmpfs", options.into_iter().flatten().collect()), if is_executable { INERT - NO_PROGRAMS } else { INERT })
+            (
+                MountSource::New("tmpfs", options.into_iter().flatten().collect()),
+                if is_executable { DATA_ONLY - NO_EXEC } else { DATA_ONLY },
+            )
         }
     };
     Ok(Mount::of(target, source, flags | access(mount.read_only)))

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::Shared;
+use cluster_types::HostNamespace;
 use serde_json::{Value, json};
 
 use super::mounts::FLAGS;
-use super::{CPU_PERIOD, Mount, Network, Process, Source, Spec, cpu_quota, devices, memory_and_swap, most_processes};
-use crate::grant::Device;
+use super::{CPU_PERIOD, Mount, MountSource, NetworkNamespace, Process, Spec, cpu_quota, devices, max_processes, memory_and_swap};
+use crate::devices::Device;
 use crate::record::Record;
 use crate::seccomp;
 
@@ -58,9 +58,9 @@ fn process(process: &Process) -> Value {
 
 fn mount(mount: &Mount) -> Value {
     let (kind, source, mut options) = match &mount.source {
-        Source::New(kind, options) => (*kind, json!(kind), options.iter().map(String::as_str).collect()),
-        Source::Path(path) | Source::Link(path) => ("bind", json!(path), vec!["bind", "private"]),
-        Source::Tree(path) => ("bind", json!(path), vec!["rbind", "rprivate"]),
+        MountSource::New(kind, options) => (*kind, json!(kind), options.iter().map(String::as_str).collect()),
+        MountSource::Path(path) | MountSource::Link(path) => ("bind", json!(path), vec!["bind", "private"]),
+        MountSource::Tree(path) => ("bind", json!(path), vec!["rbind", "rprivate"]),
     };
     options.extend(FLAGS.iter().filter(|(_, flag)| mount.flags.contains(*flag)).map(|(word, _)| *word));
     json!({ "destination": mount.target, "type": kind, "source": source, "options": options })
@@ -75,12 +75,12 @@ fn node(device: &Device) -> Value {
 
 fn namespaces(record: &Record) -> Value {
     let isolation = &record.config.spec.container.isolation;
-    let kinds = [("pid", Shared::Pid), ("ipc", Shared::Ipc), ("uts", Shared::Uts), ("cgroup", Shared::Cgroup)];
-    let own = kinds.into_iter().filter(|(_, shared)| !isolation.has(*shared)).map(|(kind, _)| kind);
+    let kinds = [("pid", HostNamespace::Pid), ("ipc", HostNamespace::Ipc), ("uts", HostNamespace::Uts), ("cgroup", HostNamespace::Cgroup)];
+    let own = kinds.into_iter().filter(|(_, shared)| !isolation.shares_namespace(*shared)).map(|(kind, _)| kind);
     let network = match super::network(record) {
-        Network::Hosts => None,
-        Network::Kept(path) => Some(json!({ "type": "network", "path": path })),
-        Network::Empty => Some(json!({ "type": "network" })),
+        NetworkNamespace::Host => None,
+        NetworkNamespace::Existing(path) => Some(json!({ "type": "network", "path": path })),
+        NetworkNamespace::Empty => Some(json!({ "type": "network" })),
     };
     std::iter::once("mount").chain(own).map(|kind| json!({ "type": kind })).chain(network).collect()
 }
@@ -94,7 +94,7 @@ fn resources(record: &Record) -> Value {
     if let Some(quota) = cpu_quota(limits) {
         resources["cpu"] = json!({ "period": CPU_PERIOD, "quota": quota });
     }
-    if let Some(most) = most_processes(limits) {
+    if let Some(most) = max_processes(limits) {
         resources["pids"] = json!({ "limit": most });
     }
     resources

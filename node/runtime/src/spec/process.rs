@@ -1,7 +1,7 @@
 //! Computes a container's process settings by Docker's rules: arguments, environment, working
 //! directory, user and privileges.
 
-use cluster_types::{ContainerSpec, Guard, Ulimit};
+use cluster_types::{ContainerSpec, Protection, Ulimit};
 
 use super::capabilities::{self, Capabilities};
 use super::{Accounts, ImageSettings, SpecError, resources};
@@ -50,7 +50,7 @@ pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, S
         groups: user.groups.into_iter().collect(),
         capabilities: capabilities::of(spec)?,
         no_new_privileges: spec.no_new_privileges,
-        is_filtered: spec.isolation.keeps(Guard::Seccomp),
+        is_filtered: spec.isolation.is_enabled(Protection::Seccomp),
         limits: resources::rlimits(&spec.ulimits)?,
         oom_score: record.config.standalone.as_ref().map_or(0, |more| more.oom_score),
     })
@@ -58,7 +58,7 @@ pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, S
 
 impl Process {
     /// Adds environment variables, replacing any with the same name.
-    pub(crate) fn add(&mut self, variables: Vec<String>) {
+    pub(crate) fn set_env(&mut self, variables: Vec<String>) {
         let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
         self.env.retain(|known| variables.iter().all(|new| name(new) != name(known)));
         self.env.extend(variables);

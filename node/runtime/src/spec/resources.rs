@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::limits::{PIDS, PIDS_MAX};
+use cluster_types::limits::{DEFAULT_PIDS, MAX_PIDS};
 use cluster_types::linux::ULIMITS;
-use cluster_types::{Limits, NetworkMode, Shared, TaskSpec, Ulimit};
+use cluster_types::{HostNamespace, Limits, NetworkMode, TaskSpec, Ulimit};
 
 use super::SpecError;
-use crate::Standalone;
+use crate::StandaloneOptions;
 
 /// The CFS period in microseconds, the default of both Docker and the kernel.
 pub(crate) const CPU_PERIOD: u64 = 100_000;
@@ -17,7 +17,7 @@ const MIN_CPU_QUOTA: u64 = 1_000;
 
 /// Returns the memory+swap limit. As for a Swarm service, no swap is allowed unless it is
 /// requested.
-pub(crate) fn memory_and_swap(limits: &Limits, more: &Standalone) -> i64 {
+pub(crate) fn memory_and_swap(limits: &Limits, more: &StandaloneOptions) -> i64 {
     if more.memory_and_swap == 0 { i64::try_from(limits.memory).unwrap_or(i64::MAX) } else { more.memory_and_swap }
 }
 
@@ -28,8 +28,8 @@ pub(crate) fn cpu_quota(limits: &Limits) -> Option<u64> {
 
 /// Returns the PID limit. A default applies if the spec has none, so that a container cannot
 /// exhaust the host's PIDs.
-pub(crate) fn most_processes(limits: &Limits) -> Option<u64> {
-    Some(if limits.pids == 0 { PIDS } else { limits.pids }).filter(|most| *most < PIDS_MAX)
+pub(crate) fn max_processes(limits: &Limits) -> Option<u64> {
+    Some(if limits.pids == 0 { DEFAULT_PIDS } else { limits.pids }).filter(|most| *most < MAX_PIDS)
 }
 
 /// Validates ulimits. The names are those of `setrlimit(2)`, in lowercase and without `RLIMIT_`.
@@ -61,7 +61,7 @@ pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<String, String>, SpecE
         let network = name.starts_with("net.") && spec.network != NetworkMode::Host;
         let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) && !name.contains("..");
         let memory = ipc.contains(&name) || name == "kernel.shm_rmid_forced" || name.starts_with("fs.mqueue.");
-        plain && (network || memory && !spec.container.isolation.has(Shared::Ipc))
+        plain && (network || memory && !spec.container.isolation.shares_namespace(HostNamespace::Ipc))
     };
     for name in spec.container.sysctls.keys() {
         if !allowed(name) {

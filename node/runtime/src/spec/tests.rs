@@ -45,7 +45,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
 }
 
 fn try_build(record: &Record, accounts: &Accounts) -> Result<Value, SpecError> {
-    build(record, &Folder("/c".into()), accounts).map(|spec| oci::config(record, &spec))
+    build(record, &ContainerDir("/c".into()), accounts).map(|spec| oci::config(record, &spec))
 }
 
 fn container(change: impl FnOnce(&mut ContainerSpec)) -> TaskSpec {
@@ -122,7 +122,7 @@ fn limits_become_resources() {
     let free = built_resources(Limits::default());
     assert!(free.get("memory").is_none() && free.get("cpu").is_none());
     assert_eq!(free["pids"]["limit"], 4_096, "a default PID limit must protect the host");
-    assert!(built_resources(Limits { pids: cluster_types::limits::PIDS_MAX, ..Limits::default() }).get("pids").is_none());
+    assert!(built_resources(Limits { pids: cluster_types::limits::MAX_PIDS, ..Limits::default() }).get("pids").is_none());
 }
 
 fn built_resources(limits: Limits) -> Value {

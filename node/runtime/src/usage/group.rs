@@ -3,21 +3,21 @@
 
 use std::path::Path;
 
-use super::text::{Texts, field, number};
+use super::kernel_files::{ReadBuffer, field, number};
 use super::{Counters, now_ns};
 use crate::cgroup::Layout;
 
 /// Reads the counter files of one cgroup.
-pub(super) struct Group<'a> {
+pub(super) struct CgroupReader<'a> {
     /// The mount point of the hierarchies.
     pub(super) root: &'a Path,
     pub(super) layout: &'a Layout,
     /// The cgroup path, relative to the root of each hierarchy.
     pub(super) name: &'a str,
-    pub(super) texts: &'a mut Texts,
+    pub(super) texts: &'a mut ReadBuffer,
 }
 
-impl Group<'_> {
+impl CgroupReader<'_> {
     pub(super) fn read(mut self) -> Counters {
         match self.layout {
             Layout::Unified => self.unified(),
@@ -92,7 +92,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        let counters = Group { root: root.path(), layout, name: "/cluster-a/web", texts: &mut Texts::default() }.read();
+        let counters = CgroupReader { root: root.path(), layout, name: "/cluster-a/web", texts: &mut ReadBuffer::default() }.read();
         assert!(counters.at_ns > 0);
         Counters { at_ns: 0, ..counters }
     }

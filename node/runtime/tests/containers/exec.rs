@@ -2,38 +2,38 @@
 
 use std::time::Duration;
 
-use cluster_archive::{Copy, Source, unpack};
+use cluster_archive::{CopyOperation, CopySource, unpack};
 use cluster_runtime::{Control, Exec, Execution, Runtime, RuntimeError, TerminalSize};
 use cluster_types::TaskId;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::fixture::{Host, PATIENCE};
+use super::fixture::{Host, WAIT_TIMEOUT};
 
 /// A command's stdout, stderr and exit code.
-type Said = (String, String, Result<i32, RuntimeError>);
+type ExecOutput = (String, String, Result<i32, RuntimeError>);
 
 fn shell(script: &str) -> Exec {
     Exec { command: ["sh", "-c", script].map(str::to_owned).to_vec(), ..Exec::default() }
 }
 
-async fn said(execution: Execution) -> Said {
+async fn collect_output(execution: Execution) -> ExecOutput {
     let Execution { input, mut output, mut errors, ended, .. } = execution;
     drop(input);
     let (mut out, mut err) = (Vec::new(), Vec::new());
     // Reading a terminal fails after its process has exited, so ignore read errors.
     let all = async { tokio::join!(output.read_to_end(&mut out), errors.read_to_end(&mut err), ended).2 };
-    let code = timeout(PATIENCE, all).await.expect("the command did not exit");
+    let code = timeout(WAIT_TIMEOUT, all).await.expect("the command did not exit");
     (String::from_utf8_lossy(&out).into_owned(), String::from_utf8_lossy(&err).into_owned(), code)
 }
 
 async fn run(host: &Host, task: TaskId, exec: Exec) -> (String, String, i32) {
-    let (out, err, code) = said(host.runtime().exec(task, exec).await.unwrap()).await;
+    let (out, err, code) = collect_output(host.runtime().exec(task, exec).await.unwrap()).await;
     (out, err, code.unwrap())
 }
 
 #[tokio::test]
-async fn it_is_what_the_container_is_unless_asked_otherwise() {
+async fn exec_inherits_the_container_settings_unless_overridden() {
     let host = Host::new().await;
     let web = host.start("sleep 1000", |spec| spec.container.env.push("A=1".to_owned())).await;
     let words = "echo $A $B $(id -u):$(id -g) $(pwd) $(hostname); echo oops >&2; exit 7";
@@ -57,7 +57,7 @@ async fn a_megabyte_goes_in_and_comes_out_whole() {
     let sent: Vec<u8> = (0..1_000_000_u32).map(|number| number.to_le_bytes()[0] ^ number.to_le_bytes()[1]).collect();
     let (copy, mut back) = (sent.clone(), Vec::new());
     let write = async move { input.write_all(&copy).await.unwrap() };
-    let (_, read, code) = timeout(PATIENCE, async { tokio::join!(write, output.read_to_end(&mut back), ended) }).await.unwrap();
+    let (_, read, code) = timeout(WAIT_TIMEOUT, async { tokio::join!(write, output.read_to_end(&mut back), ended) }).await.unwrap();
     assert_eq!((read.unwrap(), code.unwrap()), (sent.len(), 0));
     assert!(back == sent);
 }
@@ -77,19 +77,19 @@ async fn a_terminal_has_a_name_a_size_and_signals() {
     let mut seen = Vec::new();
     let mut chunk = [0; 256];
     while !String::from_utf8_lossy(&seen).contains("ready") {
-        let count = timeout(PATIENCE, output.read(&mut chunk)).await.unwrap().unwrap();
+        let count = timeout(WAIT_TIMEOUT, output.read(&mut chunk)).await.unwrap().unwrap();
         seen.extend_from_slice(&chunk[..count]);
     }
     control(Control::Size(TerminalSize { rows: 10, columns: 20 }));
     // Ctrl-C, which the terminal turns into SIGINT.
     input.write_all(&[3]).await.unwrap();
     let rest = async { tokio::join!(output.read_to_end(&mut seen), ended).1 };
-    assert_eq!(timeout(PATIENCE, rest).await.unwrap().unwrap(), 9);
+    assert_eq!(timeout(WAIT_TIMEOUT, rest).await.unwrap().unwrap(), 9);
     assert!(String::from_utf8_lossy(&seen).contains("10 20"), "{:?}", String::from_utf8_lossy(&seen));
 }
 
 #[tokio::test]
-async fn who_is_gone_leaves_no_process_and_who_left_one_on_purpose_does() {
+async fn a_disconnect_kills_the_command_unless_it_is_detached() {
     let host = Host::new().await;
     let web = host.start("sleep 1000", |_| {}).await;
     let before = host.processes_in_groups();
@@ -101,19 +101,19 @@ async fn who_is_gone_leaves_no_process_and_who_left_one_on_purpose_does() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, gone).await.expect("the command outlived its client");
+    timeout(WAIT_TIMEOUT, gone).await.expect("the command outlived its client");
     let detached = Exec { detached: true, ..shell("echo heard by nobody; exec sleep 779") };
     assert_eq!(run(&host, web, detached).await.2, 0);
     assert_eq!(host.processes(web, "sleep 779").await, 1);
 }
 
 #[tokio::test]
-async fn it_ends_with_its_container_and_none_is_made_in_one_that_ended() {
+async fn exec_ends_with_its_container_and_fails_in_a_removed_one() {
     let host = Host::new().await;
     let web = host.start("sleep 1000", |_| {}).await;
     let execution = host.runtime().exec(web, shell("sleep 1000")).await.unwrap();
     host.runtime().remove(web).await.unwrap();
-    let (.., code) = said(execution).await;
+    let (.., code) = collect_output(execution).await;
     assert!(matches!(code, Ok(137) | Err(_)), "{code:?}");
     let missing = host.runtime().exec(web, shell("true")).await;
     assert!(matches!(missing, Err(RuntimeError::Missing(_))), "{missing:?}");
@@ -124,18 +124,18 @@ async fn files_go_in_and_out_and_links_stay_in_the_container() {
     let host = Host::new().await;
     let script = "mkdir -p /data/logs /run/logs; ln -s /run/logs /logs; ln -s / /data/up; echo mine >/data/logs/one; echo ready";
     let web = host.start(&format!("{script}; exec sleep 1000"), |_| {}).await;
-    host.line(web, "ready").await;
-    let out = |path: &str| Copy::Out { path: path.into(), name: ".".into(), follow: false };
-    let into = |path: &str| Copy::In { path: path.into(), source: Some(Source { name: "new".into(), contents: false }) };
+    host.wait_for_line(web, "ready").await;
+    let out = |path: &str| CopyOperation::Out { path: path.into(), name: ".".into(), follow: false };
+    let into = |path: &str| CopyOperation::In { path: path.into(), source: Some(CopySource { name: "new".into(), contents: false }) };
     let mut tar = Vec::new();
     let Execution { mut output, ended, .. } = host.runtime().copy(web, out("/data")).await.unwrap();
     let (read, code) = tokio::join!(output.read_to_end(&mut tar), ended);
     assert_eq!((read.unwrap() > 0, code.unwrap()), (true, 0));
     let here = tempfile::tempdir().unwrap();
-    unpack(tar.as_slice(), &here.path().join("data"), &Source { name: "data".into(), contents: false }).unwrap();
+    unpack(tar.as_slice(), &here.path().join("data"), &CopySource { name: "data".into(), contents: false }).unwrap();
     assert_eq!(std::fs::read_to_string(here.path().join("data/logs/one")).unwrap(), "mine\n");
     // `/data/up` is the container's root, not the host's.
-    for copy in [into("/data/up/tmp"), Copy::In { path: "/".into(), source: None }] {
+    for copy in [into("/data/up/tmp"), CopyOperation::In { path: "/".into(), source: None }] {
         let Execution { mut input, mut errors, ended, .. } = host.runtime().copy(web, copy).await.unwrap();
         input.write_all(&tar).await.unwrap();
         drop(input);
@@ -144,7 +144,7 @@ async fn files_go_in_and_out_and_links_stay_in_the_container() {
         assert_eq!((complaints.as_str(), code.unwrap()), ("", 0));
     }
     assert_eq!(run(&host, web, shell("cat /tmp/new/logs/one /run/logs/one")).await.0, "mine\nmine\n");
-    let (_, why, code) = said(host.runtime().copy(web, out("/nowhere")).await.unwrap()).await;
+    let (_, why, code) = collect_output(host.runtime().copy(web, out("/nowhere")).await.unwrap()).await;
     assert_eq!((why.as_str(), code.unwrap()), ("/nowhere: No such file or directory (os error 2)\n", 1));
 }
 
@@ -175,7 +175,7 @@ async fn a_port_of_the_containers_loopback_is_reached() {
             }
         }
     };
-    let mut stream = timeout(PATIENCE, answers).await.expect("the server never accepted a connection");
+    let mut stream = timeout(WAIT_TIMEOUT, answers).await.expect("the server never accepted a connection");
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").await.unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();

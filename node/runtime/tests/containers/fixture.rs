@@ -8,27 +8,29 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cluster_archive::Copy;
+use cluster_archive::CopyOperation;
 use cluster_runtime::spec::ImageSettings;
 use cluster_runtime::{
-    ContainerConfig, ContainerEvent, EmbeddedConfig, EmbeddedRuntime, Exec, Execution, ImageHold, ImageSource, LocalImage, LogLimits,
+    ContainerConfig, ContainerEvent, EmbeddedConfig, EmbeddedRuntime, Exec, Execution, ImageLease, ImageSource, LocalImage, LogLimits,
     LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, ShimCommand, Usage,
 };
-use cluster_types::{Check, ContainerPhase, ContainerSpec, NetworkMode, Observed, Payload, ServiceId, TaskAddress, TaskId, TaskSpec};
+use cluster_types::{
+    CheckKind, ContainerPhase, ContainerSpec, NetworkMode, ObservedContainer, Payload, ServiceId, TaskAddress, TaskId, TaskSpec,
+};
 use futures::StreamExt as _;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 /// The timeout for anything that is expected to happen. It is generous because the host may be
 /// busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Provides only the images `busybox` and `busybox-with-volume`.
 struct Images(PathBuf);
 
 #[async_trait]
 impl ImageSource for Images {
-    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageHold), RuntimeError> {
+    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageLease), RuntimeError> {
         if !["busybox", "busybox-with-volume"].contains(&reference) {
             return Err(RuntimeError::Image { image: reference.to_owned(), reason: "no such image".to_owned() });
         }
@@ -38,7 +40,7 @@ impl ImageSource for Images {
         Ok((LocalImage { id: "busybox".to_owned(), settings, layers: vec![self.0.clone()], trees: Default::default() }, Box::new(())))
     }
 
-    fn hold(&self, _: &str) -> Option<ImageHold> {
+    fn hold(&self, _: &str) -> Option<ImageLease> {
         Some(Box::new(()))
     }
 }
@@ -131,9 +133,9 @@ impl Host {
     }
 
     /// Runs a script to completion and returns its output and final status.
-    pub(crate) async fn run(&self, script: &str, change: impl FnOnce(&mut TaskSpec)) -> (String, Observed) {
+    pub(crate) async fn run(&self, script: &str, change: impl FnOnce(&mut TaskSpec)) -> (String, ObservedContainer) {
         let task = self.start(script, change).await;
-        let ended = self.ended(task).await;
+        let ended = self.wait_for_exit(task).await;
         let text = self.output(task).await;
         self.runtime().remove(task).await.unwrap();
         (text, ended)
@@ -143,17 +145,17 @@ impl Host {
     pub(crate) async fn run_with(&self, values: &[Payload], script: &str, change: impl FnOnce(&mut TaskSpec)) -> String {
         let task = self.prepare(script, change).await;
         self.runtime().start(task, values).await.unwrap();
-        self.ended(task).await;
+        self.wait_for_exit(task).await;
         let text = self.output(task).await;
         self.runtime().remove(task).await.unwrap();
         text
     }
 
-    pub(crate) async fn ended(&self, task: TaskId) -> Observed {
-        self.until(task, |observed| observed.phase == ContainerPhase::Exited).await
+    pub(crate) async fn wait_for_exit(&self, task: TaskId) -> ObservedContainer {
+        self.wait_until(task, |observed| observed.phase == ContainerPhase::Exited).await
     }
 
-    pub(crate) async fn until(&self, task: TaskId, reached: impl Fn(&Observed) -> bool) -> Observed {
+    pub(crate) async fn wait_until(&self, task: TaskId, reached: impl Fn(&ObservedContainer) -> bool) -> ObservedContainer {
         let mut events = self.runtime().events();
         let wait = async {
             loop {
@@ -164,12 +166,12 @@ impl Host {
                 let _ = events.recv().await;
             }
         };
-        timeout(PATIENCE, wait).await.expect("the container did not reach the expected state")
+        timeout(WAIT_TIMEOUT, wait).await.expect("the container did not reach the expected state")
     }
 
     pub(crate) async fn lines(&self, task: TaskId, options: LogOptions) -> Vec<LogLine> {
         let stream = self.runtime().logs(task, options).await.unwrap();
-        timeout(PATIENCE, stream.map(Result::unwrap).collect()).await.expect("the log did not end")
+        timeout(WAIT_TIMEOUT, stream.map(Result::unwrap).collect()).await.expect("the log did not end")
     }
 
     /// Returns a container's stdout and stderr.
@@ -179,7 +181,7 @@ impl Host {
     }
 
     /// Waits until a running container logs a line.
-    pub(crate) async fn line(&self, task: TaskId, wanted: &str) {
+    pub(crate) async fn wait_for_line(&self, task: TaskId, wanted: &str) {
         let mut stream = self.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
         let wait = async {
             while let Some(line) = stream.next().await {
@@ -189,13 +191,13 @@ impl Host {
             }
             panic!("the log ended without `{wanted}`");
         };
-        timeout(PATIENCE, wait).await.expect("timed out waiting for the log line");
+        timeout(WAIT_TIMEOUT, wait).await.expect("timed out waiting for the log line");
     }
 }
 
 impl Host {
     /// Returns the PID of a container's monitor.
-    pub(crate) fn keeper(&self, task: TaskId) -> i32 {
+    pub(crate) fn monitor_pid(&self, task: TaskId) -> i32 {
         let file = self.config.data_dir.join("containers").join(task.to_string()).join("state.json");
         let state: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
         i32::try_from(state["keeper"]["pid"].as_i64().unwrap()).unwrap()
@@ -265,8 +267,8 @@ pub(crate) struct WithoutNetwork(pub(crate) EmbeddedRuntime);
 
 #[async_trait]
 impl Runtime for WithoutNetwork {
-    async fn fetch_ahead(&self, image: &str) -> Result<ImageHold, RuntimeError> {
-        self.0.fetch_ahead(image).await
+    async fn prefetch(&self, image: &str) -> Result<ImageLease, RuntimeError> {
+        self.0.prefetch(image).await
     }
     async fn prepare(&self, config: &ContainerConfig) -> Result<(), RuntimeError> {
         let spec = TaskSpec { network: NetworkMode::None, ..config.spec.as_ref().clone() };
@@ -281,7 +283,7 @@ impl Runtime for WithoutNetwork {
     async fn remove(&self, task: TaskId) -> Result<(), RuntimeError> {
         self.0.remove(task).await
     }
-    async fn probe(&self, task: TaskId, check: Check) -> Result<ProbeOutcome, RuntimeError> {
+    async fn probe(&self, task: TaskId, check: CheckKind) -> Result<ProbeOutcome, RuntimeError> {
         self.0.probe(task, check).await
     }
     async fn exec(&self, task: TaskId, exec: Exec) -> Result<Execution, RuntimeError> {
@@ -290,13 +292,13 @@ impl Runtime for WithoutNetwork {
     async fn attach(&self, task: TaskId) -> Result<Execution, RuntimeError> {
         self.0.attach(task).await
     }
-    async fn copy(&self, task: TaskId, copy: Copy) -> Result<Execution, RuntimeError> {
+    async fn copy(&self, task: TaskId, copy: CopyOperation) -> Result<Execution, RuntimeError> {
         self.0.copy(task, copy).await
     }
     async fn connect(&self, task: TaskId, port: u16) -> Result<tokio::net::TcpStream, RuntimeError> {
         self.0.connect(task, port).await
     }
-    async fn observe(&self, task: TaskId) -> Result<Observed, RuntimeError> {
+    async fn observe(&self, task: TaskId) -> Result<ObservedContainer, RuntimeError> {
         self.0.observe(task).await
     }
     async fn list(&self) -> Result<Vec<TaskId>, RuntimeError> {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster_runtime::{EmbeddedRuntime, ProbeOutcome, Runtime};
-use cluster_types::{Check, HealthSpec, HealthTest, Limits, TaskId, TaskSpec, Ulimit};
+use cluster_types::{CheckKind, HealthSpec, HealthTest, Limits, TaskId, TaskSpec, Ulimit};
 
 use super::fixture::Host;
 
@@ -21,7 +21,7 @@ impl Host {
     }
 
     async fn probe(&self, task: TaskId) -> ProbeOutcome {
-        self.runtime().probe(task, Check::Health).await.unwrap()
+        self.runtime().probe(task, CheckKind::Health).await.unwrap()
     }
 
     async fn passed(&self, task: TaskId) -> String {
@@ -36,16 +36,16 @@ const SLEEPS: &str = "exec sleep 1000";
 
 /// Prints a process's identity and environment, to compare a probe with the container's main
 /// process.
-const WHO: &str = "id; pwd; env | grep -v -e PWD -e SHLVL -e HOSTNAME | sort; grep -e Cap -e Seccomp: -e NoNewPrivs /proc/self/status; \
+const IDENTITY_SCRIPT: &str = "id; pwd; env | grep -v -e PWD -e SHLVL -e HOSTNAME | sort; grep -e Cap -e Seccomp: -e NoNewPrivs /proc/self/status; \
                    for kind in mnt net ipc uts cgroup pid; do stat -L -c %i /proc/self/ns/$kind; done; ulimit -n; \
                    cat /proc/self/oom_score_adj; grep -e SigBlk -e SigIgn -e SigCgt /proc/self/status; hostname; ls /";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_probe_is_what_the_container_is() {
+async fn a_probe_has_the_same_environment_as_the_container() {
     let host = Host::new().await;
     for number in 0..3 {
         let task = host
-            .checked(&format!("({WHO}) 2>&1; echo end; exec sleep 1000"), WHO, 20_000, |spec| {
+            .checked(&format!("({IDENTITY_SCRIPT}) 2>&1; echo end; exec sleep 1000"), IDENTITY_SCRIPT, 20_000, |spec| {
                 spec.container.env = vec!["OWN=1".to_owned()];
                 spec.container.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: 1000, hard: 2000 }];
                 if number > 0 {
@@ -56,7 +56,7 @@ async fn a_probe_is_what_the_container_is() {
                 }
             })
             .await;
-        host.line(task, "end").await;
+        host.wait_for_line(task, "end").await;
         let own = host.output(task).await;
         assert_eq!(format!("{}end\n", host.passed(task).await), own);
         host.runtime().remove(task).await.unwrap();
@@ -65,7 +65,7 @@ async fn a_probe_is_what_the_container_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_fails_with_what_it_says() {
+async fn a_failed_probe_reports_its_code_and_output() {
     let host = Host::new().await;
     let task = host.checked(SLEEPS, "echo out; echo err >&2; exit 3", 20_000, |_| {}).await;
     assert_eq!(host.probe(task).await, ProbeOutcome::Exited { code: 3, output: "out\nerr\n".to_owned() });
@@ -85,7 +85,7 @@ async fn it_fails_with_what_it_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_time_of_a_check_ends_all_of_it() {
+async fn a_timeout_kills_all_processes_of_a_check() {
     let host = Host::new().await;
     // One check ignores signals, double-forks and hangs. The other forks as fast as it can.
     let stubborn = "trap '' TERM HUP INT; echo begun; (sleep 2000 & (sleep 2000 & sleep 2000 &)) & while :; do sleep 2000; done";
@@ -122,13 +122,13 @@ async fn a_container_that_ends_takes_its_probe_with_it() {
     let host = Host::new().await;
     let task = host.checked("sleep 0.5; exit 5", "sleep 4000", 20_000, |_| {}).await;
     assert!(matches!(host.probe(task).await, ProbeOutcome::NotRun(_)));
-    assert_eq!(host.ended(task).await.container.exit_code, Some(5));
+    assert_eq!(host.wait_for_exit(task).await.container.exit_code, Some(5));
     assert_eq!(host.sleepers(4000), 0);
     host.runtime().remove(task).await.unwrap();
     // Removal does not wait for a probe.
     let task = host.checked(SLEEPS, "sleep 4000", 20_000, |_| {}).await;
     let runtime = host.runtime().clone();
-    let probe = tokio::spawn(async move { runtime.probe(task, Check::Health).await });
+    let probe = tokio::spawn(async move { runtime.probe(task, CheckKind::Health).await });
     while host.sleepers(4000) == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -146,7 +146,7 @@ async fn a_new_agent_knows_the_checks_and_ends_a_probe_of_the_old_one() {
     let before = host.runtime().observe(task).await.unwrap();
     assert_eq!(before.checks.health.as_ref().unwrap().command[2], line);
     let runtime = host.runtime().clone();
-    let probe = tokio::spawn(async move { runtime.probe(task, Check::Health).await });
+    let probe = tokio::spawn(async move { runtime.probe(task, CheckKind::Health).await });
     while host.sleepers(5000) == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -162,7 +162,7 @@ async fn a_new_agent_knows_the_checks_and_ends_a_probe_of_the_old_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_at_its_limits_can_be_asked() {
+async fn a_container_at_its_pid_limit_can_be_probed() {
     let host = Host::new().await;
     let script = "i=0; while [ $i -lt 40 ]; do sleep 1000 & i=$((i+1)); done 2>/dev/null; echo full; exec sleep 1000";
     let task = host.checked(script, "echo asked", 20_000, |spec| spec.limits = Limits { pids: 10, ..Limits::default() }).await;

@@ -151,7 +151,7 @@ async fn a_hostile_image_gains_nothing_by_links() {
 
 /// Creates a directory with the same path on the host and in the image, so that a symlink to it
 /// resolves in both.
-fn twin(host: &Host, name: &str) -> std::path::PathBuf {
+fn mirrored_dir(host: &Host, name: &str) -> std::path::PathBuf {
     let outside = host.dir.path().join(name);
     std::fs::create_dir_all(&outside).unwrap();
     std::fs::create_dir_all(host.dir.path().join("image").join(outside.strip_prefix("/").unwrap())).unwrap();
@@ -159,7 +159,7 @@ fn twin(host: &Host, name: &str) -> std::path::PathBuf {
 }
 
 /// Returns the error message of a start that must fail.
-async fn refusal(host: &Host, change: impl FnOnce(&mut cluster_types::TaskSpec)) -> String {
+async fn start_error(host: &Host, change: impl FnOnce(&mut cluster_types::TaskSpec)) -> String {
     let task = host.prepare("true", change).await;
     let outcome = cluster_runtime::Runtime::start(host.runtime(), task, &[]).await;
     cluster_runtime::Runtime::remove(host.runtime(), task).await.unwrap();
@@ -169,11 +169,11 @@ async fn refusal(host: &Host, change: impl FnOnce(&mut cluster_types::TaskSpec))
 #[tokio::test(flavor = "multi_thread")]
 async fn an_image_whose_system_folders_are_links_writes_nothing_on_the_host() {
     let host = Host::new().await;
-    let (image, canary) = (host.dir.path().join("image"), twin(&host, "canary"));
+    let (image, canary) = (host.dir.path().join("image"), mirrored_dir(&host, "canary"));
     for name in ["proc", "dev", "sys"] {
         std::fs::remove_dir(image.join(name)).unwrap();
         std::os::unix::fs::symlink(&canary, image.join(name)).unwrap();
-        let text = refusal(&host, |_| {}).await;
+        let text = start_error(&host, |_| {}).await;
         assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "a symlinked /{name} caused a write on the host");
         assert!(text.contains(&format!("invalid image: /{name} is not a directory")), "{text}");
         std::fs::remove_file(image.join(name)).unwrap();
@@ -182,9 +182,9 @@ async fn an_image_whose_system_folders_are_links_writes_nothing_on_the_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mount_lands_where_it_reads_or_nowhere() {
+async fn a_symlink_cannot_redirect_a_mount_to_a_forbidden_path() {
     let host = Host::new().await;
-    let (image, canary) = (host.dir.path().join("image"), twin(&host, "canary"));
+    let (image, canary) = (host.dir.path().join("image"), mirrored_dir(&host, "canary"));
     let bind = |source: &std::path::Path, target: &str| Mount {
         kind: MountKind::Bind { source: source.display().to_string() },
         target: target.to_owned(),
@@ -194,7 +194,7 @@ async fn a_mount_lands_where_it_reads_or_nowhere() {
         let _ = std::fs::remove_file(image.join("data"));
         std::os::unix::fs::symlink(link, image.join("data")).unwrap();
         let target = if place == "/dev" { "/data" } else { "/data/kernel" };
-        let text = refusal(&host, |spec| spec.container.mounts = vec![bind(&canary, target)]).await;
+        let text = start_error(&host, |spec| spec.container.mounts = vec![bind(&canary, target)]).await;
         assert!(text.contains(&format!("resolves to {place} in this image")), "{text}");
     }
     // Another container can plant a symlink in a shared directory (CVE-2021-30465). It must resolve
@@ -214,7 +214,7 @@ async fn a_mount_lands_where_it_reads_or_nowhere() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
     let host = Host::new().await;
-    let (image, canary) = (host.dir.path().join("image"), twin(&host, "canary"));
+    let (image, canary) = (host.dir.path().join("image"), mirrored_dir(&host, "canary"));
     let link = |target: &std::path::Path, name: &str| {
         let _ = std::fs::remove_file(image.join(name));
         std::os::unix::fs::symlink(target, image.join(name)).unwrap();
@@ -226,7 +226,7 @@ async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
     assert_eq!(std::fs::read_dir(&canary).unwrap().count(), 0, "the mount point was created on the host");
     for target in ["/proc/sys/kernel/core_pattern", "/proc/self/attr/exec", "/sys/kernel/uevent_helper", "/"] {
         link(std::path::Path::new(target), "etc/resolv.conf");
-        assert!(refusal(&host, |_| {}).await.contains("where mounts are not allowed"), "{target}");
+        assert!(start_error(&host, |_| {}).await.contains("where mounts are not allowed"), "{target}");
     }
     host.assert_clean();
 }
@@ -236,7 +236,7 @@ async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
 async fn no_descriptor_is_a_working_directory() {
     let host = Host::new().await;
     for number in 3..24 {
-        let text = refusal(&host, |spec| spec.container.dir = Some(format!("/proc/self/fd/{number}"))).await;
+        let text = start_error(&host, |spec| spec.container.dir = Some(format!("/proc/self/fd/{number}"))).await;
         assert!(text.contains("No such file") || text.contains("Not a directory"), "{number}: {text}");
     }
     host.assert_clean();
@@ -252,7 +252,7 @@ async fn below_the_root_there_is_nothing() {
             spec.container.interactive = true;
         })
         .await;
-    host.line(task, "gone").await;
+    host.wait_for_line(task, "gone").await;
     let pid = cluster_runtime::Runtime::observe(host.runtime(), task).await.unwrap().container.pid.unwrap();
     let namespace = std::fs::File::open(format!("/proc/{pid}/ns/mnt")).unwrap();
     let look = std::thread::spawn(move || {
@@ -274,11 +274,11 @@ async fn its_streams_and_signals_are_its_own() {
 /// CVE-2021-30465: another container repeatedly swaps a directory in a shared volume for a symlink
 /// while this one starts.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_target_that_is_swapped_meanwhile_is_covered_as_judged_or_not_at_all() {
+async fn a_mount_target_swapped_during_the_start_cannot_cover_proc() {
     use cluster_runtime::Runtime as _;
     use rustix::fs::{CWD, RenameFlags, renameat_with};
     let host = Host::new().await;
-    let (shared, source) = (host.dir.path().join("shared"), twin(&host, "source"));
+    let (shared, source) = (host.dir.path().join("shared"), mirrored_dir(&host, "source"));
     let (folder, link) = (shared.join("sub"), shared.join("link"));
     std::fs::create_dir_all(folder.join("kernel")).unwrap();
     std::os::unix::fs::symlink("/proc/sys", &link).unwrap();
@@ -298,7 +298,7 @@ async fn a_target_that_is_swapped_meanwhile_is_covered_as_judged_or_not_at_all()
         let mounts = vec![bind(&shared, "/shared"), bind(&source, "/shared/sub/kernel")];
         let task = host.prepare("grep -c ' /proc/sys/kernel ' /proc/mounts", |spec| spec.container.mounts = mounts).await;
         if host.runtime().start(task, &[]).await.is_ok() {
-            host.ended(task).await;
+            host.wait_for_exit(task).await;
             assert_eq!(host.output(task).await, "0\n");
             started += 1;
         } else {

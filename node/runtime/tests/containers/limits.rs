@@ -76,7 +76,7 @@ async fn granted_resources_are_named_and_their_devices_can_be_used() {
     config.generic = [("gpu".to_owned(), vec![device.to_owned()]), ("slot".to_owned(), vec!["1".to_owned(), "2".to_owned()])].into();
     host.runtime().prepare(&config).await.unwrap();
     host.runtime().start(config.task, &[]).await.unwrap();
-    host.ended(config.task).await;
+    host.wait_for_exit(config.task).await;
     let expected = format!(
         "CLUSTER_RESOURCE_GPU={device}\nCLUSTER_RESOURCE_SLOT=1,2\nDOCKER_RESOURCE_GPU={device}\nDOCKER_RESOURCE_SLOT=1,2\nopened\n"
     );

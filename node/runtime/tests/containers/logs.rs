@@ -9,7 +9,7 @@ use super::fixture::Host;
 async fn streams_long_lines_and_ends_are_kept() {
     let host = Host::new().await;
     let task = host.start("echo out; echo err >&2; head -c 20000 /dev/zero; echo; printf tail", |_| {}).await;
-    host.ended(task).await;
+    host.wait_for_exit(task).await;
     let lines = host.lines(task, LogOptions::default()).await;
     let mut shapes: Vec<(bool, usize, bool)> = lines.iter().map(|line| (line.stderr, line.text.len(), line.partial)).collect();
     shapes.sort_by_key(|(stderr, ..)| *stderr);
@@ -36,12 +36,12 @@ async fn a_follower_goes_through_rotations_and_ends_with_the_container() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_reading_holds_nobody_up() {
+async fn a_stalled_reader_does_not_block_the_container() {
     let host = Host::with(|config| config.log = LogLimits { file_bytes: 100_000, files: 2 }).await;
     let task = host.start("echo first; head -c 5000000 /dev/zero | tr '\\0' 'x' | head -c 5000000; echo; echo last", |_| {}).await;
     // This reader opens the log and never reads from it.
     let _slow = host.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
-    assert_eq!(host.ended(task).await.container.exit_code, Some(0));
+    assert_eq!(host.wait_for_exit(task).await.container.exit_code, Some(0));
     let tail = host.lines(task, LogOptions { tail: Some(1), ..LogOptions::default() }).await;
     assert_eq!(tail.first().unwrap().text, b"last");
     host.runtime().remove(task).await.unwrap();

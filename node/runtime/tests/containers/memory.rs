@@ -30,7 +30,7 @@ async fn helpers_share_their_memory() {
         let (mut keepers, mut inits) = (0, 0);
         for task in &tasks {
             let observed = host.runtime().observe(*task).await.unwrap();
-            keepers += pss(host.keeper(*task));
+            keepers += pss(host.monitor_pid(*task));
             inits += pss(i32::try_from(observed.container.pid.unwrap()).unwrap());
         }
         let of = count as u64;
@@ -51,12 +51,12 @@ fn mapped(pid: i32) -> u64 {
 
 /// The OOM killer picks a container's largest process, and mapped pages count toward the size.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_init_lets_go_of_the_program_that_made_its_container() {
+async fn the_init_releases_the_pages_of_the_shim_binary() {
     let host = Host::new().await;
     let task = host.start("exec sleep 1000", |_| {}).await;
     let init = i32::try_from(host.runtime().observe(task).await.unwrap().container.pid.unwrap()).unwrap();
     let is_slim = async {
-        while mapped(init) * 2 > mapped(host.keeper(task)) {
+        while mapped(init) * 2 > mapped(host.monitor_pid(task)) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::fixture::{Host, PATIENCE};
+use super::fixture::{Host, WAIT_TIMEOUT};
 
 /// Set in the process that runs inside the namespace.
 const INSIDE: &str = "CLUSTER_TEST_INSIDE";
@@ -67,8 +67,8 @@ async fn a_container_is_reached_at_its_address() {
     let task = host.start(script, with_dns).await;
     let address = host.runtime().observe(task).await.unwrap().container.address.unwrap();
     assert_eq!(address, "10.196.0.5");
-    host.line(task, "10.196.0.5").await;
-    host.line(task, "nameserver 169.254.1.53").await;
+    host.wait_for_line(task, "10.196.0.5").await;
+    host.wait_for_line(task, "nameserver 169.254.1.53").await;
     let answer = async {
         loop {
             // The server may not be listening yet.
@@ -81,7 +81,7 @@ async fn a_container_is_reached_at_its_address() {
             tokio::task::yield_now().await;
         }
     };
-    let answer = timeout(PATIENCE, answer).await.expect("the server never responded");
+    let answer = timeout(WAIT_TIMEOUT, answer).await.expect("the server never responded");
     assert!(answer.ends_with("from the container\n"), "{answer}");
     host.runtime().remove(task).await.unwrap();
     host.assert_clean();
@@ -101,22 +101,22 @@ async fn an_address_is_free_once_the_end_is_told() {
     host.addresses = address(5);
     let attached = |spec: &mut cluster_types::TaskSpec| spec.network = NetworkMode::Default;
     let first = host.start("echo first; exit 3", attached).await;
-    assert_eq!(host.ended(first).await.container.exit_code, Some(3));
-    assert_eq!(network.asker([10, 196, 0, 5].into()), None);
+    assert_eq!(host.wait_for_exit(first).await.container.exit_code, Some(3));
+    assert_eq!(network.dns_client([10, 196, 0, 5].into()), None);
     // A failed start counts as an exit too.
     let broken = host.prepare("true", |spec| (spec.network, spec.container.args) = (NetworkMode::Default, vec!["nope".to_owned()])).await;
     assert!(host.runtime().start(broken, &[]).await.is_err());
-    assert_eq!(host.ended(broken).await.phase, ContainerPhase::Exited);
-    assert_eq!(network.asker([10, 196, 0, 5].into()), None);
+    assert_eq!(host.wait_for_exit(broken).await.phase, ContainerPhase::Exited);
+    assert_eq!(network.dns_client([10, 196, 0, 5].into()), None);
     let second = host.start("exec sleep 1000", attached).await;
-    assert_eq!(network.asker([10, 196, 0, 5].into()).map(|asker| asker.task), Some(second));
+    assert_eq!(network.dns_client([10, 196, 0, 5].into()).map(|asker| asker.task), Some(second));
     assert_eq!(host.output(first).await, "first\n");
     // The container exits while the agent is down.
     host.agent = None;
     kill(&host, second).await;
     host.agent = Some(EmbeddedRuntime::open(host.config.clone()).await.unwrap());
-    host.ended(second).await;
-    assert_eq!(network.asker([10, 196, 0, 5].into()), None);
+    host.wait_for_exit(second).await;
+    assert_eq!(network.dns_client([10, 196, 0, 5].into()), None);
     for task in [first, broken, second] {
         host.runtime().remove(task).await.unwrap();
     }
@@ -135,7 +135,7 @@ async fn kill(host: &Host, task: TaskId) {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, written).await.expect("the exit was not recorded");
+    timeout(WAIT_TIMEOUT, written).await.expect("the exit was not recorded");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,7 @@ fn leave_only_the_unified_tree() {
 }
 
 #[tokio::test]
-async fn a_container_is_born_in_its_group_and_held_to_its_devices() {
+async fn a_container_starts_in_its_cgroup_with_device_rules_enforced() {
     leave_only_the_unified_tree();
     let host = Host::new().await;
     let script = "grep ^0: /proc/self/cgroup; grep -qx $$ /sys/fs/cgroup/cgroup.procs && echo member; mkdir /sys/fs/cgroup/x 2>/dev/null || echo fixed; \

@@ -6,9 +6,9 @@ use std::io::Write as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
 use std::path::Path;
 
-use cluster_archive::pack_folder;
+use cluster_archive::pack_directory;
 use cluster_runtime::{Execution, Runtime as _};
-use cluster_types::{Mount, MountKind, Payload, TaskSpec, ValueKind, ValueMount, VolumeMount};
+use cluster_types::{FileKind, FileMount, Mount, MountKind, Payload, TaskSpec, VolumeMount};
 use tokio::io::AsyncReadExt as _;
 
 use super::fixture::Host;
@@ -79,13 +79,13 @@ async fn a_new_volume_begins_with_the_files_that_come_with_the_task() {
     fs::set_permissions(&folder, fs::Permissions::from_mode(0o711)).unwrap();
     let pieces = |is_plain| {
         let mut tar = Vec::new();
-        pack_folder(&folder, is_plain, &mut tar).unwrap();
+        pack_directory(&folder, is_plain, &mut tar).unwrap();
         let (one, other) = tar.split_at(700);
         [b"a file".to_vec(), one.to_vec(), other.to_vec()].map(Payload::from)
     };
     let with = |name: &'static str| {
         move |spec: &mut TaskSpec| {
-            let value = |target, fills| ValueMount { fills, ..ValueMount::newest(ValueKind::Config, "c", target) };
+            let value = |target, fills| FileMount { fills, ..FileMount::newest(FileKind::Config, "c", target) };
             spec.container.values = vec![value("/file", false), value("/data", true), value("/data", true)];
             spec.container.mounts = vec![volume(name, "/data")];
         }
@@ -118,7 +118,7 @@ async fn exported(host: &Host, name: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_comes_in_whole_or_not_at_all_and_never_under_a_container() {
+async fn an_import_is_atomic_and_rejected_while_the_volume_is_in_use() {
     let host = Host::new().await;
     host.run("echo one >/data/file; ln /data/file /data/too", with("db", "/data")).await;
     let one = exported(&host, "db").await;
@@ -188,7 +188,7 @@ async fn no_export_outlives_the_data_that_it_reads() {
 /// The sender may have disconnected silently, and the managers stop tracking the copy once this
 /// node has deleted it.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_on_its_way_into_a_volume_goes_with_it() {
+async fn removing_a_volume_discards_an_import_in_progress() {
     let host = Host::new().await;
     host.run("echo one >/data/file", with("db", "/data")).await;
     let tar = exported(&host, "db").await;

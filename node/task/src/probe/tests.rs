@@ -30,11 +30,11 @@ fn check(start_period: u64) -> HealthCheck {
 /// A running container, its state machine and a clock.
 #[derive(Clone)]
 struct World {
-    observed: Observed,
+    observed: ObservedContainer,
     memory: TaskMemory,
     now: Timestamp,
     wanted: DesiredState,
-    under_way: Option<Check>,
+    under_way: Option<CheckKind>,
     changed: bool,
     reported: Vec<TaskStatus>,
     stops: u32,
@@ -43,7 +43,7 @@ struct World {
 impl World {
     fn new(health: Option<HealthCheck>, readiness: Option<HealthCheck>) -> Self {
         let checks = Arc::new(Checks { health, readiness });
-        let observed = Observed { phase: ContainerPhase::Running, at: START, checks, ..Observed::default() };
+        let observed = ObservedContainer { phase: ContainerPhase::Running, at: START, checks, ..ObservedContainer::default() };
         let memory = TaskMemory::default();
         let wanted = DesiredState::Running;
         let mut world = Self { observed, memory, now: START, wanted, under_way: None, changed: false, reported: Vec::new(), stops: 0 };
@@ -74,7 +74,7 @@ impl World {
     }
 
     /// Waits for the next probe. Returns its check and the time that passed.
-    fn probe(&mut self) -> (Check, Duration) {
+    fn probe(&mut self) -> (CheckKind, Duration) {
         let before = self.now;
         if self.under_way.is_none() {
             self.now = self.settle().expect("no probe is scheduled");
@@ -83,7 +83,7 @@ impl World {
         (self.under_way.expect("no probe"), self.now.since(before))
     }
 
-    fn answer(&mut self, verdict: &Verdict) {
+    fn answer(&mut self, verdict: &ProbeResult) {
         let check = self.under_way.take().expect("no probe");
         self.changed |= self.memory.record_probe(check, verdict, self.now);
         self.settle();
@@ -91,13 +91,13 @@ impl World {
 
     fn fail(&mut self) -> Duration {
         let (_, after) = self.probe();
-        self.answer(&Verdict::Failed("it said\nno".to_owned()));
+        self.answer(&ProbeResult::Failed("it said\nno".to_owned()));
         after
     }
 
     fn pass(&mut self) -> Duration {
         let (_, after) = self.probe();
-        self.answer(&Verdict::Passed("it said yes".to_owned()));
+        self.answer(&ProbeResult::Passed("it said yes".to_owned()));
         after
     }
 
@@ -110,7 +110,7 @@ impl World {
     /// Simulates a restart of the agent. Only the persisted memory survives, which is saved with
     /// every status change.
     fn restart(&mut self) {
-        self.memory.probing = Probing::default();
+        self.memory.probing = ProbeState::default();
         self.memory.attempt = None;
         self.under_way = None;
         self.settle();
@@ -204,26 +204,26 @@ fn readiness_flips_and_stops_nothing() {
 }
 
 #[test]
-fn with_both_checks_each_says_its_own() {
+fn health_and_readiness_checks_are_independent() {
     let mut world = World::new(Some(check(0)), Some(HealthCheck { start_interval: seconds(2), ..check(0) }));
-    assert_eq!(world.probe(), (Check::Readiness, seconds(2)));
-    world.answer(&Verdict::Passed(String::new()));
+    assert_eq!(world.probe(), (CheckKind::Readiness, seconds(2)));
+    world.answer(&ProbeResult::Passed(String::new()));
     assert_eq!((world.status().state, world.health()), (TaskState::Starting, (HealthState::Starting, true)));
     assert!(!world.status().is_serving());
-    assert_eq!(world.probe(), (Check::Health, seconds(3)));
-    world.answer(&Verdict::Passed(String::new()));
+    assert_eq!(world.probe(), (CheckKind::Health, seconds(3)));
+    world.answer(&ProbeResult::Passed(String::new()));
     assert!(world.status().is_serving());
 }
 
 #[test]
-fn a_restarted_agent_keeps_what_was_said_and_probes_at_once() {
+fn a_restarted_agent_keeps_the_health_status_and_probes_at_once() {
     let mut world = World::new(Some(check(10)), None);
     world.pass();
     world.fail();
     world.now = world.now.plus(seconds(12));
     world.restart();
     assert_eq!((world.status().state, world.health()), (TaskState::Running, (HealthState::Healthy, true)));
-    assert_eq!(world.probe(), (Check::Health, seconds(0)));
+    assert_eq!(world.probe(), (CheckKind::Health, seconds(0)));
     // The container's start period has ended, regardless of when the agent started.
     for _ in 0..3 {
         world.fail();
@@ -244,7 +244,7 @@ fn nothing_is_asked_of_a_container_that_is_being_stopped() {
     world.settle();
     for _ in 0..5 {
         if world.under_way.is_some() {
-            world.answer(&Verdict::Failed("gone".to_owned()));
+            world.answer(&ProbeResult::Failed("gone".to_owned()));
         }
         world.now = world.now.plus(seconds(100));
         world.settle();
@@ -267,7 +267,7 @@ fn a_failure_takes_the_last_lines_with_it() {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Happens {
+enum ScriptEvent {
     Pass,
     Fail,
     Unknown,
@@ -275,13 +275,13 @@ enum Happens {
     Clock(i32),
 }
 
-fn happens() -> impl Strategy<Value = Happens> {
+fn any_event() -> impl Strategy<Value = ScriptEvent> {
     prop_oneof![
-        4 => Just(Happens::Pass),
-        6 => Just(Happens::Fail),
-        1 => Just(Happens::Unknown),
-        1 => Just(Happens::Restart),
-        1 => (-500_000..50_000).prop_map(Happens::Clock),
+        4 => Just(ScriptEvent::Pass),
+        6 => Just(ScriptEvent::Fail),
+        1 => Just(ScriptEvent::Unknown),
+        1 => Just(ScriptEvent::Restart),
+        1 => (-500_000..50_000).prop_map(ScriptEvent::Clock),
     ]
 }
 
@@ -299,29 +299,29 @@ proptest! {
     fn a_container_is_probed_to_its_end(
         health in prop::option::of(any_check()),
         readiness in prop::option::of(any_check()),
-        script in prop::collection::vec(happens(), 0..60),
+        script in prop::collection::vec(any_event(), 0..60),
     ) {
         prop_assume!(health.is_some() || readiness.is_some());
         let mut world = World::new(health.clone(), readiness);
         let (mut passed, mut clock_turned) = (health.is_none(), false);
         for event in script {
             match event {
-                Happens::Restart => world.restart(),
-                Happens::Clock(by) => {
+                ScriptEvent::Restart => world.restart(),
+                ScriptEvent::Clock(by) => {
                     clock_turned = true;
                     world.now = Timestamp(world.now.0.saturating_add_signed(by.into()));
                     world.settle();
                 }
-                Happens::Pass | Happens::Fail | Happens::Unknown => {
+                ScriptEvent::Pass | ScriptEvent::Fail | ScriptEvent::Unknown => {
                     let asked_at = (world.now, world.probe());
                     // The next probe is always due soon, even after the clock was set back.
                     prop_assert!(asked_at.1.1 <= seconds(40));
-                    passed |= matches!(event, Happens::Pass) && asked_at.1.0 == Check::Health;
+                    passed |= matches!(event, ScriptEvent::Pass) && asked_at.1.0 == CheckKind::Health;
                     let in_time = health.as_ref().is_some_and(|health| world.now < START.plus(health.start_period));
                     world.answer(&match event {
-                        Happens::Pass => Verdict::Passed(String::new()),
-                        Happens::Fail => Verdict::Failed(String::new()),
-                        _ => Verdict::Unknown,
+                        ScriptEvent::Pass => ProbeResult::Passed(String::new()),
+                        ScriptEvent::Fail => ProbeResult::Failed(String::new()),
+                        _ => ProbeResult::Unknown,
                     });
                     prop_assert!(passed || clock_turned || !in_time || world.stops == 0, "killed in the start period");
                 }

@@ -13,7 +13,7 @@ use crate::samples::assignment;
 /// A runtime with one container, and the agent's copies of the task memory in RAM and on disk.
 #[derive(Clone, Default)]
 struct World {
-    container: Observed,
+    container: ObservedContainer,
     ram: TaskMemory,
     disk: TaskMemory,
     now: Timestamp,
@@ -41,7 +41,7 @@ impl World {
                 }
             }
             (Action::Stop, ContainerPhase::Running) => self.exit(143),
-            (Action::Remove, _) => self.container = Observed::default(),
+            (Action::Remove, _) => self.container = ObservedContainer::default(),
             (Action::Prepare | Action::Start | Action::Stop, _) => {}
         }
         Outcome::Done
@@ -56,7 +56,7 @@ impl World {
 
     /// Runs one step and its action. If `survive` is set, the agent crashes after that many of the
     /// three stages: save, execute, record.
-    fn turn(&mut self, wanted: Option<DesiredState>, survive: Option<u8>) -> Step {
+    fn turn(&mut self, wanted: Option<DesiredState>, survive: Option<u8>) -> TaskStep {
         self.now = self.now.plus(Duration::from_millis(10));
         let given = wanted.map(assignment);
         let step = step(given.as_ref(), &self.container, &self.ram, self.now);
@@ -88,13 +88,13 @@ impl World {
         step
     }
 
-    fn restart(&mut self, step: Step) -> Step {
+    fn restart(&mut self, step: TaskStep) -> TaskStep {
         // A restarted agent has only the state that was saved.
         self.ram = TaskMemory { attempt: None, ..self.disk.clone() };
         step
     }
 
-    fn settle(&mut self, wanted: Option<DesiredState>) -> Step {
+    fn settle(&mut self, wanted: Option<DesiredState>) -> TaskStep {
         for _ in 0..50 {
             let step = self.turn(wanted, None);
             if step.action.is_none() && step.wake_at.is_none() && step.status.is_none() {
@@ -140,7 +140,7 @@ fn a_prepared_task_that_is_no_longer_wanted_leaves_nothing() {
 }
 
 #[test]
-fn an_end_by_itself_is_told_from_a_stop() {
+fn an_exit_is_distinguished_from_a_requested_stop() {
     for (code, state) in [(0, TaskState::Complete), (7, TaskState::Failed)] {
         let mut world = World::default();
         world.settle(Some(DesiredState::Running));
@@ -155,7 +155,7 @@ fn an_end_by_itself_is_told_from_a_stop() {
 fn a_lost_container_is_a_failure_and_nothing_starts_again() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Running));
-    world.container = Observed::default();
+    world.container = ObservedContainer::default();
     world.settle(Some(DesiredState::Running));
     assert_eq!((world.state(), world.ram.status.error.as_deref(), world.starts), (TaskState::Failed, Some("container lost"), 1));
 }
@@ -165,7 +165,7 @@ fn a_reboot_fails_what_ran_and_keeps_what_had_not_started() {
     for phase in [ContainerPhase::Absent, ContainerPhase::Prepared, ContainerPhase::Exited] {
         let mut world = World::default();
         world.settle(Some(DesiredState::Running));
-        world.container = Observed { phase, ..Observed::default() };
+        world.container = ObservedContainer { phase, ..ObservedContainer::default() };
         world.ram.rebooted = true;
         world.settle(Some(DesiredState::Running));
         assert_eq!((world.state(), world.starts), (TaskState::Failed, 1));
@@ -173,7 +173,7 @@ fn a_reboot_fails_what_ran_and_keeps_what_had_not_started() {
     }
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));
-    world.container = Observed::default();
+    world.container = ObservedContainer::default();
     world.ram.rebooted = true;
     world.settle(Some(DesiredState::Running));
     assert_eq!((world.state(), world.starts), (TaskState::Running, 1));
@@ -192,13 +192,13 @@ fn a_reboot_in_the_middle_of_a_start_does_not_start_again() {
 }
 
 #[test]
-fn what_matters_is_saved_before_it_is_done() {
+fn start_and_stop_are_saved_before_they_run() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));
     world.turn(Some(DesiredState::Running), Some(2));
     assert_eq!(world.container.phase, ContainerPhase::Running);
     // The agent crashed during the start, and the container disappears before the agent restarts.
-    world.container = Observed::default();
+    world.container = ObservedContainer::default();
     world.settle(Some(DesiredState::Running));
     assert_eq!((world.state(), world.starts), (TaskState::Failed, 1));
 
@@ -239,7 +239,7 @@ fn a_running_container_without_memory_is_adopted() {
 #[test]
 fn a_failed_removal_is_tried_again_later_each_time() {
     let mut memory = TaskMemory::default();
-    let observed = Observed { phase: ContainerPhase::Exited, ..Observed::default() };
+    let observed = ObservedContainer { phase: ContainerPhase::Exited, ..ObservedContainer::default() };
     let mut now = Timestamp(1_000);
     let mut last = 0;
     for _ in 0..5 {
@@ -256,7 +256,7 @@ fn a_failed_removal_is_tried_again_later_each_time() {
 
 #[test]
 fn a_stop_is_asked_again_when_the_container_outlives_it() {
-    let running = Observed { phase: ContainerPhase::Running, ..Observed::default() };
+    let running = ObservedContainer { phase: ContainerPhase::Running, ..ObservedContainer::default() };
     let shutdown = assignment(DesiredState::Shutdown);
     let mut first = step(Some(&shutdown), &running, &TaskMemory::default(), Timestamp(1));
     assert_eq!((first.action, first.memory.stop_asked), (Some(Action::Stop), true));
@@ -272,7 +272,7 @@ fn a_stop_is_asked_again_when_the_container_outlives_it() {
 
 /// An event in a generated test script.
 #[derive(Debug, Clone, Copy)]
-enum Happens {
+enum ScriptEvent {
     Turn(Option<u8>),
     Want(DesiredState),
     Forget,
@@ -280,21 +280,21 @@ enum Happens {
     Lose,
 }
 
-fn happens() -> impl Strategy<Value = Happens> {
+fn any_event() -> impl Strategy<Value = ScriptEvent> {
     prop_oneof![
-        8 => prop::option::weighted(0.4, 0_u8..3).prop_map(Happens::Turn),
+        8 => prop::option::weighted(0.4, 0_u8..3).prop_map(ScriptEvent::Turn),
         2 => prop::sample::select(vec![DesiredState::Ready, DesiredState::Running, DesiredState::Shutdown, DesiredState::Remove])
-            .prop_map(Happens::Want),
-        1 => Just(Happens::Forget),
-        1 => (0..3).prop_map(Happens::Exit),
-        1 => Just(Happens::Lose),
+            .prop_map(ScriptEvent::Want),
+        1 => Just(ScriptEvent::Forget),
+        1 => (0..3).prop_map(ScriptEvent::Exit),
+        1 => Just(ScriptEvent::Lose),
     ]
 }
 
 proptest! {
     #[test]
     fn a_container_starts_once_whatever_crashes(
-        script in prop::collection::vec(happens(), 0..60),
+        script in prop::collection::vec(any_event(), 0..60),
         fate in prop::option::of(0..3),
         rejects: bool,
     ) {
@@ -302,12 +302,12 @@ proptest! {
         let mut wanted = Some(DesiredState::Ready);
         for event in script {
             match event {
-                Happens::Turn(survive) => { world.turn(wanted, survive); }
-                Happens::Want(desired) => wanted = wanted.map(|now| now.max(desired)),
-                Happens::Forget => wanted = None,
-                Happens::Exit(code) => world.exit(code),
-                Happens::Lose if world.container.phase > ContainerPhase::Prepared => world.container = Observed::default(),
-                Happens::Lose => {}
+                ScriptEvent::Turn(survive) => { world.turn(wanted, survive); }
+                ScriptEvent::Want(desired) => wanted = wanted.map(|now| now.max(desired)),
+                ScriptEvent::Forget => wanted = None,
+                ScriptEvent::Exit(code) => world.exit(code),
+                ScriptEvent::Lose if world.container.phase > ContainerPhase::Prepared => world.container = ObservedContainer::default(),
+                ScriptEvent::Lose => {}
             }
             prop_assert!(world.starts <= 1, "the container was started twice");
         }

@@ -4,9 +4,9 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use cluster_types::{Delivered, Delivery, ImageAhead, SessionStamp, TaskAssignment};
+use cluster_types::{ImagePrefetch, SessionStamp, SyncItem, SyncUpdate, TaskAssignment};
 
-use super::task::{beside, read_beside};
+use super::task::{network_parent, read_network_parent};
 use super::{FieldError, list, parsed, placement, required, variant};
 use crate::pb;
 
@@ -36,7 +36,7 @@ impl From<&TaskAssignment> for pb::TaskAssignment {
             ports: assignment.ports.iter().map(Into::into).collect(),
             addresses: assignment.addresses.iter().map(Into::into).collect(),
             generic: placement::grant(&assignment.generic),
-            beside: beside(assignment.beside),
+            beside: network_parent(assignment.beside),
         }
     }
 }
@@ -55,27 +55,27 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
             ports: list("ports", assignment.ports)?,
             addresses: list("addresses", assignment.addresses)?,
             generic: placement::read_grant(assignment.generic),
-            beside: read_beside(&assignment.beside)?,
+            beside: read_network_parent(&assignment.beside)?,
         })
     }
 }
 
 /// Decodes one chunk. The caller must handle `more`.
-impl TryFrom<pb::Assignments> for Delivery<TaskAssignment> {
+impl TryFrom<pb::Assignments> for SyncUpdate<TaskAssignment> {
     type Error = FieldError;
 
     fn try_from(piece: pb::Assignments) -> Result<Self, FieldError> {
-        gathered(piece.full, piece.put, &piece.remove)
+        decode_update(piece.full, piece.put, &piece.remove)
     }
 }
 
-impl From<&ImageAhead> for pb::ImageAhead {
-    fn from(ahead: &ImageAhead) -> Self {
+impl From<&ImagePrefetch> for pb::ImageAhead {
+    fn from(ahead: &ImagePrefetch) -> Self {
         Self { service: ahead.service.to_string(), image: ahead.image.clone() }
     }
 }
 
-impl TryFrom<pb::ImageAhead> for ImageAhead {
+impl TryFrom<pb::ImageAhead> for ImagePrefetch {
     type Error = FieldError;
 
     fn try_from(ahead: pb::ImageAhead) -> Result<Self, FieldError> {
@@ -84,21 +84,21 @@ impl TryFrom<pb::ImageAhead> for ImageAhead {
 }
 
 /// Decodes one chunk. The caller must handle `more`.
-impl TryFrom<pb::AheadPiece> for Delivery<ImageAhead> {
+impl TryFrom<pb::AheadPiece> for SyncUpdate<ImagePrefetch> {
     type Error = FieldError;
 
     fn try_from(piece: pb::AheadPiece) -> Result<Self, FieldError> {
-        gathered(piece.full, piece.put, &piece.remove)
+        decode_update(piece.full, piece.put, &piece.remove)
     }
 }
 
 /// Decodes one chunk of an update whose items are keyed by id.
-fn gathered<P, T>(full: bool, put: Vec<P>, remove: &[String]) -> Result<Delivery<T>, FieldError>
+fn decode_update<P, T>(full: bool, put: Vec<P>, remove: &[String]) -> Result<SyncUpdate<T>, FieldError>
 where
-    T: Delivered<Key: FromStr<Err: Display>> + TryFrom<P, Error = FieldError>,
+    T: SyncItem<Key: FromStr<Err: Display>> + TryFrom<P, Error = FieldError>,
 {
     let key = |(index, id): (usize, &String)| parsed(&format!("remove[{index}]"), id);
-    Ok(Delivery {
+    Ok(SyncUpdate {
         full,
         put: list("put", put)?.into_iter().map(Arc::new).collect(),
         remove: remove.iter().enumerate().map(key).collect::<Result<_, _>>()?,

@@ -1,6 +1,6 @@
 //! Conversions for route certificates and ACME issuers. Private keys are never included.
 
-use cluster_types::certificate::{Issued, Order, Renewal, Setback};
+use cluster_types::certificate::{AcmeOrder, IssuedCertificate, OrderBackoff, Renewal};
 use cluster_types::{Certificate, Issuer, Payload, Timestamp};
 
 use super::{FieldError, parsed};
@@ -8,14 +8,14 @@ use crate::pb;
 
 impl From<&Certificate> for pb::Certificate {
     fn from(certificate: &Certificate) -> Self {
-        let issued = |issued: &Issued| pb::certificate::Issued {
+        let issued = |issued: &IssuedCertificate| pb::certificate::Issued {
             names: issued.names.clone(),
             signer: issued.signer.clone(),
             since_ms: issued.since.0,
             until_ms: issued.until.0,
             renew_ms: issued.renewal.as_ref().map(|renewal| renewal.at.0),
         };
-        let setback = |setback: &Setback| pb::certificate::Setback { why: setback.why.clone(), retry_ms: setback.retry_at.0 };
+        let setback = |setback: &OrderBackoff| pb::certificate::Setback { why: setback.why.clone(), retry_ms: setback.retry_at.0 };
         Self {
             issued: certificate.issued.as_ref().map(issued),
             is_ordered: certificate.order.is_some(),
@@ -26,7 +26,7 @@ impl From<&Certificate> for pb::Certificate {
 
 impl From<pb::Certificate> for Certificate {
     fn from(certificate: pb::Certificate) -> Self {
-        let issued = certificate.issued.map(|issued| Issued {
+        let issued = certificate.issued.map(|issued| IssuedCertificate {
             bundle: Payload::default(),
             names: issued.names,
             signer: issued.signer,
@@ -34,8 +34,9 @@ impl From<pb::Certificate> for Certificate {
             until: Timestamp(issued.until_ms),
             renewal: issued.renew_ms.map(|at| Renewal { at: Timestamp(at), ..Renewal::default() }),
         });
-        let setback = certificate.setback.map(|said| Setback { why: said.why, retry_at: Timestamp(said.retry_ms), ..Setback::default() });
-        Self { issued, order: certificate.is_ordered.then(Order::default), setback, ..Self::default() }
+        let setback =
+            certificate.setback.map(|said| OrderBackoff { why: said.why, retry_at: Timestamp(said.retry_ms), ..OrderBackoff::default() });
+        Self { issued, order: certificate.is_ordered.then(AcmeOrder::default), setback, ..Self::default() }
     }
 }
 

@@ -1,12 +1,12 @@
 //! Conversions for job schedules and runs. The set of finished slots is internal to the managers
 //! and is not sent.
 
-use cluster_types::{JobRun, JobStatus, Overlap, Schedule, SlotRanges, Timestamp};
+use cluster_types::{JobRun, JobStatus, OverlapPolicy, Schedule, SlotRanges, Timestamp};
 
-use super::{FieldError, list, same_values, stamp, variant};
+use super::{FieldError, list, optional_timestamp, same_values, variant};
 use crate::pb;
 
-same_values!(Overlap, pb::Overlap: Forbid = Forbid, Replace = Replace);
+same_values!(OverlapPolicy, pb::Overlap: Forbid = Forbid, Replace = Replace);
 
 impl From<&Schedule> for pb::Schedule {
     fn from(schedule: &Schedule) -> Self {
@@ -68,9 +68,9 @@ impl TryFrom<pb::JobStatus> for JobStatus {
         Ok(Self {
             iteration: job.iteration,
             started: Timestamp(job.started_ms),
-            ended: stamp(job.ended_ms),
+            ended: optional_timestamp(job.ended_ms),
             cause: job.cause,
-            next: stamp(job.next_ms),
+            next: optional_timestamp(job.next_ms),
             runs: list("runs", job.runs)?,
             wanted: job.wanted,
             completed: job.completed,

@@ -1,11 +1,11 @@
 //! Conversions for named objects. Secret fields are never included.
 
-use cluster_types::{Access, Content, Login, Named, Payload, Permit, Volume};
+use cluster_types::{AccessLevel, Named, NamedContent, Payload, RegistryCredentials, TokenRecord, Volume};
 
-use super::{FieldError, parsed, required, same_values, stamp, to_map, variant};
+use super::{FieldError, optional_timestamp, parsed, required, same_values, to_map, variant};
 use crate::pb;
 
-same_values!(Access, pb::Access: Read = Read, Deploy = Deploy, Operator = Operate);
+same_values!(AccessLevel, pb::Access: Read = Read, Deploy = Deploy, Operator = Operate);
 
 impl From<&Named> for pb::Named {
     fn from(named: &Named) -> Self {
@@ -35,32 +35,34 @@ impl TryFrom<pb::Named> for Named {
     }
 }
 
-impl From<&Content> for pb::named::Content {
-    fn from(content: &Content) -> Self {
+impl From<&NamedContent> for pb::named::Content {
+    fn from(content: &NamedContent) -> Self {
         match content {
-            Content::Token(permit) => {
+            NamedContent::Token(permit) => {
                 Self::Token(pb::Permit { access: pb::Access::from(permit.access).into(), expires_ms: permit.expires.map(|at| at.0) })
             }
-            Content::Value(values) => Self::Value(values.into()),
-            Content::Volume(volume) => Self::Volume(volume.into()),
-            Content::Manifest(manifest) => Self::Manifest(manifest.into()),
-            Content::Tag(tag) => Self::Tag(tag.into()),
-            Content::Login(login) => Self::Login(pb::Login { user: login.user.clone(), helper: login.helper.clone().unwrap_or_default() }),
-            Content::Certificate(certificate) => Self::Certificate((&**certificate).into()),
-            Content::Issuer(issuer) => Self::Issuer((&**issuer).into()),
-            Content::Routing(routing) => Self::Routing(routing.into()),
+            NamedContent::Value(values) => Self::Value(values.into()),
+            NamedContent::Volume(volume) => Self::Volume(volume.into()),
+            NamedContent::Manifest(manifest) => Self::Manifest(manifest.into()),
+            NamedContent::Tag(tag) => Self::Tag(tag.into()),
+            NamedContent::Login(login) => {
+                Self::Login(pb::Login { user: login.user.clone(), helper: login.helper.clone().unwrap_or_default() })
+            }
+            NamedContent::Certificate(certificate) => Self::Certificate((&**certificate).into()),
+            NamedContent::Issuer(issuer) => Self::Issuer((&**issuer).into()),
+            NamedContent::Routing(routing) => Self::Routing(routing.into()),
         }
     }
 }
 
-impl TryFrom<pb::named::Content> for Content {
+impl TryFrom<pb::named::Content> for NamedContent {
     type Error = FieldError;
 
     fn try_from(content: pb::named::Content) -> Result<Self, FieldError> {
         match content {
             pb::named::Content::Token(permit) => {
                 let access = variant::<pb::Access, _>("access", permit.access)?;
-                Ok(Self::Token(Permit { access, digest: [0; 32], expires: stamp(permit.expires_ms) }))
+                Ok(Self::Token(TokenRecord { access, digest: [0; 32], expires: optional_timestamp(permit.expires_ms) }))
             }
             pb::named::Content::Value(values) => Ok(Self::Value(values.try_into()?)),
             pb::named::Content::Volume(volume) => Ok(Self::Volume(volume.try_into()?)),
@@ -68,7 +70,7 @@ impl TryFrom<pb::named::Content> for Content {
             pb::named::Content::Tag(tag) => Ok(Self::Tag(tag.try_into()?)),
             pb::named::Content::Login(login) => {
                 let helper = Some(login.helper).filter(|helper| !helper.is_empty());
-                Ok(Self::Login(Login { user: login.user, password: Payload::default(), helper, token_server: None }))
+                Ok(Self::Login(RegistryCredentials { user: login.user, password: Payload::default(), helper, token_server: None }))
             }
             pb::named::Content::Certificate(certificate) => Ok(Self::Certificate(Box::new(certificate.into()))),
             pb::named::Content::Issuer(issuer) => Ok(Self::Issuer(Box::new(issuer.try_into()?))),

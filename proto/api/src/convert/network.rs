@@ -265,5 +265,5 @@ pub(super) fn block(field: &str, text: &str) -> Result<Subnet, FieldError> {
     let wrong = || FieldError::new(field, format!("`{text}` is not a valid subnet"));
     let (base, prefix) = text.split_once('/').ok_or_else(wrong)?;
     let (base, prefix) = (parsed(field, base)?, parsed(field, prefix)?);
-    Subnet::around(base, prefix).filter(|subnet| subnet.base() == base).ok_or_else(wrong)
+    Subnet::containing(base, prefix).filter(|subnet| subnet.base() == base).ok_or_else(wrong)
 }

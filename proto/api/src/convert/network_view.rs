@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    EndpointView, NetworkView, OwnView, PeerView, ServiceNetworkView, ServiceView, Turnover, ViewDelivery, ViewItem, ViewKey,
+    EndpointDelta, EndpointView, LocalNodeView, NetworkView, PeerView, ServiceNetworkView, ServiceView, ViewItem, ViewKey, ViewUpdate,
 };
 use prost::Message as _;
 
@@ -57,7 +57,7 @@ impl From<&ViewItem> for pb::ViewItem {
     }
 }
 
-impl TryFrom<pb::OwnView> for OwnView {
+impl TryFrom<pb::OwnView> for LocalNodeView {
     type Error = FieldError;
 
     fn try_from(own: pb::OwnView) -> Result<Self, FieldError> {
@@ -202,8 +202,8 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
     }
 }
 
-impl From<Turnover> for pb::ViewItem {
-    fn from(Turnover { service, network, gone, come }: Turnover) -> Self {
+impl From<EndpointDelta> for pb::ViewItem {
+    fn from(EndpointDelta { service, network, gone, come }: EndpointDelta) -> Self {
         let newcomer =
             |it: EndpointView| Newcomer { address: it.address.into(), hostname: it.hostname, replica: it.replica.map(Into::into) };
         let (gone, come) = (gone.into_iter().map(Into::into).collect(), come.into_iter().map(newcomer).collect());
@@ -211,7 +211,7 @@ impl From<Turnover> for pb::ViewItem {
     }
 }
 
-impl TryFrom<pb::Turnover> for Turnover {
+impl TryFrom<pb::Turnover> for EndpointDelta {
     type Error = FieldError;
 
     fn try_from(turnover: pb::Turnover) -> Result<Self, FieldError> {
@@ -228,20 +228,20 @@ impl TryFrom<pb::Turnover> for Turnover {
 }
 
 /// Decodes one chunk. The caller must handle `more` and `version`.
-impl TryFrom<pb::NetworkPiece> for ViewDelivery {
+impl TryFrom<pb::NetworkPiece> for ViewUpdate {
     type Error = FieldError;
 
     fn try_from(piece: pb::NetworkPiece) -> Result<Self, FieldError> {
         let mut delivery = Self::default();
         (delivery.items.full, delivery.items.remove) = (piece.full, list("remove", piece.remove)?);
         for (place, encoded) in piece.put.iter().enumerate() {
-            take(&mut delivery, encoded).map_err(|error| error.within(&format!("put[{place}]")))?;
+            decode_item(&mut delivery, encoded).map_err(|error| error.within(&format!("put[{place}]")))?;
         }
         Ok(delivery)
     }
 }
 
-fn take(delivery: &mut ViewDelivery, encoded: &[u8]) -> Result<(), FieldError> {
+fn decode_item(delivery: &mut ViewUpdate, encoded: &[u8]) -> Result<(), FieldError> {
     let decoded = pb::ViewItem::decode(encoded).map_err(|error| FieldError::new("item", error.to_string()))?;
     let item = match decoded.item.ok_or_else(|| FieldError::new("item", "is missing"))? {
         Item::Own(own) => ViewItem::Own(own.try_into()?),

@@ -1,10 +1,10 @@
 //! Conversions for nodes: their spec, description, status and Raft membership.
 
 use cluster_types::{
-    Availability, DrainSpec, Format, ManagerSeat, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, Role, Timestamp,
+    Availability, DrainSpec, FormatVersion, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, RaftMember, Role, Timestamp,
 };
 
-use super::{FieldError, optional, parsed, placement, required, same_values, stamp, to_map, variant};
+use super::{FieldError, optional, optional_timestamp, parsed, placement, required, same_values, to_map, variant};
 use crate::pb;
 
 same_values!(Role, pb::Role: Worker = WorkerNode, Manager = ManagerNode);
@@ -21,7 +21,7 @@ impl From<DrainSpec> for pb::DrainSpec {
 
 impl From<pb::DrainSpec> for DrainSpec {
     fn from(drain: pb::DrainSpec) -> Self {
-        Self { max_unavailable: drain.max_unavailable, deadline: stamp(drain.deadline_ms) }
+        Self { max_unavailable: drain.max_unavailable, deadline: optional_timestamp(drain.deadline_ms) }
     }
 }
 
@@ -79,7 +79,7 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
                 text => Some(parsed("data_address", text)?),
             },
             generic: placement::read_pools(description.generic)?,
-            format: Format(description.format),
+            format: FormatVersion(description.format),
             registry: u16::try_from(description.registry).ok().filter(|port| *port != 0),
         })
     }
@@ -112,13 +112,13 @@ impl TryFrom<pb::NodeStatus> for NodeStatus {
     }
 }
 
-impl From<&ManagerSeat> for pb::ManagerSeat {
-    fn from(seat: &ManagerSeat) -> Self {
+impl From<&RaftMember> for pb::ManagerSeat {
+    fn from(seat: &RaftMember) -> Self {
         Self { raft_id: seat.raft_id, address: seat.address.to_string() }
     }
 }
 
-impl TryFrom<pb::ManagerSeat> for ManagerSeat {
+impl TryFrom<pb::ManagerSeat> for RaftMember {
     type Error = FieldError;
 
     fn try_from(seat: pb::ManagerSeat) -> Result<Self, FieldError> {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use cluster_types::{GenericGrant, GenericPool, GenericPools, NodeLoss, Placement, Platform, Ranking};
+use cluster_types::{GenericGrant, GenericPool, GenericPools, NodeLossPolicy, Placement, Platform, Ranking};
 
 use super::{FieldError, list, millis, parsed, same_values, variant};
 use crate::pb;
@@ -43,10 +43,10 @@ impl TryFrom<pb::Placement> for Placement {
 
     fn try_from(placement: pb::Placement) -> Result<Self, FieldError> {
         Ok(Self {
-            constraints: texts("constraints", &placement.constraints)?,
+            constraints: parse_all("constraints", &placement.constraints)?,
             max_per_node: placement.max_per_node,
             preferences: placement.preferences,
-            affinities: texts("affinities", &placement.affinities)?,
+            affinities: parse_all("affinities", &placement.affinities)?,
             ranking: variant::<pb::Ranking, _>("ranking", placement.ranking)?,
             platforms: list("platforms", placement.platforms)?,
             auto_rebalance: placement.auto_rebalance,
@@ -56,21 +56,21 @@ impl TryFrom<pb::Placement> for Placement {
 }
 
 /// Parses each string of a repeated field.
-fn texts<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &[String]) -> Result<Vec<T>, FieldError> {
+fn parse_all<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &[String]) -> Result<Vec<T>, FieldError> {
     texts.iter().enumerate().map(|(index, text)| parsed(&format!("{field}[{index}]"), text)).collect()
 }
 
-impl From<NodeLoss> for pb::NodeLoss {
-    fn from(loss: NodeLoss) -> Self {
+impl From<NodeLossPolicy> for pb::NodeLoss {
+    fn from(loss: NodeLossPolicy) -> Self {
         match loss {
-            NodeLoss::Keep => Self { replace_after_ms: None, fresh: false },
-            NodeLoss::Replace { after } => Self { replace_after_ms: Some(millis(after)), fresh: false },
-            NodeLoss::Fresh { after } => Self { replace_after_ms: Some(millis(after)), fresh: true },
+            NodeLossPolicy::Keep => Self { replace_after_ms: None, fresh: false },
+            NodeLossPolicy::Replace { after } => Self { replace_after_ms: Some(millis(after)), fresh: false },
+            NodeLossPolicy::Fresh { after } => Self { replace_after_ms: Some(millis(after)), fresh: true },
         }
     }
 }
 
-impl From<pb::NodeLoss> for NodeLoss {
+impl From<pb::NodeLoss> for NodeLossPolicy {
     fn from(loss: pb::NodeLoss) -> Self {
         match (loss.replace_after_ms.map(Duration::from_millis), loss.fresh) {
             (None, _) => Self::Keep,

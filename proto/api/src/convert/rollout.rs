@@ -4,15 +4,16 @@
 use std::time::Duration;
 
 use cluster_types::{
-    Author, FailureAction, Ratio, Revision, Scaling, Steer, Timestamp, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, Version,
+    Author, FailureAction, Ratio, Revision, RolloutAction, Scaling, Timestamp, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
+    Version,
 };
 
-use super::{FieldError, millis, same_values, stamp, variant};
+use super::{FieldError, millis, optional_timestamp, same_values, variant};
 use crate::pb;
 
 same_values!(UpdateOrder, pb::UpdateOrder: StopFirst = StopFirst, StartFirst = StartFirst);
 same_values!(FailureAction, pb::FailureAction: Pause = PauseUpdate, Continue = Continue, Rollback = RollBack);
-same_values!(Steer, pb::Steer: Pause = PauseRollout, Resume = Resume, Promote = Promote);
+same_values!(RolloutAction, pb::Steer: Pause = PauseRollout, Resume = Resume, Promote = Promote);
 same_values!(
     UpdateState, pb::UpdateState: Updating = Updating, Canary = Canary, Paused = Paused, Completed = UpdateCompleted,
     RollbackStarted = RollbackStarted, RollbackPaused = RollbackPaused, RollbackCompleted = RollbackCompleted,
@@ -80,8 +81,8 @@ impl TryFrom<pb::UpdateStatus> for UpdateStatus {
             state: variant::<pb::UpdateState, _>("state", status.state)?,
             target: Version(status.target),
             started: Timestamp(status.started_ms),
-            completed: stamp(status.completed_ms),
-            not_before: stamp(status.not_before_ms),
+            completed: optional_timestamp(status.completed_ms),
+            not_before: optional_timestamp(status.not_before_ms),
             message: status.message,
             places: status.places,
             failed: status.failed,

@@ -1,32 +1,32 @@
 //! Conversions for routes, routing settings and request statistics. Routes are sent in their text
 //! form.
 
-use cluster_types::route::{Answers, RouteTraffic};
-use cluster_types::{Canary, Ratio, Replica, RoutesView, Routing, RoutingView};
+use cluster_types::route::{ResponseStats, RouteTraffic};
+use cluster_types::{Canary, Ratio, ReplicaInfo, RoutesView, RoutingConfig, RoutingView};
 
 use super::{FieldError, parsed, required, to_map};
 use crate::pb;
 
-pub(super) fn texts<T: ToString>(list: &[T]) -> Vec<String> {
+pub(super) fn to_strings<T: ToString>(list: &[T]) -> Vec<String> {
     list.iter().map(ToString::to_string).collect()
 }
 
-pub(super) fn all_parsed<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &[String]) -> Result<Vec<T>, FieldError> {
+pub(super) fn parse_all<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &[String]) -> Result<Vec<T>, FieldError> {
     texts.iter().enumerate().map(|(place, text)| parsed(&format!("{field}[{place}]"), text)).collect()
 }
 
-impl From<&Routing> for pb::Routing {
-    fn from(routing: &Routing) -> Self {
+impl From<&RoutingConfig> for pb::Routing {
+    fn from(routing: &RoutingConfig) -> Self {
         Self {
             chains: routing.chains.iter().map(|(name, chain)| (name.clone(), chain.to_string())).collect(),
             entry_points: routing.entry_points.iter().map(|(name, scheme)| (name.clone(), scheme.word().to_owned())).collect(),
-            trusted: texts(&routing.trusted),
+            trusted: to_strings(&routing.trusted),
             proxy_protocol: routing.proxy_protocol,
         }
     }
 }
 
-impl TryFrom<pb::Routing> for Routing {
+impl TryFrom<pb::Routing> for RoutingConfig {
     type Error = FieldError;
 
     fn try_from(routing: pb::Routing) -> Result<Self, FieldError> {
@@ -35,7 +35,7 @@ impl TryFrom<pb::Routing> for Routing {
         Ok(Self {
             chains: chains.collect::<Result<_, FieldError>>()?,
             entry_points: entry_points.collect::<Result<_, FieldError>>()?,
-            trusted: all_parsed("trusted", &routing.trusted)?,
+            trusted: parse_all("trusted", &routing.trusted)?,
             proxy_protocol: routing.proxy_protocol,
         })
     }
@@ -58,7 +58,7 @@ impl TryFrom<pb::RoutingView> for RoutingView {
 impl From<&RoutesView> for pb::RoutesView {
     fn from(view: &RoutesView) -> Self {
         let canary = view.canary.map(|canary| pb::CanaryView { revision: canary.revision, share: canary.share.0 });
-        Self { list: texts(&view.list), is_stopped: view.is_stopped, canary }
+        Self { list: to_strings(&view.list), is_stopped: view.is_stopped, canary }
     }
 }
 
@@ -67,17 +67,17 @@ impl TryFrom<pb::RoutesView> for RoutesView {
 
     fn try_from(view: pb::RoutesView) -> Result<Self, FieldError> {
         let canary = view.canary.map(|canary| Canary { revision: canary.revision, share: Ratio(canary.share) });
-        Ok(Self { list: all_parsed("list", &view.list)?, is_stopped: view.is_stopped, canary })
+        Ok(Self { list: parse_all("list", &view.list)?, is_stopped: view.is_stopped, canary })
     }
 }
 
-impl From<Replica> for pb::Replica {
-    fn from(replica: Replica) -> Self {
+impl From<ReplicaInfo> for pb::Replica {
+    fn from(replica: ReplicaInfo) -> Self {
         Self { node: replica.node.to_string(), revision: replica.revision }
     }
 }
 
-impl TryFrom<pb::Replica> for Replica {
+impl TryFrom<pb::Replica> for ReplicaInfo {
     type Error = FieldError;
 
     fn try_from(replica: pb::Replica) -> Result<Self, FieldError> {
@@ -87,13 +87,14 @@ impl TryFrom<pb::Replica> for Replica {
 
 impl From<RouteTraffic> for pb::RouteTraffic {
     fn from(traffic: RouteTraffic) -> Self {
-        let RouteTraffic { service, route, revision, answers: Answers { statuses, times, time }, retries, held, open, ejected } = traffic;
+        let RouteTraffic { service, route, revision, answers: ResponseStats { statuses, times, time }, retries, held, open, ejected } =
+            traffic;
         Self { service, route, revision, statuses: statuses.into(), times: times.into(), time_us: time, retries, held, open, ejected }
     }
 }
 
 /// A histogram with a different number of buckets is treated as empty.
-impl From<&pb::RouteTraffic> for Answers {
+impl From<&pb::RouteTraffic> for ResponseStats {
     fn from(traffic: &pb::RouteTraffic) -> Self {
         Self {
             statuses: traffic.statuses[..].try_into().unwrap_or_default(),

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Condition, Dependency, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
+use cluster_types::{Dependency, DependencyCondition, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
 
-use super::route::{all_parsed, texts};
+use super::route::{parse_all, to_strings};
 use super::{FieldError, list, optional, parsed, required, same_values, to_map, variant};
 use crate::pb;
 
 same_values!(Protocol, pb::Protocol: Tcp = Tcp, Udp = Udp);
 same_values!(PublishMode, pb::PublishMode: Ingress = Ingress, Host = Host);
-same_values!(Condition, pb::Condition: Started = ServiceStarted, Healthy = ServiceHealthy, Completed = ServiceCompleted);
+same_values!(DependencyCondition, pb::Condition: Started = ServiceStarted, Healthy = ServiceHealthy, Completed = ServiceCompleted);
 
 impl From<&Dependency> for pb::Dependency {
     fn from(dependency: &Dependency) -> Self {
@@ -94,7 +94,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             ports: spec.ports.iter().map(Into::into).collect(),
             endpoint: Some((&spec.endpoint).into()),
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
-            routes: texts(&spec.routes),
+            routes: to_strings(&spec.routes),
         }
     }
 }
@@ -114,7 +114,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             ports: list("ports", spec.ports)?,
             endpoint: required("endpoint", spec.endpoint)?,
             depends_on: list("depends_on", spec.depends_on)?,
-            routes: all_parsed("routes", &spec.routes)?,
+            routes: parse_all("routes", &spec.routes)?,
         })
     }
 }

@@ -97,7 +97,7 @@ impl From<&Task> for pb::Task {
             generic: placement::grant(&task.generic),
             relocate: task.relocate,
             volumes: task.volumes.iter().map(ToString::to_string).collect(),
-            beside: beside(task.beside),
+            beside: network_parent(task.beside),
             ..Self::default()
         }
     }
@@ -123,17 +123,17 @@ impl TryFrom<pb::Task> for Task {
             generic: placement::read_grant(task.generic),
             relocate: task.relocate,
             volumes: task.volumes.iter().map(|id| parsed("volumes", id)).collect::<Result<_, _>>()?,
-            beside: read_beside(&task.beside)?,
+            beside: read_network_parent(&task.beside)?,
             life: Lifetime::default(),
         })
     }
 }
 
 /// Encodes a task's network parent. Most tasks have none.
-pub(super) fn beside(task: Option<TaskId>) -> String {
+pub(super) fn network_parent(task: Option<TaskId>) -> String {
     task.map(|task| task.to_string()).unwrap_or_default()
 }
 
-pub(super) fn read_beside(task: &str) -> Result<Option<TaskId>, FieldError> {
+pub(super) fn read_network_parent(task: &str) -> Result<Option<TaskId>, FieldError> {
     if task.is_empty() { Ok(None) } else { parsed("beside", task).map(Some) }
 }

@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::{
-    Availability, Condition, Constraint, ContainerSpec, ContainerStatus, Delivery, Dependency, DesiredState, DeviceMount, Format, Guard,
-    Id, ImageAhead, Isolation, Limits, LogDriver, Logging, ManagerSeat, Meta, Mount, MountKind, NamedId, NetworkMode, Node,
-    NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, PortBinding, Protocol, PublishMode, PublishedPort, Reservation,
-    RestartCondition, RestartPolicy, Role, Service, ServiceMode, ServiceSpec, SessionStamp, Shared, Task, TaskAssignment, TaskSpec,
-    TaskState, TaskStatus, Timestamp, Ulimit, UpdateStatus, ValueKind, ValueMount, Version, VolumeMount, constraint::ConstraintKey,
+    Availability, Constraint, ContainerSpec, ContainerStatus, Dependency, DependencyCondition, DesiredState, DeviceMount, FileKind,
+    FileMount, FormatVersion, HostNamespace, Id, ImagePrefetch, Isolation, Limits, LogDriver, Logging, Meta, Mount, MountKind, NamedId,
+    NetworkMode, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, PortBinding, Protection, Protocol, PublishMode,
+    PublishedPort, RaftMember, Reservation, RestartCondition, RestartPolicy, Role, Service, ServiceMode, ServiceSpec, SessionStamp,
+    SyncUpdate, Task, TaskAssignment, TaskSpec, TaskState, TaskStatus, Timestamp, Ulimit, UpdateStatus, Version, VolumeMount,
+    constraint::ConstraintKey,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -28,7 +29,7 @@ use service::{
 use network::{attachment, data_path, endpoint, endpoint_spec, ipv4, task_address};
 
 use super::FieldError;
-use crate::{pb, pieces};
+use crate::{chunking, pb};
 
 fn text() -> impl Strategy<Value = String> {
     "[a-z0-9 =/ü]{0,8}"
@@ -67,13 +68,13 @@ fn mount() -> impl Strategy<Value = Mount> {
 }
 
 fn dependency() -> impl Strategy<Value = Dependency> {
-    let condition = select(vec![Condition::Started, Condition::Healthy, Condition::Completed]);
+    let condition = select(vec![DependencyCondition::Started, DependencyCondition::Healthy, DependencyCondition::Completed]);
     (text(), condition).prop_map(|(service, condition)| Dependency { service, condition })
 }
 
-fn value_mount() -> impl Strategy<Value = ValueMount> {
-    (select(ValueKind::ALL.to_vec()), any::<u128>(), text(), any::<u64>(), text(), any::<(u32, u32, u32, bool)>()).prop_map(
-        |(kind, object, name, number, target, (uid, gid, mode, fills))| ValueMount {
+fn value_mount() -> impl Strategy<Value = FileMount> {
+    (select(FileKind::ALL.to_vec()), any::<u128>(), text(), any::<u64>(), text(), any::<(u32, u32, u32, bool)>()).prop_map(
+        |(kind, object, name, number, target, (uid, gid, mode, fills))| FileMount {
             kind,
             object: NamedId::from_bits(object),
             name,
@@ -96,7 +97,8 @@ fn port() -> impl Strategy<Value = PublishedPort> {
 
 fn isolation() -> impl Strategy<Value = Isolation> {
     let device = (text(), text(), text()).prop_map(|(source, target, access)| DeviceMount { source, target, access });
-    let (shares, without) = (btree_set(select(Shared::ALL.to_vec()), 0..4), btree_set(select(vec![Guard::Seccomp, Guard::Paths]), 0..2));
+    let (shares, without) =
+        (btree_set(select(HostNamespace::ALL.to_vec()), 0..4), btree_set(select(vec![Protection::Seccomp, Protection::Paths]), 0..2));
     (any::<bool>(), vec(device, 0..2), texts(), shares, without)
         .prop_map(|(privileged, devices, device_rules, shares, without)| Isolation { privileged, devices, device_rules, shares, without })
 }
@@ -208,7 +210,7 @@ prop_compose! {
         data_address in option::of(ipv4()),
         (generic, format, registry) in (btree_map(text(), pool(), 0..3), any::<u32>(), option::of(1_u16..)),
     ) -> NodeDescription {
-        let (platform, format) = (Platform { os, arch }, Format(format));
+        let (platform, format) = (Platform { os, arch }, FormatVersion(format));
         NodeDescription { hostname, platform, capacity, version, data_address, generic, registry, format }
     }
 }
@@ -229,7 +231,7 @@ prop_compose! {
             spec: NodeSpec { role, availability, labels, drain },
             description,
             status: NodeStatus { state, message, address, since, restarting, ..NodeStatus::default() },
-            manager: seat.map(|(raft_id, address)| ManagerSeat { raft_id, address: plain(address) }),
+            manager: seat.map(|(raft_id, address)| RaftMember { raft_id, address: plain(address) }),
             number,
             network,
         }
@@ -311,17 +313,17 @@ proptest! {
 
     #[test]
     fn assignments_come_back_as_they_went(full: bool, put in vec(assignment(), 0..3), remove in vec(id(), 0..3)) {
-        let delivery = Delivery { full, put: put.into_iter().map(Arc::new).collect(), remove };
-        let piece = pieces::assignments(&delivery).pop().unwrap_or_default();
-        prop_assert_eq!(Delivery::<TaskAssignment>::try_from(piece), Ok(delivery));
+        let delivery = SyncUpdate { full, put: put.into_iter().map(Arc::new).collect(), remove };
+        let piece = chunking::assignments(&delivery).pop().unwrap_or_default();
+        prop_assert_eq!(SyncUpdate::<TaskAssignment>::try_from(piece), Ok(delivery));
     }
 
     #[test]
     fn images_ahead_come_back_as_they_went(full: bool, put in vec((id(), text()), 0..3), remove in vec(id(), 0..3)) {
-        let put = put.into_iter().map(|(service, image)| Arc::new(ImageAhead { service, image })).collect();
-        let delivery = Delivery { full, put, remove };
-        let piece = pieces::ahead(&delivery).pop().unwrap_or_default();
-        prop_assert_eq!(Delivery::<ImageAhead>::try_from(piece), Ok(delivery));
+        let put = put.into_iter().map(|(service, image)| Arc::new(ImagePrefetch { service, image })).collect();
+        let delivery = SyncUpdate { full, put, remove };
+        let piece = chunking::prefetches(&delivery).pop().unwrap_or_default();
+        prop_assert_eq!(SyncUpdate::<ImagePrefetch>::try_from(piece), Ok(delivery));
     }
 
     #[test]
@@ -341,7 +343,7 @@ fn refused(spec: pb::ServiceSpec) -> String {
 }
 
 #[test]
-fn what_is_wrong_is_named_by_its_path() {
+fn errors_name_the_field_path() {
     let mut missing = web();
     missing.task.as_mut().unwrap().container = None;
     assert_eq!(refused(missing), "task.container: is missing");
@@ -369,8 +371,8 @@ fn what_is_wrong_is_named_by_its_path() {
 
 #[test]
 fn ids_and_addresses_are_checked() {
-    let seat = ManagerSeat::try_from(pb::ManagerSeat { raft_id: 1, address: "nowhere".into() });
+    let seat = RaftMember::try_from(pb::ManagerSeat { raft_id: 1, address: "nowhere".into() });
     assert_eq!(seat.map_err(|error| error.field), Err("address".to_owned()));
-    let delivery = Delivery::<TaskAssignment>::try_from(pb::Assignments { remove: vec!["x".into()], ..Default::default() });
+    let delivery = SyncUpdate::<TaskAssignment>::try_from(pb::Assignments { remove: vec!["x".into()], ..Default::default() });
     assert!(matches!(delivery, Err(FieldError { field, .. }) if field == "remove[0]"));
 }

@@ -2,15 +2,15 @@
 
 use cluster_types::Rejection;
 
-use super::{ApiError, Kind, code};
+use super::{ApiError, ApiErrorKind, code};
 
 impl From<&Rejection> for ApiError {
     fn from(rejection: &Rejection) -> Self {
         let message = rejection.to_string();
         match rejection {
-            Rejection::NameTaken { .. } => Self::new(Kind::Conflict, code::NAME_TAKEN, message).hint("choose another name"),
-            Rejection::Exists(_) => Self::new(Kind::Conflict, code::NAME_TAKEN, message),
-            Rejection::Missing(_) => Self::new(Kind::NotFound, code::NOT_FOUND, message),
+            Rejection::NameTaken { .. } => Self::new(ApiErrorKind::Conflict, code::NAME_TAKEN, message).hint("choose another name"),
+            Rejection::Exists(_) => Self::new(ApiErrorKind::Conflict, code::NAME_TAKEN, message),
+            Rejection::Missing(_) => Self::new(ApiErrorKind::NotFound, code::NOT_FOUND, message),
             Rejection::Conflict { .. } | Rejection::Aborted => Self::conflict(message),
             Rejection::Refused { .. } => Self::precondition(message),
         }

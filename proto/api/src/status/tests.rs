@@ -6,16 +6,16 @@ use proptest::prelude::*;
 
 use super::*;
 
-const KINDS: [Kind; 9] = [
-    Kind::Invalid,
-    Kind::NotFound,
-    Kind::Denied,
-    Kind::Conflict,
-    Kind::Unavailable,
-    Kind::Precondition,
-    Kind::Timeout,
-    Kind::Full,
-    Kind::Internal,
+const KINDS: [ApiErrorKind; 9] = [
+    ApiErrorKind::Invalid,
+    ApiErrorKind::NotFound,
+    ApiErrorKind::Denied,
+    ApiErrorKind::Conflict,
+    ApiErrorKind::Unavailable,
+    ApiErrorKind::Precondition,
+    ApiErrorKind::Timeout,
+    ApiErrorKind::Full,
+    ApiErrorKind::Internal,
 ];
 
 #[test]
@@ -32,26 +32,26 @@ fn every_kind_comes_back_with_its_code_hint_and_fields() {
 #[test]
 fn a_plain_status_gets_the_code_of_its_kind() {
     let error = ApiError::from(Status::unavailable("gone"));
-    assert_eq!((error.kind, error.code.as_str(), error.hint), (Kind::Unavailable, code::UNAVAILABLE, None));
+    assert_eq!((error.kind, error.code.as_str(), error.hint), (ApiErrorKind::Unavailable, code::UNAVAILABLE, None));
     assert_eq!(ApiError::from(Status::new(Code::Internal, "")).message, "Internal");
 }
 
 #[test]
-fn what_an_older_version_does_not_know_is_called_so() {
+fn an_unknown_method_is_reported_as_an_older_version() {
     let refused = Status::permission_denied("/cluster.v1.Control/Relay is not for a caller of kind Operator");
     for status in [refused, Status::unimplemented("")] {
         let error = ApiError::from(status);
-        assert!(error.kind == Kind::Precondition && error.message.contains("older version of cluster"), "{error}");
+        assert!(error.kind == ApiErrorKind::Precondition && error.message.contains("older version of cluster"), "{error}");
     }
-    assert_eq!(ApiError::from(Status::permission_denied("no")).kind, Kind::Denied);
+    assert_eq!(ApiError::from(Status::permission_denied("no")).kind, ApiErrorKind::Denied);
 }
 
 #[test]
 fn rejections_tell_missing_from_taken_from_changed() {
     let key = ObjectKey::Service(ServiceId::from_bits(1));
-    assert_eq!(ApiError::from(Rejection::Missing(key)).kind, Kind::NotFound);
+    assert_eq!(ApiError::from(Rejection::Missing(key)).kind, ApiErrorKind::NotFound);
     assert_eq!(ApiError::from(Rejection::NameTaken { name: "web".into(), holder: key }).code, code::NAME_TAKEN);
-    assert_eq!(ApiError::from(Rejection::Refused { key, reason: "no".into() }).kind, Kind::Precondition);
+    assert_eq!(ApiError::from(Rejection::Refused { key, reason: "no".into() }).kind, ApiErrorKind::Precondition);
 }
 
 proptest! {
@@ -72,7 +72,7 @@ fn a_connection_that_breaks_is_no_answer() {
     let broken = Status::from_error(Box::new(std::io::Error::other("peer closed connection")));
     assert_eq!(broken.code(), Code::Unknown);
     let error = ApiError::from(broken);
-    assert_eq!((error.kind, error.code.as_str()), (Kind::Unavailable, code::UNAVAILABLE), "{error}");
+    assert_eq!((error.kind, error.code.as_str()), (ApiErrorKind::Unavailable, code::UNAVAILABLE), "{error}");
     assert!(error.message.ends_with("peer closed connection"), "{error}");
-    assert_eq!(ApiError::from(Status::unknown("what a manager says")).kind, Kind::Internal);
+    assert_eq!(ApiError::from(Status::unknown("what a manager says")).kind, ApiErrorKind::Internal);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rustls::{ClientConfig, ServerConfig};
 
-use super::{Current, provider, roots, server};
+use super::{CurrentCredentials, provider, roots, server};
 use crate::identity::{Credentials, InvalidCredentials};
 
 /// Returns the TLS configuration for a node's registry. Other nodes authenticate with a
@@ -23,11 +23,11 @@ pub fn registry_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, I
 ///
 /// # Errors
 /// Fails if the root certificate is invalid.
-pub fn between_nodes(credentials: &Credentials) -> Result<ClientConfig, InvalidCredentials> {
+pub fn node_client_config(credentials: &Credentials) -> Result<ClientConfig, InvalidCredentials> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
         .with_root_certificates(roots(&credentials.material().root)?)
-        .with_client_cert_resolver(Arc::new(Current(credentials.clone())));
+        .with_client_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
     Ok(config)
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_types::{ClusterId, Edition, KnownManagers, NodeId, Role, Version};
+use cluster_types::{ClusterId, KnownManagers, NodeId, Role, StateVersion, Version};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     PKCS_ECDSA_P256_SHA256,
@@ -12,8 +12,8 @@ use tokio::net::TcpListener;
 use tonic::{Code, Request, Response, Status};
 
 use super::*;
+use crate::authz::{AuthzLayer, CallerStatus};
 use crate::callers::CallerKind;
-use crate::guard::{GuardLayer, Standing};
 use crate::identity::{Identity, MANAGER_UNIT, WORKER_UNIT, certificate_der, serial};
 use crate::pb::ca_client::CaClient;
 use crate::pb::ca_server::{Ca, CaServer};
@@ -52,7 +52,7 @@ impl Authority {
     fn credentials_of(&self, node: u128, unit: &str, index: u64, year: i32) -> Credentials {
         let names = if unit == MANAGER_UNIT { vec![MANAGER_NAME.to_owned()] } else { vec![] };
         let mut params = CertificateParams::new(names).unwrap();
-        params.serial_number = Some(serial(Edition { incarnation: 1, index: Version(index) }, 7).to_vec().into());
+        params.serial_number = Some(serial(StateVersion { incarnation: 1, index: Version(index) }, 7).to_vec().into());
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, NodeId::from_bits(node).to_string());
         params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
@@ -83,20 +83,20 @@ impl Ca for Echo {
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<IssueResponse>, Status> {
-        let caller = Caller::of(&request)?;
-        Ok(Response::new(IssueResponse { node_id: caller.forwarded(), ..Default::default() }))
+        let caller = Caller::from_request(&request)?;
+        Ok(Response::new(IssueResponse { node_id: caller.to_forwarded(), ..Default::default() }))
     }
 }
 
 /// Node 55 has used a newer certificate, 66 was removed, 77 was demoted, and 88 is newer than this
 /// manager's state. All other nodes keep the role in their certificate.
-fn standing(node: NodeId, _: Option<&Identity>) -> Standing {
+fn caller_status(node: NodeId, _: Option<&Identity>) -> CallerStatus {
     match node.bits() {
-        55 => Standing::Outlived,
-        66 => Standing::Removed,
-        77 => Standing::Member(Role::Worker),
-        88 => Standing::Ahead(None),
-        _ => Standing::Member(Role::Manager),
+        55 => CallerStatus::Superseded,
+        66 => CallerStatus::Removed,
+        77 => CallerStatus::Member(Role::Worker),
+        88 => CallerStatus::NewerCertificate(None),
+        _ => CallerStatus::Member(Role::Manager),
     }
 }
 
@@ -104,12 +104,12 @@ async fn serve(credentials: &Credentials) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let connections = incoming::tls(listener, server_config(credentials).unwrap());
-    let server = tonic::transport::Server::builder().layer(GuardLayer::new(Arc::new(standing))).add_service(CaServer::new(Echo));
+    let server = tonic::transport::Server::builder().layer(AuthzLayer::new(Arc::new(caller_status))).add_service(CaServer::new(Echo));
     tokio::spawn(server.serve_with_incoming(connections));
     address
 }
 
-async fn who(address: &str, credentials: &Credentials) -> Result<String, Status> {
+async fn observed_caller(address: &str, credentials: &Credentials) -> Result<String, Status> {
     let mut client = CaClient::new(connect(address, credentials).unwrap());
     Ok(client.renew(RenewRequest::default()).await?.into_inner().node_id)
 }
@@ -119,67 +119,70 @@ async fn a_certificate_tells_who_calls() {
     let authority = Authority::new();
     let address = serve(&authority.credentials(1, MANAGER_UNIT)).await;
     let worker = authority.credentials(2, WORKER_UNIT);
-    assert_eq!(who(&address, &worker).await.unwrap(), format!("worker {}", NodeId::from_bits(2)));
+    assert_eq!(observed_caller(&address, &worker).await.unwrap(), format!("worker {}", NodeId::from_bits(2)));
 
     let removed = authority.credentials(66, MANAGER_UNIT);
-    assert_eq!(ApiError::from(who(&address, &removed).await.unwrap_err()).code, code::REMOVED);
+    assert_eq!(ApiError::from(observed_caller(&address, &removed).await.unwrap_err()).code, code::REMOVED);
     let demoted = authority.credentials(77, MANAGER_UNIT);
-    assert_eq!(who(&address, &demoted).await.unwrap(), format!("worker {}", NodeId::from_bits(77)));
+    assert_eq!(observed_caller(&address, &demoted).await.unwrap(), format!("worker {}", NodeId::from_bits(77)));
     let unheard = authority.credentials(88, MANAGER_UNIT);
-    assert_eq!(who(&address, &unheard).await.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(observed_caller(&address, &unheard).await.unwrap_err().code(), Code::Unavailable);
 }
 
 #[tokio::test]
-async fn who_was_a_manager_is_taken_for_none_once_that_was_told() {
+async fn a_former_manager_is_rejected_once_the_list_excludes_it() {
     let authority = Authority::new();
     let worker = authority.credentials(2, WORKER_UNIT);
     let (former, newer) = (authority.credentials_from(1, MANAGER_UNIT, 40), authority.credentials_from(3, MANAGER_UNIT, 60));
     let (old, new) = (serve(&former).await, serve(&newer).await);
-    let at = |index| Edition { incarnation: 1, index: Version(index) };
-    worker.know(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
-    assert!(who(&old, &worker).await.is_ok() && who(&new, &worker).await.is_ok());
-    worker.know(&KnownManagers { edition: at(50), nodes: [NodeId::from_bits(9)].into() });
-    worker.know(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
-    assert!(who(&old, &worker).await.is_err(), "an older list is ignored");
-    assert!(who(&new, &worker).await.is_ok(), "its certificate is newer than the list");
+    let at = |index| StateVersion { incarnation: 1, index: Version(index) };
+    worker.set_managers(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
+    assert!(observed_caller(&old, &worker).await.is_ok() && observed_caller(&new, &worker).await.is_ok());
+    worker.set_managers(&KnownManagers { edition: at(50), nodes: [NodeId::from_bits(9)].into() });
+    worker.set_managers(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
+    assert!(observed_caller(&old, &worker).await.is_err(), "an older list is ignored");
+    assert!(observed_caller(&new, &worker).await.is_ok(), "its certificate is newer than the list");
 }
 
 #[tokio::test]
-async fn a_certificate_that_has_ended_is_taken_for_what_it_is_and_a_managers_is_not_taken_at_all() {
+async fn expired_certificates_are_limited_for_clients_and_rejected_for_servers() {
     let (authority, other) = (Authority::new(), Authority::new());
     let address = serve(&authority.credentials(1, MANAGER_UNIT)).await;
     for unit in [MANAGER_UNIT, WORKER_UNIT] {
         let old = authority.credentials_until(2, unit, 2020);
-        assert_eq!(who(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(2)));
+        assert_eq!(observed_caller(&address, &old).await.unwrap(), format!("expired {}", NodeId::from_bits(2)));
         let old = authority.credentials_until(77, unit, 2020);
         assert_eq!(
-            who(&address, &old).await.unwrap(),
+            observed_caller(&address, &old).await.unwrap(),
             format!("expired {}", NodeId::from_bits(77)),
             "the node's current role does not matter"
         );
     }
     for (node, refusal) in [(55, code::DENIED), (66, code::REMOVED), (88, code::NO_LEADER)] {
         let old = authority.credentials_until(node, MANAGER_UNIT, 2020);
-        assert_eq!(ApiError::from(who(&address, &old).await.unwrap_err()).code, refusal);
+        assert_eq!(ApiError::from(observed_caller(&address, &old).await.unwrap_err()).code, refusal);
     }
     let mut client = CaClient::new(connect(&address, &authority.credentials_until(5, MANAGER_UNIT, 2020)).unwrap());
     let mut request = Request::new(RenewRequest::default());
-    request.metadata_mut().insert(crate::caller::FORWARDED, "operator".parse().unwrap());
+    request.metadata_mut().insert(crate::caller::FORWARDED_HEADER, "operator".parse().unwrap());
     let seen = client.renew(request).await.unwrap().into_inner().node_id;
     assert_eq!(seen, format!("expired {}", NodeId::from_bits(5)), "an expired certificate cannot forward requests");
-    assert!(who(&address, &other.credentials_until(2, WORKER_UNIT, 2020)).await.is_err(), "the certificate is from another cluster");
+    assert!(
+        observed_caller(&address, &other.credentials_until(2, WORKER_UNIT, 2020)).await.is_err(),
+        "the certificate is from another cluster"
+    );
     let old = serve(&authority.credentials_until(1, MANAGER_UNIT, 2020)).await;
-    assert!(who(&old, &authority.credentials(2, WORKER_UNIT)).await.is_err());
+    assert!(observed_caller(&old, &authority.credentials(2, WORKER_UNIT)).await.is_err());
 }
 
 #[tokio::test]
 async fn another_cluster_and_a_worker_posing_as_manager_are_refused() {
     let (authority, other) = (Authority::new(), Authority::new());
     let address = serve(&authority.credentials(1, MANAGER_UNIT)).await;
-    assert!(who(&address, &other.credentials(2, WORKER_UNIT)).await.is_err());
+    assert!(observed_caller(&address, &other.credentials(2, WORKER_UNIT)).await.is_err());
 
     let posing = serve(&authority.credentials(3, WORKER_UNIT)).await;
-    assert!(who(&posing, &authority.credentials(2, WORKER_UNIT)).await.is_err());
+    assert!(observed_caller(&posing, &authority.credentials(2, WORKER_UNIT)).await.is_err());
 }
 
 #[tokio::test]
@@ -204,7 +207,7 @@ async fn a_manager_may_name_another_caller_and_nobody_else() {
         let mut client = CaClient::new(connect(&address, &authority.credentials(by, unit)).unwrap());
         let mut request = Request::new(RenewRequest::default());
         let named = Caller { kind, node: node.map(NodeId::from_bits), token: None };
-        request.metadata_mut().insert(crate::caller::FORWARDED, named.forwarded().parse().unwrap());
+        request.metadata_mut().insert(crate::caller::FORWARDED_HEADER, named.to_forwarded().parse().unwrap());
         client.renew(request).await.map(|answer| answer.into_inner().node_id).map_err(|status| ApiError::from(status).code)
     };
     let seen = |kind: &str, node| Ok(format!("{kind} {}", NodeId::from_bits(node)));
@@ -227,5 +230,5 @@ async fn replaced_credentials_serve_the_next_connection() {
     let address = serve(&server).await;
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
     assert!(server.replace("no certificate", &key.serialize_pem(), &authority.root()).is_err());
-    assert!(who(&address, &authority.credentials(2, WORKER_UNIT)).await.is_ok());
+    assert!(observed_caller(&address, &authority.credentials(2, WORKER_UNIT)).await.is_ok());
 }

@@ -14,7 +14,7 @@ fn copy(root: &Path, from: &str, to: &str) -> io::Result<()> {
     let is_folder = fs::metadata(&from)?.is_dir();
     let name = PathBuf::from(from.file_name().unwrap());
     pack(&from, if is_folder { Path::new(".") } else { &name }, false, &mut tar)?;
-    unpack(tar.as_slice(), &PathBuf::from(format!("{}/{to}", root.display())), &Source { name, contents })
+    unpack(tar.as_slice(), &PathBuf::from(format!("{}/{to}", root.display())), &CopySource { name, contents })
 }
 
 fn files(root: &Path, below: &str) -> Vec<String> {
@@ -34,7 +34,7 @@ fn files(root: &Path, below: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_becomes_of_a_copy_is_as_in_docker() {
+fn destinations_follow_docker_cp_rules() {
     for (from, to, outcome) in [
         ("file", "new", Ok((".", "new"))),
         ("file", "other", Ok((".", "other"))),
@@ -63,7 +63,7 @@ fn what_becomes_of_a_copy_is_as_in_docker() {
 }
 
 #[test]
-fn modes_links_and_closed_folders_come_along() {
+fn modes_symlinks_and_read_only_directories_are_preserved() {
     let root = tempfile::tempdir().unwrap();
     let root = root.path();
     fs::create_dir_all(root.join("from/closed")).unwrap();
@@ -105,23 +105,23 @@ fn a_tar_writes_nothing_outside_of_the_folder_that_was_named() {
         }
         let tar = tar.into_inner().unwrap();
         let _ = fs::remove_dir_all(&into);
-        let refused = unpack(tar.as_slice(), &into, &Source { name: "x".into(), contents: false });
+        let refused = unpack(tar.as_slice(), &into, &CopySource { name: "x".into(), contents: false });
         assert!(refused.as_ref().is_err_and(|error| error.to_string().contains(why)), "{evil}: {refused:?}");
         assert_eq!(files(&secret, "."), Vec::<String>::new(), "{evil}");
     }
     let mut tar = Builder::new(Vec::new());
     entry(&mut tar, EntryType::Link, "x", Some(Path::new("/etc/passwd")), b"");
-    let refused = unpack(tar.into_inner().unwrap().as_slice(), &root.path().join("x"), &Source { name: "x".into(), contents: false });
+    let refused = unpack(tar.into_inner().unwrap().as_slice(), &root.path().join("x"), &CopySource { name: "x".into(), contents: false });
     assert!(refused.unwrap_err().to_string().ends_with("expected a file, but the archive contains a hard link"));
 
     // An existing directory keeps its mode, and copying one file does not extract other entries.
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
     let (before, mut tar) = (mode(&secret), Builder::new(Vec::new()));
     entry(&mut tar, EntryType::Directory, "./", None, b"");
-    unpack(tar.into_inner().unwrap().as_slice(), &secret, &Source { name: "x".into(), contents: true }).unwrap();
+    unpack(tar.into_inner().unwrap().as_slice(), &secret, &CopySource { name: "x".into(), contents: true }).unwrap();
     assert_eq!(mode(&secret), before);
     let mut tar = Builder::new(Vec::new());
     ["x", ".profile"].iter().for_each(|name| entry(&mut tar, EntryType::Regular, name, None, b"wanted"));
-    unpack(tar.into_inner().unwrap().as_slice(), &secret.join("y"), &Source { name: "x".into(), contents: false }).unwrap();
+    unpack(tar.into_inner().unwrap().as_slice(), &secret.join("y"), &CopySource { name: "x".into(), contents: false }).unwrap();
     assert_eq!(files(&secret, "."), ["y"]);
 }

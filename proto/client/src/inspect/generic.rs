@@ -1,6 +1,6 @@
 //! Renders generic resources in Docker's JSON format.
 
-use cluster_types::{GenericGrant, GenericNeeds, GenericPool, GenericPools};
+use cluster_types::{GenericGrant, GenericPool, GenericPools, GenericRequests};
 use serde_json::{Value, json};
 
 fn discrete(kind: &str, count: u64) -> Value {
@@ -21,7 +21,7 @@ pub(super) fn pools(pools: &GenericPools) -> Value {
 }
 
 /// Renders the resources that a task requests.
-pub(super) fn needs(needs: &GenericNeeds) -> Value {
+pub(super) fn needs(needs: &GenericRequests) -> Value {
     needs.iter().map(|(kind, count)| discrete(kind, *count)).collect()
 }
 

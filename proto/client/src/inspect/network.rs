@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::{put, rfc3339};
+use super::{insert_nonempty, rfc3339};
 use crate::model::{BlockView, NetworkView, NodeView};
 
 /// Docker's driver name for multi-host networks, the only kind that a cluster has.
@@ -32,7 +32,7 @@ impl NetworkView {
             "Used": self.used,
             "Free": self.free,
             "Services": self.services,
-            "Blocks": self.blocks.iter().zip(network.blocks.values()).map(|(view, owner)| block(view, owner.is_lent())).collect::<Vec<_>>(),
+            "Blocks": self.blocks.iter().zip(network.blocks.values()).map(|(view, owner)| block(view, owner.is_leased())).collect::<Vec<_>>(),
             "Peers": self.peers(nodes),
         })
     }
@@ -51,12 +51,12 @@ impl NetworkView {
 /// Renders an address block, which belongs either to a node or to the service VIPs.
 fn block(block: &BlockView, is_lent: bool) -> Value {
     let mut object = Map::new();
-    put(&mut object, "Subnet", json!(block.subnet));
+    insert_nonempty(&mut object, "Subnet", json!(block.subnet));
     let node = if block.node_hostname.is_empty() { &block.node } else { &block.node_hostname };
-    put(&mut object, "Node", json!(node));
-    put(&mut object, "NodeID", json!(block.node));
+    insert_nonempty(&mut object, "Node", json!(node));
+    insert_nonempty(&mut object, "NodeID", json!(block.node));
     if block.node.is_empty() {
-        put(&mut object, "Services", json!(true));
+        insert_nonempty(&mut object, "Services", json!(true));
     }
     // Only the node itself tracks how much of a leased block its standalone containers use.
     let (key, value) = if is_lent { ("Lent", json!(true)) } else { ("Used", json!(block.used)) };

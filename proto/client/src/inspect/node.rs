@@ -3,18 +3,18 @@
 use cluster_types::{Availability, Protocol};
 use serde_json::{Map, Value, json};
 
-use super::{generic, head, put, rfc3339};
+use super::{base_object, generic, insert_nonempty, rfc3339};
 use crate::model::NodeView;
 
 impl NodeView {
     /// Renders the node as JSON.
     pub fn inspect(&self) -> Value {
         let node = &self.node;
-        let mut object = head(&node.id.to_string(), &node.meta);
+        let mut object = base_object(&node.id.to_string(), &node.meta);
         let mut spec = Map::new();
         spec.insert("Labels".to_owned(), json!(node.spec.labels));
-        put(&mut spec, "Role", json!(node.spec.role));
-        put(&mut spec, "Availability", json!(node.spec.availability));
+        insert_nonempty(&mut spec, "Role", json!(node.spec.role));
+        insert_nonempty(&mut spec, "Availability", json!(node.spec.availability));
         if node.spec.availability == Availability::Drain {
             let drain = node.spec.drain;
             spec.insert("Drain".to_owned(), json!({ "MaxUnavailable": drain.max_unavailable, "Deadline": drain.deadline.map(rfc3339) }));
@@ -22,9 +22,9 @@ impl NodeView {
         object.insert("Spec".to_owned(), Value::Object(spec));
         let description = &node.description;
         let mut resources = Map::new();
-        put(&mut resources, "NanoCPUs", json!(description.capacity.nano_cpus));
-        put(&mut resources, "MemoryBytes", json!(description.capacity.memory));
-        put(&mut resources, "GenericResources", generic::pools(&description.generic));
+        insert_nonempty(&mut resources, "NanoCPUs", json!(description.capacity.nano_cpus));
+        insert_nonempty(&mut resources, "MemoryBytes", json!(description.capacity.memory));
+        insert_nonempty(&mut resources, "GenericResources", generic::pools(&description.generic));
         object.insert(
             "Description".to_owned(),
             json!({
@@ -35,10 +35,10 @@ impl NodeView {
             }),
         );
         let mut status = Map::new();
-        put(&mut status, "State", json!(node.status.state));
-        put(&mut status, "Message", json!(node.status.message));
-        put(&mut status, "Addr", json!(node.status.address));
-        put(&mut status, "Since", json!(rfc3339(node.status.since)));
+        insert_nonempty(&mut status, "State", json!(node.status.state));
+        insert_nonempty(&mut status, "Message", json!(node.status.message));
+        insert_nonempty(&mut status, "Addr", json!(node.status.address));
+        insert_nonempty(&mut status, "Since", json!(rfc3339(node.status.since)));
         object.insert("Status".to_owned(), Value::Object(status));
         if let Some(seat) = &node.manager {
             let reachability = if self.leader || self.reachable { "reachable" } else { "unreachable" };
@@ -54,14 +54,14 @@ impl NodeView {
     /// Renders the node's overlay number and address and the status of its data path.
     fn overlay(&self) -> Value {
         let (node, network) = (&self.node, &self.node.network);
-        let conflict = |(port, of): &(u16, Protocol)| format!("{port}/{}", of.word());
+        let conflict = |(port, of): &(u16, Protocol)| format!("{port}/{}", of.as_str());
         let mut object = Map::new();
-        put(&mut object, "Number", json!(node.number));
-        put(&mut object, "Addr", json!(node.description.data_address));
+        insert_nonempty(&mut object, "Number", json!(node.number));
+        insert_nonempty(&mut object, "Addr", json!(node.description.data_address));
         object.insert("Repairs".to_owned(), json!(network.repairs));
-        put(&mut object, "Repaired", json!(network.repaired));
-        put(&mut object, "Trouble", json!(network.trouble));
-        put(&mut object, "Conflicts", network.conflicts.iter().map(conflict).collect());
+        insert_nonempty(&mut object, "Repaired", json!(network.repaired));
+        insert_nonempty(&mut object, "Trouble", json!(network.trouble));
+        insert_nonempty(&mut object, "Conflicts", network.conflicts.iter().map(conflict).collect());
         Value::Object(object)
     }
 }

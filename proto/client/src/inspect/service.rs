@@ -5,17 +5,17 @@ use std::net::Ipv4Addr;
 use cluster_types::{JobRun, JobStatus, NetworkId, PublishMode, Revision, Scaling, UpdateStatus};
 use serde_json::{Map, Value, json};
 
-use super::{head, put, rfc3339, spec};
+use super::{base_object, insert_nonempty, rfc3339, spec};
 use crate::model::ServiceView;
 
 impl ServiceView {
     /// Renders the service as JSON.
     pub fn inspect(&self) -> Value {
         let service = &self.service;
-        let mut object = head(&service.id.to_string(), &service.meta);
+        let mut object = base_object(&service.id.to_string(), &service.meta);
         object.insert("Spec".to_owned(), spec::service(&service.spec));
         object.insert("Endpoint".to_owned(), self.endpoint());
-        object.insert("ServiceStatus".to_owned(), json!({ "RunningTasks": self.running, "DesiredTasks": self.goal() }));
+        object.insert("ServiceStatus".to_owned(), json!({ "RunningTasks": self.running, "DesiredTasks": self.desired_tasks() }));
         if let Some(update) = &service.update {
             object.insert("UpdateStatus".to_owned(), status(update));
         }
@@ -23,7 +23,7 @@ impl ServiceView {
             object.insert("JobStatus".to_owned(), job(of));
         }
         object.insert("SpecVersion".to_owned(), json!({ "Index": service.spec_version.0 }));
-        put(&mut object, "History", service.history.iter().map(|of| revision(of, self.images.get(&of.spec_version))).collect());
+        insert_nonempty(&mut object, "History", service.history.iter().map(|of| revision(of, self.images.get(&of.spec_version))).collect());
         Value::Object(object)
     }
 
@@ -35,10 +35,10 @@ impl ServiceView {
         let ports: Vec<_> = has.ports.iter().chain(hosts).copied().collect();
         let mut object = Map::new();
         object.insert("Spec".to_owned(), spec::endpoint(spec));
-        put(&mut object, "Ports", spec::ports(&ports));
-        put(&mut object, "VirtualIPs", has.vips.iter().map(address).collect());
-        put(&mut object, "Error", json!(has.error));
-        put(&mut object, "Conflicts", json!(self.conflicts));
+        insert_nonempty(&mut object, "Ports", spec::ports(&ports));
+        insert_nonempty(&mut object, "VirtualIPs", has.vips.iter().map(address).collect());
+        insert_nonempty(&mut object, "Error", json!(has.error));
+        insert_nonempty(&mut object, "Conflicts", json!(self.conflicts));
         Value::Object(object)
     }
 }
@@ -51,22 +51,22 @@ fn address((network, address): (&NetworkId, &Ipv4Addr)) -> Value {
 
 fn status(update: &UpdateStatus) -> Value {
     let mut object = Map::new();
-    put(&mut object, "State", json!(update.state.word()));
-    put(&mut object, "StartedAt", json!(rfc3339(update.started)));
-    put(&mut object, "CompletedAt", json!(update.completed.map(rfc3339)));
-    put(&mut object, "Message", json!(update.message));
-    put(&mut object, "Places", json!(update.places));
-    put(&mut object, "Failed", json!(update.failed));
+    insert_nonempty(&mut object, "State", json!(update.state.as_str()));
+    insert_nonempty(&mut object, "StartedAt", json!(rfc3339(update.started)));
+    insert_nonempty(&mut object, "CompletedAt", json!(update.completed.map(rfc3339)));
+    insert_nonempty(&mut object, "Message", json!(update.message));
+    insert_nonempty(&mut object, "Places", json!(update.places));
+    insert_nonempty(&mut object, "Failed", json!(update.failed));
     Value::Object(object)
 }
 
 fn job(job: &JobStatus) -> Value {
     let mut object = Map::new();
     object.insert("JobIteration".to_owned(), json!({ "Index": job.iteration }));
-    put(&mut object, "LastExecution", json!((job.iteration > 0).then(|| rfc3339(job.started))));
-    put(&mut object, "EndedAt", json!(job.ended.map(rfc3339)));
-    put(&mut object, "NextExecution", json!(job.next.map(rfc3339)));
-    put(&mut object, "Runs", job.runs.iter().map(run).collect());
+    insert_nonempty(&mut object, "LastExecution", json!((job.iteration > 0).then(|| rfc3339(job.started))));
+    insert_nonempty(&mut object, "EndedAt", json!(job.ended.map(rfc3339)));
+    insert_nonempty(&mut object, "NextExecution", json!(job.next.map(rfc3339)));
+    insert_nonempty(&mut object, "Runs", job.runs.iter().map(run).collect());
     Value::Object(object)
 }
 
@@ -83,14 +83,14 @@ fn run(run: &JobRun) -> Value {
 
 fn revision(revision: &Revision, image: Option<&String>) -> Value {
     let mut object = Map::new();
-    put(&mut object, "Revision", json!(revision.number));
-    put(&mut object, "SpecVersion", json!(revision.spec_version.0));
-    put(&mut object, "CreatedAt", json!(rfc3339(revision.at)));
-    put(&mut object, "By", json!(revision.author.by));
-    put(&mut object, "Image", json!(image));
-    put(&mut object, "Message", json!(revision.author.message));
-    put(&mut object, "Restores", json!(revision.restores));
-    put(&mut object, "Scaled", json!(revision.scaled.as_ref().map(scaling)));
+    insert_nonempty(&mut object, "Revision", json!(revision.number));
+    insert_nonempty(&mut object, "SpecVersion", json!(revision.spec_version.0));
+    insert_nonempty(&mut object, "CreatedAt", json!(rfc3339(revision.at)));
+    insert_nonempty(&mut object, "By", json!(revision.author.by));
+    insert_nonempty(&mut object, "Image", json!(image));
+    insert_nonempty(&mut object, "Message", json!(revision.author.message));
+    insert_nonempty(&mut object, "Restores", json!(revision.restores));
+    insert_nonempty(&mut object, "Scaled", json!(revision.scaled.as_ref().map(scaling)));
     Value::Object(object)
 }
 

@@ -23,7 +23,7 @@ pub struct Unpublish {
 
 impl Unpublish {
     /// Returns whether this value matches `port`.
-    pub fn means(&self, port: &PublishedPort) -> bool {
+    pub fn matches(&self, port: &PublishedPort) -> bool {
         port.target == self.target
             && self.published.is_none_or(|published| port.published == published)
             && self.protocol.is_none_or(|protocol| port.protocol == protocol)
@@ -31,7 +31,7 @@ impl Unpublish {
 
     /// Returns whether the number given is the published port of `port` rather than its target
     /// port, which is a common mistake.
-    pub fn is_outside_of(&self, port: &PublishedPort) -> bool {
+    pub fn matches_published_port(&self, port: &PublishedPort) -> bool {
         port.published == self.target && port.target != self.target
     }
 }
@@ -44,26 +44,26 @@ impl fmt::Display for Unpublish {
 
 /// Parses the short or the long form.
 pub fn publish(text: &str) -> Result<Publish, String> {
-    if text.contains('=') { long(text).map(|port| Publish(vec![port])) } else { short(text).map(Publish) }
+    if text.contains('=') { parse_long(text).map(|port| Publish(vec![port])) } else { parse_short(text).map(Publish) }
 }
 
 /// Parses `TARGET[/PROTOCOL]`, as well as Docker's `PUBLISHED:TARGET` and
 /// `published=8080,target=80`.
 pub fn unpublish(text: &str) -> Result<Unpublish, String> {
     if text.contains('=') {
-        let PublishedPort { target, published, protocol, .. } = long(text)?;
+        let PublishedPort { target, published, protocol, .. } = parse_long(text)?;
         let protocol = text.contains("protocol").then_some(protocol);
         return Ok(Unpublish { text: text.to_owned(), target, published: Some(published).filter(|port| *port != 0), protocol });
     }
     let (ports, protocol) = text.split_once('/').map_or((text, None), |(ports, protocol)| (ports, Some(protocol)));
     let (published, target) = ports.rsplit_once(':').map_or((None, ports), |(published, target)| (Some(published), target));
-    let (published, protocol) = (published.map(port).transpose()?, protocol.map(read_protocol).transpose()?);
+    let (published, protocol) = (published.map(port).transpose()?, protocol.map(parse_protocol).transpose()?);
     Ok(Unpublish { text: text.to_owned(), target: port(target)?, published, protocol })
 }
 
-fn short(text: &str) -> Result<Vec<PublishedPort>, String> {
+fn parse_short(text: &str) -> Result<Vec<PublishedPort>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = read_protocol(protocol)?;
+    let protocol = parse_protocol(protocol)?;
     let (outside, target) = ports.rsplit_once(':').map_or((None, ports), |(outside, target)| (Some(outside), target));
     let (at, published) = match outside.and_then(|outside| outside.rsplit_once(':')) {
         None => (None, outside),
@@ -83,14 +83,14 @@ fn short(text: &str) -> Result<Vec<PublishedPort>, String> {
     Ok((0_u16..).zip(targets).map(port).collect())
 }
 
-fn long(text: &str) -> Result<PublishedPort, String> {
+fn parse_long(text: &str) -> Result<PublishedPort, String> {
     let mut port_read = PublishedPort { target: 0, published: 0, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
     for part in text.split(',') {
         let (key, value) = part.split_once('=').ok_or_else(|| format!("`{part}` is not KEY=VALUE"))?;
         match key.trim().to_ascii_lowercase().as_str() {
             "target" => port_read.target = port(value)?,
             "published" => port_read.published = port(value)?,
-            "protocol" => port_read.protocol = read_protocol(value)?,
+            "protocol" => port_read.protocol = parse_protocol(value)?,
             "mode" => port_read.mode = mode(value)?,
             "host_ip" | "host-ip" => port_read.address = address(value)?,
             other => return Err(format!("unknown port option `{other}`: use target, published, protocol, mode or host_ip")),
@@ -115,7 +115,7 @@ fn range(text: &str) -> Result<RangeInclusive<u16>, String> {
     if first <= last { Ok(first..=last) } else { Err(format!("invalid port range `{text}`: the start is greater than the end")) }
 }
 
-fn read_protocol(text: &str) -> Result<Protocol, String> {
+fn parse_protocol(text: &str) -> Result<Protocol, String> {
     match text.to_ascii_lowercase().as_str() {
         "tcp" => Ok(Protocol::Tcp),
         "udp" => Ok(Protocol::Udp),

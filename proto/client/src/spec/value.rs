@@ -1,7 +1,7 @@
 //! Parsers for single flag values: durations, CPUs, sizes, key-value pairs and ulimits. Each error
 //! shows the expected form.
 
-use cluster_types::{Constraint, HOST_GATEWAY, NodeLoss, RestartCondition, Ulimit, UpdateOrder};
+use cluster_types::{Constraint, HOST_GATEWAY, NodeLossPolicy, RestartCondition, Ulimit, UpdateOrder};
 
 pub use cluster_types::duration::parse as duration;
 
@@ -84,11 +84,11 @@ pub fn update_order(text: &str) -> Result<UpdateOrder, String> {
 }
 
 /// Parses the policy for the tasks of a lost node.
-pub fn node_loss(text: &str) -> Result<NodeLoss, String> {
+pub fn node_loss(text: &str) -> Result<NodeLossPolicy, String> {
     match text.split_once('=').unwrap_or((text, "0")) {
-        ("keep", "0") => Ok(NodeLoss::Keep),
-        ("replace", after) => duration(after).map(|after| NodeLoss::Replace { after }),
-        ("fresh", after) => duration(after).map(|after| NodeLoss::Fresh { after }),
+        ("keep", "0") => Ok(NodeLossPolicy::Keep),
+        ("replace", after) => duration(after).map(|after| NodeLossPolicy::Replace { after }),
+        ("fresh", after) => duration(after).map(|after| NodeLossPolicy::Fresh { after }),
         _ => Err(format!("invalid node-loss policy `{text}`: use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m")),
     }
 }

@@ -37,6 +37,6 @@ impl Checker<'_> {
         }
         let circle: Vec<&str> = way.iter().skip_while(|other| **other != name).copied().chain([name]).collect();
         let last = circle.iter().rev().nth(1).copied().unwrap_or(name);
-        self.wrong(&format!("services.{last}.depends_on.{name}"), format!("dependency cycle detected: {}", circle.join(" -> ")), None);
+        self.error(&format!("services.{last}.depends_on.{name}"), format!("dependency cycle detected: {}", circle.join(" -> ")), None);
     }
 }

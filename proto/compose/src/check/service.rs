@@ -9,22 +9,22 @@ use crate::suggest;
 impl Checker<'_> {
     pub(super) fn service(&mut self, name: &str, service: &Service) {
         let path = format!("services.{name}");
-        if service.image.is_empty() && service.build.is_none() && service.provider.is_none() && !self.report.has(&path) {
-            self.wrong(&path, format!("{path} has no image"), "set \"image\" or \"build\"".to_owned());
+        if service.image.is_empty() && service.build.is_none() && service.provider.is_none() && !self.report.has_error_under(&path) {
+            self.error(&path, format!("{path} has no image"), "set \"image\" or \"build\"".to_owned());
         }
         if !service.network_mode.is_empty() && !service.networks.is_empty() {
-            self.wrong(&format!("{path}.network_mode"), format!("{path} cannot set both \"network_mode\" and \"networks\""), None);
+            self.error(&format!("{path}.network_mode"), format!("{path} cannot set both \"network_mode\" and \"networks\""), None);
         }
         let first = service.healthcheck.as_ref().and_then(|check| check.test.first());
         if let Some(first) = first.filter(|first| !["CMD", "CMD-SHELL", "NONE"].contains(&first.as_str())) {
             let what = format!("the health check test of {path} starts with \"{first}\"");
-            self.wrong(&format!("{path}.healthcheck.test"), what, "it must start with CMD, CMD-SHELL or NONE".to_owned());
+            self.error(&format!("{path}.healthcheck.test"), what, "it must start with CMD, CMD-SHELL or NONE".to_owned());
         }
         self.references(&path, service);
         self.dependencies(&path, service);
         self.mounts(&path, service);
-        self.numbers(&path, service);
-        self.rest(&path, service);
+        self.duplicate_settings(&path, service);
+        self.other_settings(&path, service);
     }
 
     /// Checks that the resources that a service refers to are defined.
@@ -53,8 +53,8 @@ impl Checker<'_> {
                 _ => project.models.keys().map(String::as_str).collect(),
             };
             if !known.contains(&name) {
-                let help = suggest::name(name, known).unwrap_or_else(|| format!("define it under the top-level \"{kind}s\" key"));
-                self.wrong(&place, format!("{path} uses the {kind} \"{name}\", which is not defined"), help);
+                let help = suggest::did_you_mean(name, known).unwrap_or_else(|| format!("define it under the top-level \"{kind}s\" key"));
+                self.error(&place, format!("{path} uses the {kind} \"{name}\", which is not defined"), help);
             }
         }
     }
@@ -69,11 +69,11 @@ impl Checker<'_> {
                 Some(_) if !dependency.required => {}
                 Some(other) => {
                     let help = format!("enable one of its profiles ({}), or set \"required: false\"", other.profiles.join(", "));
-                    self.wrong(&place, format!("{path} depends on \"{name}\", which is disabled"), help);
+                    self.error(&place, format!("{path} depends on \"{name}\", which is disabled"), help);
                 }
                 None => {
-                    let help = suggest::name(name, self.project.services.keys().map(String::as_str));
-                    self.wrong(&place, format!("{path} depends on \"{name}\", which is not defined"), help);
+                    let help = suggest::did_you_mean(name, self.project.services.keys().map(String::as_str));
+                    self.error(&place, format!("{path} depends on \"{name}\", which is not defined"), help);
                 }
             }
         }
@@ -90,13 +90,13 @@ impl Checker<'_> {
         let mut known = BTreeMap::new();
         for (place, target) in tmpfs.chain(volumes) {
             if let Some(other) = known.insert(target, place.clone()) {
-                self.wrong(&place, format!("{place} and {other} are both mounted at {target}"), None);
+                self.error(&place, format!("{place} and {other} are both mounted at {target}"), None);
             }
         }
     }
 
     /// Checks that settings with two spellings agree, and that the replica count is valid.
-    fn numbers(&mut self, path: &str, service: &Service) {
+    fn duplicate_settings(&mut self, path: &str, service: &Service) {
         let none = Deploy::default();
         let deploy = service.deploy.as_ref().unwrap_or(&none);
         let replicas = service.scale.or(deploy.replicas);
@@ -123,7 +123,7 @@ impl Checker<'_> {
             ),
         ];
         for (one, other, _) in twice.into_iter().filter(|(_, _, differ)| *differ) {
-            self.wrong(
+            self.error(
                 &format!("{path}.{one}"),
                 format!("{path} sets different values for \"{one}\" and \"{other}\""),
                 "remove one of them".to_owned(),
@@ -131,41 +131,41 @@ impl Checker<'_> {
         }
         let key = if service.scale.is_some() { "scale" } else { "deploy.replicas" };
         if replicas.is_some_and(|replicas| replicas < 0) {
-            self.wrong(&format!("{path}.{key}"), format!("\"{key}\" of {path} must not be negative"), None);
+            self.error(&format!("{path}.{key}"), format!("\"{key}\" of {path} must not be negative"), None);
         }
         if replicas.is_some_and(|replicas| replicas > 1) && !service.container_name.is_empty() {
             let what = format!("{path} has more than one replica, so it cannot set the container name \"{}\"", service.container_name);
-            self.wrong(&format!("{path}.container_name"), what, None);
+            self.error(&format!("{path}.container_name"), what, None);
         }
     }
 
-    fn rest(&mut self, path: &str, service: &Service) {
+    fn other_settings(&mut self, path: &str, service: &Service) {
         for (index, port) in service.ports.iter().enumerate() {
             if !port.host_ip.is_empty() && port.host_ip.parse::<std::net::IpAddr>().is_err() {
-                self.wrong(&format!("{path}.ports[{index}].host_ip"), format!("\"{}\" is not a valid IP address", port.host_ip), None);
+                self.error(&format!("{path}.ports[{index}].host_ip"), format!("\"{}\" is not a valid IP address", port.host_ip), None);
             }
         }
         let reserved = service.deploy.iter().flat_map(|deploy| &deploy.resources.reservations).flat_map(|kept| &kept.devices).enumerate();
         let reserved = reserved.map(|(index, device)| (format!("{path}.deploy.resources.reservations.devices[{index}]"), device));
         let gpus = service.gpus.iter().enumerate().map(|(index, device)| (format!("{path}.gpus[{index}]"), device));
         for (place, _) in reserved.chain(gpus).filter(|(_, device)| device.count != 0 && !device.device_ids.is_empty()) {
-            self.wrong(&place, format!("{place} cannot set both \"count\" and \"device_ids\""), None);
+            self.error(&place, format!("{place} cannot set both \"count\" and \"device_ids\""), None);
         }
         for (index, watch) in service.develop.iter().flat_map(|develop| &develop.watch).enumerate() {
             if watch.target.is_empty() && !["rebuild", "restart"].contains(&watch.action.as_str()) {
-                self.wrong(&format!("{path}.develop.watch[{index}]"), format!("a watch rule of {path} has no \"target\""), None);
+                self.error(&format!("{path}.develop.watch[{index}]"), format!("a watch rule of {path} has no \"target\""), None);
             }
         }
         let Some(build) = &service.build else { return };
         if !build.dockerfile.is_empty() && !build.dockerfile_inline.is_empty() {
-            self.wrong(
+            self.error(
                 &format!("{path}.build.dockerfile"),
                 format!("{path} cannot set both \"dockerfile\" and \"dockerfile_inline\""),
                 None,
             );
         }
         if !build.platforms.is_empty() && !service.platform.is_empty() && !build.platforms.contains(&service.platform) {
-            self.wrong(&format!("{path}.platform"), format!("the \"platform\" of {path} is not listed in its \"build.platforms\""), None);
+            self.error(&format!("{path}.platform"), format!("the \"platform\" of {path} is not listed in its \"build.platforms\""), None);
         }
     }
 }

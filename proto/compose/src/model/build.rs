@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FileReference, Hook, Host, Names, Ulimit, Variables, model};
+use super::{FileReference, Hook, HostEntry, StringMap, Ulimit, Variables, model};
 use crate::value::Bytes;
 
 model! {
@@ -16,13 +16,13 @@ model! {
         provenance: String,
         sbom: String,
         ssh: Vec<String>,
-        labels: Names,
+        labels: StringMap,
         cache_from: Vec<String>,
         cache_to: Vec<String>,
         no_cache: bool,
-        additional_contexts: Names,
+        additional_contexts: StringMap,
         pull: bool,
-        extra_hosts: Vec<Host>,
+        extra_hosts: Vec<HostEntry>,
         isolation: String,
         network: String,
         target: String,

@@ -1,7 +1,7 @@
 //! The `deploy` section of a service.
 
-use super::{Names, model};
-use crate::value::{Bytes, Period};
+use super::{StringMap, model};
+use crate::value::{Bytes, ComposeDuration};
 
 model! {
     /// A service's deployment settings.
@@ -9,7 +9,7 @@ model! {
         mode: String,
         replicas: Option<i64>,
         /// Labels of the service; those of its containers are `Service::labels`.
-        labels: Names,
+        labels: StringMap,
         update_config: Option<UpdateConfig>,
         rollback_config: Option<UpdateConfig>,
         restart_policy: Option<RestartPolicy>,
@@ -22,9 +22,9 @@ model! {
     /// The settings of a rolling update or rollback.
     pub struct UpdateConfig {
         parallelism: Option<i64>,
-        delay: Period,
+        delay: ComposeDuration,
         failure_action: String,
-        monitor: Period,
+        monitor: ComposeDuration,
         max_failure_ratio: f64,
         order: String,
     }
@@ -57,7 +57,7 @@ model! {
         /// -1 means all devices.
         count: i64,
         device_ids: Vec<String>,
-        options: Names,
+        options: StringMap,
     }
 
     /// A generic resource that nodes advertise.
@@ -75,9 +75,9 @@ model! {
     /// The policy for restarting a container that exits.
     pub struct RestartPolicy {
         condition: String,
-        delay: Option<Period>,
+        delay: Option<ComposeDuration>,
         max_attempts: Option<i64>,
-        window: Option<Period>,
+        window: Option<ComposeDuration>,
     }
 
     /// The rules for choosing nodes.

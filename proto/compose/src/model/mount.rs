@@ -1,6 +1,6 @@
 //! The mounts, secrets and configs of a service.
 
-use super::{Names, model};
+use super::{StringMap, model};
 use crate::value::{Bytes, Mode};
 
 model! {
@@ -34,7 +34,7 @@ model! {
 
     /// The options of a volume mount.
     pub struct VolumeOptions {
-        labels: Names,
+        labels: StringMap,
         nocopy: bool,
         subpath: String,
     }

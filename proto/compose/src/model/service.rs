@@ -5,14 +5,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{Build, Deploy, Develop, DeviceRequest, FileReference, Mount, Names, Variables, model};
-use crate::value::{Bytes, Period};
+use super::{Build, Deploy, Develop, DeviceRequest, FileReference, Mount, StringMap, Variables, model};
+use crate::value::{Bytes, ComposeDuration};
 
 model! {
     /// A service definition.
     pub struct Service {
         profiles: Vec<String>,
-        annotations: Names,
+        annotations: StringMap,
         attach: Option<bool>,
         build: Option<Build>,
         develop: Option<Develop>,
@@ -50,7 +50,7 @@ model! {
         env_file: Vec<EnvFile>,
         expose: Vec<String>,
         external_links: Vec<String>,
-        extra_hosts: Vec<Host>,
+        extra_hosts: Vec<HostEntry>,
         group_add: Vec<String>,
         gpus: Vec<DeviceRequest>,
         hostname: String,
@@ -60,7 +60,7 @@ model! {
         ipc: String,
         isolation: String,
         /// All labels, including those from `label_file`.
-        labels: Names,
+        labels: StringMap,
         /// The files whose labels were added to `labels`.
         #[serde(skip_serializing)]
         label_file: Vec<String>,
@@ -91,10 +91,10 @@ model! {
         security_opt: Vec<String>,
         shm_size: Bytes,
         stdin_open: bool,
-        stop_grace_period: Option<Period>,
+        stop_grace_period: Option<ComposeDuration>,
         stop_signal: String,
-        storage_opt: Names,
-        sysctls: Names,
+        storage_opt: StringMap,
+        sysctls: StringMap,
         tmpfs: Vec<String>,
         tty: bool,
         ulimits: BTreeMap<String, Ulimit>,
@@ -134,24 +134,24 @@ model! {
     pub struct Healthcheck {
         /// Starts with `CMD`, `CMD-SHELL` or `NONE`.
         test: Vec<String>,
-        timeout: Option<Period>,
-        interval: Option<Period>,
+        timeout: Option<ComposeDuration>,
+        interval: Option<ComposeDuration>,
         retries: Option<i64>,
-        start_period: Option<Period>,
-        start_interval: Option<Period>,
+        start_period: Option<ComposeDuration>,
+        start_interval: Option<ComposeDuration>,
         disable: bool,
     }
 
     /// The logging configuration.
     pub struct Logging {
         driver: String,
-        options: Names,
+        options: StringMap,
     }
 
     /// A service's settings on one network.
     pub struct Attachment {
         aliases: Vec<String>,
-        driver_opts: Names,
+        driver_opts: StringMap,
         gw_priority: i64,
         interface_name: String,
         ipv4_address: String,
@@ -235,20 +235,20 @@ model! {
 
 /// An `/etc/hosts` entry. It is printed as `name=address`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub struct Host {
+pub struct HostEntry {
     /// The hostname.
     pub name: String,
     /// The address, or `host-gateway`.
     pub address: String,
 }
 
-impl fmt::Display for Host {
+impl fmt::Display for HostEntry {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}={}", self.name, self.address)
     }
 }
 
-impl Serialize for Host {
+impl Serialize for HostEntry {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         out.collect_str(self)
     }

@@ -44,7 +44,7 @@ fn entry(value: &Value, indent: usize, out: &mut String) {
             out.push('\n');
             block(value, indent, out);
         }
-        Value::String(text) if is_lines(text) => {
+        Value::String(text) if fits_block_scalar(text) => {
             out.push_str(if text.ends_with('\n') { " |\n" } else { " |-\n" });
             for line in text.lines() {
                 out.push_str(&" ".repeat(if line.is_empty() { 0 } else { indent }));
@@ -58,7 +58,7 @@ fn entry(value: &Value, indent: usize, out: &mut String) {
 }
 
 /// Returns whether a string can be written as a literal block scalar.
-fn is_lines(text: &str) -> bool {
+fn fits_block_scalar(text: &str) -> bool {
     let plain = text.chars().all(|letter| letter == '\n' || !letter.is_control()) && !text.contains(['\u{2028}', '\u{2029}', '\u{feff}']);
     text.trim_end().contains('\n') && plain && !text.starts_with([' ', '\n']) && !text.ends_with("\n\n") && !text.ends_with(' ')
 }

@@ -3,20 +3,20 @@
 
 use std::collections::BTreeMap;
 
-use super::{Maker, StackBuild};
+use super::{Converter, StackBuild};
 use crate::model::{Build, Service};
 
 /// The unsupported keys and whether each is set. Ignoring one would produce a different image.
-type Missing = [(&'static str, bool); 8];
+type UnsupportedKeys = [(&'static str, bool); 8];
 
-impl Maker<'_> {
+impl Converter<'_> {
     pub(super) fn build(&mut self, path: &str, service: &Service) -> Option<StackBuild> {
         let build = service.build.as_ref()?;
-        for (key, why) in without_meaning(build) {
+        for (key, why) in ignored_keys(build) {
             self.note(&format!("{path}.build.{key}"), format!("build.{key} is ignored: {why}"));
         }
-        for (key, _) in missing(build).into_iter().filter(|(_, is_set)| *is_set) {
-            self.problem(
+        for (key, _) in unsupported_keys(build).into_iter().filter(|(_, is_set)| *is_set) {
+            self.error(
                 &format!("{path}.build.{key}"),
                 format!("build.{key} is not supported yet"),
                 "remove it if the image can be built without it",
@@ -24,7 +24,7 @@ impl Maker<'_> {
         }
         if build.context.contains("://") || build.context.starts_with("git@") {
             let help = "clone the repository and use the local directory";
-            self.problem(&format!("{path}.build.context"), format!("the build context {} is not a local directory", build.context), help);
+            self.error(&format!("{path}.build.context"), format!("the build context {} is not a local directory", build.context), help);
         }
         Some(StackBuild { build: build.clone(), secrets: self.build_secrets(path, build) })
     }
@@ -40,7 +40,7 @@ impl Maker<'_> {
             let Some(secret) = self.loaded.project.secrets.get(&reference.source) else { continue };
             if secret.external || (secret.file.is_empty() && secret.content.is_none()) {
                 let help = "define the secret with a local file or environment variable";
-                self.problem(
+                self.error(
                     &path,
                     format!("the secret {} cannot be used in a build, because builds cannot read the cluster's secrets", reference.source),
                     help,
@@ -56,7 +56,7 @@ impl Maker<'_> {
     }
 }
 
-fn without_meaning(build: &Build) -> impl Iterator<Item = (&'static str, &'static str)> {
+fn ignored_keys(build: &Build) -> impl Iterator<Item = (&'static str, &'static str)> {
     let all = [
         ("cache_from", !build.cache_from.is_empty(), "builds use only the host's local cache"),
         ("cache_to", !build.cache_to.is_empty(), "builds use only the host's local cache"),
@@ -67,7 +67,7 @@ fn without_meaning(build: &Build) -> impl Iterator<Item = (&'static str, &'stati
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, why)| (key, why))
 }
 
-fn missing(build: &Build) -> Missing {
+fn unsupported_keys(build: &Build) -> UnsupportedKeys {
     #[rustfmt::skip]
     let Build {
         entitlements, ssh, additional_contexts, extra_hosts, network, shm_size, ulimits, privileged,

@@ -1,22 +1,22 @@
 //! Converts the container settings of a service.
 
-use cluster_types::{Condition, ContainerSpec, Dependency, Mount, MountKind, SecurityOption, Ulimit, ValueKind};
+use cluster_types::{ContainerSpec, Dependency, DependencyCondition, FileKind, Mount, MountKind, SecurityOption, Ulimit};
 
-use super::deploy::COMPLETES;
+use super::deploy::COMPLETED_CONDITION;
 use super::health::health;
-use super::isolation::options;
-use super::luggage::Taken;
-use super::{Maker, label};
+use super::host_access::options;
+use super::local_files::ConvertedMounts;
+use super::{Converter, dns_label};
 use crate::model::{self, Service};
 
-impl Maker<'_> {
+impl Converter<'_> {
     pub(super) fn container(&mut self, path: &str, key: &str, service: &Service) -> ContainerSpec {
         let default = ContainerSpec::default();
-        let Taken { mut mounts, mut values, .. } = self.mounts(path, key, service);
-        mounts.extend(memory(service));
-        for (kind, references) in [(ValueKind::Secret, &service.secrets), (ValueKind::Config, &service.configs)] {
+        let ConvertedMounts { mut mounts, mut values, .. } = self.mounts(path, key, service);
+        mounts.extend(tmpfs_mounts(service));
+        for (kind, references) in [(FileKind::Secret, &service.secrets), (FileKind::Config, &service.configs)] {
             for (place, reference) in references.iter().enumerate() {
-                values.extend(self.given(&format!("{path}.{}s[{place}]", kind.noun()), kind, reference));
+                values.extend(self.file_mount(&format!("{path}.{}s[{place}]", kind.noun()), kind, reference));
             }
         }
         ContainerSpec {
@@ -24,17 +24,17 @@ impl Maker<'_> {
             command: service.entrypoint.clone().filter(|words| !words.is_empty()),
             args: service.command.clone().unwrap_or_default(),
             env: service.environment.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?))).collect(),
-            dir: text(&service.working_dir),
-            user: text(&service.user),
+            dir: non_empty(&service.working_dir),
+            user: non_empty(&service.user),
             groups: service.group_add.clone(),
-            hostname: text(&service.hostname),
+            hostname: non_empty(&service.hostname),
             labels: service.labels.clone().into_iter().chain(self.docker_access(path, service)).collect(),
             mounts,
             hosts: service.extra_hosts.iter().map(|host| format!("{}:{}", host.name, host.address)).collect(),
             dns: service.dns.clone(),
             dns_search: service.dns_search.clone(),
             dns_options: service.dns_opt.clone(),
-            domain: text(&service.domainname),
+            domain: non_empty(&service.domainname),
             init: service.init.unwrap_or(default.init),
             read_only: service.read_only,
             no_new_privileges: options(service).any(|option| option == SecurityOption::NoNewPrivileges(true)),
@@ -44,7 +44,7 @@ impl Maker<'_> {
             cap_drop: service.cap_drop.clone(),
             ulimits: service.ulimits.iter().map(|(name, limit)| ulimit(name, *limit)).collect(),
             sysctls: service.sysctls.clone(),
-            stop_signal: text(&service.stop_signal),
+            stop_signal: non_empty(&service.stop_signal),
             stop_grace: service.stop_grace_period.map_or(default.stop_grace, |period| period.0),
             health: health(service.healthcheck.as_ref()),
             tty: service.tty,
@@ -56,23 +56,23 @@ impl Maker<'_> {
 
     /// Converts `depends_on` to the dependencies that the service's tasks wait for.
     pub(super) fn dependencies(&self, service: &Service) -> Vec<Dependency> {
-        let name = |key: &String| label(&format!("{}-{key}", self.loaded.project.name));
+        let name = |key: &String| dns_label(&format!("{}-{key}", self.loaded.project.name));
         let condition = |word: &str| match word {
-            "service_healthy" => Condition::Healthy,
-            COMPLETES => Condition::Completed,
-            _ => Condition::Started,
+            "service_healthy" => DependencyCondition::Healthy,
+            COMPLETED_CONDITION => DependencyCondition::Completed,
+            _ => DependencyCondition::Started,
         };
         let there = service.depends_on.iter().filter(|(key, _)| self.loaded.project.services.contains_key(*key));
         there.map(|(key, dependency)| Dependency { service: name(key), condition: condition(&dependency.condition) }).collect()
     }
 }
 
-fn text(text: &str) -> Option<String> {
+fn non_empty(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
 }
 
 /// Converts `tmpfs` entries, such as `/run:size=64m,mode=1777`, and `shm_size`.
-fn memory(service: &Service) -> Vec<Mount> {
+fn tmpfs_mounts(service: &Service) -> Vec<Mount> {
     let tmpfs = |text: &String| {
         let (target, options) = text.split_once(':').unwrap_or((text, ""));
         let option = |name: &str| options.split(',').find_map(|option| option.strip_prefix(name)?.strip_prefix('='));

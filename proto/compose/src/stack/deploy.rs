@@ -1,32 +1,32 @@
 //! Converts a service's mode, replicas, placement, resources, and restart and update policies.
 
 use cluster_types::{
-    Constraint, EndpointMode, EndpointSpec, FailureAction, GenericNeeds, Limits, Placement, Platform, Ratio, Reservation, RestartCondition,
-    RestartPolicy, ServiceMode, UpdateConfig, UpdateOrder,
+    Constraint, EndpointMode, EndpointSpec, FailureAction, GenericRequests, Limits, Placement, Platform, Ratio, Reservation,
+    RestartCondition, RestartPolicy, ServiceMode, UpdateConfig, UpdateOrder,
 };
 
-use super::Maker;
-use crate::Period;
+use super::Converter;
+use crate::ComposeDuration;
 use crate::model::{self, Deploy, Service};
 
 /// The `depends_on` condition that waits for a service to complete.
-pub(super) const COMPLETES: &str = "service_completed_successfully";
+pub(super) const COMPLETED_CONDITION: &str = "service_completed_successfully";
 
-impl Maker<'_> {
+impl Converter<'_> {
     /// Returns the mode, and whether the replica count is unspecified.
     pub(super) fn mode(&mut self, path: &str, service: &Service) -> (ServiceMode, bool) {
         let deploy = service.deploy.as_ref();
         let replicas = deploy.and_then(|deploy| deploy.replicas).or(service.scale);
         let count = replicas.and_then(|replicas| u64::try_from(replicas).ok()).unwrap_or(1);
         let mode = match deploy.map_or("", |deploy| deploy.mode.as_str()) {
-            "" if self.is_to_end(path, service) => ServiceMode::ReplicatedJob { max_concurrent: count, total: count },
+            "" if self.runs_once(path, service) => ServiceMode::ReplicatedJob { max_concurrent: count, total: count },
             "" | "replicated" => ServiceMode::Replicated { replicas: count },
             "global" => ServiceMode::Global,
             "replicated-job" => ServiceMode::ReplicatedJob { max_concurrent: count, total: count },
             "global-job" => ServiceMode::GlobalJob,
             other => {
                 let help = "use replicated, global, replicated-job or global-job";
-                self.problem(&format!("{path}.deploy.mode"), format!("invalid mode {other}"), help);
+                self.error(&format!("{path}.deploy.mode"), format!("invalid mode {other}"), help);
                 ServiceMode::Replicated { replicas: count }
             }
         };
@@ -43,7 +43,7 @@ impl Maker<'_> {
         let condition = match word {
             "no" => RestartCondition::None,
             "on-failure" => RestartCondition::OnFailure,
-            "" if self.is_to_complete(path) => RestartCondition::OnFailure,
+            "" if self.is_awaited_to_complete(path) => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
         };
         RestartPolicy { condition, max_attempts: tries.parse().unwrap_or_default(), ..RestartPolicy::default() }
@@ -51,14 +51,14 @@ impl Maker<'_> {
 
     /// Returns whether the service runs once and so becomes a job. `restart: no` implies this only
     /// if the service publishes no ports.
-    fn is_to_end(&self, path: &str, service: &Service) -> bool {
-        self.is_to_complete(path) || (service.restart == "no" && service.ports.is_empty())
+    fn runs_once(&self, path: &str, service: &Service) -> bool {
+        self.is_awaited_to_complete(path) || (service.restart == "no" && service.ports.is_empty())
     }
 
-    fn is_to_complete(&self, path: &str) -> bool {
+    fn is_awaited_to_complete(&self, path: &str) -> bool {
         let key = path.trim_start_matches("services.");
         let mut others = self.loaded.project.services.values();
-        others.any(|other| other.depends_on.get(key).is_some_and(|dependency| dependency.condition == COMPLETES))
+        others.any(|other| other.depends_on.get(key).is_some_and(|dependency| dependency.condition == COMPLETED_CONDITION))
     }
 
     fn policy(&mut self, path: &str, policy: &model::RestartPolicy) -> RestartPolicy {
@@ -68,7 +68,7 @@ impl Maker<'_> {
             "on-failure" => RestartCondition::OnFailure,
             "none" => RestartCondition::None,
             other => {
-                self.problem(path, format!("invalid restart condition {other}"), "use any, on-failure or none");
+                self.error(path, format!("invalid restart condition {other}"), "use any, on-failure or none");
                 default.condition
             }
         };
@@ -87,7 +87,7 @@ impl Maker<'_> {
         for (place, text) in asked.constraints.iter().enumerate() {
             match text.parse() {
                 Ok(constraint) => constraints.push(constraint),
-                Err(error) => self.problem(&format!("{path}.deploy.placement.constraints[{place}]"), format!("{text}: {error}"), ""),
+                Err(error) => self.error(&format!("{path}.deploy.placement.constraints[{place}]"), format!("{text}: {error}"), ""),
             }
         }
         Placement {
@@ -107,11 +107,11 @@ impl Maker<'_> {
             "continue" => FailureAction::Continue,
             "rollback" => FailureAction::Rollback,
             other => {
-                self.problem(path, format!("invalid failure_action {other}"), "use pause, continue or rollback");
+                self.error(path, format!("invalid failure_action {other}"), "use pause, continue or rollback");
                 default.failure_action
             }
         };
-        let monitor = if config.monitor == Period::default() { default.monitor } else { config.monitor.0 };
+        let monitor = if config.monitor == ComposeDuration::default() { default.monitor } else { config.monitor.0 };
         UpdateConfig {
             parallelism: config.parallelism.and_then(|count| u64::try_from(count).ok()).unwrap_or(default.parallelism),
             delay: config.delay.0,
@@ -126,19 +126,19 @@ impl Maker<'_> {
 
 pub(super) fn reservation(service: &Service) -> Reservation {
     let asked = service.deploy.as_ref().and_then(|deploy| deploy.resources.reservations.clone()).unwrap_or_default();
-    Reservation { nano_cpus: nano(asked.cpus), memory: most(&[asked.memory.0, service.mem_reservation.0]) }
+    Reservation { nano_cpus: nano_cpus(asked.cpus), memory: max_amount(&[asked.memory.0, service.mem_reservation.0]) }
 }
 
 pub(super) fn limits(service: &Service) -> Limits {
     let asked = service.deploy.as_ref().and_then(|deploy| deploy.resources.limits.clone()).unwrap_or_default();
     Limits {
-        nano_cpus: nano(asked.cpus.max(service.cpus)),
-        memory: most(&[asked.memory.0, service.mem_limit.0]),
-        pids: most(&[asked.pids, service.pids_limit]),
+        nano_cpus: nano_cpus(asked.cpus.max(service.cpus)),
+        memory: max_amount(&[asked.memory.0, service.mem_limit.0]),
+        pids: max_amount(&[asked.pids, service.pids_limit]),
     }
 }
 
-pub(super) fn generic(deploy: &Deploy) -> GenericNeeds {
+pub(super) fn generic(deploy: &Deploy) -> GenericRequests {
     let asked = deploy.resources.reservations.iter().flat_map(|reservations| &reservations.generic_resources);
     let asked = asked.filter_map(|resource| resource.discrete_resource_spec.as_ref());
     asked.map(|resource| (resource.kind.clone(), u64::try_from(resource.value).unwrap_or_default())).collect()
@@ -155,13 +155,13 @@ fn platform(text: &str) -> Option<Platform> {
     Some(Platform { os: parts.next().filter(|os| !os.is_empty())?, arch: parts.next()? })
 }
 
-fn most(amounts: &[i64]) -> u64 {
+fn max_amount(amounts: &[i64]) -> u64 {
     amounts.iter().filter_map(|amount| u64::try_from(*amount).ok()).max().unwrap_or_default()
 }
 
 /// Converts CPUs to nano-CPUs. The managers validate the upper limit.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "float-to-integer casts saturate")]
-fn nano(cpus: f64) -> u64 {
+fn nano_cpus(cpus: f64) -> u64 {
     (cpus * 1e9).round() as u64
 }
 

@@ -3,13 +3,13 @@
 
 use cluster_types::{DOCKER_ACCESS_LABEL, Mount, MountKind};
 
-use super::Maker;
+use super::Converter;
 use crate::model::{self, Service};
 
 const KEY: &str = "x-docker-access";
 const SOCKET: &str = "/var/run/docker.sock";
 
-impl Maker<'_> {
+impl Converter<'_> {
     /// Returns the access label, if the file sets one. Adds a note if the service gets less access
     /// than it would with Docker.
     pub(super) fn docker_access(&mut self, path: &str, service: &Service) -> Option<(String, String)> {
@@ -29,7 +29,7 @@ impl Maker<'_> {
         };
         let (path, access) = (format!("{path}.{KEY}"), given.as_str().filter(|access| ["none", "read", "full"].contains(access)));
         if access.is_none() {
-            self.problem(&path, format!("invalid value {given} for {KEY}"), "use none, read or full");
+            self.error(&path, format!("invalid value {given} for {KEY}"), "use none, read or full");
         } else if mount.or(api).is_none() {
             self.note(&path, format!("{KEY} has no effect: the service does not mount {SOCKET}"));
         }

@@ -6,7 +6,7 @@ use crate::model::Healthcheck;
 
 pub(super) fn health(check: Option<&Healthcheck>) -> HealthSpec {
     let Some(check) = check else { return HealthSpec::default() };
-    let period = |period: Option<crate::Period>| period.map(|period| period.0);
+    let period = |period: Option<crate::ComposeDuration>| period.map(|period| period.0);
     HealthSpec {
         test: if check.disable { HealthTest::None } else { test(&check.test) },
         interval: period(check.interval),

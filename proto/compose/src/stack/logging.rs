@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use cluster_types::{LogDriver, Logging};
 
-use super::Maker;
+use super::Converter;
 use crate::model;
 
-impl Maker<'_> {
+impl Converter<'_> {
     /// Converts `logging`. Unsupported drivers and options only produce a note, because the logs
     /// are still kept on the hosts.
     pub(super) fn logging(&mut self, path: &str, logging: Option<&model::Logging>) -> Logging {
         let Some(logging) = logging else { return Logging::default() };
         let path = format!("{path}.logging");
-        let driver = if logging.driver.is_empty() { Some(LogDriver::default()) } else { LogDriver::named(&logging.driver) };
+        let driver = if logging.driver.is_empty() { Some(LogDriver::default()) } else { LogDriver::from_name(&logging.driver) };
         let Some(driver) = driver else {
             let what =
                 format!("the logging driver {} is not supported: logs are kept on the hosts; see `cluster service logs`", logging.driver);
@@ -22,12 +22,12 @@ impl Maker<'_> {
         };
         let mut options = BTreeMap::new();
         for (option, value) in &logging.options {
-            if driver.knows(option) {
+            if driver.supports_option(option) {
                 options.insert(option.clone(), value.clone());
             } else {
                 self.note(
                     &format!("{path}.options.{option}"),
-                    format!("the option {option} is ignored by the logging driver {}", driver.word()),
+                    format!("the option {option} is ignored by the logging driver {}", driver.as_str()),
                 );
             }
         }

@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 
 use cluster_types::{NamedAttachment, NetworkMode, NetworkSpec, Subnet};
 
-use super::{Maker, label};
+use super::{Converter, dns_label};
 use crate::model::{Attachment, Network, Service};
 
-impl Maker<'_> {
+impl Converter<'_> {
     pub(super) fn networks(&mut self) {
         for (key, network) in &self.loaded.project.networks {
             let path = format!("networks.{key}");
@@ -22,7 +22,7 @@ impl Maker<'_> {
     fn network(&mut self, path: &str, network: &Network) -> NetworkSpec {
         let subnets: Vec<&str> = network.ipam.config.iter().map(|pool| pool.subnet.as_str()).filter(|subnet| !subnet.is_empty()).collect();
         if network.driver == "macvlan" || network.driver == "ipvlan" {
-            self.problem(&format!("{path}.driver"), format!("the network driver {} is not supported", network.driver), "remove the driver");
+            self.error(&format!("{path}.driver"), format!("the network driver {} is not supported", network.driver), "remove the driver");
         }
         if network.driver_opts.contains_key("encrypted") {
             self.note(&format!("{path}.driver_opts"), "network encryption is not supported yet: traffic on this network is not encrypted");
@@ -30,12 +30,12 @@ impl Maker<'_> {
         let subnet = subnets.first().and_then(|subnet| match subnet.parse() {
             Ok(subnet) => Some(subnet),
             Err(error) => {
-                self.problem(&format!("{path}.ipam"), format!("{subnet}: {error}"), "remove the subnet to let the cluster choose one");
+                self.error(&format!("{path}.ipam"), format!("{subnet}: {error}"), "remove the subnet to let the cluster choose one");
                 None
             }
         });
         NetworkSpec {
-            name: label(&network.name),
+            name: dns_label(&network.name),
             labels: network.labels.clone(),
             subnet,
             attachable: network.attachable,
@@ -53,18 +53,18 @@ impl Maker<'_> {
             let known = self.loaded.project.networks.get(network);
             let more = own.iter().flat_map(|own| &own.aliases).map(String::as_str);
             let names = [key, service.container_name.as_str()].into_iter().chain(more).filter(|name| !name.is_empty());
-            let names: BTreeSet<String> = names.map(label).collect();
+            let names: BTreeSet<String> = names.map(dns_label).collect();
             NamedAttachment {
-                network: known.map_or_else(|| label(network), |network| label(&network.name)),
+                network: known.map_or_else(|| dns_label(network), |network| dns_label(&network.name)),
                 aliases: names.into_iter().collect(),
-                address: own.as_ref().and_then(|own| self.own_address(&format!("{path}.networks.{network}"), known, own)),
+                address: own.as_ref().and_then(|own| self.static_address(&format!("{path}.networks.{network}"), known, own)),
             }
         };
         service.networks.iter().map(attach).collect()
     }
 
     /// Returns the static address that a service requests. The address is shared by all its tasks.
-    fn own_address(&mut self, path: &str, network: Option<&Network>, own: &Attachment) -> Option<Ipv4Addr> {
+    fn static_address(&mut self, path: &str, network: Option<&Network>, own: &Attachment) -> Option<Ipv4Addr> {
         if !own.ipv6_address.is_empty() {
             self.note(path, "ipv6_address is ignored: networks support only IPv4");
         }
@@ -73,14 +73,14 @@ impl Maker<'_> {
         }
         let path = format!("{path}.ipv4_address");
         let Ok(address) = own.ipv4_address.parse() else {
-            self.problem(&path, format!("{} is not a valid IPv4 address", own.ipv4_address), "");
+            self.error(&path, format!("{} is not a valid IPv4 address", own.ipv4_address), "");
             return None;
         };
         // Only the cluster has the subnet of an external network.
         let subnets = network.into_iter().flat_map(|network| &network.ipam.config).filter_map(|pool| pool.subnet.parse::<Subnet>().ok());
         if network.is_some_and(|network| !network.external) && !subnets.clone().any(|subnet| subnet.contains(address)) {
             let help = "give the network a subnet that contains this address: ipam: {config: [{subnet: …}]}";
-            self.problem(&path, format!("{address} is not in any subnet defined for this network"), help);
+            self.error(&path, format!("{address} is not in any subnet defined for this network"), help);
         }
         Some(address)
     }
@@ -92,24 +92,24 @@ impl Maker<'_> {
             "none" => return NetworkMode::None,
             "" | "bridge" => return NetworkMode::Default,
             "service" => Some(name.to_owned()),
-            "container" => self.contained(name),
+            "container" => self.service_of_container(name),
             _ => None,
         };
         let Some(shared) = shared else {
             let help = "to share the network of a service in this project, use network_mode: service:NAME";
-            self.problem(&format!("{path}.network_mode"), format!("the network mode {} is not supported", service.network_mode), help);
+            self.error(&format!("{path}.network_mode"), format!("the network mode {} is not supported", service.network_mode), help);
             return NetworkMode::Default;
         };
         if !service.ports.is_empty() {
             let what = format!("a service that shares the network of {shared} cannot publish ports");
-            self.problem(&format!("{path}.ports"), what, &format!("publish them in services.{shared}.ports"));
+            self.error(&format!("{path}.ports"), what, &format!("publish them in services.{shared}.ports"));
         }
         NetworkMode::Service(self.name(&shared))
     }
 
     /// Returns the service whose container has this name, either from `container_name` or generated
     /// by Compose.
-    fn contained(&self, name: &str) -> Option<String> {
+    fn service_of_container(&self, name: &str) -> Option<String> {
         let project = &self.loaded.project;
         let is_its = |key: &str, service: &Service| {
             service.container_name == name || ["-", "_"].iter().any(|dash| name == [&project.name, key, "1"].join(dash))

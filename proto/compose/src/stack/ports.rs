@@ -4,10 +4,10 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use cluster_types::{Protocol, PublishMode, PublishedPort};
 
-use super::Maker;
+use super::Converter;
 use crate::model::{Port, Service};
 
-impl Maker<'_> {
+impl Converter<'_> {
     pub(super) fn ports(&mut self, path: &str, service: &Service) -> Vec<PublishedPort> {
         let mut ports = Vec::new();
         for (place, port) in service.ports.iter().enumerate() {
@@ -22,7 +22,7 @@ impl Maker<'_> {
             "" | "tcp" => Protocol::Tcp,
             "udp" => Protocol::Udp,
             other => {
-                self.problem(path, format!("the protocol {other} is not supported for ports"), "use tcp or udp");
+                self.error(path, format!("the protocol {other} is not supported for ports"), "use tcp or udp");
                 return None;
             }
         };
@@ -51,7 +51,7 @@ impl Maker<'_> {
             }
             Ok(IpAddr::V6(_)) | Err(_) => {
                 let what = format!("cannot publish a port on {}", port.host_ip);
-                self.problem(path, what, "use an IPv4 address, or omit the address to publish on every host");
+                self.error(path, what, "use an IPv4 address, or omit the address to publish on every host");
                 None
             }
         }

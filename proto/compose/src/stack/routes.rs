@@ -5,12 +5,12 @@ use cluster_types::Route;
 use cluster_types::route::EXPOSED_LABEL;
 use serde_json::Value;
 
-use super::Maker;
+use super::Converter;
 use crate::model::Service;
 
 const KEY: &str = "x-route";
 
-impl Maker<'_> {
+impl Converter<'_> {
     pub(super) fn routes(&mut self, path: &str, service: &Service) -> Vec<Route> {
         let given = match service.extensions.get(KEY) {
             None => return Vec::new(),
@@ -25,7 +25,7 @@ impl Maker<'_> {
             let (url, options) = text.split_once(',').unwrap_or((text, ""));
             exposed(service).map_or_else(|| text.parse(), |port| format!("{url},port={port},{options}").parse())
         };
-        given.iter().filter_map(|value| read(value).map_err(|why: String| self.problem(&format!("{path}.{KEY}"), why, "")).ok()).collect()
+        given.iter().filter_map(|value| read(value).map_err(|why: String| self.error(&format!("{path}.{KEY}"), why, "")).ok()).collect()
     }
 }
 

@@ -20,8 +20,8 @@ pub(super) fn value(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Value 
 fn plain(text: &str) -> Value {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => Value::Null,
-        "true" | "True" | "TRUE" => Value::Flag(true),
-        "false" | "False" | "FALSE" => Value::Flag(false),
+        "true" | "True" | "TRUE" => Value::Bool(true),
+        "false" | "False" | "FALSE" => Value::Bool(false),
         _ if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) => Value::Text(text.to_owned()),
         _ if is_date(text) => Value::Date(text.to_owned()),
         _ => {
@@ -120,7 +120,7 @@ mod tests {
             ("2024-01-01 10:00:00", Value::Date("2024-01-01 10:00:00".to_owned())),
             ("2024-01", text("2024-01")),
             ("~", Value::Null),
-            ("True", Value::Flag(true)),
+            ("True", Value::Bool(true)),
         ];
         for (written, meant) in cases {
             assert_eq!(plain(written), meant, "{written}");

@@ -1,23 +1,23 @@
 //! Tests that a service's host access settings are converted to its spec or reported.
 
-use cluster_compose::stack::{Found, Luggage, Stack, stack};
-use cluster_types::{NetworkMode, PublishMode, Shared};
+use cluster_compose::stack::{LocalEntry, LocalFiles, Stack, stack};
+use cluster_types::{HostNamespace, NetworkMode, PublishMode};
 
 use super::{layers, service};
 
 struct Nothing;
 
-impl Luggage for Nothing {
-    fn look(&self, _: &str) -> Result<Found, String> {
-        Ok(Found::Nothing)
+impl LocalFiles for Nothing {
+    fn read_entry(&self, _: &str) -> Result<LocalEntry, String> {
+        Ok(LocalEntry::Missing)
     }
 
-    fn pack(&self, folder: &str, _: bool) -> Result<Vec<u8>, String> {
+    fn tar_directory(&self, folder: &str, _: bool) -> Result<Vec<u8>, String> {
         Err(format!("there is no {folder}"))
     }
 }
 
-fn made(keys: &str) -> Result<Stack, String> {
+fn convert(keys: &str) -> Result<Stack, String> {
     let loaded = layers(&[&service(keys)]).unwrap_or_else(|problems| panic!("{keys}:\n{problems}"));
     stack(&loaded, &Nothing).map_err(|problems| problems.to_string())
 }
@@ -28,14 +28,17 @@ fn access_to_hosts_has_its_fields() {
                 device_cgroup_rules: ['c 1:* r']\nsecurity_opt: ['seccomp:unconfined', 'no-new-privileges:true']\n\
                 extra_hosts: ['up:host-gateway']\ndns_search: a.b\ndns_opt: [timeout:1]\ndomainname: shop.example\n\
                 logging: {driver: json-file, options: {max-size: 10m}}";
-    let stack = made(keys).unwrap();
+    let stack = convert(keys).unwrap();
     assert!(stack.notes.is_empty(), "{:?}", stack.notes);
     let container = &stack.services[0].spec.task.container;
     let isolation = &container.isolation;
     assert!(isolation.privileged && container.no_new_privileges && isolation.without.len() == 1);
-    assert_eq!(isolation.shares, [Shared::Pid, Shared::Cgroup].into());
+    assert_eq!(isolation.shares, [HostNamespace::Pid, HostNamespace::Cgroup].into());
     assert_eq!(isolation.devices.iter().map(|device| device.access.as_str()).collect::<Vec<_>>(), ["rwm", "r"]);
-    assert_eq!((container.logging.file_bytes(), container.hosts.as_slice()), (Some(10 << 20), ["up:host-gateway".to_owned()].as_slice()));
+    assert_eq!(
+        (container.logging.max_file_bytes(), container.hosts.as_slice()),
+        (Some(10 << 20), ["up:host-gateway".to_owned()].as_slice())
+    );
     assert_eq!((container.dns_search.len(), container.dns_options.len(), container.domain.as_deref()), (1, 1, Some("shop.example")));
 }
 
@@ -49,17 +52,17 @@ fn dockers_socket_is_for_reading_unless_the_file_says_more() {
         ("use_api_socket: true\nx-docker-access: full".to_owned(), 1, Some("full"), Some("does not pass registry credentials")),
         ("x-docker-access: read".to_owned(), 0, Some("read"), Some("has no effect")),
     ] {
-        let stack = made(&keys).unwrap();
+        let stack = convert(&keys).unwrap();
         let container = &stack.services[0].spec.task.container;
         assert_eq!((container.mounts.len(), container.labels.get("cluster.docker-access").map(String::as_str)), (mounts, access), "{keys}");
         assert!(stack.notes.len() == note.iter().len() && note.is_none_or(|note| stack.notes[0].what.contains(note)), "{:?}", stack.notes);
     }
-    assert!(made("x-docker-access: true").unwrap_err().contains("none, read or full"));
+    assert!(convert("x-docker-access: true").unwrap_err().contains("none, read or full"));
 }
 
 #[test]
 fn a_port_of_one_address_is_open_there_alone() {
-    let stack = made("ports: ['127.0.0.1:5432:5432', '0.0.0.0:80:80', '[::1]:81:81']").unwrap();
+    let stack = convert("ports: ['127.0.0.1:5432:5432', '0.0.0.0:80:80', '[::1]:81:81']").unwrap();
     let ports = &stack.services[0].spec.ports;
     assert_eq!(
         ports.iter().map(|port| (port.mode, port.address.map(|address| address.to_string()))).collect::<Vec<_>>(),
@@ -69,14 +72,14 @@ fn a_port_of_one_address_is_open_there_alone() {
 }
 
 #[test]
-fn what_has_no_meaning_is_said_and_what_would_be_missed_is_refused() {
+fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
     for (keys, said) in [
         ("security_opt: ['apparmor:mine']", "apparmor:mine is ignored"),
         ("logging: {driver: splunk}", "the logging driver splunk is not supported"),
         ("logging: {driver: json-file, options: {compress: 'true'}}", "compress is ignored"),
         ("networks: {default: {ipv6_address: 'fd00::5'}}", "ipv6_address is ignored"),
     ] {
-        let notes = made(keys).unwrap().notes;
+        let notes = convert(keys).unwrap().notes;
         assert!(notes.len() == 1 && notes[0].what.contains(said), "{keys}: {notes:?}");
     }
     for (keys, why) in [
@@ -85,7 +88,7 @@ fn what_has_no_meaning_is_said_and_what_would_be_missed_is_refused() {
         ("networks: {default: {ipv4_address: 10.0.0.5}}", "10.0.0.5 is not in any subnet defined for this network"),
         ("security_opt: ['seccomp:own.json']", "seccomp:own.json is not supported"),
     ] {
-        let problems = made(keys).unwrap_err();
+        let problems = convert(keys).unwrap_err();
         assert!(problems.contains(why), "{keys}: {problems}");
     }
 }

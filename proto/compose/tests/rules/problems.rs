@@ -44,10 +44,10 @@ fn keys_are_text_and_there_once() {
 #[test]
 fn a_later_step_can_say_where_something_is() {
     let loaded = layers(&[&service("ports: [\"80:80\"]\nlogging:\n  driver: syslog")]).unwrap();
-    let problem = loaded.problem("services.web.ports[0].host_ip", "no port below 1024 can be published");
+    let problem = loaded.diagnostic("services.web.ports[0].host_ip", "no port below 1024 can be published");
     insta::assert_snapshot!(problem);
-    assert_eq!(loaded.place("services.web.logging.options.tag").unwrap().line, 5);
-    assert!(loaded.place("networks.none").is_none() || loaded.place("networks.none") == loaded.place(""));
+    assert_eq!(loaded.location("services.web.logging.options.tag").unwrap().line, 5);
+    assert!(loaded.location("networks.none").is_none() || loaded.location("networks.none") == loaded.location(""));
 }
 
 #[test]

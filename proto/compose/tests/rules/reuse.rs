@@ -1,11 +1,11 @@
 //! Tests of `extends` and `include`.
 
-use cluster_compose::{Loaded, Problems, load};
+use cluster_compose::{Diagnostics, LoadedProject, load};
 use serde_json::json;
 
 use super::{Files, request};
 
-fn loaded(files: &[(&str, &str)]) -> Result<Loaded, Problems> {
+fn loaded(files: &[(&str, &str)]) -> Result<LoadedProject, Diagnostics> {
     load(&request(&["compose.yaml"]), &Files::new(files))
 }
 
@@ -80,7 +80,7 @@ fn only_an_override_changes_what_is_included() {
 }
 
 #[test]
-fn circles_end() {
+fn cycles_are_detected() {
     let circles: [&[(&str, &str)]; 6] = [
         &[("compose.yaml", "services: {a: {extends: b}, b: {extends: a}}")],
         &[("compose.yaml", "services: {a: {extends: a}}")],

@@ -109,7 +109,7 @@ fn values_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn what_is_not_said_follows_from_the_rest() {
+fn implicit_values_are_filled_in() {
     let text = "
 services:
   web:

@@ -1,8 +1,8 @@
 //! Tests of how local files next to a Compose file are converted.
 
-use cluster_compose::stack::{Found, Luggage, MOST_BYTES, Stack, stack};
-use cluster_compose::{Problems, load};
-use cluster_types::{MountKind, ValueMount};
+use cluster_compose::stack::{LocalEntry, LocalFiles, MAX_UPLOAD_BYTES, Stack, stack};
+use cluster_compose::{Diagnostics, load};
+use cluster_types::{FileMount, MountKind};
 
 use super::{Files, request};
 
@@ -10,23 +10,23 @@ use super::{Files, request};
 /// exists.
 struct Host;
 
-impl Luggage for Host {
-    fn look(&self, path: &str) -> Result<Found, String> {
+impl LocalFiles for Host {
+    fn read_entry(&self, path: &str) -> Result<LocalEntry, String> {
         Ok(match path.rsplit('/').next().unwrap_or_default() {
-            name if name.ends_with(".conf") => Found::File(b"x".to_vec(), false),
-            name if name == "data" || name.ends_with(".d") => Found::Folder,
-            _ => Found::Nothing,
+            name if name.ends_with(".conf") => LocalEntry::File(b"x".to_vec(), false),
+            name if name == "data" || name.ends_with(".d") => LocalEntry::Directory,
+            _ => LocalEntry::Missing,
         })
     }
 
-    fn pack(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
-        let size = if folder.ends_with("large.d") { MOST_BYTES / 4 } else { 10 };
+    fn tar_directory(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
+        let size = if folder.ends_with("large.d") { MAX_UPLOAD_BYTES / 4 } else { 10 };
         Ok(vec![u8::from(is_plain); size])
     }
 }
 
 /// Converts a stack named `shop`, with one service per mount.
-fn shop(mounts: &[&str]) -> Result<Stack, Problems> {
+fn shop(mounts: &[&str]) -> Result<Stack, Diagnostics> {
     let service = |(number, mount): (usize, &&str)| format!("  s{number}: {{image: x, volumes: [\"{mount}\"]}}\n");
     let text: String = mounts.iter().enumerate().map(service).collect();
     let loaded = load(&request(&["shop/compose.yaml"]), &Files::new(&[("shop/compose.yaml", &format!("name: shop\nservices:\n{text}"))]));
@@ -34,9 +34,9 @@ fn shop(mounts: &[&str]) -> Result<Stack, Problems> {
 }
 
 /// Summarizes a service's mount: its type, the volume's name, and the configs that back it.
-fn taken(stack: &Stack, place: usize) -> String {
+fn describe_mount(stack: &Stack, place: usize) -> String {
     let container = &stack.services[place].spec.task.container;
-    let value = |value: &ValueMount| format!("{}{}", if value.fills { "<" } else { "=" }, value.name);
+    let value = |value: &FileMount| format!("{}{}", if value.fills { "<" } else { "=" }, value.name);
     let values: Vec<String> = container.values.iter().map(value).collect();
     let mount = container.mounts.first().map(|mount| match &mount.kind {
         MountKind::Volume(volume) => format!("volume {}{}", volume.name, if mount.read_only { " ro" } else { "" }),
@@ -46,7 +46,7 @@ fn taken(stack: &Stack, place: usize) -> String {
 }
 
 #[test]
-fn files_beside_the_project_travel_and_folders_that_are_written_become_volumes() {
+fn local_files_are_uploaded_and_writable_directories_become_volumes() {
     for (mount, becomes) in [
         ("./web.conf:/etc/web.conf", "=shop_s0_web.conf"),
         ("../web.conf:/etc/web.conf:ro", "=shop_s0_.._web.conf"),
@@ -57,14 +57,14 @@ fn files_beside_the_project_travel_and_folders_that_are_written_become_volumes()
         ("./large.d:/x", "volume shop_large.d.folder <shop_large.d.tar <shop_large.d.tar.2 <shop_large.d.tar.3"),
         ("/srv/data:/x", "Bind { source: \"/srv/data\" }"),
     ] {
-        assert_eq!(taken(&shop(&[mount]).unwrap(), 0), becomes, "{mount}");
+        assert_eq!(describe_mount(&shop(&[mount]).unwrap(), 0), becomes, "{mount}");
     }
 }
 
 #[test]
 fn a_folder_that_one_service_writes_is_one_volume_for_all() {
     let shop = shop(&["./data:/var/lib/x", "./data:/srv:ro"]).unwrap();
-    let seen = [taken(&shop, 0), taken(&shop, 1)];
+    let seen = [describe_mount(&shop, 0), describe_mount(&shop, 1)];
     assert_eq!(seen, ["volume shop_data.folder <shop_data.tar", "volume shop_data.folder ro <shop_data.tar"]);
     let values: Vec<_> = shop.values.iter().map(|value| (value.name.as_str(), value.volume.as_deref(), value.data[0])).collect();
     assert_eq!(values, [("shop_data.tar", Some("shop_data.folder"), 0)]);

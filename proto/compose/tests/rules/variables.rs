@@ -48,7 +48,7 @@ fn given_files_take_the_place_of_the_usual_one() {
 }
 
 #[test]
-fn a_value_is_not_looked_through_again() {
+fn a_value_is_not_interpolated_twice() {
     let found = environment(&[("compose.yaml", &service("environment: ['A=$A', 'B=$$A']"))], &[("A", "x$$y$A")]);
     assert_eq!(found["A"].as_deref(), Some("x$$y$A"));
     assert_eq!(found["B"].as_deref(), Some("$A"));

@@ -12,7 +12,7 @@ use super::{Scheme, options};
 use crate::bytes::parse_bytes;
 
 /// The syntax of each middleware, for error messages.
-const FORMS: [&str; 16] = [
+const SYNTAX: [&str; 16] = [
     "allow=ADDRESS…",
     "basic-auth=USER:HASH…",
     "compress",
@@ -31,7 +31,7 @@ const FORMS: [&str; 16] = [
     "use=NAME",
 ];
 /// The pattern of a redirect that does not specify one.
-const EVERYTHING: &str = "^.*";
+const MATCH_ALL: &str = "^.*";
 
 /// A list of middleware, in the order in which it processes a request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ pub enum Middleware {
     BasicAuth(Vec<String>),
     /// Delegates authorization to another service, and copies the listed headers from its response
     /// to the request.
-    ForwardAuth(Target, Vec<String>),
+    ForwardAuth(ServiceUrl, Vec<String>),
     /// Allows only clients in these address ranges.
     Allow(Vec<IpNet>),
     /// Denies clients in these address ranges.
@@ -80,7 +80,7 @@ pub enum Middleware {
     /// Compresses responses for clients that accept it.
     Compress,
     /// Replaces the body of responses in these status ranges with a page from another service.
-    ErrorPage(Target, Vec<(u16, u16)>),
+    ErrorPage(ServiceUrl, Vec<(u16, u16)>),
     /// Applies the cluster-wide chain with this name.
     Use(String),
 }
@@ -88,7 +88,7 @@ pub enum Middleware {
 /// The URL of a page on another service that has a route.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Target {
+pub struct ServiceUrl {
     /// The scheme of the service's route.
     pub scheme: Scheme,
     /// The service's name or alias, or the host of its route.
@@ -104,41 +104,42 @@ impl Middleware {
     ///
     /// # Errors
     /// Returns a message that shows the expected syntax.
-    pub fn read(key: &str, value: &str) -> Result<Self, String> {
+    pub fn parse(key: &str, value: &str) -> Result<Self, String> {
         let words: Vec<String> = value.split_whitespace().map(ToOwned::to_owned).collect();
         let redirect = |pattern: &str, to: &str| Self::Redirect { pattern: pattern.into(), to: to.into(), is_permanent: key != "redirect" };
-        let header =
-            || value.split_once(':').map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).ok_or_else(|| form(key));
+        let header = || {
+            value.split_once(':').map(|(name, value)| (name.trim().to_owned(), value.trim().to_owned())).ok_or_else(|| syntax_error(key))
+        };
         Ok(match (key, words.as_slice()) {
             ("to-https", _) if ["", "permanent"].contains(&value) => Self::ToHttps { is_permanent: !value.is_empty() },
-            ("redirect" | "redirect-permanent", [to]) => redirect(EVERYTHING, to),
+            ("redirect" | "redirect-permanent", [to]) => redirect(MATCH_ALL, to),
             ("redirect" | "redirect-permanent", [pattern, to]) => redirect(pattern, to),
             ("rewrite", [pattern, to]) => Self::Rewrite(pattern.clone(), to.clone()),
             ("strip", [_, ..]) => Self::Strip(words),
             ("prefix", [path]) => Self::Prefix(path.clone()),
             ("basic-auth", [_, ..]) => Self::BasicAuth(words),
             ("forward-auth", [url, headers @ ..]) => Self::ForwardAuth(url.parse()?, headers.to_vec()),
-            ("allow", [_, ..]) => Self::Allow(addresses(&words)?),
-            ("deny", [_, ..]) => Self::Deny(addresses(&words)?),
+            ("allow", [_, ..]) => Self::Allow(parse_addresses(&words)?),
+            ("deny", [_, ..]) => Self::Deny(parse_addresses(&words)?),
             ("request-header", _) => header().map(|(name, value)| Self::RequestHeader(name, value))?,
             ("response-header", _) => header().map(|(name, value)| Self::ResponseHeader(name, value))?,
             ("max-body", [size]) => Self::MaxBody(parse_bytes(size)?),
             ("compress", []) => Self::Compress,
             ("error-page", [url, _, ..]) => {
-                Self::ErrorPage(url.parse()?, words[1..].iter().map(|word| statuses(word)).collect::<Result<_, _>>()?)
+                Self::ErrorPage(url.parse()?, words[1..].iter().map(|word| parse_status_range(word)).collect::<Result<_, _>>()?)
             }
             ("use", [name]) => Self::Use(name.clone()),
-            _ => return Err(form(key)),
+            _ => return Err(syntax_error(key)),
         })
     }
 
     /// Returns the other service to which this middleware sends requests, if any.
     #[must_use]
-    pub fn target(&self) -> Option<&Target> {
+    pub fn target(&self) -> Option<&ServiceUrl> {
         if let Self::ForwardAuth(target, _) | Self::ErrorPage(target, _) = self { Some(target) } else { None }
     }
 
-    pub(super) fn written(&self) -> (&'static str, String) {
+    pub(super) fn to_option(&self) -> (&'static str, String) {
         let range = |(from, to): &(u16, u16)| if from == to { from.to_string() } else { format!("{from}-{to}") };
         let (key, value) = match self {
             Self::ToHttps { is_permanent } => ("to-https", if *is_permanent { "permanent" } else { "" }.to_owned()),
@@ -146,17 +147,17 @@ impl Middleware {
                 (if *is_permanent { "redirect-permanent" } else { "redirect" }, format!("{pattern} {to}"))
             }
             Self::Rewrite(pattern, to) => ("rewrite", format!("{pattern} {to}")),
-            Self::Strip(paths) => ("strip", spaced(paths)),
+            Self::Strip(paths) => ("strip", join_with_spaces(paths)),
             Self::Prefix(path) => ("prefix", path.clone()),
-            Self::BasicAuth(users) => ("basic-auth", spaced(users)),
-            Self::ForwardAuth(target, headers) => ("forward-auth", format!("{target} {}", spaced(headers))),
-            Self::Allow(addresses) => ("allow", spaced(addresses)),
-            Self::Deny(addresses) => ("deny", spaced(addresses)),
+            Self::BasicAuth(users) => ("basic-auth", join_with_spaces(users)),
+            Self::ForwardAuth(target, headers) => ("forward-auth", format!("{target} {}", join_with_spaces(headers))),
+            Self::Allow(addresses) => ("allow", join_with_spaces(addresses)),
+            Self::Deny(addresses) => ("deny", join_with_spaces(addresses)),
             Self::RequestHeader(name, value) => ("request-header", format!("{name}: {value}")),
             Self::ResponseHeader(name, value) => ("response-header", format!("{name}: {value}")),
             Self::MaxBody(bytes) => ("max-body", bytes.to_string()),
             Self::Compress => ("compress", String::new()),
-            Self::ErrorPage(target, statuses) => ("error-page", format!("{target} {}", spaced(statuses.iter().map(range)))),
+            Self::ErrorPage(target, statuses) => ("error-page", format!("{target} {}", join_with_spaces(statuses.iter().map(range)))),
             Self::Use(name) => ("use", name.clone()),
         };
         (key, value.trim_end().to_owned())
@@ -167,7 +168,7 @@ impl Middleware {
 ///
 /// # Errors
 /// Returns a message that names the first invalid item.
-pub fn addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
+pub fn parse_addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
     let read = |word: &String| {
         let single = word.parse::<IpAddr>().map(IpNet::from);
         word.parse().or(single).map_err(|_| format!("`{word}` is not an IP address or subnet: write it like 192.0.2.7 or 10.0.0.0/8"))
@@ -175,20 +176,20 @@ pub fn addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
     words.iter().map(read).collect()
 }
 
-fn statuses(word: &str) -> Result<(u16, u16), String> {
+fn parse_status_range(word: &str) -> Result<(u16, u16), String> {
     let (from, to) = word.split_once('-').unwrap_or((word, word));
     let range = from.parse().ok().zip(to.parse().ok()).filter(|(from, to)| 400 <= *from && from <= to && *to < 600);
     range.ok_or_else(|| format!("`{word}` is not an HTTP error status: write it like 404 or 500-599"))
 }
 
-fn spaced<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
+fn join_with_spaces<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
     words.into_iter().map(|word| word.to_string()).collect::<Vec<_>>().join(" ")
 }
 
-fn form(key: &str) -> String {
-    let keys = FORMS.map(|form| form.split_once('=').map_or(form, |(key, _)| key));
+fn syntax_error(key: &str) -> String {
+    let keys = SYNTAX.map(|form| form.split_once('=').map_or(form, |(key, _)| key));
     match keys.iter().position(|known| *known == key) {
-        Some(place) => format!("write {}", FORMS[place]),
+        Some(place) => format!("write {}", SYNTAX[place]),
         None => format!(
             "unknown option `{key}`: the middleware options are {}; the route options are port, \
              protocol, sticky, timeout, drain, certificate, rule, priority, internal",
@@ -206,7 +207,7 @@ impl Chain {
 
 impl fmt::Display for Chain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.iter().map(|middleware| options::write(middleware.written())).collect::<Vec<_>>().join(","))
+        f.write_str(&self.0.iter().map(|middleware| options::format_option(middleware.to_option())).collect::<Vec<_>>().join(","))
     }
 }
 
@@ -214,18 +215,18 @@ impl FromStr for Chain {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        options::read(text)?.iter().map(|(key, value)| Middleware::read(key, value)).collect::<Result<_, _>>().map(Self)
+        options::parse(text)?.iter().map(|(key, value)| Middleware::parse(key, value)).collect::<Result<_, _>>().map(Self)
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for ServiceUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
         write!(f, "{}://{}{port}{}", self.scheme.word(), self.host, self.path)
     }
 }
 
-impl FromStr for Target {
+impl FromStr for ServiceUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {

@@ -2,7 +2,7 @@
 //! comma is put in double quotes, and a quote inside it is doubled.
 
 /// Parses a list into keys and values, in order. A key without `=` has an empty value.
-pub(super) fn read(text: &str) -> Result<Vec<(String, String)>, String> {
+pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
     let (mut fields, mut field, mut is_quoted) = (Vec::new(), String::new(), false);
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
@@ -22,7 +22,7 @@ pub(super) fn read(text: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 /// Formats one option, with quotes if necessary.
-pub(super) fn write((key, value): (&str, String)) -> String {
+pub(super) fn format_option((key, value): (&str, String)) -> String {
     match value.as_str() {
         "" => key.to_owned(),
         _ if value.contains([',', '"']) => format!("{key}=\"{}\"", value.replace('"', "\"\"")),

@@ -14,7 +14,7 @@ pub const ROUTER_LABEL: &str = "cluster.router";
 /// The settings that apply to all routes. A cluster has at most one such named object.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Routing {
+pub struct RoutingConfig {
     /// The chains that `use=NAME` refers to. A named chain cannot reference another.
     pub chains: BTreeMap<String, Chain>,
     /// Additional entry point names that Traefik labels may use for ports 80 and 443.
@@ -25,7 +25,7 @@ pub struct Routing {
     pub proxy_protocol: bool,
 }
 
-impl Routing {
+impl RoutingConfig {
     /// The name of the object.
     pub const NAME: &str = "routing";
 

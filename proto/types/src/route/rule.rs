@@ -8,10 +8,10 @@ use std::str::FromStr;
 
 use ipnet::IpNet;
 
-use super::addresses;
+use super::parse_addresses;
 
 /// The maximum nesting depth of parentheses and negations.
-const DEPTH: usize = 16;
+const MAX_DEPTH: usize = 16;
 
 /// A condition on a request. `P` is the type of a regular expression: its source text or its
 /// compiled form.
@@ -24,13 +24,13 @@ pub enum Rule<P = String> {
     /// Matches if the rule does not match.
     Not(Box<Self>),
     /// Matches if a part of the request equals this text.
-    Is(Matcher, String),
+    Equals(Matcher, String),
     /// Matches if a part of the request matches this regular expression.
-    Like(Matcher, P),
+    Regex(Matcher, P),
     /// Matches if the path starts with this text, even in the middle of a segment.
     PathPrefix(String),
     /// Matches if the client's address is in one of these ranges.
-    Client(Vec<IpNet>),
+    ClientIp(Vec<IpNet>),
 }
 
 /// The part of a request that a rule tests.
@@ -53,7 +53,7 @@ impl Rule {
     #[must_use]
     pub fn hosts(&self) -> Option<BTreeSet<&str>> {
         match self {
-            Self::Is(Matcher::Host, host) => Some([host.as_str()].into()),
+            Self::Equals(Matcher::Host, host) => Some([host.as_str()].into()),
             Self::All(rules) => rules.iter().find_map(Self::hosts),
             Self::Any(rules) => rules.iter().try_fold(BTreeSet::new(), |all, rule| Some(&all | &rule.hosts()?)),
             _ => None,
@@ -72,7 +72,7 @@ impl Rule {
     /// Returns whether the rule only compares the host with a list of names.
     #[must_use]
     pub fn is_only_hosts(&self) -> bool {
-        matches!(self, Self::Is(Matcher::Host, _)) || matches!(self, Self::Any(rules) if rules.iter().all(Self::is_only_hosts))
+        matches!(self, Self::Equals(Matcher::Host, _)) || matches!(self, Self::Any(rules) if rules.iter().all(Self::is_only_hosts))
     }
 
     /// Compiles the rule's regular expressions with `pattern`.
@@ -85,10 +85,10 @@ impl Rule {
             Self::All(rules) => Rule::All(each(rules)?),
             Self::Any(rules) => Rule::Any(each(rules)?),
             Self::Not(rule) => Rule::Not(Box::new(rule.compile(pattern)?)),
-            Self::Is(part, text) => Rule::Is(part, text),
-            Self::Like(part, text) => Rule::Like(part, pattern(&text)?),
+            Self::Equals(part, text) => Rule::Equals(part, text),
+            Self::Regex(part, text) => Rule::Regex(part, pattern(&text)?),
             Self::PathPrefix(text) => Rule::PathPrefix(text),
-            Self::Client(addresses) => Rule::Client(addresses),
+            Self::ClientIp(addresses) => Rule::ClientIp(addresses),
         })
     }
 }
@@ -97,53 +97,53 @@ impl FromStr for Rule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut reader = Reader(text);
-        let rule = reader.any(DEPTH)?;
-        if reader.0.trim().is_empty() { Ok(rule) } else { Err(reader.misses("&& or ||")) }
+        let mut reader = Parser(text);
+        let rule = reader.parse_or(MAX_DEPTH)?;
+        if reader.0.trim().is_empty() { Ok(rule) } else { Err(reader.expected("&& or ||")) }
     }
 }
 
 /// A recursive descent parser that holds the remaining input.
-struct Reader<'a>(&'a str);
+struct Parser<'a>(&'a str);
 
-impl Reader<'_> {
-    fn any(&mut self, depth: usize) -> Result<Rule, String> {
-        let all = |reader: &mut Self| Ok(joined(reader.list("&&", |reader| reader.one(depth))?, Rule::All));
+impl Parser<'_> {
+    fn parse_or(&mut self, depth: usize) -> Result<Rule, String> {
+        let all = |reader: &mut Self| Ok(joined(reader.list("&&", |reader| reader.parse_term(depth))?, Rule::All));
         Ok(joined(self.list("||", all)?, Rule::Any))
     }
 
-    fn one(&mut self, depth: usize) -> Result<Rule, String> {
+    fn parse_term(&mut self, depth: usize) -> Result<Rule, String> {
         let depth = depth.checked_sub(1).ok_or("it is nested too deeply")?;
-        if self.takes("!") {
-            return Ok(Rule::Not(Box::new(self.one(depth)?)));
+        if self.consume("!") {
+            return Ok(Rule::Not(Box::new(self.parse_term(depth)?)));
         }
-        let (name, rest) = self.0.split_once('(').ok_or_else(|| self.misses("a matcher such as Host(`shop.example.com`)"))?;
+        let (name, rest) = self.0.split_once('(').ok_or_else(|| self.expected("a matcher such as Host(`shop.example.com`)"))?;
         self.0 = rest;
-        let rule = if name.is_empty() { self.any(depth)? } else { matcher(name.trim(), &self.list(",", Self::value)?)? };
-        if self.takes(")") { Ok(rule) } else { Err(self.misses(")")) }
+        let rule = if name.is_empty() { self.parse_or(depth)? } else { matcher(name.trim(), &self.list(",", Self::value)?)? };
+        if self.consume(")") { Ok(rule) } else { Err(self.expected(")")) }
     }
 
     fn value(&mut self) -> Result<String, String> {
-        let quote = ["`", "\""].into_iter().find(|quote| self.takes(quote));
-        let (value, rest) = quote.and_then(|quote| self.0.split_once(quote)).ok_or_else(|| self.misses("a value in backticks"))?;
+        let quote = ["`", "\""].into_iter().find(|quote| self.consume(quote));
+        let (value, rest) = quote.and_then(|quote| self.0.split_once(quote)).ok_or_else(|| self.expected("a value in backticks"))?;
         self.0 = rest;
         Ok(if quote == Some("`") { value.to_owned() } else { value.replace(r"\\", r"\") })
     }
 
     fn list<T>(&mut self, between: &str, read: impl Fn(&mut Self) -> Result<T, String>) -> Result<Vec<T>, String> {
         let mut list = vec![read(self)?];
-        while self.takes(between) {
+        while self.consume(between) {
             list.push(read(self)?);
         }
         Ok(list)
     }
 
-    fn takes(&mut self, sign: &str) -> bool {
+    fn consume(&mut self, sign: &str) -> bool {
         self.0 = self.0.trim_start();
         self.0.strip_prefix(sign).map(|rest| self.0 = rest).is_some()
     }
 
-    fn misses(&self, what: &str) -> String {
+    fn expected(&self, what: &str) -> String {
         if self.0.is_empty() { format!("expected {what} at the end") } else { format!("expected {what} before {:.40}", self.0) }
     }
 }
@@ -159,21 +159,27 @@ fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
     let any = |rule: fn(&str) -> Rule| joined(values.iter().map(|value| rule(value)).collect(), Rule::Any);
     let pair = |pair: &String| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        Rule::Is(Query(key.into()), value.into())
+        Rule::Equals(Query(key.into()), value.into())
     };
     Ok(match (name.to_ascii_lowercase().as_str(), values) {
-        ("host" | "hostheader", _) => any(|host| Rule::Is(Host, host.trim_end_matches('.').to_ascii_lowercase())),
-        ("hostregexp", _) => any(|host| Rule::Like(Host, template(host, "[^.]+").map_or(host.into(), |like| format!("(?i){like}$")))),
-        ("path", _) => any(|path| template(path, "[^/]+").map_or(Rule::Is(Path, path.into()), |like| Rule::Like(Path, like + "$"))),
-        ("pathprefix", _) => any(|path| template(path, "[^/]+").map_or(Rule::PathPrefix(path.into()), |like| Rule::Like(Path, like))),
-        ("pathregexp", _) => any(|path| Rule::Like(Path, path.into())),
-        ("method", _) => any(|method| Rule::Is(Method, method.to_ascii_uppercase())),
-        ("clientip", _) => Rule::Client(addresses(values)?),
-        ("header" | "headers", [name, value]) => Rule::Is(Header(name.to_ascii_lowercase()), value.clone()),
-        ("headerregexp" | "headersregexp", [name, value]) => Rule::Like(Header(name.to_ascii_lowercase()), value.clone()),
-        ("query", [key, value]) if !key.contains('=') => Rule::Is(Query(key.clone()), value.clone()),
+        ("host" | "hostheader", _) => any(|host| Rule::Equals(Host, host.trim_end_matches('.').to_ascii_lowercase())),
+        ("hostregexp", _) => {
+            any(|host| Rule::Regex(Host, template_to_regex(host, "[^.]+").map_or(host.into(), |like| format!("(?i){like}$"))))
+        }
+        ("path", _) => {
+            any(|path| template_to_regex(path, "[^/]+").map_or(Rule::Equals(Path, path.into()), |like| Rule::Regex(Path, like + "$")))
+        }
+        ("pathprefix", _) => {
+            any(|path| template_to_regex(path, "[^/]+").map_or(Rule::PathPrefix(path.into()), |like| Rule::Regex(Path, like)))
+        }
+        ("pathregexp", _) => any(|path| Rule::Regex(Path, path.into())),
+        ("method", _) => any(|method| Rule::Equals(Method, method.to_ascii_uppercase())),
+        ("clientip", _) => Rule::ClientIp(parse_addresses(values)?),
+        ("header" | "headers", [name, value]) => Rule::Equals(Header(name.to_ascii_lowercase()), value.clone()),
+        ("headerregexp" | "headersregexp", [name, value]) => Rule::Regex(Header(name.to_ascii_lowercase()), value.clone()),
+        ("query", [key, value]) if !key.contains('=') => Rule::Equals(Query(key.clone()), value.clone()),
         ("query", _) => joined(values.iter().map(pair).collect(), Rule::All),
-        ("queryregexp", [key, value]) => Rule::Like(Query(key.clone()), value.clone()),
+        ("queryregexp", [key, value]) => Rule::Regex(Query(key.clone()), value.clone()),
         _ => {
             return Err(format!(
                 "unknown matcher {name:.40}: use Host, HostRegexp, Path, PathPrefix, PathRegexp, Method or \
@@ -185,7 +191,7 @@ fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
 
 /// Converts a Traefik 2 template such as `{name}.example.com` or `/{id:[0-9]+}` to a regular
 /// expression. Returns `None` if the text has no placeholder.
-fn template(text: &str, unsaid: &str) -> Option<String> {
+fn template_to_regex(text: &str, unsaid: &str) -> Option<String> {
     let has_name = text.split('{').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_'));
     let (mut pattern, mut part, mut depth) = (String::from("^"), String::new(), 0_usize);
     for character in text.chars() {
@@ -233,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_rule_is_refused() {
+    fn invalid_rules_are_rejected() {
         for wrong in ["", "Host:a", "Host('a')", "Host(`a`", "Host(`a`) Path(`/`)", "HostSNI(`a`)", "Header(`a`)", &"(".repeat(100_000)] {
             assert!(wrong.parse::<Rule>().is_err(), "{wrong:.40}");
         }

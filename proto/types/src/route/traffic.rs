@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The upper bounds of the latency histogram's buckets, in microseconds. One more bucket holds all
 /// larger values.
-pub const TIME_BOUNDS: [u64; 15] =
+pub const LATENCY_BUCKETS: [u64; 15] =
     [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 64_000, 125_000, 250_000, 500_000, 1_000_000, 2_000_000, 4_000_000, 8_000_000, 16_000_000];
 
 /// The statistics of one route and service revision since the router started.
@@ -21,7 +21,7 @@ pub struct RouteTraffic {
     /// The revision of the replicas that handled the requests, or 0 if the router itself responded.
     pub revision: u64,
     /// The response statistics.
-    pub answers: Answers,
+    pub answers: ResponseStats,
     /// The number of requests that failed on a replica of this revision and were retried.
     pub retries: u64,
     /// The number of requests that waited for a replica.
@@ -34,27 +34,27 @@ pub struct RouteTraffic {
 
 /// Response counts by status and latency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Answers {
+pub struct ResponseStats {
     /// The counts by status class, from 1xx to 5xx.
     pub statuses: [u64; 5],
     /// A histogram of the time until the response started. See [`LATENCY_BUCKETS`].
-    pub times: [u64; TIME_BOUNDS.len() + 1],
+    pub times: [u64; LATENCY_BUCKETS.len() + 1],
     /// The sum of all latencies, in microseconds.
     pub time: u64,
 }
 
-impl Answers {
+impl ResponseStats {
     /// Records one response. `time` is its latency in microseconds.
-    pub fn note(&mut self, status: u16, time: u64) {
+    pub fn record(&mut self, status: u16, time: u64) {
         self.statuses[usize::from(status / 100).clamp(1, 5) - 1] += 1;
-        self.times[TIME_BOUNDS.partition_point(|bound| *bound < time)] += 1;
+        self.times[LATENCY_BUCKETS.partition_point(|bound| *bound < time)] += 1;
         self.time = self.time.saturating_add(time);
     }
 
     /// Returns the number of responses.
     #[must_use]
     pub fn count(&self) -> u64 {
-        sum(&self.statuses)
+        saturating_sum(&self.statuses)
     }
 
     /// Returns the number of responses with a status of 500 or above.
@@ -66,21 +66,23 @@ impl Answers {
     /// Returns the number of responses in buckets whose lower bound is at least `time`.
     #[must_use]
     pub fn slower_than(&self, time: Duration) -> u64 {
-        sum(self.times.get(TIME_BOUNDS.partition_point(|bound| Duration::from_micros(*bound) < time) + 1..).unwrap_or_default())
+        saturating_sum(
+            self.times.get(LATENCY_BUCKETS.partition_point(|bound| Duration::from_micros(*bound) < time) + 1..).unwrap_or_default(),
+        )
     }
 
     /// Returns the upper bound of the bucket that contains the given percentile, capped at the
     /// largest bound.
     #[must_use]
     pub fn percentile(&self, percent: u64) -> Duration {
-        let wanted = sum(&self.times).saturating_mul(percent).div_ceil(100);
-        let last = TIME_BOUNDS.len() - 1;
-        Duration::from_micros(TIME_BOUNDS[(0..last).find(|class| sum(&self.times[..=*class]) >= wanted).unwrap_or(last)])
+        let wanted = saturating_sum(&self.times).saturating_mul(percent).div_ceil(100);
+        let last = LATENCY_BUCKETS.len() - 1;
+        Duration::from_micros(LATENCY_BUCKETS[(0..last).find(|class| saturating_sum(&self.times[..=*class]) >= wanted).unwrap_or(last)])
     }
 
     /// Returns the sum of both sets of counters.
     #[must_use]
-    pub fn and(&self, other: &Self) -> Self {
+    pub fn merged(&self, other: &Self) -> Self {
         self.zip(other, u64::saturating_add)
     }
 
@@ -101,7 +103,7 @@ impl Answers {
 }
 
 /// Sums without overflow, because nodes can report arbitrary numbers.
-fn sum(counts: &[u64]) -> u64 {
+fn saturating_sum(counts: &[u64]) -> u64 {
     counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
 }
 
@@ -111,11 +113,11 @@ mod tests {
 
     #[test]
     fn answers_are_counted_by_status_and_time() {
-        let mut answers = Answers::default();
-        (0..98).for_each(|_| answers.note(200, 1_500));
+        let mut answers = ResponseStats::default();
+        (0..98).for_each(|_| answers.record(200, 1_500));
         let before = answers;
-        answers.note(503, 100_000);
-        answers.note(999, u64::MAX);
+        answers.record(503, 100_000);
+        answers.record(999, u64::MAX);
         assert_eq!((answers.count(), answers.errors(), answers.slower_than(Duration::from_millis(2))), (100, 2, 2));
         assert_eq!([50, 99, 100].map(|percent| answers.percentile(percent).as_millis()), [2, 125, 16_000]);
         assert_eq!((answers.since(&before).count(), before.since(&answers).count()), (2, 98));

@@ -6,23 +6,25 @@
 
 use std::time::Duration;
 
-use cluster_seeds::Chance;
+use cluster_seeds::SeededRng;
 use cluster_state::View;
-use cluster_types::{Mount, MountKind, NamedId, NamedKind, NodeId, NodeLoss, ServiceMode, ServiceSpec, ValueKind, ValueMount, VolumeMount};
+use cluster_types::{
+    FileKind, FileMount, Mount, MountKind, NamedId, NamedKind, NodeId, NodeLossPolicy, ServiceMode, ServiceSpec, VolumeMount,
+};
 
-use super::wish::{ImageDeed, ValueDeed, Wish};
+use super::operation::{FileAction, ImageAction, Operation};
 
 /// The maximum number of secrets, and also of configs.
-const VALUES: u64 = 2;
+const MAX_FILES_PER_KIND: u64 = 2;
 
 /// A service's volumes, and its policy for node loss.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Data {
+pub(crate) struct VolumeSetup {
     volumes: &'static [&'static str],
     fresh_after: Option<Duration>,
 }
 
-impl Data {
+impl VolumeSetup {
     pub(super) fn of(volumes: &'static [&'static str]) -> Self {
         Self { volumes, fresh_after: None }
     }
@@ -32,33 +34,33 @@ impl Data {
         let mount = |name: &&str| Mount { kind: volume(name), target: format!("/{}", name.len()), read_only: false };
         spec.task.container.mounts = self.volumes.iter().map(mount).collect();
         match (self.fresh_after, spec.task.on_node_lost) {
-            (Some(after), _) => spec.task.on_node_lost = NodeLoss::Fresh { after },
-            (None, NodeLoss::Fresh { .. }) => spec.task.on_node_lost = NodeLoss::default(),
+            (Some(after), _) => spec.task.on_node_lost = NodeLossPolicy::Fresh { after },
+            (None, NodeLossPolicy::Fresh { .. }) => spec.task.on_node_lost = NodeLossPolicy::default(),
             (None, _) => {}
         }
     }
 }
 
-pub(super) fn random(mode: ServiceMode, chance: &mut Chance) -> Data {
+pub(super) fn random(mode: ServiceMode, chance: &mut SeededRng) -> VolumeSetup {
     match chance.below(14) {
-        0..=2 if mode.is_global() => Data::of(&["own"]),
-        0 => Data::of(&["data-{{.Service.Name}}-{{.Task.Slot}}"]),
-        1 => Data::of(&["data-{{.Service.Name}}-{{.Task.Slot}}", "data-log-{{.Service.Name}}-{{.Task.Slot}}"]),
-        2 => Data::of(&["shared"]),
+        0..=2 if mode.is_global() => VolumeSetup::of(&["own"]),
+        0 => VolumeSetup::of(&["data-{{.Service.Name}}-{{.Task.Slot}}"]),
+        1 => VolumeSetup::of(&["data-{{.Service.Name}}-{{.Task.Slot}}", "data-log-{{.Service.Name}}-{{.Task.Slot}}"]),
+        2 => VolumeSetup::of(&["shared"]),
         3 if !mode.is_global() => {
-            Data { volumes: &["fresh-{{.Service.Name}}-{{.Task.Slot}}"], fresh_after: Some(Duration::from_secs(chance.below(15))) }
+            VolumeSetup { volumes: &["fresh-{{.Service.Name}}-{{.Task.Slot}}"], fresh_after: Some(Duration::from_secs(chance.below(15))) }
         }
-        _ => Data::default(),
+        _ => VolumeSetup::default(),
     }
 }
 
 /// Returns mounts for a random subset of the existing secrets and configs.
-pub(super) fn values(view: &View, chance: &mut Chance) -> Vec<ValueMount> {
+pub(super) fn file_mounts(view: &View, chance: &mut SeededRng) -> Vec<FileMount> {
     let mut mounts = Vec::new();
-    for kind in ValueKind::ALL {
+    for kind in FileKind::ALL {
         for named in view.named_of(kind.into(), "") {
             if chance.percent(20) {
-                mounts.push(ValueMount::newest(kind, &named.name, &named.name));
+                mounts.push(FileMount::newest(kind, &named.name, &named.name));
             }
         }
     }
@@ -67,7 +69,7 @@ pub(super) fn values(view: &View, chance: &mut Chance) -> Vec<ValueMount> {
 
 /// Returns a random volume move. It usually includes all volumes of a task, because they can only
 /// move together.
-fn moves(view: &View, chance: &mut Chance) -> Option<Wish> {
+fn random_move(view: &View, chance: &mut SeededRng) -> Option<Operation> {
     let nodes: Vec<NodeId> = view.nodes().map(|node| node.id).collect();
     let to = chance.pick(&nodes)?;
     let name = |id: &NamedId| view.named(*id).map(|named| named.name.clone());
@@ -79,43 +81,43 @@ fn moves(view: &View, chance: &mut Chance) -> Option<Wish> {
     } else {
         used[chance.index(used.len())].clone()
     };
-    Some(Wish::MoveVolumes(names, to))
+    Some(Operation::MoveVolumes(names, to))
 }
 
 /// Returns a random image operation. There are few tags and contents, so that operations conflict.
-fn image(chance: &mut Chance) -> ImageDeed {
+fn image(chance: &mut SeededRng) -> ImageAction {
     let (tag, content) = (format!("v{}", chance.below(3)), chance.below(4));
     match chance.below(10) {
-        0..=3 => ImageDeed::Push { tag, content },
-        4 => ImageDeed::Belie { tag, content },
-        5 => ImageDeed::RemoveTag(tag),
-        6 => ImageDeed::Remove(content),
-        _ => ImageDeed::Prune,
+        0..=3 => ImageAction::Push { tag, content },
+        4 => ImageAction::Belie { tag, content },
+        5 => ImageAction::RemoveTag(tag),
+        6 => ImageAction::Remove(content),
+        _ => ImageAction::Prune,
     }
 }
 
-pub(super) fn wish(view: &View, chance: &mut Chance) -> Wish {
+pub(super) fn random_operation(view: &View, chance: &mut SeededRng) -> Operation {
     if chance.percent(10) {
-        return Wish::Image(image(chance));
+        return Operation::Image(image(chance));
     }
     if chance.percent(40)
-        && let Some(wish) = moves(view, chance)
+        && let Some(wish) = random_move(view, chance)
     {
         return wish;
     }
     if chance.percent(15) {
         let names: Vec<&str> = view.named_of(NamedKind::Volume, "").map(|named| named.name.as_str()).collect();
-        return Wish::RemoveVolume(chance.pick(&names).unwrap_or("shared").to_owned(), chance.percent(15));
+        return Operation::RemoveVolume(chance.pick(&names).unwrap_or("shared").to_owned(), chance.percent(15));
     }
-    let kind = ValueKind::ALL[chance.index(2)];
-    let name = format!("{}-{}", kind.noun(), chance.below(VALUES));
+    let kind = FileKind::ALL[chance.index(2)];
+    let name = format!("{}-{}", kind.noun(), chance.below(MAX_FILES_PER_KIND));
     // Some contents are templates that are rendered for each task.
     let data = if chance.percent(20) { "{{.Task.Slot}}".to_owned() } else { chance.below(1_000).to_string() };
     let deed = match chance.below(10) {
-        _ if view.named_by_name(kind.into(), &name).is_none() => ValueDeed::Create(data),
-        0 => ValueDeed::Remove,
-        1..=3 => ValueDeed::Write(data, false),
-        _ => ValueDeed::Write(data, true),
+        _ if view.named_by_name(kind.into(), &name).is_none() => FileAction::Create(data),
+        0 => FileAction::Remove,
+        1..=3 => FileAction::Write(data, false),
+        _ => FileAction::Write(data, true),
     };
-    Wish::Value(kind, name, deed)
+    Operation::File(kind, name, deed)
 }

@@ -3,22 +3,23 @@
 
 use std::time::Duration;
 
-use cluster_seeds::Chance;
+use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::{
-    Condition, Dependency, EndpointMode, FailureAction, HealthSpec, HealthTest, NetworkAttachment, NetworkMode, NodeLoss, Overlap,
-    Protocol, PublishMode, PublishedPort, Ratio, RestartCondition, Schedule, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
+    Dependency, DependencyCondition, EndpointMode, FailureAction, HealthSpec, HealthTest, NetworkAttachment, NetworkMode, NodeLossPolicy,
+    OverlapPolicy, Protocol, PublishMode, PublishedPort, Ratio, RestartCondition, Schedule, ServiceMode, ServiceSpec, UpdateConfig,
+    UpdateOrder,
 };
 
-use super::data::Data;
-use super::wish::{NodeEdit, SpecEdit, Wish};
+use super::data::VolumeSetup;
+use super::operation::{NodeEdit, Operation, SpecEdit};
 use super::{data, stack};
 
 /// The maximum number of services, excluding those of the stack.
-pub(crate) const SERVICES: u64 = 6;
+pub(crate) const MAX_SERVICES: u64 = 6;
 const NETWORKS: u64 = 3;
 
-fn image(chance: &mut Chance) -> String {
+fn image(chance: &mut SeededRng) -> String {
     let kind = match chance.below(20) {
         0 => "crash",
         1 => "lost",
@@ -29,7 +30,7 @@ fn image(chance: &mut Chance) -> String {
     format!("{kind}:{}", chance.below(4))
 }
 
-fn port(chance: &mut Chance) -> Vec<PublishedPort> {
+fn port(chance: &mut SeededRng) -> Vec<PublishedPort> {
     let ingress =
         |published| vec![PublishedPort { target: 80, published, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None }];
     match chance.below(10) {
@@ -40,7 +41,7 @@ fn port(chance: &mut Chance) -> Vec<PublishedPort> {
     }
 }
 
-fn networks(view: &View, chance: &mut Chance) -> Vec<NetworkAttachment> {
+fn networks(view: &View, chance: &mut SeededRng) -> Vec<NetworkAttachment> {
     let mut attachments = Vec::new();
     for network in view.networks().filter(|network| network.id != cluster_types::DEFAULT_NETWORK) {
         if chance.percent(30) {
@@ -51,7 +52,7 @@ fn networks(view: &View, chance: &mut Chance) -> Vec<NetworkAttachment> {
     attachments
 }
 
-fn update(chance: &mut Chance) -> UpdateConfig {
+fn update(chance: &mut SeededRng) -> UpdateConfig {
     UpdateConfig {
         parallelism: chance.below(4),
         delay: Duration::from_secs(if chance.percent(30) { chance.within(1..=3) } else { 0 }),
@@ -69,11 +70,11 @@ fn update(chance: &mut Chance) -> UpdateConfig {
 }
 
 /// Returns a random health check, or none.
-fn health(chance: &mut Chance) -> HealthSpec {
+fn health(chance: &mut SeededRng) -> HealthSpec {
     if chance.percent(70) { HealthSpec::default() } else { check(chance) }
 }
 
-fn check(chance: &mut Chance) -> HealthSpec {
+fn check(chance: &mut SeededRng) -> HealthSpec {
     let mut millis = |most| Some(Duration::from_millis(chance.within(200..=most)));
     HealthSpec {
         test: HealthTest::Cmd(vec!["check".to_owned()]),
@@ -85,7 +86,7 @@ fn check(chance: &mut Chance) -> HealthSpec {
     }
 }
 
-fn constraints(chance: &mut Chance) -> Vec<cluster_types::Constraint> {
+fn constraints(chance: &mut SeededRng) -> Vec<cluster_types::Constraint> {
     let asked = match chance.below(10) {
         0 => "node.labels.zone==a",
         1 => "node.role==worker",
@@ -95,7 +96,7 @@ fn constraints(chance: &mut Chance) -> Vec<cluster_types::Constraint> {
 }
 
 /// Returns a random service spec.
-pub(crate) fn random(name: &str, view: &View, chance: &mut Chance) -> ServiceSpec {
+pub(crate) fn random(name: &str, view: &View, chance: &mut SeededRng) -> ServiceSpec {
     let mut spec = ServiceSpec { name: name.to_owned(), update: update(chance), rollback: update(chance), ..ServiceSpec::default() };
     spec.mode = match chance.below(20) {
         0..=3 => ServiceMode::Global,
@@ -105,7 +106,7 @@ pub(crate) fn random(name: &str, view: &View, chance: &mut Chance) -> ServiceSpe
     };
     spec.task.container.image = image(chance);
     if spec.mode.is_job() {
-        by_the_clock(&mut spec, chance);
+        configure_job(&mut spec, chance);
     }
     spec.task.placement.auto_rebalance = chance.percent(20);
     spec.task.on_node_lost = node_loss(chance);
@@ -126,7 +127,7 @@ pub(crate) fn random(name: &str, view: &View, chance: &mut Chance) -> ServiceSpe
     spec.task.networks = networks(view, chance);
     spec.ports = port(chance);
     spec.endpoint.mode = if chance.percent(20) { EndpointMode::Dnsrr } else { EndpointMode::Vip };
-    spec.task.container.values = data::values(view, chance);
+    spec.task.container.values = data::file_mounts(view, chance);
     spec.depends_on = depends_on(name, chance);
     data::random(spec.mode, chance).apply(&mut spec);
     SpecEdit::Network(network(name, chance)).apply(&mut spec);
@@ -144,14 +145,14 @@ fn route(spec: &mut ServiceSpec) {
 }
 
 /// Occasionally makes the service a sidecar of another one, without creating cycles.
-fn network(name: &str, chance: &mut Chance) -> NetworkMode {
+fn network(name: &str, chance: &mut SeededRng) -> NetworkMode {
     let service = service(chance);
     if *service < *name && chance.percent(20) { NetworkMode::Service(service) } else { NetworkMode::Default }
 }
 
 /// Gives most jobs an image that exits. Some jobs run every minute, and are short enough to be idle
 /// between runs.
-fn by_the_clock(spec: &mut ServiceSpec, chance: &mut Chance) {
+fn configure_job(spec: &mut ServiceSpec, chance: &mut SeededRng) {
     if chance.percent(80) {
         spec.task.container.image = format!("done:{}", chance.below(4));
     }
@@ -159,36 +160,36 @@ fn by_the_clock(spec: &mut ServiceSpec, chance: &mut Chance) {
         if let ServiceMode::ReplicatedJob { total, .. } = &mut spec.mode {
             *total = 1;
         }
-        let overlap = if chance.percent(50) { Overlap::Forbid } else { Overlap::Replace };
+        let overlap = if chance.percent(50) { OverlapPolicy::Forbid } else { OverlapPolicy::Replace };
         spec.schedule = Some(Schedule { cron: "0 * * * * *".to_owned(), time_zone: "UTC".to_owned(), overlap });
     }
 }
 
-fn node_loss(chance: &mut Chance) -> NodeLoss {
+fn node_loss(chance: &mut SeededRng) -> NodeLossPolicy {
     match chance.below(10) {
-        0 => NodeLoss::Keep,
-        1 | 2 => NodeLoss::Replace { after: Duration::from_secs(chance.within(1..=20)) },
-        _ => NodeLoss::default(),
+        0 => NodeLossPolicy::Keep,
+        1 | 2 => NodeLossPolicy::Replace { after: Duration::from_secs(chance.within(1..=20)) },
+        _ => NodeLossPolicy::default(),
     }
 }
 
 /// Occasionally adds a dependency on another service, without creating cycles.
-fn depends_on(name: &str, chance: &mut Chance) -> Vec<Dependency> {
-    let condition = [Condition::Started, Condition::Healthy, Condition::Completed][chance.index(3)];
+fn depends_on(name: &str, chance: &mut SeededRng) -> Vec<Dependency> {
+    let condition = [DependencyCondition::Started, DependencyCondition::Healthy, DependencyCondition::Completed][chance.index(3)];
     let service = service(chance);
     if *service < *name && chance.percent(30) { vec![Dependency { service, condition }] } else { Vec::new() }
 }
 
-fn service(chance: &mut Chance) -> String {
-    format!("service-{}", chance.below(SERVICES))
+fn service(chance: &mut SeededRng) -> String {
+    format!("service-{}", chance.below(MAX_SERVICES))
 }
 
-fn data(name: &str, view: &View, chance: &mut Chance) -> Data {
+fn data(name: &str, view: &View, chance: &mut SeededRng) -> VolumeSetup {
     let mode = view.service_by_name(name).map_or(ServiceMode::Global, |service| service.spec.mode);
     data::random(mode, chance)
 }
 
-fn edit(name: &str, view: &View, chance: &mut Chance) -> SpecEdit {
+fn edit(name: &str, view: &View, chance: &mut SeededRng) -> SpecEdit {
     match chance.below(26) {
         0..=5 => SpecEdit::Replicas(chance.below(8)),
         6..=10 => SpecEdit::Image(image(chance)),
@@ -200,7 +201,7 @@ fn edit(name: &str, view: &View, chance: &mut Chance) -> SpecEdit {
         17 => SpecEdit::Update(Box::new(update(chance))),
         18 => SpecEdit::RestartDelay(Duration::from_secs(chance.below(4))),
         19 => SpecEdit::Health(Box::new(health(chance))),
-        20 | 21 => SpecEdit::Values(data::values(view, chance)),
+        20 | 21 => SpecEdit::Values(data::file_mounts(view, chance)),
         22 => SpecEdit::Data(data(name, view, chance)),
         23 => SpecEdit::DependsOn(depends_on(name, chance)),
         24 => SpecEdit::Network(network(name, chance)),
@@ -208,54 +209,54 @@ fn edit(name: &str, view: &View, chance: &mut Chance) -> SpecEdit {
     }
 }
 
-fn drain(chance: &mut Chance) -> NodeEdit {
+fn drain(chance: &mut SeededRng) -> NodeEdit {
     let within = Some(Duration::from_secs(chance.within(2..=40))).filter(|_| chance.percent(70));
     NodeEdit::Drain(chance.within(1..=3), within)
 }
 
 /// Returns a random operation that suits the current state.
-pub(crate) fn wish(view: &View, chance: &mut Chance) -> Option<Wish> {
-    use cluster_types::{Availability, NetworkSpec, Role, Steer};
+pub(crate) fn random_operation(view: &View, chance: &mut SeededRng) -> Option<Operation> {
+    use cluster_types::{Availability, NetworkSpec, Role, RolloutAction};
     if chance.percent(20) {
-        return Some(if chance.percent(40) { stack::wish(view, chance) } else { data::wish(view, chance) });
+        return Some(if chance.percent(40) { stack::random_deploy(view, chance) } else { data::random_operation(view, chance) });
     }
     let name = service(chance);
     let network = format!("net-{}", chance.below(NETWORKS));
     let exists = view.service_by_name(&name).is_some();
     let nodes: Vec<_> = view.nodes().map(|node| node.id).collect();
     Some(match chance.below(100) {
-        _ if !exists && chance.percent(60) => Wish::Create(Box::new(random(&name, view, chance))),
+        _ if !exists && chance.percent(60) => Operation::Create(Box::new(random(&name, view, chance))),
         0..=44 => {
             let name = if chance.percent(10) { stack::service(chance) } else { name };
             let edit = edit(&name, view, chance);
-            Wish::Update(name, edit)
+            Operation::Update(name, edit)
         }
-        45..=49 => Wish::Remove(name),
-        50..=56 => Wish::RollBack(name),
-        57..=58 => Wish::Steer(name, Steer::Pause),
-        59..=62 => Wish::Steer(name, Steer::Resume),
-        63..=65 => Wish::Steer(name, Steer::Promote),
-        66..=69 => Wish::CreateNetwork(NetworkSpec {
+        45..=49 => Operation::Remove(name),
+        50..=56 => Operation::RollBack(name),
+        57..=58 => Operation::ControlUpdate(name, RolloutAction::Pause),
+        59..=62 => Operation::ControlUpdate(name, RolloutAction::Resume),
+        63..=65 => Operation::ControlUpdate(name, RolloutAction::Promote),
+        66..=69 => Operation::CreateNetwork(NetworkSpec {
             name: network,
             // The subnet is small, so that it runs out of addresses.
             subnet: format!("10.{}.0.0/27", 1 + chance.below(NETWORKS)).parse().ok(),
             attachable: true,
             ..NetworkSpec::default()
         }),
-        70..=71 => Wish::RemoveNetwork(network),
-        72 | 73 => Wish::Rebalance,
-        74 | 75 => Wish::Node(chance.pick(&nodes)?, drain(chance)),
-        76..=79 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Drain)),
-        80..=89 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Active)),
-        90 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Role(Role::Manager)),
-        91 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Role(Role::Worker)),
-        92 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Pause)),
-        93..=96 => Wish::Node(chance.pick(&nodes)?, NodeEdit::Zone(chance.percent(60).then(|| "a".to_owned()))),
-        97 => Wish::Borrow(chance.pick(&nodes)?, network, chance.within(1..=2)),
-        98 => Wish::RemoveNode(chance.pick(nodes.get(5..)?)?),
+        70..=71 => Operation::RemoveNetwork(network),
+        72 | 73 => Operation::Rebalance,
+        74 | 75 => Operation::Node(chance.pick(&nodes)?, drain(chance)),
+        76..=79 => Operation::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Drain)),
+        80..=89 => Operation::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Active)),
+        90 => Operation::Node(chance.pick(&nodes)?, NodeEdit::Role(Role::Manager)),
+        91 => Operation::Node(chance.pick(&nodes)?, NodeEdit::Role(Role::Worker)),
+        92 => Operation::Node(chance.pick(&nodes)?, NodeEdit::Availability(Availability::Pause)),
+        93..=96 => Operation::Node(chance.pick(&nodes)?, NodeEdit::Zone(chance.percent(60).then(|| "a".to_owned()))),
+        97 => Operation::LeaseBlock(chance.pick(&nodes)?, network, chance.within(1..=2)),
+        98 => Operation::RemoveNode(chance.pick(nodes.get(5..)?)?),
         _ => {
-            let (network, (block, node, loan)) = view.networks().find_map(|network| Some((network, network.loans().next()?)))?;
-            if network.names.is_empty() { Wish::TellName(node, network.id, block) } else { Wish::GiveBack(node, loan) }
+            let (network, (block, node, loan)) = view.networks().find_map(|network| Some((network, network.leases().next()?)))?;
+            if network.names.is_empty() { Operation::PublishName(node, network.id, block) } else { Operation::ReleaseBlock(node, loan) }
         }
     })
 }

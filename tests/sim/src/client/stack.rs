@@ -5,22 +5,22 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::stack::{ServiceWish, Wish as StackWish};
-use cluster_seeds::Chance;
+use cluster_decide::stack::{StackService, StackSpec as StackWish};
+use cluster_seeds::SeededRng;
 use cluster_state::View;
-use cluster_types::{Condition, Dependency, FailureAction, NamedAttachment, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec};
+use cluster_types::{Dependency, DependencyCondition, FailureAction, NamedAttachment, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec};
 
-use super::data::{self, Data};
-use super::wish::Wish;
+use super::data::{self, VolumeSetup};
+use super::operation::Operation;
 
 /// The label that holds a service's release.
-pub(crate) const RELEASE: &str = "release";
+pub(crate) const RELEASE_LABEL: &str = "release";
 
 const STACK: &str = "shop";
 const SERVICES: [&str; 4] = ["db", "migrate", "app", "web"];
 
 /// Returns the name of a random service of the stack.
-pub(super) fn service(chance: &mut Chance) -> String {
+pub(super) fn service(chance: &mut SeededRng) -> String {
     name(SERVICES[chance.index(SERVICES.len())])
 }
 
@@ -28,16 +28,16 @@ fn name(service: &str) -> String {
     format!("{STACK}-{service}")
 }
 
-pub(super) fn wish(view: &View, chance: &mut Chance) -> Wish {
+pub(super) fn random_deploy(view: &View, chance: &mut SeededRng) -> Operation {
     let network = NetworkSpec { name: name("default"), ..NetworkSpec::default() };
     let services: Vec<&str> = if chance.percent(10) { Vec::new() } else { SERVICES.into_iter().filter(|_| chance.percent(85)).collect() };
     let services = services.into_iter().map(|service| random(service, view, chance)).collect();
-    Wish::Deploy(Box::new(StackWish { name: STACK.to_owned(), networks: vec![network], services, keeps_others: chance.percent(20) }))
+    Operation::Deploy(Box::new(StackWish { name: STACK.to_owned(), networks: vec![network], services, keeps_others: chance.percent(20) }))
 }
 
-fn random(service: &str, view: &View, chance: &mut Chance) -> ServiceWish {
+fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
     let release = chance.below(3).to_string();
-    let labels = [(STACK_LABEL, STACK), (RELEASE, release.as_str())].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let labels = [(STACK_LABEL, STACK), (RELEASE_LABEL, release.as_str())].map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut spec = ServiceSpec { name: name(service), labels: BTreeMap::from(labels), ..ServiceSpec::default() };
     let kind = if service == "migrate" { "done" } else { "web" };
     spec.task.container.image = format!("{kind}:{release}");
@@ -46,26 +46,26 @@ fn random(service: &str, view: &View, chance: &mut Chance) -> ServiceWish {
     let waits_for = |service, condition| vec![Dependency { service: name(service), condition }];
     match service {
         "db" => {
-            Data::of(&["data-shop-{{.Task.Slot}}"]).apply(&mut spec);
-            spec.task.container.values = data::values(view, chance);
+            VolumeSetup::of(&["data-shop-{{.Task.Slot}}"]).apply(&mut spec);
+            spec.task.container.values = data::file_mounts(view, chance);
         }
         "migrate" => {
             spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
-            spec.depends_on = waits_for("db", Condition::Healthy);
+            spec.depends_on = waits_for("db", DependencyCondition::Healthy);
         }
-        "app" => spec.depends_on = waits_for("migrate", Condition::Completed),
-        _ => spec.depends_on = waits_for("app", Condition::Started),
+        "app" => spec.depends_on = waits_for("migrate", DependencyCondition::Completed),
+        _ => spec.depends_on = waits_for("app", DependencyCondition::Started),
     }
     let network = NamedAttachment { network: name("default"), aliases: vec![service.to_owned()], address: None };
     // Later releases of the database's image declare a volume, which is created on the nodes of the
     // running replicas.
     let declared = (service == "db" && release != "0").then(|| "/var/log/db".to_owned());
-    ServiceWish { spec, networks: vec![network], keeps_scale: true, image_volumes: Some(declared.into_iter().collect()) }
+    StackService { spec, networks: vec![network], keeps_scale: true, image_volumes: Some(declared.into_iter().collect()) }
 }
 
 /// Formats the services with their releases.
-pub(super) fn print(wish: &StackWish) -> String {
-    let release = |service: &ServiceWish| service.spec.labels.get(RELEASE).cloned().unwrap_or_default();
+pub(super) fn describe(wish: &StackWish) -> String {
+    let release = |service: &StackService| service.spec.labels.get(RELEASE_LABEL).cloned().unwrap_or_default();
     let services: Vec<String> = wish.services.iter().map(|service| format!("{}:{}", service.spec.name, release(service))).collect();
     format!("{}{}", services.join(" "), if wish.keeps_others { " and others" } else { "" })
 }

@@ -2,15 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_task::{Action, Fence, HeldTask, Sequence};
-use cluster_types::{Check, Delivery, ImageAhead, Items, NodeValue, TaskAssignment, TaskId, TaskStatus, ValueKey, Version, ViewItem};
+use cluster_task::{Action, Fence, SessionSequence, TrackedTask};
+use cluster_types::{
+    CheckKind, FileContent, FileKey, ImagePrefetch, SyncSet, SyncUpdate, TaskAssignment, TaskId, TaskStatus, Version, ViewItem,
+};
 
-use super::errands::Job;
-use super::ledger::{Contents, Known, Record};
+use super::relay::Transfer;
 use super::reports::Reports;
+use super::task_store::{Contents, Record, StoredTask};
 use crate::clock::SlewedClock;
-use crate::errand::Errand;
-use crate::event::Stream;
+use crate::event::SessionId;
+use crate::relay::RelayId;
 
 /// A simulated agent process.
 pub(crate) struct Agent {
@@ -18,18 +20,18 @@ pub(crate) struct Agent {
     pub(super) nonce: u64,
     pub(super) clock: SlewedClock,
     pub(super) fence: Fence,
-    pub(super) link: Link,
+    pub(super) link: Connection,
     /// The manager to try next.
     pub(super) named: Option<usize>,
     pub(super) failures: u32,
     /// The number of consecutive responses that reported the node as removed.
     pub(super) removals: u32,
     pub(super) reports: Reports,
-    pub(super) held: BTreeMap<TaskId, HeldTask>,
+    pub(super) held: BTreeMap<TaskId, TrackedTask>,
     /// The secrets and configs of tasks that have not started yet.
-    pub(super) values: Items<NodeValue>,
+    pub(super) values: SyncSet<FileContent>,
     /// The images to prefetch for upcoming tasks.
-    pub(super) ahead: Items<ImageAhead>,
+    pub(super) ahead: SyncSet<ImagePrefetch>,
     /// The containers that have no record in the task store.
     pub(super) strays: BTreeSet<TaskId>,
     pub(super) ready: BTreeSet<TaskId>,
@@ -40,32 +42,32 @@ pub(crate) struct Agent {
     pub(super) is_woken: bool,
     pub(super) incarnation: u64,
     /// The network views that have not been applied yet.
-    pub(super) views: Vec<(Version, Delivery<ViewItem>)>,
+    pub(super) views: Vec<(Version, SyncUpdate<ViewItem>)>,
     /// The version of the applied network view, which the session acknowledges.
     pub(super) viewed: Option<Version>,
     /// The time of the next inspection of all containers.
     pub(super) survey_at: u64,
     pub(super) report_at: Option<u64>,
     /// The relay requests in progress.
-    pub(super) jobs: BTreeMap<Errand, Job>,
+    pub(super) jobs: BTreeMap<RelayId, Transfer>,
 }
 
 /// The state of the agent's connection to the managers.
-pub(crate) enum Link {
+pub(crate) enum Connection {
     /// Waiting until this time before the next attempt.
-    Searches(u64),
+    Backoff(u64),
     /// Waiting for the response to a hello, until a deadline.
-    Opens {
-        stream: Stream,
+    Connecting {
+        stream: SessionId,
         until: u64,
     },
-    Open(Open),
+    Open(OpenSession),
 }
 
 /// An open session.
-pub(crate) struct Open {
-    pub(crate) stream: Stream,
-    pub(crate) sequence: Sequence,
+pub(crate) struct OpenSession {
+    pub(crate) stream: SessionId,
+    pub(crate) sequence: SessionSequence,
     pub(crate) period: u64,
     pub(crate) silent_at: u64,
     pub(crate) beat_at: u64,
@@ -77,7 +79,7 @@ pub(super) struct Round {
     pub(super) records: Vec<Record>,
     pub(super) statuses: Vec<(TaskId, TaskStatus)>,
     pub(super) actions: Vec<(TaskId, Action)>,
-    pub(super) probes: Vec<(TaskId, Check)>,
+    pub(super) probes: Vec<(TaskId, CheckKind)>,
     pub(super) is_durable: bool,
 }
 
@@ -87,14 +89,14 @@ impl Agent {
             nonce,
             clock,
             fence,
-            link: Link::Searches(0),
+            link: Connection::Backoff(0),
             named: None,
             failures: 0,
             removals: 0,
             reports: Reports::default(),
             held: BTreeMap::new(),
-            values: Items::new(),
-            ahead: Items::new(),
+            values: SyncSet::new(),
+            ahead: SyncSet::new(),
             strays: BTreeSet::new(),
             ready: BTreeSet::new(),
             unsaved: Vec::new(),
@@ -113,8 +115,8 @@ impl Agent {
     /// Adopts the tasks of the previous agent process.
     pub(super) fn adopt(&mut self, contents: Contents, mut present: BTreeSet<TaskId>, boot: u64) {
         let rebooted = contents.boot != 0 && contents.boot != boot;
-        for (task, Known { assignment, memory }) in contents.tasks {
-            let mut held = HeldTask::adopted(assignment, memory, present.remove(&task));
+        for (task, StoredTask { assignment, memory }) in contents.tasks {
+            let mut held = TrackedTask::adopted(assignment, memory, present.remove(&task));
             if rebooted && held.mark_rebooted() {
                 self.unsaved.push(Record::Remembered(task, Box::new(held.memory.clone())));
             }
@@ -131,48 +133,48 @@ impl Agent {
         }
     }
 
-    pub(crate) fn stream(&self) -> Option<Stream> {
+    pub(crate) fn stream(&self) -> Option<SessionId> {
         match &self.link {
-            Link::Searches(_) => None,
-            Link::Opens { stream, .. } => Some(*stream),
-            Link::Open(open) => Some(open.stream),
+            Connection::Backoff(_) => None,
+            Connection::Connecting { stream, .. } => Some(*stream),
+            Connection::Open(open) => Some(open.stream),
         }
     }
 
     /// Returns the open session, if any.
-    pub(super) fn open(&mut self) -> Option<&mut Open> {
-        if let Link::Open(open) = &mut self.link { Some(open) } else { None }
+    pub(super) fn open(&mut self) -> Option<&mut OpenSession> {
+        if let Connection::Open(open) = &mut self.link { Some(open) } else { None }
     }
 
     pub(crate) fn is_in_session(&self) -> bool {
-        matches!(self.link, Link::Open(_))
+        matches!(self.link, Connection::Open(_))
     }
 
     /// Returns the secrets and configs in memory.
-    pub(crate) fn values(&self) -> &Items<NodeValue> {
+    pub(crate) fn files(&self) -> &SyncSet<FileContent> {
         &self.values
     }
 
     /// Returns the images that are being prefetched.
-    pub(crate) fn ahead(&self) -> &Items<ImageAhead> {
+    pub(crate) fn prefetches(&self) -> &SyncSet<ImagePrefetch> {
         &self.ahead
     }
 
     /// Returns whether all secrets and configs of a task have arrived.
-    pub(super) fn has_values(&self, assignment: &TaskAssignment) -> bool {
+    pub(super) fn has_files(&self, assignment: &TaskAssignment) -> bool {
         assignment.spec.container.values.iter().all(|mount| {
-            let key = |task| ValueKey { object: mount.object, number: mount.number, task };
+            let key = |task| FileKey { object: mount.object, number: mount.number, task };
             self.values.contains_key(&key(None)) || self.values.contains_key(&key(Some(assignment.task)))
         })
     }
 
     /// Returns the number of queued items, for the check on queue sizes.
-    pub(crate) fn waiting(&self) -> usize {
+    pub(crate) fn queue_len(&self) -> usize {
         self.reports.len() + self.views.len() + self.unsaved.len()
     }
 
     /// Describes the work in progress, or returns `None` if the agent is idle and connected.
-    pub(crate) fn does(&self) -> Option<String> {
+    pub(crate) fn pending_work(&self) -> Option<String> {
         let busy = self.held.values().filter(|held| held.busy.is_some()).count();
         let (reports, views) = (self.reports.len(), self.views.len());
         let saves = self.round.is_some();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_types::{TaskId, TaskState, TaskStatus};
 
 /// The maximum number of statuses in one report.
-const MOST: usize = 200;
+const MAX_BATCH_SIZE: usize = 200;
 
 /// The statuses that are unsent or unconfirmed.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl Reports {
 
     pub(crate) fn take(&mut self) -> Vec<(TaskId, TaskStatus)> {
         let mut batch = Vec::new();
-        while batch.len() < MOST
+        while batch.len() < MAX_BATCH_SIZE
             && let Some(next) = self.waiting.pop_first()
         {
             batch.push(next);
@@ -55,14 +55,14 @@ impl Reports {
         self.waiting.len() + self.sent.len()
     }
 
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         !self.waiting.is_empty()
     }
 }
 
 /// Returns how long to delay a status, in milliseconds. Transient states wait longer, because
 /// another status follows soon.
-pub(crate) fn patience(state: TaskState) -> u64 {
+pub(crate) fn report_delay(state: TaskState) -> u64 {
     match state {
         TaskState::Assigned | TaskState::Accepted | TaskState::Preparing | TaskState::Starting => 250,
         _ => 2,

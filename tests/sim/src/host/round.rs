@@ -3,19 +3,19 @@
 
 use std::time::Duration;
 
-use cluster_task::{Action, Outcome, writes_before};
-use cluster_types::{Check, TaskId, Timestamp};
+use cluster_task::{Action, Outcome, blocking_volume_writer};
+use cluster_types::{CheckKind, TaskId, Timestamp};
 
 use super::Host;
 use super::agent::{Agent, Round};
-use super::ledger::Record;
-use super::runtime::Fate;
+use super::runtime::Behavior;
+use super::task_store::Record;
 use crate::context::Context;
 use crate::event::Event;
 use crate::fault::Class;
 
 /// The delay before retrying a start that had to wait.
-const RETRY: Duration = Duration::from_secs(1);
+const START_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Host {
     /// Steps the tasks that are ready, and starts saving the results.
@@ -30,7 +30,7 @@ impl Host {
         let mut round = Round::default();
         let mut looks = Vec::new();
         for task in std::mem::take(&mut agent.ready) {
-            if agent.look_at(task, now, &mut round) {
+            if agent.step_task(task, now, &mut round) {
                 looks.push(task);
             }
         }
@@ -40,7 +40,7 @@ impl Host {
         let is_durable = std::mem::take(&mut agent.unsaved_matters) || round.is_durable;
         agent.round = Some(round);
         for task in looks {
-            let millis = self.takes(0..=3, context);
+            let millis = self.operation_delay(0..=3, context);
             context.after(millis, Event::Finished { host: self.index, life: self.life, task, acted: None });
         }
         if nothing || !is_durable {
@@ -49,7 +49,7 @@ impl Host {
         if cluster_types::bug!(ActsBeforeSaved) {
             self.act(context);
         }
-        let millis = self.takes(1..=6, context);
+        let millis = self.operation_delay(1..=6, context);
         context.after(millis, Event::Saved { host: self.index, life: self.life });
     }
 
@@ -87,11 +87,11 @@ impl Host {
                 Action::Start => 5..=60,
                 Action::Stop | Action::Remove => 1..=10,
             };
-            let millis = self.takes(usual, context);
+            let millis = self.operation_delay(usual, context);
             context.after(millis, Event::Effect { host: self.index, boot: self.boot, life: self.life, task, action });
         }
         for (task, check) in probes {
-            let millis = self.takes(5..=150, context);
+            let millis = self.operation_delay(5..=150, context);
             context.after(millis, Event::Probed { host: self.index, life: self.life, task, check });
         }
     }
@@ -102,21 +102,22 @@ impl Host {
     fn must_wait(&mut self, task: TaskId, context: &Context) -> bool {
         let Some(agent) = &mut self.agent else { return false };
         let assignment = agent.held.get(&task).and_then(|held| held.assignment.clone());
-        let waits = assignment.is_some_and(|assignment| !agent.has_values(&assignment)) || writes_before(&agent.held, task).is_some();
+        let waits =
+            assignment.is_some_and(|assignment| !agent.has_files(&assignment)) || blocking_volume_writer(&agent.held, task).is_some();
         if waits && let Some(held) = agent.held.get_mut(&task) {
             held.busy = None;
-            held.wake_at = Some(agent.clock.read(context.now, self.wall).plus(RETRY));
+            held.wake_at = Some(agent.clock.read(context.now, self.wall).plus(START_RETRY_DELAY));
         }
         waits
     }
 
     /// Handles the end of a container's probe.
-    pub(crate) fn probed(&mut self, task: TaskId, check: Check, context: &mut Context) {
+    pub(crate) fn probed(&mut self, task: TaskId, check: CheckKind, context: &mut Context) {
         let verdict = self.runtime.probe(task, context.now);
         let Some(agent) = &mut self.agent else { return };
         let now = agent.clock.read(context.now, self.wall);
         let Some(held) = agent.held.get_mut(&task) else { return };
-        held.probed(check, &verdict, now);
+        held.record_probe(check, &verdict, now);
         agent.ready.insert(task);
         self.wake_worker(context);
     }
@@ -129,7 +130,7 @@ impl Host {
         if !is_asked && context.chance.percent(50) {
             return;
         }
-        context.say(&format!("host {} {} {}", self.index, action.word(), task.short()));
+        context.log(&format!("host {} {} {}", self.index, action.as_str(), task.short()));
         let outcome = match action {
             Action::Prepare => {
                 let assignment = self.agent.as_ref().and_then(|agent| agent.held.get(&task)?.assignment.clone());
@@ -160,7 +161,7 @@ impl Host {
             }
         };
         if is_asked {
-            let millis = self.takes(0..=3, context);
+            let millis = self.operation_delay(0..=3, context);
             context.after(millis, Event::Finished { host: self.index, life, task, acted: Some((action, outcome)) });
         }
     }
@@ -175,9 +176,9 @@ impl Host {
             context.watch.found_saved(self.index, task, self.ledger.saved(task));
             self.open_volumes(task, context);
             let ill_until = context.now + context.chance.within(0..=3_000);
-            self.runtime.sicken(task, ill_until);
+            self.runtime.make_unhealthy(task, ill_until);
         }
-        if let Some(Fate::Ends(millis, code)) = fate {
+        if let Some(Behavior::Exits(millis, code)) = fate {
             context.after(millis, Event::Exit { host: self.index, boot: self.boot, task, started, code });
         }
         outcome
@@ -191,11 +192,11 @@ impl Host {
         }
         self.write(task, context);
         context.watch.stopped(self.index, task);
-        context.say(&format!("host {}: container {} ends with {code}", self.index, task.short()));
+        context.log(&format!("host {}: container {} ends with {code}", self.index, task.short()));
         // The notification is occasionally lost. The agent's periodic inspection then detects the
         // exit.
         if context.weather.is_fair || !context.chance.percent(1) {
-            context.soon(0..=3, Event::Notice { host: self.index, life: self.life, task });
+            context.after_random(0..=3, Event::ContainerChanged { host: self.index, life: self.life, task });
         }
     }
 
@@ -205,8 +206,8 @@ impl Host {
         let Some(agent) = &mut self.agent else { return };
         let now = agent.clock.read(context.now, self.wall);
         let Some(held) = agent.held.get_mut(&task) else { return };
-        held.rest(acted, now);
-        held.see(observed, self.wall.now(context.now), now);
+        held.finish_operation(acted, now);
+        held.observe(observed, self.wall.now(context.now), now);
         agent.ready.insert(task);
         self.wake_worker(context);
     }
@@ -214,9 +215,9 @@ impl Host {
 
 impl Agent {
     /// Steps one task. Returns whether its container must be inspected.
-    fn look_at(&mut self, task: TaskId, now: Timestamp, round: &mut Round) -> bool {
+    fn step_task(&mut self, task: TaskId, now: Timestamp, round: &mut Round) -> bool {
         let Some(held) = self.held.get_mut(&task) else { return false };
-        let turn = held.turn(now);
+        let turn = held.advance(now);
         if turn.remember {
             self.unsaved.push(Record::Remembered(task, Box::new(held.memory.clone())));
         }

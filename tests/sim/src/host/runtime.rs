@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_seeds::Chance;
-use cluster_task::{Outcome, Verdict};
-use cluster_types::{Checks, ContainerPhase, ContainerSpec, ContainerStatus, Observed, TaskAssignment, TaskId, Timestamp};
+use cluster_seeds::SeededRng;
+use cluster_task::{Outcome, ProbeResult};
+use cluster_types::{Checks, ContainerPhase, ContainerSpec, ContainerStatus, ObservedContainer, TaskAssignment, TaskId, Timestamp};
 
 /// The containers of one machine.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct Runtime {
 #[derive(Debug, Clone)]
 pub(crate) struct Container {
     pub(crate) assignment: Arc<TaskAssignment>,
-    pub(crate) observed: Observed,
+    pub(crate) observed: ObservedContainer,
     pub(crate) is_stopping: bool,
     /// The virtual time until which the container fails its checks.
     ill_until: u64,
@@ -35,10 +35,10 @@ pub(crate) struct Container {
 
 /// The behavior of a running container that is not stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Behavior {
     Runs,
     /// Exits after this many milliseconds, with this code.
-    Ends(u64, i32),
+    Exits(u64, i32),
 }
 
 impl Runtime {
@@ -50,7 +50,7 @@ impl Runtime {
         self.containers.get(&task)
     }
 
-    pub(crate) fn observe(&self, task: TaskId) -> Observed {
+    pub(crate) fn observe(&self, task: TaskId) -> ObservedContainer {
         self.containers.get(&task).map(|container| container.observed.clone()).unwrap_or_default()
     }
 
@@ -70,25 +70,25 @@ impl Runtime {
         if self.containers.contains_key(&assignment.task) {
             return (Outcome::Done, false);
         }
-        if !self.has_companion(assignment) {
+        if !self.is_network_parent_running(assignment) {
             return (Outcome::Failed("the container whose network it shares has ended".to_owned()), false);
         }
         let image = &assignment.spec.container.image;
         if !all_good && (image.starts_with("lost") || self.has_no_images) {
             return (Outcome::Rejected(format!("there is no image {image}")), self.has_no_images);
         }
-        let observed = Observed { phase: ContainerPhase::Prepared, at: Timestamp(1), ..Observed::default() };
+        let observed = ObservedContainer { phase: ContainerPhase::Prepared, at: Timestamp(1), ..ObservedContainer::default() };
         self.containers.insert(assignment.task, Container { assignment: assignment.clone(), observed, is_stopping: false, ill_until: 0 });
         (Outcome::Done, false)
     }
 
     /// Returns whether the container's network parent is running, or `true` if it has none.
-    fn has_companion(&self, assignment: &TaskAssignment) -> bool {
+    fn is_network_parent_running(&self, assignment: &TaskAssignment) -> bool {
         assignment.beside.is_none_or(|other| self.observe(other).phase == ContainerPhase::Running)
     }
 
     /// Starts a prepared container. Also returns its behavior if this call started it.
-    pub(crate) fn start(&mut self, task: TaskId, all_good: bool, now: Timestamp, chance: &mut Chance) -> (Outcome, Option<Fate>) {
+    pub(crate) fn start(&mut self, task: TaskId, all_good: bool, now: Timestamp, chance: &mut SeededRng) -> (Outcome, Option<Behavior>) {
         let Some(container) = self.containers.get_mut(&task) else { return (Outcome::Failed("there is no container".to_owned()), None) };
         if container.observed.phase != ContainerPhase::Prepared {
             return (Outcome::Done, None);
@@ -99,22 +99,22 @@ impl Runtime {
         }
         let status = ContainerStatus { pid: Some(1), ..ContainerStatus::default() };
         let checks = checks(&container.assignment.spec.container);
-        container.observed = Observed { phase: ContainerPhase::Running, container: status, at: now, error: None, checks };
+        container.observed = ObservedContainer { phase: ContainerPhase::Running, container: status, at: now, error: None, checks };
         *self.starts.entry(task).or_default() += 1;
         let fate = match image.split(':').next() {
-            Some("crash") if !all_good => Fate::Ends(chance.within(1..=6_000), 1),
-            Some("done") => Fate::Ends(chance.within(1..=20_000), 0),
-            Some(_) | None => Fate::Runs,
+            Some("crash") if !all_good => Behavior::Exits(chance.within(1..=6_000), 1),
+            Some("done") => Behavior::Exits(chance.within(1..=20_000), 0),
+            Some(_) | None => Behavior::Runs,
         };
         (Outcome::Done, Some(fate))
     }
 
     /// Returns the current result of a container's check.
-    pub(crate) fn probe(&self, task: TaskId, now: u64) -> Verdict {
+    pub(crate) fn probe(&self, task: TaskId, now: u64) -> ProbeResult {
         match self.containers.get(&task).filter(|container| container.observed.phase == ContainerPhase::Running) {
-            Some(container) if now < container.ill_until => Verdict::Failed("it is ill".to_owned()),
-            Some(_) => Verdict::Passed(String::new()),
-            None => Verdict::Unknown,
+            Some(container) if now < container.ill_until => ProbeResult::Failed("it is ill".to_owned()),
+            Some(_) => ProbeResult::Passed(String::new()),
+            None => ProbeResult::Unknown,
         }
     }
 
@@ -124,14 +124,14 @@ impl Runtime {
     }
 
     /// Makes a container fail its checks until the given time.
-    pub(crate) fn sicken(&mut self, task: TaskId, until: u64) {
+    pub(crate) fn make_unhealthy(&mut self, task: TaskId, until: u64) {
         if let Some(container) = self.containers.get_mut(&task) {
             container.ill_until = until;
         }
     }
 
     /// Makes all containers pass their checks.
-    pub(crate) fn cure(&mut self) {
+    pub(crate) fn make_all_healthy(&mut self) {
         self.containers.values_mut().for_each(|container| container.ill_until = 0);
     }
 
@@ -155,20 +155,24 @@ impl Runtime {
             return false;
         }
         let status = ContainerStatus { exit_code: Some(code), ..ContainerStatus::default() };
-        container.observed = Observed { phase: ContainerPhase::Exited, container: status, at: now, error: None, checks: Arc::default() };
+        container.observed =
+            ObservedContainer { phase: ContainerPhase::Exited, container: status, at: now, error: None, checks: Arc::default() };
         true
     }
 
     /// Simulates a power loss, after which some containers have no exit status and others have
     /// disappeared. Returns the tasks that were running.
-    pub(crate) fn lose_power(&mut self, chance: &mut Chance) -> Vec<TaskId> {
+    pub(crate) fn lose_power(&mut self, chance: &mut SeededRng) -> Vec<TaskId> {
         let running: Vec<TaskId> = self.running().map(|(task, _)| task).collect();
         for task in &running {
             let Some(container) = self.containers.get_mut(task) else { continue };
             match chance.below(4) {
                 0 => drop(self.containers.remove(task)),
-                1 => container.observed = Observed { phase: ContainerPhase::Prepared, at: Timestamp(1), ..Observed::default() },
-                _ => container.observed = Observed { phase: ContainerPhase::Exited, ..Observed::default() },
+                1 => {
+                    container.observed =
+                        ObservedContainer { phase: ContainerPhase::Prepared, at: Timestamp(1), ..ObservedContainer::default() }
+                }
+                _ => container.observed = ObservedContainer { phase: ContainerPhase::Exited, ..ObservedContainer::default() },
             }
         }
         running

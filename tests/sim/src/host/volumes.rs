@@ -7,11 +7,11 @@ use cluster_types::{ContainerPhase, TaskId};
 
 use super::Host;
 use crate::context::Context;
-use crate::errand::Errand;
+use crate::relay::RelayId;
 
 /// The part of a directory's content number below this value counts writes. The rest identifies the
 /// directory.
-const WRITES: u64 = 1 << 20;
+const WRITE_COUNTER_RANGE: u64 = 1 << 20;
 
 /// The directories by name. Each content is a number that only its copies share, and that increases
 /// with each write.
@@ -37,8 +37,8 @@ impl Volumes {
     }
 
     /// Returns whether the directory is the one that held `data`, regardless of later writes.
-    pub(super) fn has_stayed(&self, name: &str, data: u64) -> bool {
-        self.get(name).is_some_and(|now| now / WRITES == data / WRITES)
+    pub(super) fn is_same_directory(&self, name: &str, data: u64) -> bool {
+        self.get(name).is_some_and(|now| now / WRITE_COUNTER_RANGE == data / WRITE_COUNTER_RANGE)
     }
 }
 
@@ -46,10 +46,14 @@ impl Host {
     /// Mounts a container's volumes, creating missing directories, and writes to them.
     pub(super) fn open_volumes(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            let data = *self.volumes.0.entry(name.clone()).or_insert_with(|| context.chance.word() / WRITES * WRITES);
+            let data = *self
+                .volumes
+                .0
+                .entry(name.clone())
+                .or_insert_with(|| context.chance.next_u64() / WRITE_COUNTER_RANGE * WRITE_COUNTER_RANGE);
             let others: Vec<TaskId> = self.runtime.running().map(|(other, _)| other).filter(|other| *other != task).collect();
             let beside = others.into_iter().find(|other| self.volumes_of(*other).contains(&name));
-            context.say(&format!("host {}: container {} has volume {name}", self.index, task.short()));
+            context.log(&format!("host {}: container {} has volume {name}", self.index, task.short()));
             context.watch.opened((self.index, self.node), (task, beside), &name, data);
         }
         self.write(task, context);
@@ -67,12 +71,12 @@ impl Host {
     }
 
     /// Deletes a volume's directory. Fails if a container uses it.
-    pub(super) fn delete_volume(&mut self, name: &str, errand: Errand, context: &mut Context) -> Result<(), String> {
+    pub(super) fn delete_volume(&mut self, name: &str, errand: RelayId, context: &mut Context) -> Result<(), String> {
         if self.uses(name) {
             return Err("a container uses it".to_owned());
         }
         if self.volumes.0.remove(name).is_some() {
-            context.say(&format!("host {} deletes volume {name}", self.index));
+            context.log(&format!("host {} deletes volume {name}", self.index));
             context.watch.deleted(self.index, name, Some(errand));
         }
         Ok(())

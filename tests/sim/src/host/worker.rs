@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_task::HeldTask;
-use cluster_types::{Delivery, SessionStamp, TaskAssignment, TaskId};
+use cluster_task::TrackedTask;
+use cluster_types::{SessionStamp, SyncUpdate, TaskAssignment, TaskId};
 
 use super::Host;
-use super::ledger::Record;
+use super::task_store::Record;
 use crate::context::Context;
 use crate::event::Event;
 
 impl Host {
     /// Schedules a round of the worker.
     pub(super) fn wake_worker(&mut self, context: &mut Context) {
-        let millis = self.takes(0..=2, context);
+        let millis = self.operation_delay(0..=2, context);
         let Some(agent) = &mut self.agent else { return };
         if !agent.is_woken {
             agent.is_woken = true;
@@ -35,13 +35,13 @@ impl Host {
     }
 
     /// Applies an update to the node's assignments.
-    pub(super) fn assign(&mut self, delivery: &Delivery<TaskAssignment>, stamp: SessionStamp, context: &mut Context) {
-        context.watch.obeyed(self.index, stamp);
+    pub(super) fn assign(&mut self, delivery: &SyncUpdate<TaskAssignment>, stamp: SessionStamp, context: &mut Context) {
+        context.watch.accepted_stamp(self.index, stamp);
         let Some(agent) = &mut self.agent else { return };
         if delivery.full {
             let wanted: BTreeSet<TaskId> = delivery.put.iter().map(|assignment| assignment.task).collect();
             for task in std::mem::take(&mut agent.strays) {
-                agent.held.entry(task).or_insert_with(HeldTask::unseen);
+                agent.held.entry(task).or_insert_with(TrackedTask::unobserved);
             }
             let keeps = cluster_types::bug!(SupersededKept);
             let gone: Vec<TaskId> = agent.held.keys().filter(|task| !keeps && !wanted.contains(*task)).copied().collect();
@@ -51,7 +51,7 @@ impl Host {
             let task = assignment.task;
             context.watch.accepted(self.index, self.node, assignment);
             let stale = agent.strays.remove(&task);
-            let held = agent.held.entry(task).or_insert_with(|| if stale { HeldTask::unseen() } else { HeldTask::default() });
+            let held = agent.held.entry(task).or_insert_with(|| if stale { TrackedTask::unobserved() } else { TrackedTask::default() });
             if held.assignment.as_ref() != Some(assignment) {
                 held.assignment = Some(Arc::clone(assignment));
                 agent.unsaved.push(Record::Assigned(Arc::clone(assignment)));
@@ -64,7 +64,7 @@ impl Host {
     }
 
     /// Handles a notification that a container changed.
-    pub(crate) fn notice(&mut self, task: TaskId, context: &mut Context) {
+    pub(crate) fn on_container_changed(&mut self, task: TaskId, context: &mut Context) {
         let Some(held) = self.agent.as_mut().and_then(|agent| agent.held.get_mut(&task)) else { return };
         held.stale = true;
         if let Some(agent) = &mut self.agent {

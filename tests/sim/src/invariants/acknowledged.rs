@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_types::RequestId;
 
-use super::Found;
+use super::CheckResult;
 
 /// The log as it was first committed.
 #[derive(Default)]
@@ -20,7 +20,7 @@ impl Acknowledged {
         self.begins = index;
     }
 
-    pub(super) fn elected(&mut self, manager: usize, term: u64) -> Found {
+    pub(super) fn elected(&mut self, manager: usize, term: u64) -> CheckResult {
         match self.elected.insert(term, manager) {
             Some(other) if other != manager => Err(format!("managers {other} and {manager} were both leaders in term {term}")),
             Some(_) | None => Ok(()),
@@ -46,7 +46,7 @@ impl Acknowledged {
         }
     }
 
-    pub(super) fn acknowledged(&self, index: u64, key: RequestId) -> Found {
+    pub(super) fn acknowledged(&self, index: u64, key: RequestId) -> CheckResult {
         let place = usize::try_from(index - self.begins - 1).unwrap_or(usize::MAX);
         match self.entries.get(place) {
             Some((_, Some(request))) if *request == key => Ok(()),

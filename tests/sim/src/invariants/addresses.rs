@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use cluster_state::{Applied, View};
 use cluster_types::{Object, ObjectKey, Protocol, PublishMode, Task};
 
-use super::Found;
+use super::CheckResult;
 
 /// The owner of each address and port.
 #[derive(Default)]
@@ -17,18 +17,18 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn follow(&mut self, applied: &Applied, view: &View) -> Found {
+    pub(super) fn follow(&mut self, applied: &Applied, view: &View) -> CheckResult {
         for event in &applied.events {
             if let Some(before) = &event.before {
-                self.give_back(before);
+                self.release(before);
             }
-            event.after().map_or(Ok(()), |after| self.take(after))?;
+            event.after().map_or(Ok(()), |after| self.acquire(after))?;
         }
         let tasks = applied.events.iter().filter_map(|event| event.object.task());
         tasks.filter(|task| task.holds_resources()).try_for_each(|task| host_ports(view, task))
     }
 
-    fn give_back(&mut self, object: &Object) {
+    fn release(&mut self, object: &Object) {
         let key = object.key();
         for address in addresses(object) {
             if self.addresses.get(&address) == Some(&key) {
@@ -42,7 +42,7 @@ impl Addresses {
         }
     }
 
-    fn take(&mut self, object: &Object) -> Found {
+    fn acquire(&mut self, object: &Object) -> CheckResult {
         let key = object.key();
         for address in addresses(object) {
             if let Some(other) = self.addresses.insert(address, key).filter(|other| *other != key) {
@@ -71,7 +71,7 @@ fn ports(object: &Object) -> Vec<(u16, Protocol)> {
 }
 
 /// Checks that only one task on a node uses each host port.
-fn host_ports(view: &View, task: &Task) -> Found {
+fn host_ports(view: &View, task: &Task) -> CheckResult {
     let ports = |task: &Task| -> BTreeSet<(u16, Protocol)> {
         let all = view.spec_of(task).into_iter().flat_map(|spec| spec.ports.iter());
         all.filter(|port| port.mode == PublishMode::Host && port.published != 0).map(|port| (port.published, port.protocol)).collect()

@@ -3,8 +3,8 @@
 
 use cluster_state::State;
 
-use super::Found;
+use super::CheckResult;
 
-pub(super) fn check(state: &State) -> Found {
+pub(super) fn check(state: &State) -> CheckResult {
     state.check().into_iter().next().map_or(Ok(()), Err)
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use cluster_state::{Applied, View};
 use cluster_types::{NodeId, TaskState};
 
-use super::Found;
+use super::CheckResult;
 
-pub(super) fn follow(applied: &Applied, view: &View) -> Found {
+pub(super) fn follow(applied: &Applied, view: &View) -> CheckResult {
     let tasks = applied.events.iter().filter_map(|event| event.object.task());
     let placed = tasks.filter(|task| task.status.state == TaskState::Assigned).filter_map(|task| task.node);
     for id in placed.collect::<BTreeSet<NodeId>>() {

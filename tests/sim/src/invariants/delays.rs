@@ -8,12 +8,12 @@ use cluster_decide::Plan;
 use cluster_state::View;
 use cluster_types::{Change, DesiredState, Task, TaskStep, Timestamp};
 
-use super::Found;
+use super::CheckResult;
 
 /// Jitter adds at most the delay divided by this number.
 const JITTER_PARTS: u32 = 10;
 
-pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
+pub(super) fn check_plan(view: &View, plan: &Plan, now: Timestamp) -> CheckResult {
     let started = plan.changes.iter().filter_map(|change| match change {
         Change::Task(id, TaskStep::Due | TaskStep::Desire(DesiredState::Running)) => view.task(*id),
         _ => None,

@@ -5,10 +5,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::{Delivery, DesiredState, NodeId, NodeState, TaskAssignment, TaskId, TaskState, Timestamp};
+use cluster_types::{DesiredState, NodeId, NodeState, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp};
 
 /// A task that was told to stop, and the nodes that must no longer send it traffic.
-pub(crate) struct Told {
+pub(crate) struct StoppingTask {
     pub(crate) task: TaskId,
     pub(crate) addresses: Vec<Ipv4Addr>,
     pub(crate) senders: Vec<NodeId>,
@@ -16,10 +16,10 @@ pub(crate) struct Told {
 
 /// The tasks that leaders told to stop in the current step.
 #[derive(Default)]
-pub(super) struct Drains(Vec<Told>);
+pub(super) struct Drains(Vec<StoppingTask>);
 
 impl Drains {
-    pub(super) fn told(&mut self, node: NodeId, delivery: &Delivery<TaskAssignment>, view: &View, (now, grace): (Timestamp, Duration)) {
+    pub(super) fn sent(&mut self, node: NodeId, delivery: &SyncUpdate<TaskAssignment>, view: &View, (now, grace): (Timestamp, Duration)) {
         if view.node(node).is_none_or(|node| node.status.state == NodeState::Down) {
             return;
         }
@@ -31,7 +31,7 @@ impl Drains {
                 continue;
             }
             let sends = |state| matches!(state, NodeState::Ready | NodeState::Disconnected);
-            self.0.push(Told {
+            self.0.push(StoppingTask {
                 task: task.id,
                 addresses: task.addresses.iter().map(|has| has.address).collect(),
                 senders: view.nodes().filter(|node| sends(node.status.state)).map(|node| node.id).collect(),
@@ -39,7 +39,7 @@ impl Drains {
         }
     }
 
-    pub(super) fn take(&mut self) -> Vec<Told> {
+    pub(super) fn take(&mut self) -> Vec<StoppingTask> {
         std::mem::take(&mut self.0)
     }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::{Applied, View};
-use cluster_types::{EventKind, Named, NamedKind, NodeId, Object, ObjectKey, TaskId, ValueKind, Version};
+use cluster_types::{EventKind, FileKind, Named, NamedKind, NodeId, Object, ObjectKey, TaskId, Version};
 
-use super::Found;
+use super::CheckResult;
 
 /// The objects as a watcher has reconstructed them.
 #[derive(Default)]
@@ -22,7 +22,7 @@ impl Events {
         self.objects = objects(view);
     }
 
-    pub(super) fn follow(&mut self, applied: &Applied) -> Found {
+    pub(super) fn follow(&mut self, applied: &Applied) -> CheckResult {
         if applied.index <= self.index {
             return Err(format!("the events of index {} arrived after those of {}", applied.index.0, self.index.0));
         }
@@ -46,7 +46,7 @@ impl Events {
     }
 
     /// Compares the watcher's objects with the state, if both are at the same index.
-    pub(super) fn check(&self, view: &View) -> Found {
+    pub(super) fn check(&self, view: &View) -> CheckResult {
         if view.index() != self.index {
             return Ok(());
         }
@@ -59,7 +59,7 @@ impl Events {
     }
 
     /// Returns whether the watcher and the state agree on an object, or on its absence.
-    pub(super) fn knows(&self, view: &View, key: ObjectKey) -> bool {
+    pub(super) fn matches_state(&self, view: &View, key: ObjectKey) -> bool {
         let found = match key {
             ObjectKey::Cluster(_) => view.cluster().cloned().map(Object::Cluster),
             ObjectKey::Node(id) => view.node(id).cloned().map(Object::Node),
@@ -85,7 +85,7 @@ impl Events {
     }
 
     /// Checks that a task is assigned to `node`.
-    pub(super) fn belongs(&self, node: NodeId, task: TaskId) -> Found {
+    pub(super) fn belongs(&self, node: NodeId, task: TaskId) -> CheckResult {
         match self.objects.get(&ObjectKey::Task(task)) {
             Some(Object::Task(known)) if known.node != Some(node) => {
                 Err(format!("it was assigned task {}, which belongs to another node", task.short()))
@@ -101,12 +101,12 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
     let services = view.services().cloned().map(Object::Service);
     let tasks = view.tasks().cloned().map(Object::Task);
     let networks = view.networks().cloned().map(Object::Network);
-    let kinds = ValueKind::ALL.into_iter().map(NamedKind::Value).chain([
+    let kinds = FileKind::ALL.into_iter().map(NamedKind::File).chain([
         NamedKind::Token,
         NamedKind::Volume,
         NamedKind::Manifest,
         NamedKind::Tag,
-        NamedKind::Login,
+        NamedKind::Credentials,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);
     cluster

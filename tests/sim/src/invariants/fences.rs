@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cluster_task::Fence;
 use cluster_types::SessionStamp;
 
-use super::Found;
+use super::CheckResult;
 
 /// The newest fence that each host has saved to disk.
 #[derive(Default)]
@@ -18,7 +18,7 @@ impl Fences {
         *known = fence.max(*known);
     }
 
-    pub(super) fn obeyed(&self, host: usize, stamp: SessionStamp) -> Found {
+    pub(super) fn check_stamp(&self, host: usize, stamp: SessionStamp) -> CheckResult {
         let told = Fence { incarnation: stamp.incarnation, term: stamp.term };
         match self.0.get(&host) {
             Some(known) if told < *known => {

@@ -2,9 +2,9 @@
 
 use cluster_types::{Event, EventKind, Object};
 
-use super::Found;
+use super::CheckResult;
 
-pub(super) fn follow(event: &Event) -> Found {
+pub(super) fn follow(event: &Event) -> CheckResult {
     let (Object::Task(task), Some(Object::Task(before)), EventKind::Updated) = (&event.object, &event.before, event.kind) else {
         return Ok(());
     };

@@ -11,12 +11,12 @@ use cluster_decide::Plan;
 use cluster_state::View;
 use cluster_types::{Change, NodeState, Object, Task, TaskState, Timestamp};
 
-use super::Found;
+use super::CheckResult;
 
 /// How long the planner waits for a stopping task after its grace period.
-const STOP_LIMIT: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) fn judge(view: &View, plan: &Plan, now: Timestamp) -> Found {
+pub(super) fn check_plan(view: &View, plan: &Plan, now: Timestamp) -> CheckResult {
     for change in &plan.changes {
         let Change::Create(Object::Task(task)) = change else { continue };
         if view.service(task.service).is_none_or(|service| !service.spec.mode.is_job()) {
@@ -47,6 +47,6 @@ fn may_run(task: &Task, now: Timestamp, view: &View) -> bool {
     let is_placed = task.status.state >= TaskState::Assigned && !task.status.state.is_terminal();
     let is_there = task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
     let grace = view.spec_of(task).map(|spec| spec.task.container.stop_grace).unwrap_or_default();
-    let is_overdue = !task.is_wanted() && now.since(task.meta.updated) >= grace + STOP_LIMIT;
+    let is_overdue = !task.should_run() && now.since(task.meta.updated) >= grace + STOP_TIMEOUT;
     is_placed && is_there && !is_overdue
 }

@@ -2,9 +2,9 @@
 
 use cluster_types::{Event, Object};
 
-use super::Found;
+use super::CheckResult;
 
-pub(super) fn follow(event: &Event) -> Found {
+pub(super) fn follow(event: &Event) -> CheckResult {
     match (&event.object, &event.before) {
         (Object::Task(task), Some(Object::Task(before))) if before.node.is_some() && before.node != task.node => {
             Err(format!("task {} moved to another node", task.id.short()))

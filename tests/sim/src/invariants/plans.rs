@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Found;
+use super::CheckResult;
 
 /// The last plan of each term: the index of the state that it was based on, and the index of its
 /// last entry.
@@ -13,7 +13,7 @@ pub(super) struct Plans(BTreeMap<u64, (u64, u64)>);
 
 impl Plans {
     /// Records a plan that is based on the state at `seen` and ends with the entry `last`.
-    pub(super) fn proposed(&mut self, term: u64, seen: u64, last: u64) -> Found {
+    pub(super) fn proposed(&mut self, term: u64, seen: u64, last: u64) -> CheckResult {
         let (_, before) = self.0.insert(term, (seen, last)).unwrap_or_default();
         if before > seen {
             return Err(format!("the leader of term {term} planned from the state at {seen} while its plan up to {before} was pending"));

@@ -4,9 +4,9 @@
 use cluster_state::View;
 use cluster_types::{Event, EventKind, Object, TaskState};
 
-use super::Found;
+use super::CheckResult;
 
-pub(super) fn follow(event: &Event, view: &View) -> Found {
+pub(super) fn follow(event: &Event, view: &View) -> CheckResult {
     let (Object::Task(task), EventKind::Removed) = (&event.object, event.kind) else { return Ok(()) };
     let placed = task.status.state >= TaskState::Assigned && !task.status.state.is_terminal();
     if placed && task.node.is_some_and(|node| view.node(node).is_some()) {

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 
 use cluster_types::{TaskAssignment, TaskId};
 
-use super::Found;
+use super::CheckResult;
 
 /// The host of each started task, and the addresses in use.
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct Runs {
 }
 
 impl Runs {
-    pub(super) fn started(&mut self, host: usize, assignment: &TaskAssignment, starts: u64) -> Found {
+    pub(super) fn started(&mut self, host: usize, assignment: &TaskAssignment, starts: u64) -> CheckResult {
         let task = assignment.task;
         if starts > 1 {
             return Err(format!("host {host} started the container of task {} {starts} times", task.short()));
@@ -34,7 +34,7 @@ impl Runs {
 
     /// Records a container's addresses. Only members count, because the addresses of a removed host
     /// may be reallocated.
-    pub(super) fn takes_addresses(&mut self, host: usize, assignment: &TaskAssignment, is_member: bool) -> Found {
+    pub(super) fn takes_addresses(&mut self, host: usize, assignment: &TaskAssignment, is_member: bool) -> CheckResult {
         for has in assignment.addresses.iter().filter(|_| is_member) {
             let before = self.addresses.insert(has.address, (host, assignment.task));
             if let Some((other, task)) = before.filter(|(_, task)| *task != assignment.task) {

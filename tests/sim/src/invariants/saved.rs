@@ -3,10 +3,10 @@
 
 use cluster_types::{TaskId, TaskState};
 
-use super::Found;
-use crate::host::Known;
+use super::CheckResult;
+use crate::host::StoredTask;
 
-pub(super) fn found(host: usize, task: TaskId, known: Option<&Known>) -> Found {
+pub(super) fn check(host: usize, task: TaskId, known: Option<&StoredTask>) -> CheckResult {
     match known.map(|known| known.memory.status.state) {
         Some(state) if state >= TaskState::Starting => Ok(()),
         Some(state) => Err(format!("host {host} started task {}, which is saved as {state}", task.short())),

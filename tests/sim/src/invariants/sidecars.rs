@@ -7,10 +7,10 @@ use std::sync::Arc;
 use cluster_state::{Applied, View};
 use cluster_types::{Task, TaskState};
 
-use super::Found;
+use super::CheckResult;
 
 /// Checks the tasks that an entry changed.
-pub(super) fn follow(applied: &Applied, view: &View) -> Found {
+pub(super) fn follow(applied: &Applied, view: &View) -> CheckResult {
     let tasks = applied.events.iter().filter_map(|event| event.after()?.task());
     tasks.filter(|task| task.holds_resources()).try_for_each(|task| {
         let Some(name) = view.spec_of(task).and_then(|spec| spec.task.sidecar_of().map(str::to_owned)) else { return Ok(()) };
@@ -29,7 +29,7 @@ pub(super) fn follow(applied: &Applied, view: &View) -> Found {
 }
 
 /// Checks that no sidecar is running without its network parent.
-pub(super) fn left(view: &View) -> Found {
+pub(super) fn check_settled(view: &View) -> CheckResult {
     let runs = |task: &Arc<Task>| task.status.state == TaskState::Running;
     let is_left = |task: &&Arc<Task>| runs(task) && !task.beside.and_then(|other| view.task(other)).is_some_and(runs);
     let left = view.sidecars().find(is_left);

@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_state::{Applied, View};
 use cluster_types::{Availability, DesiredState, Node, NodeId, Object, ServiceId, Task, TaskId, UpdateOrder};
 
-use super::Found;
+use super::CheckResult;
 
 /// The number of entries for which a plan made during a drain may still be pending. The node may be
 /// gone by the time it is applied.
-const UNDER_WAY: u64 = 300;
+const PLAN_LAG_ENTRIES: u64 = 300;
 
 /// A service with a slot number, or with a node for a global service.
-type Place = (ServiceId, u64, Option<NodeId>);
+type SlotKey = (ServiceId, u64, Option<NodeId>);
 
 /// The history needed to decide whether a slot may have two tasks.
 #[derive(Default)]
@@ -22,30 +22,30 @@ pub(super) struct Slots {
     drained: BTreeMap<NodeId, u64>,
     /// The pairs of tasks that were legitimate. They stay legitimate until one terminates, even if
     /// the cause is gone.
-    pairs: BTreeMap<Place, BTreeSet<TaskId>>,
+    pairs: BTreeMap<SlotKey, BTreeSet<TaskId>>,
 }
 
 impl Slots {
-    pub(super) fn follow(&mut self, applied: &Applied, view: &View) -> Found {
+    pub(super) fn follow(&mut self, applied: &Applied, view: &View) -> CheckResult {
         let mut places = BTreeSet::new();
         for event in &applied.events {
             match &event.object {
                 Object::Task(task) => drop(places.insert((task.service, task.slot, task.node.filter(|_| task.slot == 0)))),
-                Object::Node(node) => self.note(node, event.before.as_ref(), applied.index.0),
+                Object::Node(node) => self.record_drain(node, event.before.as_ref(), applied.index.0),
                 _ => {}
             }
         }
-        places.into_iter().try_for_each(|place| self.judge(place, view))
+        places.into_iter().try_for_each(|place| self.check_slot(place, view))
     }
 
-    fn note(&mut self, node: &Node, before: Option<&Object>, index: u64) {
+    fn record_drain(&mut self, node: &Node, before: Option<&Object>, index: u64) {
         let is_drained = |node: &Node| node.spec.availability == Availability::Drain;
         if is_drained(node) || matches!(before, Some(Object::Node(before)) if is_drained(before)) {
             self.drained.insert(node.id, index);
         }
     }
 
-    fn judge(&mut self, place: Place, view: &View) -> Found {
+    fn check_slot(&mut self, place: SlotKey, view: &View) -> CheckResult {
         let (service, slot, node) = place;
         let runs =
             |task: &&Task| task.desired == DesiredState::Running && !task.status.state.is_terminal() && (slot != 0 || task.node == node);
@@ -56,7 +56,7 @@ impl Slots {
             return Ok(());
         }
         let is_known = self.pairs.get(&place).is_some_and(|pair| ids.is_subset(pair));
-        if running.len() == 2 && (is_known || starts_first(view, service) || running.iter().any(|task| self.leaves(view, task))) {
+        if running.len() == 2 && (is_known || starts_first(view, service) || running.iter().any(|task| self.is_leaving_node(view, task))) {
             self.pairs.insert(place, ids);
             return Ok(());
         }
@@ -65,10 +65,10 @@ impl Slots {
         Err(format!("slot {slot} of service {service} has {count} tasks that should be running: {}", words.join(", ")))
     }
 
-    fn leaves(&self, view: &View, task: &Task) -> bool {
+    fn is_leaving_node(&self, view: &View, task: &Task) -> bool {
         let Some(node) = task.node else { return false };
         // The node may have been removed since.
-        let was_drained = self.drained.get(&node).is_some_and(|at| at + UNDER_WAY > view.index().0);
+        let was_drained = self.drained.get(&node).is_some_and(|at| at + PLAN_LAG_ENTRIES > view.index().0);
         let is_drained = view.node(node).is_some_and(|node| node.spec.availability == Availability::Drain);
         task.slot != 0 && (task.relocate || was_drained || is_drained)
     }

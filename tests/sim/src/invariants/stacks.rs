@@ -3,46 +3,46 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::stack::{Wish, is_of};
+use cluster_decide::stack::{StackSpec, belongs_to};
 use cluster_state::{Applied, View};
 use cluster_types::{Entry, EntryMode, RequestId};
 
-use super::Found;
+use super::CheckResult;
 use super::events::Events;
-use crate::client::RELEASE;
+use crate::client::RELEASE_LABEL;
 
 /// The desired stack of each proposed deployment.
 #[derive(Default)]
-pub(super) struct Stacks(BTreeMap<RequestId, Wish>);
+pub(super) struct Stacks(BTreeMap<RequestId, StackSpec>);
 
 impl Stacks {
     /// Records that a leader proposed a deployment.
-    pub(super) fn proposed(&mut self, request: RequestId, wish: &Wish) {
+    pub(super) fn proposed(&mut self, request: RequestId, wish: &StackSpec) {
         self.0.insert(request, wish.clone());
     }
 
-    pub(super) fn follow(&mut self, entry: &Entry, applied: &Applied, view: &View, events: &Events) -> Found {
+    pub(super) fn follow(&mut self, entry: &Entry, applied: &Applied, view: &View, events: &Events) -> CheckResult {
         if entry.mode == EntryMode::Atomic && applied.outcomes.iter().any(Result::is_err) {
-            let changed = entry.changes.iter().map(|change| change.key()).find(|key| !events.knows(view, *key));
+            let changed = entry.changes.iter().map(|change| change.key()).find(|key| !events.matches_state(view, *key));
             return changed.map_or(Ok(()), |key| Err(format!("a rejected request changed {key}")));
         }
         match self.0.remove(&entry.request) {
-            Some(wish) if !applied.events.is_empty() => is_whole(&wish, view),
+            Some(wish) if !applied.events.is_empty() => check_deployed(&wish, view),
             Some(_) | None => Ok(()),
         }
     }
 }
 
-fn is_whole(wish: &Wish, view: &View) -> Found {
+fn check_deployed(wish: &StackSpec, view: &View) -> CheckResult {
     for wanted in &wish.services {
-        let (name, release) = (&wanted.spec.name, wanted.spec.labels.get(RELEASE));
-        let found = view.service_by_name(name).and_then(|service| service.spec.labels.get(RELEASE));
+        let (name, release) = (&wanted.spec.name, wanted.spec.labels.get(RELEASE_LABEL));
+        let found = view.service_by_name(name).and_then(|service| service.spec.labels.get(RELEASE_LABEL));
         if found != release {
             return Err(format!("stack {} was deployed with {name} at release {release:?}, but has {found:?}", wish.name));
         }
     }
     let is_wanted = |name: &str| wish.services.iter().any(|wanted| wanted.spec.name == name);
-    let mut services = view.services().filter(|service| !wish.keeps_others && is_of(service, &wish.name));
+    let mut services = view.services().filter(|service| !wish.keeps_others && belongs_to(service, &wish.name));
     match services.find(|service| !is_wanted(&service.spec.name)) {
         Some(other) => Err(format!("stack {} was deployed without {}, which still exists", wish.name, other.spec.name)),
         None => Ok(()),

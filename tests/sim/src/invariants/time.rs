@@ -3,7 +3,7 @@
 
 use cluster_types::{Entry, Timestamp};
 
-use super::Found;
+use super::CheckResult;
 use crate::clock::WallClock;
 
 #[derive(Default)]
@@ -14,7 +14,7 @@ pub(super) struct Time {
 }
 
 impl Time {
-    pub(super) fn follow(&mut self, entry: &Entry) -> Found {
+    pub(super) fn follow(&mut self, entry: &Entry) -> CheckResult {
         if entry.at < self.last {
             return Err(format!("an entry's timestamp is {} ms before that of the previous entry", self.last.since(entry.at).as_millis()));
         }
@@ -27,7 +27,7 @@ impl Time {
     }
 
     /// Checks a new leader, whose clock reads `time`.
-    pub(super) fn begins(&self, time: Timestamp, now: u64) -> Found {
+    pub(super) fn begins(&self, time: Timestamp, now: u64) -> CheckResult {
         let ahead = time.since(self.fastest.now(now));
         if ahead.is_zero() { Ok(()) } else { Err(format!("a new leader's time is {} ms ahead of every clock", ahead.as_millis())) }
     }

@@ -12,15 +12,15 @@ use std::sync::Arc;
 use cluster_state::{Applied, View};
 use cluster_types::{Availability, EventKind, NodeId, NodeState, Object, Service, ServiceId, Task, TaskState, Timestamp};
 
-use super::Found;
+use super::CheckResult;
 
 /// A slot number, or a node for a global service.
-type Place = (u64, Option<NodeId>);
+type SlotKey = (u64, Option<NodeId>);
 
 /// The slots that updates have in progress.
 #[derive(Default)]
 pub(super) struct Updates {
-    taken: BTreeMap<ServiceId, BTreeSet<Place>>,
+    taken: BTreeMap<ServiceId, BTreeSet<SlotKey>>,
     /// The highest parallelism that any spec allowed while those slots were in progress.
     most: BTreeMap<ServiceId, u64>,
 }
@@ -28,13 +28,13 @@ pub(super) struct Updates {
 impl Updates {
     /// Processes an entry. If it is part of a plan, `seen` is the index of the state that the plan
     /// was based on.
-    pub(super) fn follow(&mut self, applied: &Applied, view: &View, seen: u64) -> Found {
+    pub(super) fn follow(&mut self, applied: &Applied, view: &View, seen: u64) -> CheckResult {
         let mut services = BTreeSet::new();
         for event in &applied.events {
             match &event.object {
                 Object::Task(task) => {
                     services.insert(task.service);
-                    self.look_at(task, event.before.as_ref(), event.kind, (view, seen));
+                    self.record_task(task, event.before.as_ref(), event.kind, (view, seen));
                 }
                 Object::Service(service) => {
                     services.insert(service.id);
@@ -43,16 +43,16 @@ impl Updates {
                 _ => {}
             }
         }
-        services.into_iter().try_for_each(|service| self.judge(service, view))
+        services.into_iter().try_for_each(|service| self.check_service(service, view))
     }
 
-    fn look_at(&mut self, task: &Task, before: Option<&Object>, kind: EventKind, (view, seen): (&View, u64)) {
+    fn record_task(&mut self, task: &Task, before: Option<&Object>, kind: EventKind, (view, seen): (&View, u64)) {
         let Some(service) = view.service(task.service).filter(|service| !service.spec.mode.is_job()) else { return };
         let place = (task.slot, task.node.filter(|_| task.slot == 0));
-        let was_wanted = matches!(before, Some(Object::Task(before)) if before.is_wanted());
-        let is_stopped = kind == EventKind::Updated && was_wanted && !task.is_wanted();
+        let was_wanted = matches!(before, Some(Object::Task(before)) if before.should_run());
+        let is_stopped = kind == EventKind::Updated && was_wanted && !task.should_run();
         let is_stale = view.spec_of(task).is_some_and(|spec| spec.task.container != service.spec.task.container);
-        if is_stopped && is_stale && task.status.state == TaskState::Running && is_good(view, task, seen) {
+        if is_stopped && is_stale && task.status.state == TaskState::Running && is_stopped_by_update(view, task, seen) {
             self.taken.entry(task.service).or_default().insert(place);
         }
     }
@@ -67,7 +67,7 @@ impl Updates {
             return;
         }
         let is_of_update = is_of_update(service, view);
-        let is_closed = |node: NodeId| view.node(node).is_none_or(|node| !node.takes_tasks());
+        let is_closed = |node: NodeId| view.node(node).is_none_or(|node| !node.is_schedulable());
         let Some(taken) = self.taken.get_mut(&service.id) else { return };
         taken.retain(|(slot, node)| {
             let is_waited_for = |task: &Task| is_of_update(task) || node.is_some_and(is_closed);
@@ -75,7 +75,7 @@ impl Updates {
         });
     }
 
-    fn judge(&mut self, id: ServiceId, view: &View) -> Found {
+    fn check_service(&mut self, id: ServiceId, view: &View) -> CheckResult {
         let Some(taken) = self.taken.get_mut(&id) else { return Ok(()) };
         let Some(service) = view.service(id) else {
             self.taken.remove(&id);
@@ -115,8 +115,8 @@ impl Updates {
 }
 
 /// Returns the tasks of a slot that should be running.
-fn wanted(view: &View, service: ServiceId, (slot, node): Place) -> impl Iterator<Item = &Arc<Task>> {
-    view.tasks_of_slot(service, slot).filter(move |task| task.is_wanted() && (slot != 0 || task.node == node))
+fn wanted(view: &View, service: ServiceId, (slot, node): SlotKey) -> impl Iterator<Item = &Arc<Task>> {
+    view.tasks_of_slot(service, slot).filter(move |task| task.should_run() && (slot != 0 || task.node == node))
 }
 
 /// Returns a predicate for the tasks of the current or most recent update.
@@ -129,9 +129,9 @@ fn is_of_update(service: &Service, view: &View) -> impl Fn(&Task) -> bool {
 /// Returns whether only an update could have stopped a running task: its node is healthy and
 /// eligible, and its volumes and network parent stay. A node that changed after the state `seen`
 /// may have been down when the plan was made.
-fn is_good(view: &View, task: &Task, seen: u64) -> bool {
-    let has_ended = |other: &Arc<Task>| !other.is_wanted() || other.status.state.is_terminal();
-    if view.loses_volume(task) || task.beside.is_some_and(|other| view.task(other).is_none_or(has_ended)) {
+fn is_stopped_by_update(view: &View, task: &Task, seen: u64) -> bool {
+    let has_ended = |other: &Arc<Task>| !other.should_run() || other.status.state.is_terminal();
+    if view.has_moving_volume(task) || task.beside.is_some_and(|other| view.task(other).is_none_or(has_ended)) {
         return false;
     }
     let node = task.node.and_then(|node| view.node(node));

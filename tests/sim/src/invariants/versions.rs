@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use cluster_state::Applied;
 use cluster_types::{Entry, EntryMode, RequestId};
 
-use super::Found;
+use super::CheckResult;
 
 /// The index at which each request changed the state.
 #[derive(Default)]
 pub(super) struct Versions(BTreeMap<RequestId, u64>);
 
 impl Versions {
-    pub(super) fn follow(&mut self, entry: &Entry, applied: &Applied) -> Found {
+    pub(super) fn follow(&mut self, entry: &Entry, applied: &Applied) -> CheckResult {
         for event in &applied.events {
             let (now, before) = (event.object.meta().version, event.before.as_ref().map(|before| before.meta().version));
             let is_removal = event.kind == cluster_types::EventKind::Removed;

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
-use cluster_types::{Content, Event, EventKind, Named, NamedId, NodeId, NodeState, Object, TaskId, Volume};
+use cluster_types::{Event, EventKind, Named, NamedContent, NamedId, NodeId, NodeState, Object, TaskId, Volume};
 
-use super::Found;
-use crate::errand::Errand;
+use super::CheckResult;
 use crate::host::Host;
+use crate::relay::RelayId;
 
 /// The location and content of each volume's data.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub(super) struct Volumes {
     /// The host of each node on which a container has mounted a volume.
     hosts: BTreeMap<NodeId, usize>,
     /// The volumes that clients have asked to delete.
-    asked: BTreeMap<Errand, NamedId>,
+    asked: BTreeMap<RelayId, NamedId>,
 }
 
 /// A volume's directory on a host.
@@ -43,7 +43,7 @@ struct Data {
 
 impl Volumes {
     /// Processes a change to a volume's record.
-    pub(super) fn follow(&mut self, event: &Event, view: &View) -> Found {
+    pub(super) fn follow(&mut self, event: &Event, view: &View) -> CheckResult {
         let Object::Named(named) = &event.object else { return Ok(()) };
         let Some(now) = volume(&event.object) else { return Ok(()) };
         if event.kind == EventKind::Removed {
@@ -62,7 +62,7 @@ impl Volumes {
             return self.arrived(named, moving.to);
         }
         let is_there = view.node(left).is_some_and(|node| node.status.state != NodeState::Down);
-        if is_there || !may_begin_anew(&named.name) {
+        if is_there || !may_restart_empty(&named.name) {
             return Err(format!("volume {} was reassigned from node {}, which has its data", named.name, left.short()));
         }
         let left = self.data.remove(&named.id);
@@ -70,7 +70,7 @@ impl Volumes {
         Ok(())
     }
 
-    fn arrived(&mut self, named: &Named, to: NodeId) -> Found {
+    fn arrived(&mut self, named: &Named, to: NodeId) -> CheckResult {
         let name = &named.name;
         let copy = self.copies.remove(&(to, name.clone()));
         let Some((host, data)) = copy else {
@@ -84,7 +84,7 @@ impl Volumes {
     }
 
     /// Records that a client asked to delete a volume.
-    pub(super) fn asked(&mut self, errand: Errand, volume: NamedId) {
+    pub(super) fn asked(&mut self, errand: RelayId, volume: NamedId) {
         self.asked.insert(errand, volume);
     }
 
@@ -99,7 +99,7 @@ impl Volumes {
     }
 
     /// Checks that a host was allowed to delete a volume's directory.
-    pub(super) fn deleted(&mut self, host: usize, name: &str, errand: Option<Errand>) -> Found {
+    pub(super) fn deleted(&mut self, host: usize, name: &str, errand: Option<RelayId>) -> CheckResult {
         let asked = errand.and_then(|errand| self.asked.get(&errand));
         let is_here = |data: &Data| data.host == host && data.name == name;
         let lost = self.data.iter().find(|(id, data)| is_here(data) && asked != Some(id));
@@ -122,14 +122,14 @@ impl Volumes {
         (task, beside): (TaskId, Option<TaskId>),
         volume: &Named,
         data: u64,
-    ) -> Found {
+    ) -> CheckResult {
         let name = &volume.name;
         self.hosts.insert(node, host);
-        let is_of_one = name.starts_with("data") || may_begin_anew(name);
+        let is_of_one = name.starts_with("data") || may_restart_empty(name);
         if let Some(other) = beside.filter(|_| is_of_one) {
             return Err(format!("tasks {} and {} both write to volume {name}", task.short(), other.short()));
         }
-        if may_begin_anew(name) && matches!(&volume.content, Content::Volume(volume) if volume.node != Some(node)) {
+        if may_restart_empty(name) && matches!(&volume.content, NamedContent::Volume(volume) if volume.node != Some(node)) {
             // The host was declared lost, and has not yet learned that the volume was recreated
             // elsewhere.
             self.left.insert((host, name.clone()));
@@ -140,7 +140,7 @@ impl Volumes {
             Some(before) if before.host != host => {
                 self.left.insert((before.host, name.clone()));
                 let text = || Err(format!("hosts {} and {host} both have data of volume {name}", before.host));
-                if may_begin_anew(name) { Ok(()) } else { text() }
+                if may_restart_empty(name) { Ok(()) } else { text() }
             }
             Some(before) if before.data != data => Err(format!("volume {name} has lost its data on host {host}")),
             Some(_) | None => Ok(()),
@@ -149,9 +149,9 @@ impl Volumes {
 
     /// Records a container's write. `volume` is the volume that the task mounts, if the task is
     /// still in the state.
-    pub(super) fn written(&mut self, host: usize, volume: Option<&Named>, name: &str, data: u64) -> Found {
+    pub(super) fn written(&mut self, host: usize, volume: Option<&Named>, name: &str, data: u64) -> CheckResult {
         self.data.values_mut().filter(|has| has.host == host && has.name == name).for_each(|has| has.data = data);
-        let elsewhere = volume.and_then(|volume| self.data.get(&volume.id)).filter(|has| has.host != host && !may_begin_anew(name));
+        let elsewhere = volume.and_then(|volume| self.data.get(&volume.id)).filter(|has| has.host != host && !may_restart_empty(name));
         elsewhere.map_or(Ok(()), |has| Err(format!("a container on host {host} writes to volume {name}, which is on host {}", has.host)))
     }
 
@@ -164,9 +164,9 @@ impl Volumes {
 
     /// Checks that, once the cluster has settled, no volume is moving, all data is present and no
     /// other data is left.
-    pub(super) fn look(&self, hosts: &[Host], view: &View) -> Found {
+    pub(super) fn check_settled(&self, hosts: &[Host], view: &View) -> CheckResult {
         for named in view.named_of(cluster_types::NamedKind::Volume, "") {
-            let Content::Volume(volume) = &named.content else { continue };
+            let NamedContent::Volume(volume) = &named.content else { continue };
             if volume.moving.is_some() || !volume.remains.is_empty() {
                 return Err(format!("volume {} is still moving, or nodes have stale copies of it: {:?}", named.name, volume.remains));
             }
@@ -178,8 +178,9 @@ impl Volumes {
         hosts.iter().try_for_each(|host| host.volumes.names().try_for_each(|name| self.belongs(host, name, view)))
     }
 
-    fn belongs(&self, host: &Host, name: &str, view: &View) -> Found {
-        let is_its = |named: &std::sync::Arc<Named>| matches!(&named.content, Content::Volume(volume) if volume.node == Some(host.node));
+    fn belongs(&self, host: &Host, name: &str, view: &View) -> CheckResult {
+        let is_its =
+            |named: &std::sync::Arc<Named>| matches!(&named.content, NamedContent::Volume(volume) if volume.node == Some(host.node));
         let is_known = view.volumes_named(name).any(is_its);
         let is_left = self.forgotten.contains(name) || self.left.contains(&(host.index, name.to_owned()));
         if is_known || is_left { Ok(()) } else { Err(format!("host {} still has a copy of volume {name}", host.index)) }
@@ -193,6 +194,6 @@ fn volume(object: &Object) -> Option<&Volume> {
     }
 }
 
-fn may_begin_anew(name: &str) -> bool {
+fn may_restart_empty(name: &str) -> bool {
     name.starts_with("fresh")
 }

@@ -3,25 +3,25 @@
 
 mod image;
 mod stack;
-mod value;
+mod versioned_file;
 mod volume;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::{canary, loans, network, rebalance, revision, validate};
+use cluster_decide::{canary, leases, network, rebalance, revision, validate};
 use cluster_state::View;
-use cluster_types::route::Answers;
+use cluster_types::route::ResponseStats;
 use cluster_types::{
     Author, Change, Entry, EntryMode, IdStream, Meta, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork,
-    NodeStatus, Object, ObjectKey, RequestId, Service, ServiceStep, Steer, Timestamp,
+    NodeStatus, Object, ObjectKey, RequestId, RolloutAction, Service, ServiceStep, Timestamp,
 };
 
-pub(crate) use self::image::needs;
-pub(crate) use self::value::{changes as value_changes, resolved};
+pub(crate) use self::image::true_blobs;
+pub(crate) use self::versioned_file::{changes as value_changes, resolved};
 pub(super) use self::volume::Removal;
-use super::{Waits, answer};
-use crate::client::{Answer, Origin, Request, Wish};
+use super::{WaiterKind, send_reply};
+use crate::client::{Operation, Origin, Reply, Request};
 use crate::context::Context;
 use crate::manager::Manager;
 
@@ -29,21 +29,21 @@ impl Manager {
     /// Handles a client's request.
     pub(crate) fn serve(&mut self, origin: Origin, request: &Arc<Request>, context: &mut Context) {
         if self.leader.is_none() {
-            return answer(origin, Answer::NotLeading(self.leads), context);
+            return send_reply(origin, Reply::NotLeading(self.leads), context);
         }
-        if !self.hears_majority(context.now) {
-            return answer(origin, Answer::NotLeading(None), context);
+        if !self.has_quorum_contact(context.now) {
+            return send_reply(origin, Reply::NotLeading(None), context);
         }
         match &request.wish {
-            Wish::Deploy(_) => return self.queue_deploy(origin, request, context),
-            Wish::MoveVolumes(names, to) => return self.begin_move(origin, (names, *to), context),
-            Wish::RemoveVolume(name, only_forget) => return self.remove_volume(origin, request, (name, *only_forget), context),
+            Operation::Deploy(_) => return self.queue_deploy(origin, request, context),
+            Operation::MoveVolumes(names, to) => return self.begin_move(origin, (names, *to), context),
+            Operation::RemoveVolume(name, only_forget) => return self.remove_volume(origin, request, (name, *only_forget), context),
             _ => {}
         }
         let at = self.now(context);
         let view = self.state.view();
         match changes(&view, request, at) {
-            Err(reason) => answer(origin, Answer::Refused(reason), context),
+            Err(reason) => send_reply(origin, Reply::Refused(reason), context),
             Ok(changes) => drop(self.submit(origin, request.key, changes, context)),
         }
     }
@@ -53,8 +53,8 @@ impl Manager {
         let entry = Entry { request, at: self.now(context), mode: EntryMode::Atomic, changes };
         let index = self.propose(entry, context);
         match index {
-            Some(index) => self.wait_for(index, Waits::Client(origin), context),
-            None => self.reply(origin, Answer::NotLeading(None), context),
+            Some(index) => self.wait_for(index, WaiterKind::Client(origin), context),
+            None => self.reply(origin, Reply::NotLeading(None), context),
         }
         index
     }
@@ -68,59 +68,63 @@ fn author() -> Author {
 fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>, String> {
     let made = IdStream::new(0, request.key.bits());
     match &request.wish {
-        Wish::Create(spec) => {
+        Operation::Create(spec) => {
             let id = made.clone().next_id();
-            let spec = value::resolved(view, spec)?;
+            let spec = versioned_file::resolved(view, spec)?;
             if view.service(id).is_none() {
                 let mut problems = validate::service(&spec);
-                problems.extend(validate::service_in(view, &spec, None));
+                problems.extend(validate::service_in_cluster(view, &spec, None));
                 problems.first().map_or(Ok(()), |problem| Err(problem.to_string()))?;
             }
             Ok(vec![Change::Create(Object::Service(Arc::new(Service::new(id, spec, author()))))])
         }
-        Wish::Update(name, edit) => {
+        Operation::Update(name, edit) => {
             let service = view.service_by_name(name).ok_or("there is no such service")?;
             let mut next = Service::clone(service);
             edit.apply(Arc::make_mut(&mut next.spec));
-            next.spec = Arc::new(value::resolved(view, &next.spec)?);
+            next.spec = Arc::new(versioned_file::resolved(view, &next.spec)?);
             next.author = author();
             let mut problems = validate::update(&service.spec, &next.spec);
-            problems.extend(validate::service_in(view, &next.spec, Some(service.id)));
+            problems.extend(validate::service_in_cluster(view, &next.spec, Some(service.id)));
             problems.first().map_or(Ok(()), |problem| Err(problem.to_string()))?;
             Ok(vec![Change::Update { object: Object::Service(Arc::new(next)), expect: service.meta.version }])
         }
-        Wish::Remove(name) => {
+        Operation::Remove(name) => {
             let id = view.service_by_name(name).map(|service| service.id);
             let id = id.or(view.request(request.key).map(|_| IdStream::new(0, 0).next_id())).ok_or("there is no such service")?;
             Ok(vec![Change::Remove { key: ObjectKey::Service(id), expect: None }])
         }
-        Wish::RollBack(name) => {
+        Operation::RollBack(name) => {
             let service = view.service_by_name(name).ok_or("there is no such service")?;
             let to = revision::find(view, service, 0).ok_or("there is nothing to go back to")?;
             let step = ServiceStep::RollBack { from: service.spec_version, to, author: author() };
             Ok(vec![Change::Service(service.id, step)])
         }
-        Wish::Steer(name, steer) => Ok(steered(view.service_by_name(name).ok_or("there is no such service")?, *steer)),
-        Wish::Value(kind, name, deed) => value::changes(view, (*kind, name), deed, request.key),
-        Wish::Image(deed) => image::changes(view, deed, now, request.key),
-        Wish::Deploy(_) | Wish::RemoveVolume(..) | Wish::MoveVolumes(..) => Err("it takes more than one look at the state".to_owned()),
-        Wish::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),
-        Wish::Borrow(node, name, loan) => loans::lend(view, *node, name, *loan).map_err(|refusal| refusal.to_string()),
-        Wish::TellName(node, network, block) => tell_name(view, *node, *network, *block),
-        Wish::GiveBack(node, loan) => Ok(loans::take_back(view, *node, &[*loan])),
-        Wish::RemoveNetwork(name) => {
+        Operation::ControlUpdate(name, steer) => {
+            Ok(rollout_action_changes(view.service_by_name(name).ok_or("there is no such service")?, *steer))
+        }
+        Operation::File(kind, name, deed) => versioned_file::changes(view, (*kind, name), deed, request.key),
+        Operation::Image(deed) => image::changes(view, deed, now, request.key),
+        Operation::Deploy(_) | Operation::RemoveVolume(..) | Operation::MoveVolumes(..) => {
+            Err("it takes more than one look at the state".to_owned())
+        }
+        Operation::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),
+        Operation::LeaseBlock(node, name, loan) => leases::grant(view, *node, name, *loan).map_err(|refusal| refusal.to_string()),
+        Operation::PublishName(node, network, block) => publish_name(view, *node, *network, *block),
+        Operation::ReleaseBlock(node, loan) => Ok(leases::release(view, *node, &[*loan])),
+        Operation::RemoveNetwork(name) => {
             let network = view.network_by_name(name).ok_or("there is no such network")?;
             Ok(vec![Change::Remove { key: ObjectKey::Network(network.id), expect: None }])
         }
-        Wish::Node(id, edit) => {
+        Operation::Node(id, edit) => {
             let node = view.node(*id).ok_or("there is no such node")?;
             let mut next = Node::clone(node);
             edit.apply(&mut next.spec, now);
             Ok(vec![Change::Update { object: Object::Node(Arc::new(next)), expect: node.meta.version }])
         }
-        Wish::Rebalance => Ok(rebalance::plan(view, now, None).iter().map(rebalance::Move::change).collect()),
-        Wish::RemoveNode(id) => Ok(vec![Change::Remove { key: ObjectKey::Node(*id), expect: None }]),
-        Wish::Join(id, description) => {
+        Operation::Rebalance => Ok(rebalance::plan(view, now, None).iter().map(rebalance::Move::change).collect()),
+        Operation::RemoveNode(id) => Ok(vec![Change::Remove { key: ObjectKey::Node(*id), expect: None }]),
+        Operation::Join(id, description) => {
             let node = Node {
                 meta: Meta::default(),
                 id: *id,
@@ -136,9 +140,9 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
     }
 }
 
-fn tell_name(view: &View, node: NodeId, network: NetworkId, block: u32) -> Result<Vec<Change>, String> {
+fn publish_name(view: &View, node: NodeId, network: NetworkId, block: u32) -> Result<Vec<Change>, String> {
     let first = view.network(network).and_then(|network| network.block(block)).map(|block| (block.base(), vec!["db".to_owned()]));
-    loans::take_names(view, node, network, &first.into_iter().collect()).map(Vec::from_iter).map_err(|refusal| refusal.to_string())
+    leases::update_names(view, node, network, &first.into_iter().collect()).map(Vec::from_iter).map_err(|refusal| refusal.to_string())
 }
 
 fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<Change>, String> {
@@ -152,15 +156,15 @@ fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<
 
 /// Returns the changes for a rollout action. HTTP requests are not simulated, so canaries under
 /// analysis get statistics that match the action: good, bad or insufficient.
-fn steered(service: &Service, steer: Steer) -> Vec<Change> {
-    if !service.awaits_verdict() {
+fn rollout_action_changes(service: &Service, steer: RolloutAction) -> Vec<Change> {
+    if !service.awaits_canary_analysis() {
         return vec![Change::Service(service.id, ServiceStep::Steer(service.spec_version, steer))];
     }
-    let answers = |errors| Answers { statuses: [0, 5_000, 0, 0, errors], ..Answers::default() };
+    let answers = |errors| ResponseStats { statuses: [0, 5_000, 0, 0, errors], ..ResponseStats::default() };
     let new = match steer {
-        Steer::Promote => answers(0),
-        Steer::Pause => answers(500),
-        Steer::Resume => Answers::default(),
+        RolloutAction::Promote => answers(0),
+        RolloutAction::Pause => answers(500),
+        RolloutAction::Resume => ResponseStats::default(),
     };
-    canary::judge(service, &canary::Sides { new, old: answers(0) }, std::time::Duration::ZERO)
+    canary::analyze(service, &canary::CanaryComparison { new, old: answers(0) }, std::time::Duration::ZERO)
 }

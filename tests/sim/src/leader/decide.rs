@@ -4,33 +4,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_decide::{Dirty, liveness, pass};
-use cluster_state::Entries;
+use cluster_state::EntryBatches;
 use cluster_types::{Change, Entry, EntryMode, NodeId, Timestamp};
 
-use super::Waits;
+use super::WaiterKind;
 use crate::context::Context;
 use crate::event::Event;
 use crate::manager::Manager;
 
 /// The longest time that the loop sleeps without an event.
-const LOOK_AGAIN: u64 = 30_000;
+const POLL_INTERVAL_MS: u64 = 30_000;
 /// The delay after a failed proposal.
-const RETRY: u64 = 100;
+const RETRY_DELAY_MS: u64 = 100;
 
 /// The state of the leader loop.
-pub(super) enum Deciding {
+pub(super) enum LoopState {
     /// Waiting, with the objects that the next pass must examine.
-    Rests(Dirty),
+    Idle(Dirty),
     /// Waiting for these entries to be applied. The next pass examines `carry` in addition to the
     /// objects in the events.
-    Proposes { entries: BTreeSet<u64>, carry: Dirty, since: u64 },
+    Proposing { entries: BTreeSet<u64>, carry: Dirty, since: u64 },
     /// A plan timed out but may still be applied. Planning is suspended until a later entry has
     /// been applied.
-    Settles { since: u64 },
+    AwaitingBarrier { since: u64 },
 }
 
 /// If the loop is stuck for this long, the leader steps down.
-const WEDGED: u64 = 5_000;
+const STUCK_TIMEOUT_MS: u64 = 5_000;
 
 impl Manager {
     /// Schedules the loop to wake within `within` milliseconds.
@@ -49,10 +49,10 @@ impl Manager {
         let view = self.state.view();
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead && leader.wake == Some(context.now)) else { return };
         leader.wake = None;
-        if let Deciding::Settles { .. } = leader.deciding {
-            return self.settle(now, context);
+        if let LoopState::AwaitingBarrier { .. } = leader.deciding {
+            return self.propose_barrier(now, context);
         }
-        let Deciding::Rests(dirty) = &mut leader.deciding else { return };
+        let LoopState::Idle(dirty) = &mut leader.deciding else { return };
         let mut dirty = std::mem::take(dirty);
         let feed = std::mem::take(&mut leader.feed);
         if !cluster_types::bug!(ForgetsEvents) || feed.len() < 4 {
@@ -60,20 +60,20 @@ impl Manager {
         }
         let presence = liveness::Presence {
             leader_since: leader.listening_since(now),
-            sessions: leader.heard(),
+            sessions: leader.last_contacts(),
             grace: liveness::grace(view.node_count()),
         };
-        let seed = context.chance.word();
+        let seed = context.chance.next_u64();
         let plan = pass(&view, now, seed, &dirty, &presence);
         context.trace.mix(plan.changes.len() as u64);
         context.watch.passes += 1;
         context.watch.decided(&view, &plan, now);
         for note in &plan.notes {
-            context.say(&format!("plan: {}: {}", note.about, note.text));
+            context.log(&format!("plan: {}: {}", note.about, note.text));
         }
         if plan.changes.is_empty() {
-            leader.deciding = Deciding::Rests(plan.carry);
-            let sleep = plan.wake_at.map_or(LOOK_AGAIN, |at| millis(at, now)).min(LOOK_AGAIN);
+            leader.deciding = LoopState::Idle(plan.carry);
+            let sleep = plan.wake_at.map_or(POLL_INTERVAL_MS, |at| millis(at, now)).min(POLL_INTERVAL_MS);
             let at = context.now + sleep.max(1);
             leader.wake = Some(at);
             context.queue.push(at, Event::Decide { manager: self.id, life: self.life, lead });
@@ -84,7 +84,7 @@ impl Manager {
 
     fn propose_plan(&mut self, changes: Vec<Change>, carry: Dirty, now: Timestamp, context: &mut Context) {
         let mut entries = BTreeSet::new();
-        for changes in Entries::of(changes).entries {
+        for changes in EntryBatches::split(changes).entries {
             let entry = Entry { request: context.chance.id(), at: now, mode: EntryMode::Each, changes };
             if let Some(index) = self.propose(entry, context) {
                 entries.insert(index);
@@ -96,28 +96,28 @@ impl Manager {
         }
         let carry = if cluster_types::bug!(CarryForgotten) { Dirty::default() } else { carry };
         if let Some(leader) = &mut self.leader {
-            leader.deciding = Deciding::Proposes { entries, carry, since: context.now };
+            leader.deciding = LoopState::Proposing { entries, carry, since: context.now };
         }
         for index in waits {
-            self.wait_for(index, Waits::Decider, context);
+            self.wait_for(index, WaiterKind::Decider, context);
         }
     }
 
     /// Proposes an empty entry as a barrier after a plan whose outcome is unknown.
-    fn settle(&mut self, now: Timestamp, context: &mut Context) {
+    fn propose_barrier(&mut self, now: Timestamp, context: &mut Context) {
         let entry = Entry { request: context.chance.id(), at: now, mode: EntryMode::Each, changes: Vec::new() };
         if let Some(index) = self.propose(entry, context) {
-            self.wait_for(index, Waits::Decider, context);
+            self.wait_for(index, WaiterKind::Decider, context);
         }
     }
 
     /// Steps down if the loop is stuck.
     pub(super) fn watch_decider(&mut self, context: &mut Context) {
         let since = match self.leader.as_ref().map(|leader| &leader.deciding) {
-            Some(Deciding::Proposes { since, .. } | Deciding::Settles { since }) => *since,
-            Some(Deciding::Rests(_)) | None => return,
+            Some(LoopState::Proposing { since, .. } | LoopState::AwaitingBarrier { since }) => *since,
+            Some(LoopState::Idle(_)) | None => return,
         };
-        if context.now > since + WEDGED {
+        if context.now > since + STUCK_TIMEOUT_MS {
             self.step_down(context);
         }
     }
@@ -126,25 +126,25 @@ impl Manager {
     pub(super) fn proposed(&mut self, index: u64, is_applied: bool, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let (entries, carry, since) = match &mut leader.deciding {
-            Deciding::Rests(_) => return,
-            Deciding::Settles { .. } if is_applied => {
-                leader.deciding = Deciding::Rests(Dirty::all());
+            LoopState::Idle(_) => return,
+            LoopState::AwaitingBarrier { .. } if is_applied => {
+                leader.deciding = LoopState::Idle(Dirty::all());
                 leader.wake = None;
                 return self.wake_decider(1, context);
             }
-            Deciding::Settles { .. } => return self.wake_decider(RETRY, context),
-            Deciding::Proposes { entries, carry, since } => (entries, carry, *since),
+            LoopState::AwaitingBarrier { .. } => return self.wake_decider(RETRY_DELAY_MS, context),
+            LoopState::Proposing { entries, carry, since } => (entries, carry, *since),
         };
         entries.remove(&index);
         if !is_applied {
-            context.say("the fate of a plan is not known");
+            context.log("the fate of a plan is not known");
             let decides_again = cluster_types::bug!(DecidesAgain);
-            leader.deciding = if decides_again { Deciding::Rests(Dirty::all()) } else { Deciding::Settles { since } };
-            let at = context.now + RETRY;
+            leader.deciding = if decides_again { LoopState::Idle(Dirty::all()) } else { LoopState::AwaitingBarrier { since } };
+            let at = context.now + RETRY_DELAY_MS;
             leader.wake = Some(at);
             context.queue.push(at, Event::Decide { manager: self.id, life: self.life, lead: leader.number });
         } else if entries.is_empty() {
-            leader.deciding = Deciding::Rests(std::mem::take(carry));
+            leader.deciding = LoopState::Idle(std::mem::take(carry));
             leader.wake = None;
             self.wake_decider(1, context);
         }
@@ -154,7 +154,7 @@ impl Manager {
 impl super::Leader {
     /// Returns the time of the last message from each node, whether or not its session is still
     /// open.
-    fn heard(&self) -> BTreeMap<NodeId, Timestamp> {
+    fn last_contacts(&self) -> BTreeMap<NodeId, Timestamp> {
         let heard = |node: &super::NodeSessions| node.open.and_then(|open| self.sessions.get(&open)).map(|it| it.heard).or(node.heard);
         self.nodes.iter().filter_map(|(node, sessions)| Some((*node, heard(sessions)?))).collect()
     }

@@ -6,22 +6,22 @@
 
 use std::sync::Arc;
 
-use cluster_decide::volume_move::obstacle;
+use cluster_decide::volume_move::find_blocker;
 use cluster_state::View;
 use cluster_types::{Change, Entry, EntryMode, Named, NamedStep, NodeId, NodeState, RequestId, Volume, VolumeMove, VolumeStep, bug};
 
-use super::errands::Caller;
-use super::{Waits, answer};
-use crate::client::{Answer, Origin};
+use super::relay::RelayOwner;
+use super::{WaiterKind, send_reply};
+use crate::client::{Origin, Reply};
 use crate::context::Context;
-use crate::errand::{Deed, Errand, Word};
 use crate::event::Event;
 use crate::manager::Manager;
+use crate::relay::{RelayId, RelayMessage, VolumeAction};
 
 /// The interval at which a move rechecks the state.
-const LOOK: u64 = 200;
+const POLL_INTERVAL_MS: u64 = 200;
 /// The time within which a node must delete the stale copy from an earlier move.
-const CLEARING: u64 = 20_000;
+const STALE_COPY_TIMEOUT_MS: u64 = 20_000;
 
 /// A volume move in progress.
 pub(super) struct Move {
@@ -38,17 +38,17 @@ pub(super) struct Move {
 /// The stage of a move.
 enum Stage {
     /// Waiting, until this deadline, for the destination to delete a stale copy.
-    Clears(u64),
+    DeletingStaleCopy(u64),
     /// Checking that the destination has no untracked data for the volume at this index.
-    Looks(usize),
-    Leaves,
+    CheckingDestination(usize),
+    Starting,
     /// Waiting for the tasks to stop.
-    Stops,
+    StoppingTasks,
     /// Copying the volume at this index, through this relay connection.
-    Copies(usize, Errand),
-    Arrives,
+    Copying(usize, RelayId),
+    Committing,
     /// Rolling back, for this reason.
-    Stays(String),
+    RollingBack(String),
 }
 
 impl Manager {
@@ -57,81 +57,81 @@ impl Manager {
         let (now, view) = (self.now(context), self.state.view());
         let found: Option<Vec<Arc<Named>>> = names.iter().map(|name| view.volumes_named(name).next().cloned()).collect();
         let (Some(volumes), Some(node)) = (found, view.node(to)) else {
-            return answer(origin, Answer::Refused("there is no such volume or node".to_owned()), context);
+            return send_reply(origin, Reply::Refused("there is no such volume or node".to_owned()), context);
         };
-        if let Some(found) = obstacle(&view, now, &volumes, node) {
-            return answer(origin, Answer::Refused(found.why), context);
+        if let Some(found) = find_blocker(&view, now, &volumes, node) {
+            return send_reply(origin, Reply::Refused(found.why), context);
         }
         let Some(leader) = &mut self.leader else { return };
         let id = context.chance.id();
-        let stage = Stage::Clears(context.now + CLEARING);
+        let stage = Stage::DeletingStaleCopy(context.now + STALE_COPY_TIMEOUT_MS);
         leader.moves.insert(id, Move { origin, volumes, to, stage, looks_at: 0, arrived: None });
-        self.look_again(id, 1..=50, context);
+        self.schedule_move_poll(id, 1..=50, context);
     }
 
-    fn look_again(&self, id: RequestId, millis: std::ops::RangeInclusive<u64>, context: &mut Context) {
+    fn schedule_move_poll(&self, id: RequestId, millis: std::ops::RangeInclusive<u64>, context: &mut Context) {
         if let Some(leader) = &self.leader {
-            context.soon(millis, Event::Move { manager: self.id, life: self.life, lead: leader.number, id });
+            context.after_random(millis, Event::Move { manager: self.id, life: self.life, lead: leader.number, id });
         }
     }
 
     /// Polls a move that is waiting for a change in the state.
-    pub(crate) fn look_at_move(&mut self, lead: u64, id: RequestId, context: &mut Context) {
+    pub(crate) fn poll_move(&mut self, lead: u64, id: RequestId, context: &mut Context) {
         let view = self.state.view();
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead) else { return };
         let Some(job) = leader.moves.get_mut(&id) else { return };
         match job.stage {
-            Stage::Clears(until) if job.finds_remains(&view) => {
+            Stage::DeletingStaleCopy(until) if job.has_stale_copy(&view) => {
                 if context.now > until {
-                    return self.take_back(id, "the old copy is not deleted", context);
+                    return self.abort_move(id, "the old copy is not deleted", context);
                 }
             }
-            Stage::Clears(_) => return self.look_for_data(id, 0, context),
-            Stage::Stops if !job.is_used(&view) || bug!(MoveWaitsForNobody) => return self.bring(id, 0, context),
-            Stage::Stops | Stage::Copies(..) if context.now >= job.looks_at => {
-                job.looks_at = context.now + LOOK;
+            Stage::DeletingStaleCopy(_) => return self.check_destination(id, 0, context),
+            Stage::StoppingTasks if !job.is_used(&view) || bug!(MoveWaitsForNobody) => return self.copy_volume(id, 0, context),
+            Stage::StoppingTasks | Stage::Copying(..) if context.now >= job.looks_at => {
+                job.looks_at = context.now + POLL_INTERVAL_MS;
                 if job.is_lost(&view) {
-                    return self.take_back(id, "a node is down", context);
+                    return self.abort_move(id, "a node is down", context);
                 }
             }
-            Stage::Stops | Stage::Copies(..) => {}
-            Stage::Looks(_) | Stage::Leaves | Stage::Arrives | Stage::Stays(_) => return,
+            Stage::StoppingTasks | Stage::Copying(..) => {}
+            Stage::CheckingDestination(_) | Stage::Starting | Stage::Committing | Stage::RollingBack(_) => return,
         }
-        self.look_again(id, LOOK / 2..=LOOK, context);
+        self.schedule_move_poll(id, POLL_INTERVAL_MS / 2..=POLL_INTERVAL_MS, context);
     }
 
     /// Checks that the destination has no data under the volume's name, because the cleanup after a
     /// failed move would delete it.
-    fn look_for_data(&mut self, id: RequestId, place: usize, context: &mut Context) {
+    fn check_destination(&mut self, id: RequestId, place: usize, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
-        let Some(named) = job.volumes.get(place) else { return self.leave_home(id, context) };
-        job.stage = Stage::Looks(place);
-        let (to, deed) = (job.to, Deed::Misses(named.name.clone()));
-        if let Err(reason) = self.summon(to, deed, Caller::Look(id), context) {
-            self.take_back(id, &reason, context);
+        let Some(named) = job.volumes.get(place) else { return self.mark_moving(id, context) };
+        job.stage = Stage::CheckingDestination(place);
+        let (to, deed) = (job.to, VolumeAction::CheckAbsent(named.name.clone()));
+        if let Err(reason) = self.open_relay(to, deed, RelayOwner::CheckAbsent(id), context) {
+            self.abort_move(id, &reason, context);
         }
     }
 
     /// Handles the destination's response to that check.
-    pub(super) fn looked(&mut self, id: RequestId, word: Word, context: &mut Context) {
+    pub(super) fn on_destination_checked(&mut self, id: RequestId, word: RelayMessage, context: &mut Context) {
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
-        let Stage::Looks(place) = job.stage else { return };
+        let Stage::CheckingDestination(place) = job.stage else { return };
         match word {
-            Word::Done => self.look_for_data(id, place + 1, context),
-            Word::Failed(reason) => self.take_back(id, &reason, context),
-            Word::Gone => self.take_back(id, "its node is gone", context),
-            Word::Comes | Word::Begins | Word::Data(_) => {}
+            RelayMessage::Done => self.check_destination(id, place + 1, context),
+            RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
+            RelayMessage::Disconnected => self.abort_move(id, "its node is gone", context),
+            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
         }
     }
 
     /// Marks the volumes as moving. After that, no task can use them and no client can remove them.
-    fn leave_home(&mut self, id: RequestId, context: &mut Context) {
+    fn mark_moving(&mut self, id: RequestId, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some(job) = leader.moves.get_mut(&id) else { return };
         if !leader.removals.is_empty() {
-            return self.take_back(id, "a volume is being removed", context);
+            return self.abort_move(id, "a volume is being removed", context);
         }
-        job.stage = Stage::Leaves;
+        job.stage = Stage::Starting;
         let to = job.to;
         self.step_move(id, &VolumeStep::Leave(VolumeMove { id, to }), context);
     }
@@ -144,7 +144,7 @@ impl Manager {
         let entry = Entry { request: context.chance.id(), at, mode: EntryMode::Atomic, changes };
         let request = entry.request;
         match self.propose(entry, context) {
-            Some(index) => self.wait_for(index, Waits::Move(id, request), context),
+            Some(index) => self.wait_for(index, WaiterKind::Move(id, request), context),
             None => self.stepped(id, Err("another manager leads".to_owned()), context),
         }
     }
@@ -153,85 +153,85 @@ impl Manager {
     pub(super) fn stepped(&mut self, id: RequestId, step: Result<(u64, RequestId), String>, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         match (&job.stage, step) {
-            (Stage::Stays(_), _) => self.end_move(id, context),
-            (Stage::Leaves, Ok(_)) => {
-                job.stage = Stage::Stops;
-                self.look_again(id, 0..=LOOK, context);
+            (Stage::RollingBack(_), _) => self.end_move(id, context),
+            (Stage::Starting, Ok(_)) => {
+                job.stage = Stage::StoppingTasks;
+                self.schedule_move_poll(id, 0..=POLL_INTERVAL_MS, context);
             }
-            (Stage::Arrives, Ok(entry)) => {
+            (Stage::Committing, Ok(entry)) => {
                 job.arrived = Some(entry);
                 self.end_move(id, context);
             }
             (_, Ok(_)) => {}
-            (_, Err(reason)) => self.take_back(id, &reason, context),
+            (_, Err(reason)) => self.abort_move(id, &reason, context),
         }
     }
 
     /// Starts copying the volume at index `place`, or records the new location if all volumes have
     /// been copied.
-    fn bring(&mut self, id: RequestId, place: usize, context: &mut Context) {
+    fn copy_volume(&mut self, id: RequestId, place: usize, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         let Some(named) = job.volumes.get(place) else {
-            job.stage = Stage::Arrives;
+            job.stage = Stage::Committing;
             return self.step_move(id, &VolumeStep::Arrive(id), context);
         };
-        let (to, deed) = (job.to, Deed::Import(named.name.clone()));
-        match self.summon(to, deed, Caller::Import(id), context) {
-            Err(reason) => self.take_back(id, &reason, context),
+        let (to, deed) = (job.to, VolumeAction::Import(named.name.clone()));
+        match self.open_relay(to, deed, RelayOwner::Import(id), context) {
+            Err(reason) => self.abort_move(id, &reason, context),
             Ok(errand) => {
                 if let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) {
-                    job.stage = Stage::Copies(place, errand);
+                    job.stage = Stage::Copying(place, errand);
                 }
                 if place == 0 {
-                    self.look_again(id, 0..=LOOK, context);
+                    self.schedule_move_poll(id, 0..=POLL_INTERVAL_MS, context);
                 }
             }
         }
     }
 
     /// Handles a message from the destination node.
-    pub(super) fn taken(&mut self, id: RequestId, errand: Errand, word: Word, context: &mut Context) {
+    pub(super) fn on_import_message(&mut self, id: RequestId, errand: RelayId, word: RelayMessage, context: &mut Context) {
         let view = self.state.view();
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
-        let Stage::Copies(place, _) = job.stage else { return };
-        let Some((named, from)) = job.volumes.get(place).and_then(|named| Some((named, home(&view, named)?))) else { return };
+        let Stage::Copying(place, _) = job.stage else { return };
+        let Some((named, from)) = job.volumes.get(place).and_then(|named| Some((named, volume_node(&view, named)?))) else { return };
         match word {
-            Word::Comes => {
-                let deed = Deed::Export(named.name.clone());
-                if let Err(reason) = self.summon(from, deed, Caller::Export(id), context) {
-                    self.take_back(id, &reason, context);
+            RelayMessage::Connected => {
+                let deed = VolumeAction::Export(named.name.clone());
+                if let Err(reason) = self.open_relay(from, deed, RelayOwner::Export(id), context) {
+                    self.abort_move(id, &reason, context);
                 }
             }
-            Word::Done => self.bring(id, place + 1, context),
-            Word::Failed(reason) => self.take_back(id, &reason, context),
-            Word::Gone => self.take_back(id, &format!("the node of errand {errand} is gone"), context),
-            Word::Begins | Word::Data(_) => {}
+            RelayMessage::Done => self.copy_volume(id, place + 1, context),
+            RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
+            RelayMessage::Disconnected => self.abort_move(id, &format!("the node of errand {errand} is gone"), context),
+            RelayMessage::Start | RelayMessage::Data(_) => {}
         }
     }
 
     /// Handles a message from the source node, and forwards its data to the destination.
-    pub(super) fn given(&mut self, id: RequestId, word: Word, context: &mut Context) {
+    pub(super) fn on_export_message(&mut self, id: RequestId, word: RelayMessage, context: &mut Context) {
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
-        let Stage::Copies(_, errand) = job.stage else { return };
+        let Stage::Copying(_, errand) = job.stage else { return };
         match word {
-            Word::Data(_) => {
-                self.dismiss_all(|by| by == Caller::Export(id), context);
-                context.tell_errand(errand, true, word);
+            RelayMessage::Data(_) => {
+                self.close_relays(|by| by == RelayOwner::Export(id), context);
+                context.send_relay(errand, true, word);
             }
-            Word::Failed(reason) => self.take_back(id, &reason, context),
-            Word::Gone => self.take_back(id, "the node that has the data is gone", context),
-            Word::Comes | Word::Begins | Word::Done => {}
+            RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
+            RelayMessage::Disconnected => self.abort_move(id, "the node that has the data is gone", context),
+            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Done => {}
         }
     }
 
     /// Rolls back a move. The cleanup handles whatever cannot be rolled back now.
-    pub(super) fn take_back(&mut self, id: RequestId, reason: &str, context: &mut Context) {
-        self.dismiss_all(|by| [Caller::Look(id), Caller::Import(id), Caller::Export(id)].contains(&by), context);
+    pub(super) fn abort_move(&mut self, id: RequestId, reason: &str, context: &mut Context) {
+        self.close_relays(|by| [RelayOwner::CheckAbsent(id), RelayOwner::Import(id), RelayOwner::Export(id)].contains(&by), context);
         let Some(leader) = &mut self.leader else { return };
         let Some(job) = leader.moves.get_mut(&id) else { return };
-        context.say(&format!("a move of {} is taken back: {reason}", job.names()));
-        job.stage = Stage::Stays(reason.to_owned());
-        leader.waiters.retain(|_, waiter| !matches!(waiter.who, Waits::Move(of, _) if of == id));
+        context.log(&format!("a move of {} is taken back: {reason}", job.names()));
+        job.stage = Stage::RollingBack(reason.to_owned());
+        leader.waiters.retain(|_, waiter| !matches!(waiter.who, WaiterKind::Move(of, _) if of == id));
         self.step_move(id, &VolumeStep::Stay(id), context);
     }
 
@@ -240,12 +240,12 @@ impl Manager {
     fn end_move(&mut self, id: RequestId, context: &mut Context) {
         let view = self.state.view();
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.remove(&id)) else { return };
-        let is_there = |named: &Arc<Named>| home(&view, named) == Some(job.to);
+        let is_there = |named: &Arc<Named>| volume_node(&view, named) == Some(job.to);
         match job.stage {
-            Stage::Stays(reason) if !job.volumes.iter().all(is_there) => answer(job.origin, Answer::Refused(reason), context),
+            Stage::RollingBack(reason) if !job.volumes.iter().all(is_there) => send_reply(job.origin, Reply::Refused(reason), context),
             _ => {
-                context.say(&format!("{} moved", job.names()));
-                answer(job.origin, Answer::Moved(job.arrived), context);
+                context.log(&format!("{} moved", job.names()));
+                send_reply(job.origin, Reply::Moved(job.arrived), context);
             }
         }
     }
@@ -253,15 +253,15 @@ impl Manager {
     /// Aborts the moves of a client that has disconnected.
     pub(crate) fn hang_up(&mut self, client: usize, attempt: u64, context: &mut Context) {
         let moves = self.leader.iter().flat_map(|leader| &leader.moves);
-        let his = |job: &Move| (job.origin.client, job.origin.attempt) == (client, attempt) && !matches!(job.stage, Stage::Stays(_));
+        let his = |job: &Move| (job.origin.client, job.origin.attempt) == (client, attempt) && !matches!(job.stage, Stage::RollingBack(_));
         let his: Vec<RequestId> = moves.filter(|(_, job)| his(job)).map(|(id, _)| *id).collect();
-        his.into_iter().for_each(|id| self.take_back(id, "nobody waits for it", context));
+        his.into_iter().for_each(|id| self.abort_move(id, "nobody waits for it", context));
     }
 }
 
 impl Move {
     /// Returns whether the destination still has a stale copy from an earlier move.
-    fn finds_remains(&self, view: &View) -> bool {
+    fn has_stale_copy(&self, view: &View) -> bool {
         let remains =
             |named: &Arc<Named>| view.named(named.id).and_then(|named| volume(named)).is_some_and(|it| it.remains.contains(&self.to));
         self.volumes.iter().any(remains)
@@ -273,13 +273,13 @@ impl Move {
 
     /// Returns whether a source node or the destination is down.
     fn is_lost(&self, view: &View) -> bool {
-        let homes = self.volumes.iter().filter_map(|named| home(view, named));
+        let homes = self.volumes.iter().filter_map(|named| volume_node(view, named));
         homes.chain([self.to]).any(|id| view.node(id).is_none_or(|node| node.status.state == NodeState::Down))
     }
 
     /// Returns whether the first step is being proposed. No volume may be removed during that time.
-    pub(super) fn is_leaving(&self) -> bool {
-        matches!(self.stage, Stage::Leaves)
+    pub(super) fn is_starting(&self) -> bool {
+        matches!(self.stage, Stage::Starting)
     }
 
     fn names(&self) -> String {
@@ -288,7 +288,7 @@ impl Move {
 }
 
 /// Returns the volume's current node. Another move may have finished since this one was validated.
-fn home(view: &View, named: &Named) -> Option<NodeId> {
+fn volume_node(view: &View, named: &Named) -> Option<NodeId> {
     volume(view.named(named.id)?)?.node
 }
 

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_state::Entries;
+use cluster_state::EntryBatches;
 use cluster_types::{Change, Entry, EntryMode, NodeId, TaskId, TaskStatus, TaskStep};
 
-use super::Waits;
+use super::WaiterKind;
 use crate::context::Context;
-use crate::event::{Event, Stream};
-use crate::link::DownItem;
+use crate::event::{Event, SessionId};
+use crate::link::ManagerItem;
 use crate::manager::Manager;
 
 /// The reports that have not been committed yet.
@@ -18,21 +18,21 @@ pub(super) struct Reports {
     nodes: Vec<Change>,
     tasks: BTreeMap<TaskId, (NodeId, TaskStatus)>,
     /// The number of statuses to acknowledge to each session once they are committed.
-    acknowledge: BTreeMap<Stream, u64>,
+    acknowledge: BTreeMap<SessionId, u64>,
     /// The proposal that is in flight or must be retried.
-    under_way: Option<UnderWay>,
+    under_way: Option<PendingProposal>,
     is_scheduled: bool,
 }
 
 /// The proposed changes, and the acknowledgments to send afterwards.
-struct UnderWay {
+struct PendingProposal {
     changes: Vec<Change>,
     entries: BTreeSet<u64>,
-    acknowledge: BTreeMap<Stream, u64>,
+    acknowledge: BTreeMap<SessionId, u64>,
 }
 
 /// The delay before retrying a proposal that timed out.
-const RETRY: u64 = 250;
+const RETRY_DELAY_MS: u64 = 250;
 
 impl Reports {
     pub(super) fn len(&self) -> usize {
@@ -52,7 +52,7 @@ impl Manager {
     /// Queues a session's task statuses. `received` is the session's total so far.
     pub(super) fn report_tasks(
         &mut self,
-        from: (Stream, NodeId),
+        from: (SessionId, NodeId),
         statuses: Vec<(TaskId, TaskStatus)>,
         received: u64,
         context: &mut Context,
@@ -70,7 +70,7 @@ impl Manager {
         let waits = !reports.nodes.is_empty() || !reports.acknowledge.is_empty();
         if waits && reports.under_way.is_none() && !reports.is_scheduled {
             reports.is_scheduled = true;
-            context.soon(0..=2, Event::Flush { manager: self.id, life: self.life, lead: leader.number });
+            context.after_random(0..=2, Event::Flush { manager: self.id, life: self.life, lead: leader.number });
         }
     }
 
@@ -80,25 +80,25 @@ impl Manager {
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead) else { return };
         let reports = &mut leader.reports;
         reports.is_scheduled = false;
-        let UnderWay { changes, acknowledge, .. } = reports.under_way.take().unwrap_or_else(|| {
+        let PendingProposal { changes, acknowledge, .. } = reports.under_way.take().unwrap_or_else(|| {
             let mut changes = std::mem::take(&mut reports.nodes);
             let tasks = std::mem::take(&mut reports.tasks);
             changes.extend(tasks.into_iter().map(|(task, (node, status))| Change::Task(task, TaskStep::Report(node, status))));
-            UnderWay { changes, entries: BTreeSet::new(), acknowledge: std::mem::take(&mut reports.acknowledge) }
+            PendingProposal { changes, entries: BTreeSet::new(), acknowledge: std::mem::take(&mut reports.acknowledge) }
         });
         let mut entries = BTreeSet::new();
-        for changes in Entries::of(changes.clone()).entries {
+        for changes in EntryBatches::split(changes.clone()).entries {
             let entry = Entry { request: context.chance.id(), at: now, mode: EntryMode::Each, changes };
             entries.extend(self.propose(entry, context));
         }
         let waits: Vec<u64> = entries.iter().copied().collect();
         if let Some(leader) = &mut self.leader {
-            leader.reports.under_way = Some(UnderWay { changes, entries, acknowledge });
+            leader.reports.under_way = Some(PendingProposal { changes, entries, acknowledge });
         }
         if waits.is_empty() {
             self.flushed(0, true, context);
         }
-        waits.into_iter().for_each(|index| self.wait_for(index, Waits::Reports, context));
+        waits.into_iter().for_each(|index| self.wait_for(index, WaiterKind::Reports, context));
     }
 
     /// Handles an entry that was applied or timed out. After a timeout, the whole proposal is
@@ -112,7 +112,7 @@ impl Manager {
         }
         if !is_applied {
             reports.is_scheduled = true;
-            return context.after(RETRY, Event::Flush { manager: self.id, life: self.life, lead: leader.number });
+            return context.after(RETRY_DELAY_MS, Event::Flush { manager: self.id, life: self.life, lead: leader.number });
         }
         under_way.entries.remove(&index);
         if !under_way.entries.is_empty() {
@@ -123,7 +123,7 @@ impl Manager {
         for (stream, received) in acknowledge {
             let Some(session) = leader.sessions.get_mut(&stream).filter(|session| session.committed < received) else { continue };
             session.committed = received;
-            context.say_down(stream, session.stamp, DownItem::Committed(received));
+            context.send_to_agent(stream, session.stamp, ManagerItem::Committed(received));
         }
         self.schedule_flush(context);
     }

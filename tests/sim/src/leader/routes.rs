@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cluster_decide::network_view::{self, Concerned};
-use cluster_decide::values;
+use cluster_decide::network_view::{self, AffectedNodes};
+use cluster_decide::versioned_files;
 use cluster_state::Applied;
 use cluster_types::{Change, Event, EventKind, NodeId, NodeState, NodeStatus, NodeStep, Object, Task, TaskState};
 
 use crate::context::Context;
-use crate::event::Stream;
+use crate::event::SessionId;
 use crate::manager::Manager;
 
 impl Manager {
@@ -20,40 +20,40 @@ impl Manager {
         let mut wake = BTreeSet::new();
         let view = self.state.view();
         for event in &applied.events {
-            wake.extend(values::concerns(event, &view));
+            wake.extend(versioned_files::affected_node(event, &view));
             match (&event.object, event.kind) {
-                (Object::Task(task), kind) => wake.extend(concerned(task, event.before.as_ref(), kind)),
+                (Object::Task(task), kind) => wake.extend(affected_node(task, event.before.as_ref(), kind)),
                 (Object::Node(node), EventKind::Removed) => self.forget(node.id, context),
                 (Object::Node(node), EventKind::Created | EventKind::Updated) => {
                     wake.insert(node.id);
-                    self.correct(node.id, &node.status, context);
+                    self.correct_node_status(node.id, &node.status, context);
                 }
                 _ => {}
             }
         }
         if let Some(ahead) = self.leader.as_mut().and_then(|leader| leader.ahead.as_mut()) {
-            wake.extend(ahead.follow(&view, &applied.events));
+            wake.extend(ahead.apply_events(&view, &applied.events));
         }
-        let all = self.shows(&applied.events, &mut wake);
+        let all = self.add_view_changes(&applied.events, &mut wake);
         let Some(leader) = &self.leader else { return };
         let is_concerned = |node: &NodeId| all || wake.contains(node);
-        let streams: Vec<Stream> =
+        let streams: Vec<SessionId> =
             leader.sessions.iter().filter(|(_, session)| is_concerned(&session.node)).map(|(stream, _)| *stream).collect();
         streams.into_iter().for_each(|stream| self.wake_session(stream, context));
     }
 
     /// Adds the nodes whose network views may have changed. Returns `true` if all sessions must be
     /// woken, because every view may have changed or a task is draining.
-    fn shows(&self, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
-        match network_view::concerns(events, &self.state.view()) {
-            Concerned::All => return true,
-            Concerned::Nodes(concerned) => nodes.extend(concerned),
+    fn add_view_changes(&self, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
+        match network_view::affected_nodes(events, &self.state.view()) {
+            AffectedNodes::All => return true,
+            AffectedNodes::Nodes(concerned) => nodes.extend(concerned),
         }
         events.iter().any(is_draining)
     }
 
     /// Marks a node ready again if it was marked down just as it reconnected.
-    fn correct(&mut self, node: NodeId, status: &NodeStatus, context: &mut Context) {
+    fn correct_node_status(&mut self, node: NodeId, status: &NodeStatus, context: &mut Context) {
         let has_session = self.leader.as_ref().is_some_and(|leader| leader.nodes.get(&node).is_some_and(|node| node.open.is_some()));
         if status.state == NodeState::Ready || !has_session {
             return;
@@ -66,11 +66,11 @@ impl Manager {
 }
 
 fn is_draining(event: &Event) -> bool {
-    event.after().and_then(Object::task).is_some_and(|task| task.status.state == TaskState::Running && !task.is_wanted())
+    event.after().and_then(Object::task).is_some_and(|task| task.status.state == TaskState::Running && !task.should_run())
 }
 
 /// Returns the node whose assignments a task change affects. A status report alone affects none.
-fn concerned(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
+fn affected_node(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
     let before = match before {
         Some(Object::Task(before)) if kind == EventKind::Updated => before,
         Some(_) | None => return task.node,

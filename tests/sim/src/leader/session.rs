@@ -3,35 +3,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_decide::admission::Arrival;
-use cluster_decide::ahead::Ahead;
+use cluster_decide::admission::AgentInstance;
 use cluster_decide::network_view::Fabric;
-use cluster_decide::progress::Progress;
-use cluster_decide::{assignment, drain, values};
+use cluster_decide::prefetch::PrefetchPlan;
+use cluster_decide::view_acks::ViewAcks;
+use cluster_decide::{assignment, drain, versioned_files};
 use cluster_state::View;
 use cluster_types::{
-    Assignments, Delivery, ImageAhead, Items, NodeId, NodeValue, SessionStamp, TaskAssignment, TaskId, TaskState, Timestamp, Version,
-    ViewItems, ViewKey,
+    Assignments, FileContent, ImagePrefetch, NodeId, SessionStamp, SyncSet, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp,
+    Version, ViewItems, ViewKey,
 };
 
 use crate::context::Context;
-use crate::event::Stream;
-use crate::link::DownItem;
+use crate::event::SessionId;
+use crate::link::ManagerItem;
 use crate::manager::Manager;
 
 /// The leader's state for one agent session.
 pub(super) struct Session {
     pub(super) node: NodeId,
-    pub(super) arrival: Arrival,
+    pub(super) arrival: AgentInstance,
     pub(super) stamp: SessionStamp,
     pub(super) heard: Timestamp,
     sent: Option<Assignments>,
     /// The secrets and configs that were sent.
-    given: Option<Items<NodeValue>>,
+    given: Option<SyncSet<FileContent>>,
     /// The image prefetches that were sent.
-    ahead: Option<Items<ImageAhead>>,
-    pub(super) shown: Shown,
-    pub(super) progress: Progress,
+    ahead: Option<SyncSet<ImagePrefetch>>,
+    pub(super) shown: SentView,
+    pub(super) progress: ViewAcks,
     pub(super) received: u64,
     pub(super) committed: u64,
     pub(super) is_woken: bool,
@@ -39,7 +39,7 @@ pub(super) struct Session {
 
 /// The network view that was sent to the node.
 #[derive(Default)]
-pub(super) struct Shown {
+pub(super) struct SentView {
     items: Option<ViewItems>,
     looked: Version,
     /// The deadline after which tasks are stopped even if nodes have not acknowledged the view.
@@ -47,7 +47,7 @@ pub(super) struct Shown {
 }
 
 impl Session {
-    pub(super) fn new(node: NodeId, arrival: Arrival, stamp: SessionStamp, heard: Timestamp) -> Self {
+    pub(super) fn new(node: NodeId, arrival: AgentInstance, stamp: SessionStamp, heard: Timestamp) -> Self {
         Self {
             node,
             arrival,
@@ -56,8 +56,8 @@ impl Session {
             sent: None,
             given: None,
             ahead: None,
-            shown: Shown::default(),
-            progress: Progress::default(),
+            shown: SentView::default(),
+            progress: ViewAcks::default(),
             received: 0,
             committed: 0,
             is_woken: false,
@@ -65,7 +65,7 @@ impl Session {
     }
 
     /// Returns whether the node has been sent all networks of a new task.
-    fn shows_networks(&self, assignment: &TaskAssignment) -> bool {
+    fn has_sent_networks(&self, assignment: &TaskAssignment) -> bool {
         let Some(shown) = self.shown.items.as_ref().filter(|shown| shown.contains_key(&ViewKey::Own)) else { return true };
         assignment.addresses.iter().all(|has| shown.contains_key(&ViewKey::Network(has.network)))
     }
@@ -73,46 +73,46 @@ impl Session {
 
 impl Manager {
     /// Sends the node whatever has changed: first the network view, then the tasks.
-    pub(crate) fn look(&mut self, stream: Stream, context: &mut Context) {
+    pub(crate) fn sync_session(&mut self, stream: SessionId, context: &mut Context) {
         let (now, grace, view) = (self.now(context), self.grace(), self.state.view());
         let Some(leader) = &mut self.leader else { return };
         let Some(session) = leader.sessions.get_mut(&stream) else { return };
         session.is_woken = false;
         let node = session.node;
         if view.node(node).is_none() {
-            context.say_down(stream, session.stamp, DownItem::Removed);
+            context.send_to_agent(stream, session.stamp, ManagerItem::Removed);
             return self.forget(node, context);
         }
         leader.follow(&view);
-        self.show(stream, &view, context);
+        self.send_network_view(stream, &view, context);
         let Some(leader) = &mut self.leader else { return };
         let held = leader.held(stream, node, &view, (now, grace));
         let Some(session) = leader.sessions.get_mut(&stream) else { return };
-        let mut wanted = assignment::wanted(&view, node, &held);
+        let mut wanted = assignment::for_node(&view, node, &held);
         if let Some(sent) = &session.sent {
-            wanted.retain(|task, assignment| sent.contains_key(task) || session.shows_networks(assignment));
+            wanted.retain(|task, assignment| sent.contains_key(task) || session.has_sent_networks(assignment));
         }
-        let given = Delivery::next(&mut session.given, values::wanted(&view, node, &wanted));
+        let given = SyncUpdate::next(&mut session.given, versioned_files::for_node(&view, node, &wanted));
         if !given.is_empty() {
-            context.watch.given(node, &given, &view);
-            context.say_down(stream, session.stamp, DownItem::Values(given));
+            context.watch.sent_files(node, &given, &view);
+            context.send_to_agent(stream, session.stamp, ManagerItem::Files(given));
         }
-        let delivery = Delivery::next(&mut session.sent, wanted);
+        let delivery = SyncUpdate::next(&mut session.sent, wanted);
         if !delivery.is_empty() {
             session.stamp.sequence += 1;
             context.watch.assigned(node, &delivery, &view, (now, grace));
-            context.say_down(stream, session.stamp, DownItem::Assignments(delivery));
+            context.send_to_agent(stream, session.stamp, ManagerItem::Assignments(delivery));
         }
-        let wanted = leader.ahead.get_or_insert_with(|| Ahead::of(&view)).wanted(node);
-        let delivery = Delivery::next(&mut session.ahead, wanted);
+        let wanted = leader.ahead.get_or_insert_with(|| PrefetchPlan::of(&view)).images_for(node);
+        let delivery = SyncUpdate::next(&mut session.ahead, wanted);
         if !delivery.is_empty() {
-            context.watch.told_ahead(node, &delivery, &view);
-            context.say_down(stream, session.stamp, DownItem::Ahead(delivery));
+            context.watch.sent_prefetches(node, &delivery, &view);
+            context.send_to_agent(stream, session.stamp, ManagerItem::Prefetch(delivery));
         }
     }
 
     /// Sends the network view or the changes to it.
-    fn show(&mut self, stream: Stream, view: &View, context: &mut Context) {
+    fn send_network_view(&mut self, stream: SessionId, view: &View, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some((fabric, index)) = &leader.fabric else { return };
         let Some(session) = leader.sessions.get_mut(&stream) else { return };
@@ -120,15 +120,15 @@ impl Manager {
         if session.shown.items.is_some() && index <= session.shown.looked {
             return;
         }
-        let wanted = fabric.wanted(view, session.node);
+        let wanted = fabric.node_view(view, session.node);
         session.shown.looked = index;
-        let delivery = Delivery::next(&mut session.shown.items, wanted);
+        let delivery = SyncUpdate::next(&mut session.shown.items, wanted);
         let sends = !delivery.is_empty();
         let before = session.progress.applied();
-        session.progress.look(index, sends);
+        session.progress.record_evaluation(index, sends);
         let is_further = session.progress.applied() > before;
         if sends {
-            context.say_down(stream, session.stamp, DownItem::Network(index, delivery));
+            context.send_to_agent(stream, session.stamp, ManagerItem::Network(index, delivery));
         }
         if is_further {
             self.wake_holding(context);
@@ -144,7 +144,7 @@ impl super::Leader {
             None => self.fabric = Some((Fabric::of(view), view.index())),
             Some((fabric, index)) => {
                 if !noted.is_empty() {
-                    fabric.follow(view, &noted);
+                    fabric.apply_events(view, &noted);
                 }
                 *index = (*index).max(self.noted_index);
             }
@@ -152,8 +152,8 @@ impl super::Leader {
     }
 
     /// Returns the node's tasks that must not be told to stop yet.
-    fn held(&mut self, stream: Stream, node: NodeId, view: &View, (now, grace): (Timestamp, std::time::Duration)) -> BTreeSet<TaskId> {
-        let drains = view.tasks_on_node(node).any(|task| task.status.state == TaskState::Running && !task.is_wanted());
+    fn held(&mut self, stream: SessionId, node: NodeId, view: &View, (now, grace): (Timestamp, std::time::Duration)) -> BTreeSet<TaskId> {
+        let drains = view.tasks_on_node(node).any(|task| task.status.state == TaskState::Running && !task.should_run());
         if !drains {
             self.holding.remove(&stream);
             if let Some(session) = self.sessions.get_mut(&stream) {

@@ -2,42 +2,42 @@
 
 use std::time::Duration;
 
-use cluster_decide::admission::{Arrival, Nonces, Present, Verdict};
+use cluster_decide::admission::{AdmissionDecision, AgentInstance, CurrentSession, ReplacedNonces};
 use cluster_decide::liveness;
 use cluster_types::{Change, NodeId, NodeState, NodeStatus, NodeStep, SessionStamp, Timestamp, Version};
 
 use super::session::Session;
 use crate::context::Context;
-use crate::event::{Event, Stream};
-use crate::link::{DownItem, Up};
+use crate::event::{Event, SessionId};
+use crate::link::{AgentMessage, ManagerItem};
 use crate::manager::Manager;
 
 /// The session history of one node.
 #[derive(Default)]
 pub(super) struct NodeSessions {
-    pub(super) open: Option<Stream>,
+    pub(super) open: Option<SessionId>,
     /// The time of the last message in a session that has ended.
     pub(super) heard: Option<Timestamp>,
-    nonces: Nonces,
+    nonces: ReplacedNonces,
 }
 
 impl Manager {
     /// Handles a message from an agent.
-    pub(crate) fn hear_agent(&mut self, stream: Stream, message: Up, context: &mut Context) {
+    pub(crate) fn on_agent_message(&mut self, stream: SessionId, message: AgentMessage, context: &mut Context) {
         let now = self.now(context);
         let known = self.leader.as_mut().and_then(|leader| leader.sessions.get_mut(&stream));
         match (message, known) {
-            (Up::Hello { node, nonce, boot, description }, None) => self.open(stream, node, (nonce, boot), &description, context),
-            (Up::Hello { .. }, Some(_)) => {}
-            (Up::Closed, None) => {}
-            (Up::Closed, Some(_)) => self.close(stream, "its session broke off", context),
-            (_, None) => context.say_down(stream, SessionStamp::default(), DownItem::Closed),
-            (Up::Heartbeat, Some(session)) => {
+            (AgentMessage::Hello { node, nonce, boot, description }, None) => self.open(stream, node, (nonce, boot), &description, context),
+            (AgentMessage::Hello { .. }, Some(_)) => {}
+            (AgentMessage::Closed, None) => {}
+            (AgentMessage::Closed, Some(_)) => self.close(stream, "its session broke off", context),
+            (_, None) => context.send_to_agent(stream, SessionStamp::default(), ManagerItem::Closed),
+            (AgentMessage::Heartbeat, Some(session)) => {
                 session.heard = now;
                 let stamp = session.stamp;
-                context.say_down(stream, stamp, DownItem::Heartbeat(self.period()));
+                context.send_to_agent(stream, stamp, ManagerItem::Heartbeat(self.period()));
             }
-            (Up::Report(statuses), Some(session)) => {
+            (AgentMessage::Report(statuses), Some(session)) => {
                 session.heard = now;
                 session.received += statuses.len() as u64;
                 let (node, received) = (session.node, session.received);
@@ -45,7 +45,7 @@ impl Manager {
                 let own = statuses.into_iter().filter(|(id, _)| view.task(*id).is_some_and(|task| task.node == Some(node))).collect();
                 self.report_tasks((stream, node), own, received, context);
             }
-            (Up::Applied(version), Some(session)) => {
+            (AgentMessage::Applied(version), Some(session)) => {
                 session.heard = now;
                 let before = session.progress.applied();
                 session.progress.acknowledge(version);
@@ -58,7 +58,7 @@ impl Manager {
 
     fn open(
         &mut self,
-        stream: Stream,
+        stream: SessionId,
         node: NodeId,
         (nonce, boot): (u64, u64),
         description: &cluster_types::NodeDescription,
@@ -68,20 +68,22 @@ impl Manager {
         let leads = self.leads;
         let Some(ends) = context.links.ends(stream) else { return };
         let count = self.nodes;
-        let Some(leader) = &mut self.leader else { return context.say_down(stream, SessionStamp::default(), DownItem::NotLeading(leads)) };
-        let arrival = Arrival { nonce: nonce.to_string(), boot: boot.to_string() };
+        let Some(leader) = &mut self.leader else {
+            return context.send_to_agent(stream, SessionStamp::default(), ManagerItem::NotLeading(leads));
+        };
+        let arrival = AgentInstance { nonce: nonce.to_string(), boot: boot.to_string() };
         let sessions = leader.nodes.entry(node).or_default();
         let present = sessions.open.and_then(|open| leader.sessions.get(&open)).map(Session::present);
         let silence = liveness::heartbeat_period(count) * 2;
-        if sessions.nonces.judge(present.as_ref(), &arrival, silence, now) != Verdict::Open {
-            return context.say_down(stream, SessionStamp::default(), DownItem::Closed);
+        if sessions.nonces.judge(present.as_ref(), &arrival, silence, now) != AdmissionDecision::Open {
+            return context.send_to_agent(stream, SessionStamp::default(), ManagerItem::Closed);
         }
         if let Some(old) = sessions.open.take() {
             if let Some(session) = leader.sessions.remove(&old) {
                 if session.arrival.nonce != arrival.nonce {
                     sessions.nonces.replace(session.arrival.nonce);
                 }
-                context.say_down(old, session.stamp, DownItem::Closed);
+                context.send_to_agent(old, session.stamp, ManagerItem::Closed);
             }
             leader.holding.remove(&old);
         }
@@ -91,15 +93,15 @@ impl Manager {
         leader.holding.values_mut().for_each(|seen| *seen = Version(0));
         let stamp = SessionStamp { incarnation: leader.incarnation, term: leader.term, sequence: 0 };
         leader.sessions.insert(stream, Session::new(node, arrival, stamp, now));
-        context.say(&format!("session {stream} of host {} opens at manager {} in term {}", ends.host, self.id, leader.term));
+        context.log(&format!("session {stream} of host {} opens at manager {} in term {}", ends.host, self.id, leader.term));
         self.arrive(stream, node, description, context);
     }
 
     /// Records the node's description and status, sends the welcome and schedules the first sync.
-    fn arrive(&mut self, stream: Stream, node: NodeId, description: &cluster_types::NodeDescription, context: &mut Context) {
+    fn arrive(&mut self, stream: SessionId, node: NodeId, description: &cluster_types::NodeDescription, context: &mut Context) {
         let view = self.state.view();
         let Some(known) = view.node(node) else {
-            context.say_down(stream, SessionStamp::default(), DownItem::Removed);
+            context.send_to_agent(stream, SessionStamp::default(), ManagerItem::Removed);
             if let Some(leader) = &mut self.leader {
                 leader.sessions.remove(&stream);
                 leader.nodes.remove(&node);
@@ -115,35 +117,35 @@ impl Manager {
         }
         let period = self.period();
         if let Some(session) = self.leader.as_ref().and_then(|leader| leader.sessions.get(&stream)) {
-            context.say_down(stream, session.stamp, DownItem::Welcome(period));
+            context.send_to_agent(stream, session.stamp, ManagerItem::Welcome(period));
         }
         self.wake_session(stream, context);
     }
 
     /// Closes a session. If it was the node's current session, marks the node disconnected.
-    pub(super) fn close(&mut self, stream: Stream, reason: &str, context: &mut Context) {
+    pub(super) fn close(&mut self, stream: SessionId, reason: &str, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         let Some(session) = leader.sessions.remove(&stream) else { return };
         leader.holding.remove(&stream);
-        context.say_down(stream, session.stamp, DownItem::Closed);
+        context.send_to_agent(stream, session.stamp, ManagerItem::Closed);
         let Some(sessions) = leader.nodes.get_mut(&session.node).filter(|sessions| sessions.open == Some(stream)) else { return };
         sessions.open = None;
         sessions.heard = Some(session.heard);
-        context.say(&format!("session {stream} ends: {reason}"));
+        context.log(&format!("session {stream} ends: {reason}"));
         self.wake_holding(context);
         let change = self.status(session.node, NodeState::Disconnected, reason, context);
         self.report_node(change, context);
     }
 
-    pub(super) fn end_silent_sessions(&mut self, context: &mut Context) {
+    pub(super) fn end_idle_sessions(&mut self, context: &mut Context) {
         let (now, grace) = (self.now(context), self.grace());
         let Some(leader) = &self.leader else { return };
-        let silent = |(_, session): &(&Stream, &Session)| now.since(session.heard) > grace;
-        let ended: Vec<Stream> = leader.sessions.iter().filter(silent).map(|(stream, _)| *stream).collect();
+        let silent = |(_, session): &(&SessionId, &Session)| now.since(session.heard) > grace;
+        let ended: Vec<SessionId> = leader.sessions.iter().filter(silent).map(|(stream, _)| *stream).collect();
         ended.into_iter().for_each(|stream| self.close(stream, "nothing was heard from it", context));
-        let due = |(_, session): &(&Stream, &Session)| session.shown.due.is_some_and(|due| due <= now);
+        let due = |(_, session): &(&SessionId, &Session)| session.shown.due.is_some_and(|due| due <= now);
         let Some(leader) = &self.leader else { return };
-        let due: Vec<Stream> = leader.sessions.iter().filter(due).map(|(stream, _)| *stream).collect();
+        let due: Vec<SessionId> = leader.sessions.iter().filter(due).map(|(stream, _)| *stream).collect();
         due.into_iter().for_each(|stream| self.wake_session(stream, context));
     }
 
@@ -153,17 +155,17 @@ impl Manager {
         let Some(stream) = leader.nodes.remove(&node).and_then(|sessions| sessions.open) else { return };
         leader.holding.remove(&stream);
         if let Some(session) = leader.sessions.remove(&stream) {
-            context.say_down(stream, session.stamp, DownItem::Closed);
+            context.send_to_agent(stream, session.stamp, ManagerItem::Closed);
         }
         self.wake_holding(context);
     }
 
     /// Schedules a sync of a session.
-    pub(super) fn wake_session(&mut self, stream: Stream, context: &mut Context) {
+    pub(super) fn wake_session(&mut self, stream: SessionId, context: &mut Context) {
         let Some(session) = self.leader.as_mut().and_then(|leader| leader.sessions.get_mut(&stream)) else { return };
         if !session.is_woken {
             session.is_woken = true;
-            context.soon(0..=10, Event::Look { manager: self.id, life: self.life, stream });
+            context.after_random(0..=10, Event::SyncSession { manager: self.id, life: self.life, stream });
         }
     }
 
@@ -175,7 +177,7 @@ impl Manager {
             return;
         }
         let applied = leader.sessions.values().map(|session| session.progress.applied()).min().unwrap_or_default();
-        let ready: Vec<Stream> = leader.holding.iter().filter(|(_, seen)| **seen < applied).map(|(stream, _)| *stream).collect();
+        let ready: Vec<SessionId> = leader.holding.iter().filter(|(_, seen)| **seen < applied).map(|(stream, _)| *stream).collect();
         ready.into_iter().for_each(|stream| self.wake_session(stream, context));
     }
 
@@ -195,7 +197,7 @@ impl Manager {
 }
 
 impl Session {
-    fn present(&self) -> Present {
-        Present { arrival: self.arrival.clone(), heard: self.heard }
+    fn present(&self) -> CurrentSession {
+        CurrentSession { arrival: self.arrival.clone(), heard: self.heard }
     }
 }

@@ -24,7 +24,7 @@ impl Manager {
             }
             context.watch.applied(self.id, next, &logged, applied.as_ref(), &self.state);
             if let Some(applied) = applied {
-                self.lead_on(next, applied, context);
+                self.on_applied(next, applied, context);
             }
             self.begin_lead(context);
             if next - self.disk.log.base() >= SNAPSHOT_EVERY {
@@ -49,14 +49,14 @@ impl Manager {
             self.leads_count += 1;
             let view = self.state.view();
             if !cluster_types::bug!(TimeGoesBack) {
-                self.clock.reach(view.time(), context.now, self.wall);
+                self.clock.advance_to(view.time(), context.now, self.wall);
             }
             let now = self.now(context);
             context.watch.began_to_lead(now, context.now);
             let incarnation = view.cluster().map_or(0, |cluster| cluster.incarnation);
             self.leader = Some(Leader::new(self.leads_count, self.disk.term, incarnation, now));
             self.wake_decider(0, context);
-            self.wake_tidy(context);
+            self.wake_cleanup(context);
         }
     }
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use cluster_seeds::Chance;
+use cluster_seeds::SeededRng;
 use cluster_types::Entry;
 
 /// An entry with the term in which it was appended. `None` is the no-op entry of a new leader.
 #[derive(Debug)]
-pub(crate) struct Logged {
+pub(crate) struct LogEntry {
     pub(crate) term: u64,
     pub(crate) entry: Option<Entry>,
 }
@@ -17,7 +17,7 @@ pub(crate) struct Logged {
 pub(crate) struct Log {
     base: u64,
     base_term: u64,
-    entries: Vec<Arc<Logged>>,
+    entries: Vec<Arc<LogEntry>>,
     synced: u64,
     /// The number of truncations. A sync that started before a truncation does not cover the
     /// entries appended after it.
@@ -45,7 +45,7 @@ impl Log {
         self.epoch
     }
 
-    pub(crate) fn get(&self, index: u64) -> Option<&Arc<Logged>> {
+    pub(crate) fn get(&self, index: u64) -> Option<&Arc<LogEntry>> {
         let place = index.checked_sub(self.base + 1)?;
         self.entries.get(usize::try_from(place).ok()?)
     }
@@ -56,12 +56,12 @@ impl Log {
     }
 
     /// Returns up to `most` entries after `index`.
-    pub(crate) fn after(&self, index: u64, most: usize) -> Vec<Arc<Logged>> {
+    pub(crate) fn after(&self, index: u64, most: usize) -> Vec<Arc<LogEntry>> {
         let skip = usize::try_from(index.saturating_sub(self.base)).unwrap_or(usize::MAX);
         self.entries.iter().skip(skip).take(most).cloned().collect()
     }
 
-    pub(crate) fn append(&mut self, logged: Arc<Logged>) -> u64 {
+    pub(crate) fn append(&mut self, logged: Arc<LogEntry>) -> u64 {
         self.entries.push(logged);
         self.last()
     }
@@ -98,7 +98,7 @@ impl Log {
 
     /// Simulates a power loss, which a random prefix of the unsynced entries survives. Returns
     /// whether any entry was lost.
-    pub(crate) fn crash(&mut self, chance: &mut Chance) -> bool {
+    pub(crate) fn crash(&mut self, chance: &mut SeededRng) -> bool {
         let unsynced = self.last() - self.synced;
         let survive = chance.below(unsynced + 1);
         self.truncate(self.synced + survive + 1);
@@ -114,27 +114,27 @@ mod tests {
     fn log(terms: &[u64]) -> Log {
         let mut log = Log::default();
         for term in terms {
-            log.append(Arc::new(Logged { term: *term, entry: None }));
+            log.append(Arc::new(LogEntry { term: *term, entry: None }));
         }
         log
     }
 
     #[test]
-    fn what_is_synced_survives_and_nothing_else_must() {
+    fn synced_entries_survive_a_crash() {
         for seed in 0..20 {
             let mut log = log(&[1, 1, 2, 2]);
             log.note_synced(log.epoch(), 2);
-            log.crash(&mut Chance::new(seed, 0));
+            log.crash(&mut SeededRng::new(seed, 0));
             assert!((2..=4).contains(&log.last()) && log.synced() == log.last());
         }
     }
 
     #[test]
-    fn a_sync_of_entries_that_were_cut_off_says_nothing() {
+    fn a_sync_from_before_a_truncation_is_ignored() {
         let mut log = log(&[1, 1, 1]);
         let epoch = log.epoch();
         log.truncate(2);
-        log.append(Arc::new(Logged { term: 2, entry: None }));
+        log.append(Arc::new(LogEntry { term: 2, entry: None }));
         log.note_synced(epoch, 3);
         assert_eq!((log.last(), log.synced(), log.term_at(2)), (2, 0, Some(2)));
     }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use cluster_state::State;
 
-use super::{Follower, Logged, Manager, RaftMessage, Role};
+use super::{Follower, LogEntry, Manager, RaftMessage, Role};
 use crate::context::Context;
 
 /// The maximum number of entries in one message.
-const MOST: usize = 64;
+const MAX_ENTRIES_PER_MESSAGE: usize = 64;
 
 impl Manager {
     /// Sends each follower the entries that it has not been sent yet.
@@ -20,13 +20,13 @@ impl Manager {
                 continue;
             }
             let next = follower.next;
-            follower.next = (next + MOST as u64).min(self.disk.log.last() + 1);
+            follower.next = (next + MAX_ENTRIES_PER_MESSAGE as u64).min(self.disk.log.last() + 1);
             self.send(other, next, context);
         }
     }
 
     /// Sends a heartbeat to every follower, with the entries that it appears to lack.
-    pub(super) fn beat(&mut self, context: &mut Context) {
+    pub(super) fn send_heartbeats(&mut self, context: &mut Context) {
         for other in self.others() {
             let Role::Leader { followers, .. } = &mut self.role else { return };
             let Some(follower) = followers.get_mut(&other) else { continue };
@@ -35,7 +35,7 @@ impl Manager {
             }
             follower.seen = follower.matched;
             let next = follower.next;
-            follower.next = (next + MOST as u64).min(self.disk.log.last() + 1);
+            follower.next = (next + MAX_ENTRIES_PER_MESSAGE as u64).min(self.disk.log.last() + 1);
             self.send(other, next, context);
         }
     }
@@ -44,9 +44,13 @@ impl Manager {
         let term = self.disk.term;
         let log = &self.disk.log;
         let message = match log.term_at(next - 1) {
-            Some(previous_term) => {
-                RaftMessage::Append { term, previous: next - 1, previous_term, entries: log.after(next - 1, MOST), commit: self.commit }
-            }
+            Some(previous_term) => RaftMessage::Append {
+                term,
+                previous: next - 1,
+                previous_term,
+                entries: log.after(next - 1, MAX_ENTRIES_PER_MESSAGE),
+                commit: self.commit,
+            },
             None => RaftMessage::Install {
                 term,
                 index: log.base(),
@@ -54,14 +58,14 @@ impl Manager {
                 snapshot: Arc::clone(self.disk.encoded.get_or_insert_with(|| Arc::new(self.disk.snapshot.encode()))),
             },
         };
-        context.tell(self.id, to, message);
+        context.send_raft(self.id, to, message);
     }
 
     /// Appends the leader's entries, or rejects them if they do not follow the local log.
     pub(super) fn append_after(
         &mut self,
         (previous, previous_term): (u64, u64),
-        entries: &[Arc<Logged>],
+        entries: &[Arc<LogEntry>],
         commit: u64,
         leader: usize,
         context: &mut Context,
@@ -70,7 +74,7 @@ impl Manager {
         if previous > log.base() && log.term_at(previous) != Some(previous_term) {
             // Every leader has the committed entries, so it can resume from the commit index.
             let refusal = RaftMessage::Appended { term: self.disk.term, is_match: false, matched: self.commit };
-            return context.tell(self.id, leader, refusal);
+            return context.send_raft(self.id, leader, refusal);
         }
         let mut index = previous;
         let mut has_grown = false;
@@ -98,11 +102,11 @@ impl Manager {
     pub(super) fn acknowledge(&mut self, leader: usize, context: &mut Context) {
         let synced = if cluster_types::bug!(AckBeforeSync) { self.disk.log.last() } else { self.disk.log.synced() };
         let matched = synced.min(self.verified);
-        context.tell(self.id, leader, RaftMessage::Appended { term: self.disk.term, is_match: true, matched });
+        context.send_raft(self.id, leader, RaftMessage::Appended { term: self.disk.term, is_match: true, matched });
     }
 
     /// Handles a follower's response to an append.
-    pub(super) fn answered(&mut self, from: usize, is_match: bool, matched: u64, context: &mut Context) {
+    pub(super) fn on_append_response(&mut self, from: usize, is_match: bool, matched: u64, context: &mut Context) {
         let last = self.disk.log.last();
         let Role::Leader { followers, .. } = &mut self.role else { return };
         let Some(follower) = followers.get_mut(&from) else { return };
@@ -110,16 +114,16 @@ impl Manager {
         if is_match {
             follower.matched = follower.matched.max(matched);
             follower.next = follower.next.max(follower.matched + 1).min(last + 1);
-            return self.advance(context);
+            return self.advance_commit(context);
         }
         let next = (matched + 1).max(follower.matched + 1).min(last + 1);
-        follower.next = (next + MOST as u64).min(last + 1);
+        follower.next = (next + MAX_ENTRIES_PER_MESSAGE as u64).min(last + 1);
         self.send(from, next, context);
     }
 
     /// Commits the latest entry of this term that a majority has on disk, and with it all earlier
     /// entries.
-    pub(super) fn advance(&mut self, context: &mut Context) {
+    pub(super) fn advance_commit(&mut self, context: &mut Context) {
         let majority = self.majority();
         let Role::Leader { followers, .. } = &self.role else { return };
         let own = if cluster_types::bug!(AckBeforeSync) { self.disk.log.last() } else { self.disk.log.synced() };
@@ -149,7 +153,7 @@ impl Manager {
     fn replace_state(&mut self, (index, term): (u64, u64), snapshot: &[u8], context: &mut Context) {
         match State::decode(snapshot) {
             Ok(state) => {
-                context.say(&format!("manager {} takes a snapshot at {index}", self.id));
+                context.log(&format!("manager {} takes a snapshot at {index}", self.id));
                 context.watch.installed(index, &state);
                 self.disk.log.reset(index, term);
                 self.disk.snapshot = state.clone();
@@ -162,7 +166,7 @@ impl Manager {
     }
 
     /// Returns whether a majority has responded recently.
-    pub(crate) fn hears_majority(&self, now: u64) -> bool {
+    pub(crate) fn has_quorum_contact(&self, now: u64) -> bool {
         let Role::Leader { followers, .. } = &self.role else { return false };
         let lately = |follower: &&Follower| now - follower.heard <= 1_000;
         followers.values().filter(lately).count() + 1 > self.count / 2

@@ -4,7 +4,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use cluster_types::{Availability, NodeState, Steer, ValueKind};
+use cluster_types::{Availability, FileKind, NodeState, RolloutAction};
 
 /// Options as pairs of key and value.
 pub(super) type Options = Vec<(String, String)>;
@@ -24,7 +24,7 @@ pub(super) enum Command {
     /// `rollback web`: restores the previous spec.
     Rollback(String),
     /// `pause web`, `resume web`, `promote web`: controls the service's update.
-    Steer(String, Steer),
+    ControlUpdate(String, RolloutAction),
     /// `drain n1`, `activate n1`: sets a node's availability.
     Availability(String, Availability),
     /// `lose n1`, `return n1`: marks a node down or ready.
@@ -33,7 +33,7 @@ pub(super) enum Command {
     Fail(String, u64),
     /// `secret password TEXT`, `config site TEXT`: creates a secret or config, or adds a version
     /// and updates the services that use it.
-    Value(ValueKind, String, String),
+    File(FileKind, String, String),
     /// `deploy shop db=db:1 web=web:1`: deploys a stack with these services and images, and removes
     /// its other services.
     Deploy(String, Options),
@@ -68,9 +68,9 @@ impl FromStr for Command {
             ["update", name] => Self::Update((*name).into(), options()),
             ["scale", name, replicas] => Self::Scale((*name).into(), number(replicas)?),
             ["rollback", name] => Self::Rollback((*name).into()),
-            ["pause", name] => Self::Steer((*name).into(), Steer::Pause),
-            ["resume", name] => Self::Steer((*name).into(), Steer::Resume),
-            ["promote", name] => Self::Steer((*name).into(), Steer::Promote),
+            ["pause", name] => Self::ControlUpdate((*name).into(), RolloutAction::Pause),
+            ["resume", name] => Self::ControlUpdate((*name).into(), RolloutAction::Resume),
+            ["promote", name] => Self::ControlUpdate((*name).into(), RolloutAction::Promote),
             ["drain", node] => Self::Availability((*node).into(), Availability::Drain),
             ["activate", node] => Self::Availability((*node).into(), Availability::Active),
             ["lose", node] => Self::Node((*node).into(), NodeState::Down),
@@ -79,8 +79,8 @@ impl FromStr for Command {
                 let (service, slot) = task.split_once('.').ok_or_else(|| format!("`{task}` is not a task name such as `web.2`"))?;
                 Self::Fail(service.into(), number(slot)?)
             }
-            ["secret", name, text] => Self::Value(ValueKind::Secret, (*name).into(), (*text).into()),
-            ["config", name, text] => Self::Value(ValueKind::Config, (*name).into(), (*text).into()),
+            ["secret", name, text] => Self::File(FileKind::Secret, (*name).into(), (*text).into()),
+            ["config", name, text] => Self::File(FileKind::Config, (*name).into(), (*text).into()),
             ["deploy", stack] => Self::Deploy((*stack).into(), options()),
             ["plan", stack] => Self::Plan((*stack).into(), options()),
             ["apply"] => Self::Apply,

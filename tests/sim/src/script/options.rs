@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use cluster_types::{
-    Condition, Dependency, FailureAction, Mount, MountKind, NetworkMode, NodeLoss, Overlap, Ratio, RestartCondition, Schedule, ServiceMode,
-    ServiceSpec, UpdateOrder, ValueKind, ValueMount, VolumeMount,
+    Dependency, DependencyCondition, FailureAction, FileKind, FileMount, Mount, MountKind, NetworkMode, NodeLossPolicy, OverlapPolicy,
+    Ratio, RestartCondition, Schedule, ServiceMode, ServiceSpec, UpdateOrder, VolumeMount,
 };
 
 use super::command::{Options, duration, number};
 
 /// Returns the default spec. Its containers use the host network, because scripts do not cover
 /// addresses.
-pub(super) fn blank(name: &str) -> ServiceSpec {
+pub(super) fn default_spec(name: &str) -> ServiceSpec {
     let mut spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
     spec.task.container.image = format!("{name}:1");
     spec.task.network = NetworkMode::Host;
@@ -20,7 +20,7 @@ pub(super) fn blank(name: &str) -> ServiceSpec {
 }
 
 /// Applies all options to `spec`.
-pub(super) fn say(spec: &mut ServiceSpec, options: &Options) -> Result<(), String> {
+pub(super) fn apply_all(spec: &mut ServiceSpec, options: &Options) -> Result<(), String> {
     options.iter().try_for_each(|(key, value)| set(spec, key, value))
 }
 
@@ -32,10 +32,10 @@ fn set(spec: &mut ServiceSpec, key: &str, value: &str) -> Result<(), String> {
         ("total", ServiceMode::ReplicatedJob { total, .. }) => *total = number(value)?,
         ("concurrent", ServiceMode::ReplicatedJob { max_concurrent, .. }) => *max_concurrent = number(value)?,
         ("schedule", _) => {
-            spec.schedule = Some(Schedule { cron: value.to_owned(), time_zone: "UTC".to_owned(), overlap: Overlap::Forbid });
+            spec.schedule = Some(Schedule { cron: value.to_owned(), time_zone: "UTC".to_owned(), overlap: OverlapPolicy::Forbid });
         }
-        ("secret", _) => spec.task.container.values.push(ValueMount::newest(ValueKind::Secret, value, value)),
-        ("config", _) => spec.task.container.values.push(ValueMount::newest(ValueKind::Config, value, value)),
+        ("secret", _) => spec.task.container.values.push(FileMount::newest(FileKind::Secret, value, value)),
+        ("config", _) => spec.task.container.values.push(FileMount::newest(FileKind::Config, value, value)),
         ("volume", _) => spec.task.container.mounts.push(volume(value)),
         ("depends-on", _) => spec.depends_on.push(dependency(value)?),
         ("restart", _) => spec.task.restart.condition = restart(value)?,
@@ -52,7 +52,7 @@ fn set(spec: &mut ServiceSpec, key: &str, value: &str) -> Result<(), String> {
         ("monitor", _) => spec.update.monitor = duration(value)?,
         ("progress-deadline", _) => spec.update.progress_deadline = duration(value)?,
         ("canary", _) => spec.update.canary = number(value)?,
-        (_, mode) => return Err(format!("`{key}` is not an option of a {} service", mode.word())),
+        (_, mode) => return Err(format!("`{key}` is not an option of a {} service", mode.as_str())),
     }
     Ok(())
 }
@@ -64,7 +64,7 @@ fn mode_of(value: &str) -> Result<ServiceMode, String> {
         ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 },
         ServiceMode::GlobalJob,
     ];
-    modes.into_iter().find(|mode| mode.word() == value).ok_or_else(|| format!("unknown mode `{value}`"))
+    modes.into_iter().find(|mode| mode.as_str() == value).ok_or_else(|| format!("unknown mode `{value}`"))
 }
 
 fn volume(name: &str) -> Mount {
@@ -76,9 +76,9 @@ fn volume(name: &str) -> Mount {
 fn dependency(value: &str) -> Result<Dependency, String> {
     let (service, condition) = value.split_once(':').unwrap_or((value, "started"));
     let condition = match condition {
-        "started" => Condition::Started,
-        "healthy" => Condition::Healthy,
-        "completed" => Condition::Completed,
+        "started" => DependencyCondition::Started,
+        "healthy" => DependencyCondition::Healthy,
+        "completed" => DependencyCondition::Completed,
         _ => return Err(format!("`{value}`: expected started, healthy or completed")),
     };
     Ok(Dependency { service: service.to_owned(), condition })
@@ -93,12 +93,12 @@ fn restart(value: &str) -> Result<RestartCondition, String> {
     }
 }
 
-fn on_node_lost(value: &str) -> Result<NodeLoss, String> {
+fn on_node_lost(value: &str) -> Result<NodeLossPolicy, String> {
     match value {
-        "keep" => Ok(NodeLoss::Keep),
-        "replace" => Ok(NodeLoss::default()),
-        "fresh" => Ok(NodeLoss::Fresh { after: Duration::ZERO }),
-        after => Ok(NodeLoss::Replace { after: duration(after)? }),
+        "keep" => Ok(NodeLossPolicy::Keep),
+        "replace" => Ok(NodeLossPolicy::default()),
+        "fresh" => Ok(NodeLossPolicy::Fresh { after: Duration::ZERO }),
+        after => Ok(NodeLossPolicy::Replace { after: duration(after)? }),
     }
 }
 

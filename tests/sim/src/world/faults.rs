@@ -2,27 +2,27 @@
 
 use super::World;
 use crate::event::Event;
-use crate::fault::{Class, Ending, Storm};
+use crate::fault::{Class, NetworkFault, Repair};
 
 /// An hour, in milliseconds.
-const HOUR: u64 = 3_600_000;
+const HOUR_MS: u64 = 3_600_000;
 
 impl World {
     /// Injects a random fault and schedules the next.
-    pub(super) fn fault(&mut self) {
+    pub(super) fn inject_fault(&mut self) {
         if self.context.weather.is_fair {
             return;
         }
         let millis = if self.context.chance.percent(30) { 20..=400 } else { 400..=12_000 };
-        self.context.soon(millis, Event::Fault);
+        self.context.after_random(millis, Event::Fault);
         self.rejoin();
         let host = self.context.chance.index(self.hosts.len());
         let manager = self.context.chance.index(self.managers.len());
         match self.context.chance.below(19) {
-            0 => self.storm(Class::Loss),
-            1 => self.storm(Class::Delay),
-            2 => self.storm(Class::Duplicate),
-            3 => self.storm(Class::Reorder),
+            0 => self.degrade_network(Class::Loss),
+            1 => self.degrade_network(Class::Delay),
+            2 => self.degrade_network(Class::Duplicate),
+            3 => self.degrade_network(Class::Reorder),
             4 | 5 => self.cut(),
             6 => self.partition(),
             7 => self.kill_leader(),
@@ -30,7 +30,7 @@ impl World {
                 let millis = self.context.chance.within(300..=8_000);
                 self.kill_manager(manager, millis);
             }
-            9 => self.depose(),
+            9 => self.force_step_down(),
             10 => self.slow_disk(manager),
             11 => self.slow_agent(host),
             12 => {
@@ -45,23 +45,23 @@ impl World {
                 let millis = self.context.chance.within(6_000..=45_000);
                 self.lose_power(host, millis, Class::NodeLoss);
             }
-            15 => self.jump(host),
+            15 => self.jump_clock(host),
             16 => self.crash_containers(host),
-            17 => self.sicken_containers(host),
+            17 => self.make_containers_unhealthy(host),
             _ => self.close_registry(host),
         }
     }
 
-    fn lasts(&mut self, most: u64, ending: Ending) {
-        self.context.soon(300..=most, Event::Ends { ending });
+    fn schedule_repair(&mut self, most: u64, ending: Repair) {
+        self.context.after_random(300..=most, Event::FaultEnds { ending });
     }
 
-    fn storm(&mut self, class: Class) {
+    fn degrade_network(&mut self, class: Class) {
         let around = self.context.chance.index(self.hosts.len());
-        let storm = Storm { class, around: Some(around).filter(|_| self.context.chance.percent(60)) };
-        self.context.say(&format!("{}: around {:?}", class.word(), storm.around));
+        let storm = NetworkFault { class, around: Some(around).filter(|_| self.context.chance.percent(60)) };
+        self.context.log(&format!("{}: around {:?}", class.word(), storm.around));
         self.context.weather.storms.insert(storm);
-        self.lasts(8_000, Ending::Clear(storm));
+        self.schedule_repair(8_000, Repair::Clear(storm));
     }
 
     /// Drops the messages from one machine to another, or to all others.
@@ -71,8 +71,8 @@ impl World {
         let (from, to) = if self.context.chance.percent(50) { (from, to) } else { (to, from) };
         let ways: Vec<(usize, usize)> =
             if self.context.chance.percent(40) { (0..hosts).map(|other| (from, other)).collect() } else { vec![(from, to)] };
-        self.context.say(&format!("cut: {} ways from {from}", ways.len()));
-        self.cut_ways(Class::OneWayCut, ways, 12_000);
+        self.context.log(&format!("cut: {} ways from {from}", ways.len()));
+        self.cut_links(Class::OneWayCut, ways, 12_000);
     }
 
     /// Isolates a random set of machines from the rest, in both directions.
@@ -85,15 +85,15 @@ impl World {
             (0..hosts).flat_map(|from| (0..hosts).map(move |to| (from, to))).filter(|(from, to)| across(*from, *to)).collect();
         if !ways.is_empty() {
             let cut_off: Vec<usize> = (0..hosts).filter(|host| inside[*host]).collect();
-            self.context.say(&format!("partition: {cut_off:?} and the others"));
-            self.cut_ways(Class::Partition, ways, 20_000);
+            self.context.log(&format!("partition: {cut_off:?} and the others"));
+            self.cut_links(Class::Partition, ways, 20_000);
         }
     }
 
-    fn cut_ways(&mut self, class: Class, ways: Vec<(usize, usize)>, most: u64) {
+    fn cut_links(&mut self, class: Class, ways: Vec<(usize, usize)>, most: u64) {
         ways.iter().for_each(|(from, to)| self.context.links.cut(*from, *to));
         self.context.fired(class);
-        self.lasts(most, Ending::Mend(ways));
+        self.schedule_repair(most, Repair::RestoreLinks(ways));
     }
 
     fn kill_leader(&mut self) {
@@ -104,7 +104,7 @@ impl World {
         }
     }
 
-    fn depose(&mut self) {
+    fn force_step_down(&mut self) {
         if let Some(leader) = self.managers.iter_mut().find(|manager| manager.is_up && manager.is_leader()) {
             leader.step_down(&mut self.context);
             self.context.fired(Class::StepDown);
@@ -118,14 +118,14 @@ impl World {
             return self.stall_disks();
         }
         self.managers[manager].sync_millis = self.context.chance.within(50..=1_500);
-        self.context.say(&format!("the disk of manager {manager} is slow"));
+        self.context.log(&format!("the disk of manager {manager} is slow"));
         self.context.fired(Class::SlowDisk);
-        self.lasts(6_000, Ending::Disk(manager));
+        self.schedule_repair(6_000, Repair::Disk(manager));
     }
 
     fn stall_disks(&mut self) {
         let millis = self.context.chance.within(1_000..=6_000);
-        self.context.say(&format!("the managers' disks stand still for {millis} ms"));
+        self.context.log(&format!("the managers' disks stand still for {millis} ms"));
         for manager in &mut self.managers {
             manager.stalls_until = self.context.now + millis;
             self.context.fired(Class::SlowDisk);
@@ -134,13 +134,13 @@ impl World {
 
     fn slow_agent(&mut self, host: usize) {
         self.hosts[host].slowness = self.context.chance.within(50..=3_000);
-        self.lasts(15_000, Ending::Agent(host));
+        self.schedule_repair(15_000, Repair::Agent(host));
     }
 
-    fn jump(&mut self, host: usize) {
-        let hour = i64::try_from(HOUR).unwrap_or_default();
-        let offset = i64::try_from(self.context.chance.below(2 * HOUR)).unwrap_or_default() - hour;
-        self.context.say(&format!("the clock of host {host} is {offset} ms wrong"));
+    fn jump_clock(&mut self, host: usize) {
+        let hour = i64::try_from(HOUR_MS).unwrap_or_default();
+        let offset = i64::try_from(self.context.chance.below(2 * HOUR_MS)).unwrap_or_default() - hour;
+        self.context.log(&format!("the clock of host {host} is {offset} ms wrong"));
         self.context.fired(Class::ClockJump);
         self.hosts[host].wall.offset = offset;
         if let Some(manager) = self.managers.get_mut(host) {
@@ -161,48 +161,48 @@ impl World {
     }
 
     /// Makes some of a host's containers fail their checks, temporarily or until they exit.
-    fn sicken_containers(&mut self, host: usize) {
+    fn make_containers_unhealthy(&mut self, host: usize) {
         for task in self.hosts[host].runtime.checked() {
             if self.context.chance.percent(60) {
                 let recovers = self.context.chance.percent(50);
                 let until = if recovers { self.context.now + self.context.chance.within(500..=12_000) } else { u64::MAX };
                 self.context.fired(Class::Unhealthy);
-                self.context.say(&format!("host {host}: container {} is ill", task.short()));
-                self.hosts[host].runtime.sicken(task, until);
+                self.context.log(&format!("host {host}: container {} is ill", task.short()));
+                self.hosts[host].runtime.make_unhealthy(task, until);
             }
         }
     }
 
     fn close_registry(&mut self, host: usize) {
         self.hosts[host].runtime.has_no_images = true;
-        self.lasts(10_000, Ending::Registry(host));
+        self.schedule_repair(10_000, Repair::Registry(host));
     }
 
     /// Ends a fault.
-    pub(super) fn end_fault(&mut self, ending: Ending) {
+    pub(super) fn end_fault(&mut self, ending: Repair) {
         if self.context.weather.is_fair {
             return;
         }
         match ending {
-            Ending::Mend(ways) => ways.into_iter().for_each(|(from, to)| self.context.links.mend(from, to)),
-            Ending::Clear(storm) => drop(self.context.weather.storms.remove(&storm)),
-            Ending::Disk(manager) => self.managers[manager].sync_millis = 1,
-            Ending::Agent(host) => self.hosts[host].slowness = 0,
-            Ending::Registry(host) => self.hosts[host].runtime.has_no_images = false,
+            Repair::RestoreLinks(ways) => ways.into_iter().for_each(|(from, to)| self.context.links.restore(from, to)),
+            Repair::Clear(storm) => drop(self.context.weather.storms.remove(&storm)),
+            Repair::Disk(manager) => self.managers[manager].sync_millis = 1,
+            Repair::Agent(host) => self.hosts[host].slowness = 0,
+            Repair::Registry(host) => self.hosts[host].runtime.has_no_images = false,
         }
     }
 
     /// Ends all faults and stops injecting new ones.
-    pub(super) fn clear_up(&mut self) {
-        self.context.say("the faults end");
+    pub(super) fn end_all_faults(&mut self) {
+        self.context.log("the faults end");
         self.context.weather.is_fair = true;
         self.context.weather.storms.clear();
-        self.context.links.mend_all();
+        self.context.links.restore_all();
         self.managers.iter_mut().for_each(|manager| (manager.sync_millis, manager.stalls_until) = (1, 0));
         for host in &mut self.hosts {
             host.slowness = 0;
             host.runtime.has_no_images = false;
-            host.runtime.cure();
+            host.runtime.make_all_healthy();
         }
         self.clients.iter_mut().for_each(|client| client.is_idle = true);
     }

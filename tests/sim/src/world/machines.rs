@@ -1,8 +1,8 @@
 //! Crashes and restarts of processes and machines.
 
 use super::World;
-use super::beginning::description;
-use crate::client::Wish;
+use super::setup::description;
+use crate::client::Operation;
 use crate::event::Event;
 use crate::fault::Class;
 
@@ -13,11 +13,11 @@ impl World {
             return;
         }
         let was_leader = self.managers[manager].leader.is_some();
-        self.context.say(&format!("manager {manager} is killed{}", if was_leader { ", the leader" } else { "" }));
+        self.context.log(&format!("manager {manager} is killed{}", if was_leader { ", the leader" } else { "" }));
         self.context.fired(if was_leader { Class::LeaderCrash } else { Class::ManagerCrash });
         let ended = (manager, self.managers[manager].life);
         let is_silent = self.context.chance.percent(50);
-        self.context.end_errands(|ends| ends.manager == ended, false, is_silent);
+        self.context.end_relays(|ends| ends.manager == ended, false, is_silent);
         if self.managers[manager].crash(&mut self.context.chance) {
             self.context.fired(Class::LostTail);
         }
@@ -30,7 +30,7 @@ impl World {
         if self.hosts[host].agent.is_none() {
             return;
         }
-        self.context.say(&format!("agent {host} is killed"));
+        self.context.log(&format!("agent {host} is killed"));
         self.context.fired(Class::AgentRestart);
         self.hosts[host].kill(&mut self.context);
         let life = self.hosts[host].life;
@@ -42,7 +42,7 @@ impl World {
         if !self.hosts[host].is_on {
             return;
         }
-        self.context.say(&format!("host {host} loses its power for {millis} ms"));
+        self.context.log(&format!("host {host} loses its power for {millis} ms"));
         self.context.fired(class);
         self.hosts[host].lose_power(&mut self.context);
         let life = self.hosts[host].life;
@@ -67,7 +67,7 @@ impl World {
     pub(super) fn rejoin(&mut self) {
         let now = self.context.now;
         let Some(place) = self.rejoins.iter().position(|(at, host)| *at <= now && self.hosts[*host].is_on) else { return };
-        let Some(client) = self.clients.iter().position(|client| !client.waits()) else { return };
+        let Some(client) = self.clients.iter().position(|client| !client.is_waiting()) else { return };
         let (_, host) = self.rejoins.remove(place);
         let machine = &mut self.hosts[host];
         machine.kill(&mut self.context);
@@ -84,10 +84,10 @@ impl World {
         machine.description = description(host, machine.boot);
         self.context.watch.joined(host);
         self.context.fired(Class::Rejoin);
-        let wish = Wish::Join(machine.node, Box::new(machine.description.clone()));
-        self.context.say(&format!("host {host} joins anew"));
+        let wish = Operation::Join(machine.node, Box::new(machine.description.clone()));
+        self.context.log(&format!("host {host} joins anew"));
         let life = machine.life;
-        self.clients[client].want(wish, &mut self.context);
-        self.context.soon(500..=3_000, Event::AgentStart { host, life, boots: false });
+        self.clients[client].submit(wish, &mut self.context);
+        self.context.after_random(500..=3_000, Event::AgentStart { host, life, boots: false });
     }
 }

@@ -11,15 +11,15 @@ use cluster_api::{DEFAULT_SOCKET, docker_socket};
 use cluster_client::{Exit, Failure, Host};
 use cluster_docker_api::listeners::{Client, Papers};
 
-use super::Place;
+use super::TargetHost;
 use super::store::{self, Context};
 use crate::print;
 use crate::render::age;
 
 /// Docker's default port for TLS.
-const PORT: u16 = 2376;
+const DEFAULT_TLS_PORT: u16 = 2376;
 /// The timeout for checking that the port accepts connections.
-const TRY: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `cluster context docker create`.
 #[derive(Debug, Args)]
@@ -33,11 +33,11 @@ Examples:
   cluster context docker create laptop --tls 10.0.0.1 --export > laptop.tar")]
 pub(crate) struct Create {
     /// Name of the context and its certificate
-    #[arg(value_parser = store::name)]
+    #[arg(value_parser = store::parse_name)]
     name: String,
     /// Issue a client certificate for this host's TLS port (see `cluster daemon --docker-addr`).
     /// HOST is the name or address that the client connects to
-    #[arg(long, value_name = "HOST[:PORT]", value_parser = address)]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_address)]
     tls: Option<(String, u16)>,
     /// Access level of the certificate: read, or full, which is equivalent to root on every node
     /// [default: full]
@@ -54,28 +54,29 @@ pub(crate) struct Create {
 
 impl Create {
     /// Creates the context. Revokes the new certificate if the context cannot be saved or exported.
-    pub(super) fn run(self, place: &Place<'_>) -> Result<(), Failure> {
+    pub(super) fn run(self, place: &TargetHost<'_>) -> Result<(), Failure> {
         if self.export && std::io::stdout().is_terminal() {
             return Err(Failure::usage("refusing to write the context archive to a terminal")
                 .fix("redirect the output to a file, or pipe it to: docker context import NAME -"));
         }
-        let Some((host, port)) = &self.tls else { return self.give(socket(&place.host)?, None) };
-        let papers = self.certify(place, host)?;
+        let Some((host, port)) = &self.tls else { return self.save_or_export(docker_socket_url(&place.host)?, None) };
+        let papers = self.issue_certificate(place, host)?;
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        self.give(format!("tcp://{address}"), Some(papers)).inspect_err(|_| drop(place.clients(|clients| clients.revoke(&self.name))))?;
-        if !address.to_socket_addrs().into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, TRY).is_ok()) {
-            print::words(&format!(
+        self.save_or_export(format!("tcp://{address}"), Some(papers))
+            .inspect_err(|_| drop(place.with_clients(|clients| clients.revoke(&self.name))))?;
+        if !address.to_socket_addrs().into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok()) {
+            print::status(&format!(
                 "warning: cannot connect to {address} from this host; start the daemon with --docker-addr 0.0.0.0:{port}"
             ));
         }
         Ok(())
     }
 
-    fn certify(&self, place: &Place<'_>, host: &str) -> Result<Papers, Failure> {
+    fn issue_certificate(&self, place: &TargetHost<'_>, host: &str) -> Result<Papers, Failure> {
         let (name, now, read_only) = (&self.name, age::now(), self.docker_access.as_deref() == Some("read"));
         let client =
             Client { name: name.clone(), host: host.to_owned(), read_only, created: now, expires: self.ttl.map(|ttl| now.plus(ttl)) };
-        place.clients(|clients| clients.add(client))?.ok_or_else(|| {
+        place.with_clients(|clients| clients.add(client))?.ok_or_else(|| {
             let failure = Failure::new(code::NAME_TAKEN, format!("certificate `{name}` already exists")).exit(Exit::Conflict);
             failure
                 .fix(format!("choose another name, or revoke the certificate: cluster context docker revoke {name}"))
@@ -83,13 +84,13 @@ impl Create {
         })
     }
 
-    fn give(&self, host: String, papers: Option<Papers>) -> Result<(), Failure> {
+    fn save_or_export(&self, host: String, papers: Option<Papers>) -> Result<(), Failure> {
         let context = Context { name: &self.name, host, papers };
         if self.export {
             return print::bytes(&context.archive()?);
         }
-        context.keep(&store::own()?)?;
-        print::words(&format!(
+        context.save(&store::contexts_dir()?)?;
+        print::status(&format!(
             "ok  context created. To switch to it: docker context use {0}\n    For a single command: docker --context {0} COMMAND",
             self.name
         ));
@@ -98,7 +99,7 @@ impl Create {
 }
 
 /// Returns the URL of a daemon's Docker API socket, in the form of `DOCKER_HOST`.
-fn socket(host: &Host) -> Result<String, Failure> {
+fn docker_socket_url(host: &Host) -> Result<String, Failure> {
     match host {
         Host::Socket(path) => Ok(format!("unix://{}", docker_socket(path).display())),
         Host::Ssh(_) => Ok(format!("{host}{}", docker_socket(DEFAULT_SOCKET.as_ref()).display())),
@@ -107,12 +108,12 @@ fn socket(host: &Host) -> Result<String, Failure> {
     }
 }
 
-fn address(text: &str) -> Result<(String, u16), String> {
+fn parse_address(text: &str) -> Result<(String, u16), String> {
     let wrong = || format!("invalid address `{text}`: expected HOST[:PORT]");
     let address = text.strip_prefix("tcp://").unwrap_or(text);
     let (host, port) = match address.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']')) {
         Some((host, port)) => (host, port.parse().map_err(|_| wrong())?),
-        None => (address, PORT),
+        None => (address, DEFAULT_TLS_PORT),
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let is_name = host.split('.').all(|part| !part.is_empty() && part.chars().all(|c| c.is_ascii_alphanumeric() || c == '-'));
@@ -125,11 +126,14 @@ mod tests {
 
     #[test]
     fn an_address_may_have_a_port() {
-        for (text, host, port) in
-            [("m1.example", "m1.example", PORT), ("tcp://10.0.0.1:9", "10.0.0.1", 9), ("[::1]:9", "::1", 9), ("fd00::1", "fd00::1", PORT)]
-        {
-            assert_eq!(address(text), Ok((host.to_owned(), port)));
+        for (text, host, port) in [
+            ("m1.example", "m1.example", DEFAULT_TLS_PORT),
+            ("tcp://10.0.0.1:9", "10.0.0.1", 9),
+            ("[::1]:9", "::1", 9),
+            ("fd00::1", "fd00::1", DEFAULT_TLS_PORT),
+        ] {
+            assert_eq!(parse_address(text), Ok((host.to_owned(), port)));
         }
-        assert!(["", "a b", "m1:x", "*.example", "a..b", "ssh://m1"].iter().all(|text| address(text).is_err()));
+        assert!(["", "a b", "m1:x", "*.example", "a..b", "ssh://m1"].iter().all(|text| parse_address(text).is_err()));
     }
 }

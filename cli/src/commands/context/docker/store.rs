@@ -12,7 +12,7 @@ use cluster_client::{Exit, Failure};
 use cluster_docker_api::listeners::Papers;
 use serde_json::json;
 
-use crate::target::environment;
+use crate::target::env_var;
 
 /// A context for the Docker CLI.
 pub(super) struct Context<'a> {
@@ -23,14 +23,14 @@ pub(super) struct Context<'a> {
 }
 
 /// Returns the directory of the current user's Docker contexts.
-pub(super) fn own() -> Result<PathBuf, Failure> {
-    let folder = environment("DOCKER_CONFIG").or_else(|| environment("HOME").map(|home| format!("{home}/.docker")));
+pub(super) fn contexts_dir() -> Result<PathBuf, Failure> {
+    let folder = env_var("DOCKER_CONFIG").or_else(|| env_var("HOME").map(|home| format!("{home}/.docker")));
     let missing = || Failure::usage("cannot locate the Docker contexts: neither $DOCKER_CONFIG nor $HOME is set");
     folder.map(|folder| Path::new(&folder).join("contexts")).ok_or_else(missing)
 }
 
 /// Validates a context name by Docker's rules.
-pub(super) fn name(text: &str) -> Result<String, String> {
+pub(super) fn parse_name(text: &str) -> Result<String, String> {
     let letters =
         text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.+-".contains(c));
     let wrong = || "use 2 to 64 letters, digits, `_`, `.`, `+` or `-`, starting with a letter or digit; `default` is reserved".to_owned();
@@ -40,7 +40,7 @@ pub(super) fn name(text: &str) -> Result<String, String> {
 impl Context<'_> {
     /// Saves the context in Docker's store. Writes `meta.json` last, because that file makes the
     /// context visible to Docker.
-    pub(super) fn keep(&self, contexts: &Path) -> Result<(), Failure> {
+    pub(super) fn save(&self, contexts: &Path) -> Result<(), Failure> {
         let id: String = digest(&SHA256, self.name.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         let (meta, tls) = (contexts.join("meta").join(&id).join("meta.json"), contexts.join("tls").join(&id).join("docker"));
         if meta.exists() {
@@ -48,8 +48,9 @@ impl Context<'_> {
             return Err(failure.fix(format!("remove it first: docker context rm {}", self.name)).note("Nothing was changed."));
         }
         let mut files = self.pems().map(|(name, text)| (tls.join(name), text.to_owned())).chain([(meta, self.meta())]);
-        files
-            .try_for_each(|(path, text)| write(&path, &text).map_err(|error| Failure::new("E0902", format!("{}: {error}", path.display()))))
+        files.try_for_each(|(path, text)| {
+            write_private(&path, &text).map_err(|error| Failure::new("E0902", format!("{}: {error}", path.display())))
+        })
     }
 
     pub(super) fn archive(&self) -> io::Result<Vec<u8>> {
@@ -76,7 +77,7 @@ impl Context<'_> {
 }
 
 /// Writes a file that only its owner can access.
-fn write(path: &Path, text: &str) -> io::Result<()> {
+fn write_private(path: &Path, text: &str) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(path))?;
     fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(text.as_bytes())
 }

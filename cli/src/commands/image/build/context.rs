@@ -9,20 +9,20 @@ use std::time::SystemTime;
 use cluster_api::pb;
 use cluster_archive::{self as archive, Listing};
 use cluster_client::Failure;
-use cluster_dockerfile::Ignored;
+use cluster_dockerfile::IgnorePatterns;
 use tar::Builder;
 use tokio::sync::mpsc;
 
 /// The size of one chunk.
-const PIECE: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 
 /// Adds the Dockerfile, the ignore patterns and the location of the context to a build request.
-pub(super) fn complete(order: pb::BuildOrder, folder: &Path, dockerfile: &Path) -> Result<pb::BuildOrder, Failure> {
-    let text = |path: &Path| fs::read_to_string(path).map_err(|error| super::unreadable(path, &error));
-    let ignored = ignored(folder, dockerfile)?;
+pub(super) fn complete_request(order: pb::BuildOrder, folder: &Path, dockerfile: &Path) -> Result<pb::BuildOrder, Failure> {
+    let text = |path: &Path| fs::read_to_string(path).map_err(|error| super::unreadable_dockerfile(path, &error));
+    let ignored = read_dockerignore(folder, dockerfile)?;
     let dockerfile = if order.dockerfile.is_empty() { text(dockerfile)? } else { order.dockerfile };
     let whole = fs::canonicalize(folder).map_err(|error| Failure::usage(format!("cannot read {}: {error}", folder.display())))?;
-    let mark = archive::mark(&whole).unwrap_or_default();
+    let mark = archive::directory_fingerprint(&whole).unwrap_or_default();
     // A path that is not valid UTF-8 cannot be sent, so the files are uploaded instead.
     let folder = whole.to_str().unwrap_or_default().to_owned();
     Ok(pb::BuildOrder { dockerfile, ignored, folder, mark, compares: true, ..order })
@@ -32,9 +32,9 @@ pub(super) fn complete(order: pb::BuildOrder, folder: &Path, dockerfile: &Path) 
 /// are sent.
 pub(super) fn send(folder: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc::Sender<pb::BuildImageRequest>) -> Result<(), Failure> {
     let mut files = Vec::new();
-    let sent = find(folder, Path::new(""), &Ignored::read(ignored), &mut files).and_then(|()| {
+    let sent = collect_files(folder, Path::new(""), &IgnorePatterns::parse(ignored), &mut files).and_then(|()| {
         if let Some(kept) = kept {
-            spare(&mut files, &Listing::read(kept), to)?;
+            skip_unchanged(&mut files, &Listing::read(kept), to)?;
         }
         pack(folder, &files, to)
     });
@@ -47,7 +47,7 @@ pub(super) fn send(folder: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc:
 
 /// Reads the ignore patterns. `<Dockerfile>.dockerignore` takes precedence over the context's
 /// `.dockerignore`.
-fn ignored(folder: &Path, dockerfile: &Path) -> Result<String, Failure> {
+fn read_dockerignore(folder: &Path, dockerfile: &Path) -> Result<String, Failure> {
     let mut own = dockerfile.as_os_str().to_owned();
     own.push(".dockerignore");
     for path in [PathBuf::from(own), folder.join(".dockerignore")] {
@@ -61,38 +61,38 @@ fn ignored(folder: &Path, dockerfile: &Path) -> Result<String, Failure> {
 }
 
 /// Collects the files of the context recursively, listing each directory before its contents.
-fn find(folder: &Path, path: &Path, ignored: &Ignored, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
+fn collect_files(folder: &Path, path: &Path, ignored: &IgnorePatterns, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
     let mut names = fs::read_dir(folder.join(path))?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort_unstable();
     for name in names {
         let path = path.join(name);
         let text = path.to_string_lossy();
         let what = fs::symlink_metadata(folder.join(&path))?;
-        let (is_left_out, is_folder) = (ignored.has(&text), what.is_dir());
-        let is_searched = is_folder && (!is_left_out || ignored.may_hold(&text));
+        let (is_left_out, is_folder) = (ignored.is_ignored(&text), what.is_dir());
+        let is_searched = is_folder && (!is_left_out || ignored.may_include_below(&text));
         if !is_left_out && (is_folder || what.is_file() || what.is_symlink()) {
             files.push((path.clone(), what));
         }
         if is_searched {
-            find(folder, &path, ignored, files)?;
+            collect_files(folder, &path, ignored, files)?;
         }
     }
     Ok(())
 }
 
 /// Sends the listing of all files, then removes the ones that the daemon already has from `files`.
-fn spare(files: &mut Vec<(PathBuf, Metadata)>, kept: &Listing, to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
+fn skip_unchanged(files: &mut Vec<(PathBuf, Metadata)>, kept: &Listing, to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
     let (mut listing, now) = (Listing::default(), SystemTime::now());
     files.iter().for_each(|(path, what)| listing.add(path, what, now));
-    for part in listing.to_bytes().chunks(PIECE) {
-        tell(to, pb::BuildImageRequest { listing: part.to_vec(), ..Default::default() })?;
+    for part in listing.to_bytes().chunks(CHUNK_BYTES) {
+        send_message(to, pb::BuildImageRequest { listing: part.to_vec(), ..Default::default() })?;
     }
-    files.retain(|(path, _)| !listing.spares(kept, path));
+    files.retain(|(path, _)| !listing.can_skip(kept, path));
     Ok(())
 }
 
 fn pack(folder: &Path, files: &[(PathBuf, Metadata)], to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
-    let mut tar = Builder::new(Pieces { piece: Vec::with_capacity(PIECE), to });
+    let mut tar = Builder::new(ChunkWriter { piece: Vec::with_capacity(CHUNK_BYTES), to });
     tar.follow_symlinks(false);
     tar.append_dir(".", folder)?;
     for (path, _) in files {
@@ -102,25 +102,25 @@ fn pack(folder: &Path, files: &[(PathBuf, Metadata)], to: &mpsc::Sender<pb::Buil
     tar.into_inner()?.flush()
 }
 
-fn tell(to: &mpsc::Sender<pb::BuildImageRequest>, message: pb::BuildImageRequest) -> io::Result<()> {
+fn send_message(to: &mpsc::Sender<pb::BuildImageRequest>, message: pb::BuildImageRequest) -> io::Result<()> {
     to.blocking_send(message).map_err(|_| io::ErrorKind::BrokenPipe.into())
 }
 
-struct Pieces<'a> {
+struct ChunkWriter<'a> {
     piece: Vec<u8>,
     to: &'a mpsc::Sender<pb::BuildImageRequest>,
 }
 
-impl Write for Pieces<'_> {
+impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.piece.extend_from_slice(bytes);
-        if self.piece.len() >= PIECE {
+        if self.piece.len() >= CHUNK_BYTES {
             self.flush()?;
         }
         Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        tell(self.to, pb::BuildImageRequest { piece: std::mem::take(&mut self.piece), ..Default::default() })
+        send_message(self.to, pb::BuildImageRequest { piece: std::mem::take(&mut self.piece), ..Default::default() })
     }
 }

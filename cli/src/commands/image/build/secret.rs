@@ -10,13 +10,13 @@ use cluster_client::Failure;
 
 /// The ID and source of a build secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Given {
+pub(super) struct BuildSecret {
     id: String,
     file: Option<PathBuf>,
     variable: Option<OsString>,
 }
 
-impl Given {
+impl BuildSecret {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (mut id, mut source, mut variable, mut kind) = (None, None, None, None);
         for option in text.split(',') {
@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn secrets_are_in_files_or_variables() {
-        let given = |text| Given::parse(text).map(|given| (given.id, given.file, given.variable));
+        let given = |text| BuildSecret::parse(text).map(|given| (given.id, given.file, given.variable));
         let file = |path: &str| Some(PathBuf::from(path));
         let variable = |name: &str| Some(OsString::from(name));
         assert_eq!(given("id=a,src=/x"), Ok(("a".to_owned(), file("/x"), None)));

@@ -9,10 +9,10 @@ use tar::Archive;
 use tempfile::TempDir;
 
 /// The position of the `ustar` magic in a tar header.
-const MAGIC: std::ops::Range<usize> = 257..262;
+const TAR_MAGIC_RANGE: std::ops::Range<usize> = 257..262;
 
 /// Reads standard input into a temporary directory, which is removed on drop.
-pub(super) fn folder() -> Result<TempDir, Failure> {
+pub(super) fn read_context() -> Result<TempDir, Failure> {
     if io::stdin().is_terminal() {
         return Err(Failure::usage("expected a Dockerfile or a tar archive on standard input")
             .fix("run `cluster image build - <Dockerfile` or `tar c . | cluster image build -`"));
@@ -25,9 +25,9 @@ fn unpack(mut input: impl Read) -> io::Result<TempDir> {
     let begin = peek(&mut input)?;
     let whole = io::Cursor::new(begin.clone()).chain(input);
     if begin.starts_with(&[0x1f, 0x8b]) {
-        files(GzDecoder::new(whole), &folder)?;
-    } else if begin.get(MAGIC) == Some(b"ustar") {
-        files(whole, &folder)?;
+        extract_tar(GzDecoder::new(whole), &folder)?;
+    } else if begin.get(TAR_MAGIC_RANGE) == Some(b"ustar") {
+        extract_tar(whole, &folder)?;
     } else {
         io::copy(&mut { whole }, &mut std::fs::File::create(folder.path().join("Dockerfile"))?)?;
     }
@@ -36,11 +36,11 @@ fn unpack(mut input: impl Read) -> io::Result<TempDir> {
 
 fn peek(input: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut begin = Vec::new();
-    input.take(MAGIC.end as u64).read_to_end(&mut begin)?;
+    input.take(TAR_MAGIC_RANGE.end as u64).read_to_end(&mut begin)?;
     Ok(begin)
 }
 
-fn files(tar: impl Read, into: &TempDir) -> io::Result<()> {
+fn extract_tar(tar: impl Read, into: &TempDir) -> io::Result<()> {
     let mut archive = Archive::new(tar);
     archive.set_preserve_permissions(true);
     archive.unpack(into.path())

@@ -5,7 +5,7 @@ use cluster_types::*;
 use super::{SECOND, end_all, job, live, run_for, status};
 use crate::testbed::Testbed;
 
-fn scheduled(cron: &str, overlap: Overlap) -> ServiceSpec {
+fn scheduled(cron: &str, overlap: OverlapPolicy) -> ServiceSpec {
     let schedule = Some(Schedule { cron: cron.to_owned(), time_zone: "UTC".to_owned(), overlap });
     ServiceSpec { schedule, ..job(1, 1) }
 }
@@ -13,7 +13,7 @@ fn scheduled(cron: &str, overlap: Overlap) -> ServiceSpec {
 #[test]
 fn a_scheduled_job_runs_at_its_times_only() {
     let mut bed = Testbed::new(1);
-    bed.create(1, scheduled("*/10 * * * *", Overlap::Forbid));
+    bed.create(1, scheduled("*/10 * * * *", OverlapPolicy::Forbid));
     run_for(&mut bed, SECOND);
     let first = status(&bed).next.unwrap();
     assert_eq!((status(&bed).iteration, live(&bed).len(), first.0 % 600_000), (0, 0, 0));
@@ -30,7 +30,7 @@ fn a_scheduled_job_runs_at_its_times_only() {
 
 #[test]
 fn a_run_that_is_due_while_the_last_goes_on_is_left_out_or_replaces_it() {
-    for overlap in [Overlap::Forbid, Overlap::Replace] {
+    for overlap in [OverlapPolicy::Forbid, OverlapPolicy::Replace] {
         let mut bed = Testbed::new(1);
         bed.create(1, scheduled("* * * * *", overlap));
         run_for(&mut bed, 70 * SECOND);
@@ -40,8 +40,8 @@ fn a_run_that_is_due_while_the_last_goes_on_is_left_out_or_replaces_it() {
         let outcomes: Vec<&str> = status.runs.iter().map(|run| run.outcome.as_str()).collect();
         assert_eq!(live(&bed).len(), 1);
         match overlap {
-            Overlap::Forbid => assert_eq!((status.iteration, outcomes, live(&bed)), (1, vec!["left out"], first)),
-            Overlap::Replace => assert_eq!((status.iteration, outcomes), (3, vec!["replaced", "replaced"])),
+            OverlapPolicy::Forbid => assert_eq!((status.iteration, outcomes, live(&bed)), (1, vec!["left out"], first)),
+            OverlapPolicy::Replace => assert_eq!((status.iteration, outcomes), (3, vec!["replaced", "replaced"])),
         }
     }
 }
@@ -49,7 +49,7 @@ fn a_run_that_is_due_while_the_last_goes_on_is_left_out_or_replaces_it() {
 #[test]
 fn runs_that_nobody_was_there_to_begin_are_made_up_for_once() {
     let mut bed = Testbed::new(1);
-    bed.create(1, scheduled("0 * * * *", Overlap::Forbid));
+    bed.create(1, scheduled("0 * * * *", OverlapPolicy::Forbid));
     bed.pass();
     bed.advance(5 * 3_600 * SECOND);
     run_for(&mut bed, SECOND);
@@ -63,7 +63,7 @@ fn runs_that_nobody_was_there_to_begin_are_made_up_for_once() {
 #[test]
 fn a_clock_that_goes_back_repeats_no_run() {
     let mut bed = Testbed::new(1);
-    bed.create(1, scheduled("0 * * * *", Overlap::Forbid));
+    bed.create(1, scheduled("0 * * * *", OverlapPolicy::Forbid));
     run_for(&mut bed, 3_700 * SECOND);
     end_all(&mut bed, TaskState::Complete);
     run_for(&mut bed, SECOND);
@@ -75,7 +75,7 @@ fn a_clock_that_goes_back_repeats_no_run() {
 #[test]
 fn another_schedule_moves_the_next_run_and_force_runs_at_once() {
     let mut bed = Testbed::new(1);
-    let id = bed.create(1, scheduled("0 0 1 1 *", Overlap::Forbid));
+    let id = bed.create(1, scheduled("0 0 1 1 *", OverlapPolicy::Forbid));
     run_for(&mut bed, SECOND);
     bed.update(id, |spec| spec.task.container.image = "web:2".to_owned());
     run_for(&mut bed, SECOND);
@@ -95,8 +95,8 @@ fn another_schedule_moves_the_next_run_and_force_runs_at_once() {
 #[test]
 fn the_history_is_bounded() {
     let mut bed = Testbed::new(1);
-    bed.create(1, scheduled("* * * * *", Overlap::Replace));
+    bed.create(1, scheduled("* * * * *", OverlapPolicy::Replace));
     run_for(&mut bed, 60 * 40 * SECOND);
-    assert_eq!(status(&bed).runs.len(), limits::JOB_RUNS);
-    assert!(bed.view().task_count() <= limits::JOB_RECORDS + 2, "{}", bed.view().task_count());
+    assert_eq!(status(&bed).runs.len(), limits::JOB_RUN_HISTORY);
+    assert!(bed.view().task_count() <= limits::JOB_TASK_HISTORY + 2, "{}", bed.view().task_count());
 }

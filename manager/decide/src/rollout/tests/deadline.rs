@@ -63,7 +63,7 @@ fn each_place_that_comes_to_run_gives_the_next_one_the_whole_time() {
 fn a_task_that_never_gets_ready_is_waited_for_until_the_deadline() {
     let (mut bed, web) = settled(2, 2, |spec| spec.update.order = UpdateOrder::StartFirst);
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| bed.wanted(web).iter().any(|task| task.status.state == TaskState::Ready));
+    run_until(&mut bed, |bed| bed.wanted(web).iter().any(|task| task.status.state == TaskState::Ready));
     let task = bed.wanted(web).into_iter().find(|task| task.status.state == TaskState::Ready).unwrap();
     let health = Some(TaskHealth { output: "connection refused".to_owned(), ..TaskHealth::default() });
     let status = TaskStatus { state: TaskState::Running, at: bed.now, health, ..TaskStatus::default() };
@@ -85,7 +85,7 @@ fn a_task_that_may_take_long_to_stop_does_not_run_into_the_deadline() {
     let new = bed.wanted(web).into_iter().find(|task| task.desired == DesiredState::Ready).unwrap();
     bed.end(new.id, TaskState::Ready);
     bed.pass();
-    let (old, began) = (bed.view().tasks_of_service(web).find(|task| !task.is_wanted()).cloned().unwrap(), bed.now);
+    let (old, began) = (bed.view().tasks_of_service(web).find(|task| !task.should_run()).cloned().unwrap(), bed.now);
     assert_eq!(old.slot, new.slot);
     for _ in 0..25 {
         bed.pass();
@@ -105,7 +105,7 @@ fn a_resumed_update_has_the_whole_time_again() {
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
     let mut big = bed.view().node(crate::testbed::node_id(1)).unwrap().description.clone();
     big.capacity.nano_cpus = 640_000_000_000;
-    steer(&mut bed, web, Steer::Resume);
+    steer(&mut bed, web, RolloutAction::Resume);
     bed.pass();
     assert_eq!(state(&bed, web), Some(UpdateState::Updating));
     bed.apply(vec![Change::Node(crate::testbed::node_id(1), NodeStep::Describe(big))]);
@@ -124,7 +124,7 @@ fn places_that_were_given_up_do_not_come_back_all_at_once() {
         });
         bed.update(web, |spec| {
             spec.task.container.image = "web:2".to_owned();
-            spec.depends_on = vec![Dependency { service: "db".to_owned(), condition: Condition::Started }];
+            spec.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Started }];
         });
         bed.settle();
         assert_eq!((state(&bed, web), running(&bed, web, "web:1").len()), (Some(UpdateState::Completed), 5));

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Makes a task exit with the given output.
-fn end_saying(bed: &mut Testbed, task: &Task, state: TaskState, output: &str) {
+fn end_with_output(bed: &mut Testbed, task: &Task, state: TaskState, output: &str) {
     let exit_code = Some(i32::from(state == TaskState::Failed));
     let container = Some(ContainerStatus { exit_code, ..ContainerStatus::default() });
     let status = TaskStatus { state, at: bed.now, container, output: Some(output.to_owned()), ..TaskStatus::default() };
@@ -13,7 +13,7 @@ fn end_saying(bed: &mut Testbed, task: &Task, state: TaskState, output: &str) {
 /// Starts an update and returns its first running task.
 fn first_new(bed: &mut Testbed, web: ServiceId) -> Arc<Task> {
     image(bed, web, "web:2");
-    live_until(bed, |bed| !running(bed, web, "web:2").is_empty());
+    run_until(bed, |bed| !running(bed, web, "web:2").is_empty());
     running(bed, web, "web:2").remove(0)
 }
 
@@ -22,7 +22,7 @@ fn the_first_failure_pauses_an_update_and_the_message_says_what_happened() {
     let (mut bed, web) = settled(3, 3, |_| ());
     let task = first_new(&mut bed, web);
     bed.now = task.life.ran.unwrap().plus(Duration::from_secs(3));
-    end_saying(&mut bed, &task, TaskState::Failed, "starting\nno \u{1b}database\n\n");
+    end_with_output(&mut bed, &task, TaskState::Failed, "starting\nno \u{1b}database\n\n");
     bed.pass();
     let (node, status) = (task.node.unwrap().bits(), status(&bed, web));
     let expected = format!("update paused: web.1 failed 3 s after starting on node-{node}: exit code 1 (last output: no  database)");
@@ -35,7 +35,7 @@ fn an_image_that_cannot_be_had_pauses_at_once_and_costs_no_replica() {
     let (mut bed, web) = settled(3, 5, |_| ());
     bed.missing.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
     assert!(status(&bed, web).message.starts_with("update paused: web.1 could not start on node-"), "{}", status(&bed, web).message);
     for _ in 0..1_000 {
         bed.pass();
@@ -53,7 +53,7 @@ fn an_image_that_cannot_be_had_pauses_at_once_and_costs_no_replica() {
 
 /// Runs the cluster while each new task crashes `after` it starts. Returns the lowest number of old
 /// tasks running at any time.
-fn live_with_deaths(bed: &mut Testbed, web: ServiceId, after: Duration) -> usize {
+fn run_with_crashes(bed: &mut Testbed, web: ServiceId, after: Duration) -> usize {
     let mut least = usize::MAX;
     for _ in 0..600 {
         bed.pass();
@@ -77,7 +77,7 @@ fn a_release_that_dies_after_some_seconds_costs_one_batch_at_most() {
             spec.update.failure_action = FailureAction::Rollback;
         });
         image(&mut bed, web, "web:2");
-        let least = live_with_deaths(&mut bed, web, Duration::from_secs(4));
+        let least = run_with_crashes(&mut bed, web, Duration::from_secs(4));
         assert!(least >= 10 - usize::try_from(parallelism).unwrap(), "{order:?}: {least} old tasks were left");
         assert!(all_run(&bed, web, "web:1", 10));
     }
@@ -113,7 +113,7 @@ fn the_first_batch_is_watched_and_where_a_check_says_that_it_is_healthy_nobody_w
 fn a_task_that_is_done_too_soon_has_failed_and_one_that_ends_later_has_not() {
     let (mut bed, web) = settled(2, 1, |spec| spec.update.delay = Duration::from_secs(60));
     let task = first_new(&mut bed, web);
-    end_saying(&mut bed, &task, TaskState::Complete, "");
+    end_with_output(&mut bed, &task, TaskState::Complete, "");
     bed.pass();
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
     assert!(status(&bed, web).message.contains("web.1 exited"), "{}", status(&bed, web).message);
@@ -121,7 +121,7 @@ fn a_task_that_is_done_too_soon_has_failed_and_one_that_ends_later_has_not() {
     let (mut bed, web) = settled(2, 2, |spec| spec.update.delay = Duration::from_secs(60));
     let task = first_new(&mut bed, web);
     bed.now = task.life.ran.unwrap().plus(Duration::from_secs(5));
-    end_saying(&mut bed, &task, TaskState::Failed, "");
+    end_with_output(&mut bed, &task, TaskState::Failed, "");
     bed.settle();
     assert_eq!((status(&bed, web).failed, state(&bed, web)), (0, Some(UpdateState::Completed)));
 }
@@ -132,7 +132,7 @@ fn a_task_that_was_told_to_stop_has_not_failed() {
     let task = first_new(&mut bed, web);
     bed.set_node(task.node.unwrap().bits(), NodeState::Down);
     bed.pass();
-    end_saying(&mut bed, &task, TaskState::Failed, "");
+    end_with_output(&mut bed, &task, TaskState::Failed, "");
     bed.settle();
     assert_eq!((status(&bed, web).failed, state(&bed, web)), (0, Some(UpdateState::Completed)));
 }
@@ -154,7 +154,7 @@ fn a_failure_in_the_last_monitor_period_is_seen() {
     let task = first_new(&mut bed, web);
     bed.pass();
     bed.advance(Duration::from_secs(4));
-    end_saying(&mut bed, &task, TaskState::Failed, "");
+    end_with_output(&mut bed, &task, TaskState::Failed, "");
     bed.settle();
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
 }
@@ -162,7 +162,7 @@ fn a_failure_in_the_last_monitor_period_is_seen() {
 /// One slot crash-loops during the update for longer than the task history reaches. It still counts
 /// as one failed slot.
 #[test]
-fn a_share_of_failed_places_is_borne_and_a_place_counts_once() {
+fn a_ratio_of_failed_slots_is_tolerated_and_a_slot_counts_once() {
     let (mut bed, web) = settled(2, 4, |spec| {
         (spec.update.max_failure_ratio, spec.update.delay) = (Ratio(250), Duration::from_secs(400));
     });
@@ -183,11 +183,11 @@ fn a_share_of_failed_places_is_borne_and_a_place_counts_once() {
 }
 
 #[test]
-fn more_failures_than_are_borne_pause_the_update() {
+fn more_failures_than_are_tolerated_pause_the_update() {
     let (mut bed, web) = settled(2, 4, |spec| spec.update.max_failure_ratio = Ratio(250));
     bed.broken.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
     assert_eq!(status(&bed, web).failed, 2);
     assert!(!running(&bed, web, "web:1").is_empty());
 }
@@ -200,7 +200,7 @@ fn continue_goes_on_whatever_fails_and_says_so() {
         });
         bed.missing.insert("web:2".to_owned());
         image(&mut bed, web, "web:2");
-        live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Completed));
+        run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Completed));
         let status = status(&bed, web);
         assert_eq!((status.failed, running(&bed, web, "web:1").len()), (3, 0));
         assert_eq!(status.message, "update completed, but 3 of 3 tasks are not running the target version, such as web.1");
@@ -225,7 +225,7 @@ fn a_rollback_returns_to_the_spec_before_by_its_own_config_and_the_history_says_
     });
     bed.broken.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackStarted));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackStarted));
     let author = bed.view().service(web).unwrap().author.clone();
     assert_eq!(author.by, "rollout");
     assert!(author.message.starts_with("web.1 failed"), "{author:?}");
@@ -245,7 +245,7 @@ fn a_rollback_that_fails_pauses_and_is_never_rolled_back() {
     });
     bed.broken.extend(["web:1", "web:2"].map(str::to_owned));
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackPaused));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackPaused));
     assert!(status(&bed, web).message.starts_with("rollback paused: web."), "{}", status(&bed, web).message);
     assert_eq!(bed.view().service(web).unwrap().history.len(), 3);
     image(&mut bed, web, "web:3");
@@ -261,7 +261,7 @@ fn a_rollback_skips_what_never_ran_everywhere_and_what_was_merely_scaled() {
     bed.settle();
     bed.broken.extend(["web:2", "web:3"].map(str::to_owned));
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
     bed.update(web, |spec| {
         spec.task.container.image = "web:3".to_owned();
         spec.update.failure_action = FailureAction::Rollback;
@@ -276,10 +276,10 @@ fn without_an_earlier_spec_a_rollback_is_a_pause() {
     let (mut bed, web) = settled(1, 1, |spec| spec.update.failure_action = FailureAction::Rollback);
     bed.broken.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
-    for count in 0..limits::REVISIONS {
+    for count in 0..limits::REVISION_HISTORY {
         bed.pass();
         bed.update(web, |spec| drop(spec.labels.insert("count".to_owned(), count.to_string())));
     }
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
     assert!(status(&bed, web).message.ends_with("there is no earlier revision to roll back to"), "{}", status(&bed, web).message);
 }

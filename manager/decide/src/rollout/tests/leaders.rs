@@ -48,7 +48,7 @@ fn a4_between_ready_and_running_the_next_leader_goes_on_at_once() {
 fn a5_a_failure_in_the_monitor_period_counts_once_whoever_leads() {
     let (mut bed, web) = settled(2, 4, |spec| spec.update.max_failure_ratio = Ratio(500));
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| !running(bed, web, "web:2").is_empty());
+    run_until(&mut bed, |bed| !running(bed, web, "web:2").is_empty());
     bed.end(running(&bed, web, "web:2")[0].id, TaskState::Failed);
     for keep in [0, 1, 2, 3, 1] {
         bed.cut_pass(keep);
@@ -66,7 +66,7 @@ fn a6_in_a_rollback_the_target_stays_and_nothing_goes_to_and_fro() {
     let (mut bed, web) = settled(2, 4, |spec| spec.update.failure_action = FailureAction::Rollback);
     bed.missing.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackStarted));
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackStarted));
     let target = status(&bed, web).target;
     bed.settle_checked(|bed| {
         assert_eq!(status(bed, web).target, target);
@@ -84,7 +84,7 @@ fn a6_in_a_rollback_the_target_stays_and_nothing_goes_to_and_fro() {
 fn a8_managers_that_restart_in_the_middle_restart_no_container() {
     let (mut bed, web) = settled(3, 6, |spec| spec.update.parallelism = 2);
     image(&mut bed, web, "web:2");
-    live_until(&mut bed, |bed| running(bed, web, "web:2").len() == 2);
+    run_until(&mut bed, |bed| running(bed, web, "web:2").len() == 2);
     let done: Vec<TaskId> = running(&bed, web, "web:2").iter().map(|task| task.id).collect();
     bed.advance(Duration::from_secs(120));
     elect(&mut bed);

@@ -25,7 +25,7 @@ fn a_stopping_task_on_a_node_that_is_lost_does_not_hold_the_update() {
     bed.settle();
     image(&mut bed, web, "web:2");
     pass_until_one_stops(&mut bed, web);
-    let stopping = bed.view().tasks_of_service(web).find(|task| !task.is_wanted()).cloned().unwrap();
+    let stopping = bed.view().tasks_of_service(web).find(|task| !task.should_run()).cloned().unwrap();
     bed.set_node(stopping.node.unwrap().bits(), NodeState::Down);
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 2));
@@ -33,7 +33,7 @@ fn a_stopping_task_on_a_node_that_is_lost_does_not_hold_the_update() {
 
 /// Creates a global service whose update is superseded after node 1 has stopped its old task but
 /// before it runs the new one. `close` makes that node unavailable.
-fn overtaken(change: impl FnOnce(&mut ServiceSpec), close: impl FnOnce(&mut Testbed)) -> (Testbed, ServiceId) {
+fn superseded_update(change: impl FnOnce(&mut ServiceSpec), close: impl FnOnce(&mut Testbed)) -> (Testbed, ServiceId) {
     let mut bed = Testbed::new(4);
     let mut spec = ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) };
     change(&mut spec);
@@ -49,10 +49,10 @@ fn overtaken(change: impl FnOnce(&mut ServiceSpec), close: impl FnOnce(&mut Test
 }
 
 #[test]
-fn a_place_that_an_overtaken_update_stopped_keeps_its_seat_while_its_node_is_away() {
-    let (mut bed, agent) = overtaken(|_| (), |bed| bed.set_node(1, NodeState::Disconnected));
+fn a_slot_stopped_by_a_superseded_update_stays_in_flight_while_its_node_is_away() {
+    let (mut bed, agent) = superseded_update(|_| (), |bed| bed.set_node(1, NodeState::Disconnected));
     let until = bed.now.plus(Duration::from_secs(60));
-    live_until(&mut bed, |bed| {
+    run_until(&mut bed, |bed| {
         assert_eq!(running(bed, agent, "web:1").len(), 3, "one slot at a time");
         bed.now > until
     });
@@ -63,10 +63,10 @@ fn a_place_that_an_overtaken_update_stopped_keeps_its_seat_while_its_node_is_awa
 }
 
 #[test]
-fn a_place_that_an_overtaken_update_stopped_is_given_up_at_the_deadline() {
+fn a_slot_stopped_by_a_superseded_update_times_out_at_the_deadline() {
     // The new task does not fit until the old one has stopped, and a paused node does not accept
     // it.
-    let (mut bed, agent) = overtaken(
+    let (mut bed, agent) = superseded_update(
         |spec| {
             spec.update.failure_action = FailureAction::Continue;
             spec.task.reservation.nano_cpus = 4_000_000_000;
@@ -122,16 +122,16 @@ fn a_rollback_waits_for_the_place_that_the_update_had_in_flight_though_there_is_
     let (mut bed, web) = settled(3, 3, |spec| spec.task.reservation.nano_cpus = 4_000_000_000);
     image(&mut bed, web, "web:2");
     let last = |bed: &Testbed| bed.wanted(web).into_iter().rfind(|task| task.slot == 3).unwrap();
-    live_until(&mut bed, |bed| bed.view().tasks_of_slot(web, 3).any(|task| !task.is_wanted()));
+    run_until(&mut bed, |bed| bed.view().tasks_of_slot(web, 3).any(|task| !task.should_run()));
     let node = bed.view().tasks_of_slot(web, 3).find_map(|task| task.node).unwrap().bits();
     bed.update_node(node, |node| node.availability = Availability::Pause);
-    live_until(&mut bed, |bed| last(bed).desired == DesiredState::Running);
+    run_until(&mut bed, |bed| last(bed).desired == DesiredState::Running);
     let view = bed.view();
     let service = view.service(web).unwrap();
     let (from, to) = (service.spec_version, service.history[0].spec_version);
     bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from, to, author: Author::default() })]);
     let until = bed.now.plus(Duration::from_secs(60));
-    live_until(&mut bed, |bed| {
+    run_until(&mut bed, |bed| {
         assert_eq!(bed.running(web).len(), 2, "one slot at a time");
         bed.now > until
     });

@@ -2,11 +2,11 @@
 
 use cluster_types::route::Middleware;
 
-use super::sheet::Sheet;
-use super::{Reader, bare};
+use super::label_set::LabelSet;
+use super::{LabelReader, without_provider};
 
 /// The maximum number of middlewares that one name may expand to through nested chains.
-const MOST: usize = 64;
+const MAX_CHAIN_LENGTH: usize = 64;
 /// Options of `headers` that set one response header, either to the fixed value given here or to
 /// the option's value.
 const HEADERS: [(&str, &str, Option<&str>); 10] = [
@@ -23,7 +23,7 @@ const HEADERS: [(&str, &str, Option<&str>); 10] = [
 ];
 /// Unsupported options that cannot be ignored without changing who gets access, each with its
 /// remedy.
-const GUARDS: [(&str, &str); 5] = [
+const UNSUPPORTED_SECURITY_OPTIONS: [(&str, &str); 5] = [
     ("usersfile", "copy the lines of the file into basicauth.users"),
     ("headerfield", "read the user name from the Authorization header instead"),
     ("ipstrategy", "list the trusted load balancers instead, with `cluster route settings --trust ADDRESS`"),
@@ -34,23 +34,23 @@ const GUARDS: [(&str, &str); 5] = [
 /// Route options as keys and values.
 type Options = Vec<(&'static str, String)>;
 
-impl Reader<'_> {
+impl LabelReader<'_> {
     /// Appends a named middleware to `chain`. A definition in the stack's labels takes precedence
     /// over a cluster-wide one.
     pub(super) fn middleware(&mut self, name: &str, chain: &mut Vec<Middleware>, met: &mut Vec<String>) -> Result<(), String> {
-        let front = format!("http.middlewares.{}", bare(name).to_lowercase());
+        let front = format!("http.middlewares.{}", without_provider(name).to_lowercase());
         let mut sheets = [self.sheet].into_iter().chain(self.siblings).filter(|_| !name.ends_with("@file"));
         let Some(sheet) = sheets.find(|sheet| !sheet.names(&front).is_empty()) else {
-            chain.push(Middleware::Use(bare(name).to_owned()));
+            chain.push(Middleware::Use(without_provider(name).to_owned()));
             return Ok(());
         };
         met.push(name.to_owned());
-        if met.len() > MOST {
-            return Err(format!("middleware {} is a chain that contains itself or more than {MOST} middlewares", met[0]));
+        if met.len() > MAX_CHAIN_LENGTH {
+            return Err(format!("middleware {} is a chain that contains itself or more than {MAX_CHAIN_LENGTH} middlewares", met[0]));
         }
         let within = |why: String| format!("middleware {name}: {why}");
         for kind in sheet.names(&front) {
-            let part = Part { sheet, front: format!("{front}.{kind}") };
+            let part = MiddlewareLabels { sheet, front: format!("{front}.{kind}") };
             if sheet.flag(&part.front) == Some(false) {
                 continue;
             }
@@ -59,7 +59,7 @@ impl Reader<'_> {
                 continue;
             }
             for (key, value) in part.options(&kind, self).map_err(within)? {
-                chain.push(Middleware::read(key, &value).map_err(within)?);
+                chain.push(Middleware::parse(key, &value).map_err(within)?);
             }
         }
         Ok(())
@@ -67,47 +67,50 @@ impl Reader<'_> {
 
     /// Returns the address of a Traefik service, which the labels of any service in the stack may
     /// define.
-    fn place_of(&self, name: &str) -> String {
-        let key = format!("http.services.{}.loadbalancer.server.port", bare(name).to_lowercase());
+    fn service_address(&self, name: &str) -> String {
+        let key = format!("http.services.{}.loadbalancer.server.port", without_provider(name).to_lowercase());
         let found = [self.sheet].into_iter().chain(self.siblings).find_map(|sheet| Some(format!("{}:{}", sheet.service, sheet.get(&key)?)));
-        found.unwrap_or_else(|| bare(name).to_owned())
+        found.unwrap_or_else(|| without_provider(name).to_owned())
     }
 }
 
 /// The labels of one middleware.
-struct Part<'a> {
-    sheet: &'a Sheet,
+struct MiddlewareLabels<'a> {
+    sheet: &'a LabelSet,
     front: String,
 }
 
-impl Part<'_> {
-    fn options(&self, kind: &str, reader: &Reader<'_>) -> Result<Options, String> {
-        if let Some((option, fix)) = GUARDS.iter().find(|(option, _)| !self.sheet.unread(&self.key(option)).is_empty()) {
+impl MiddlewareLabels<'_> {
+    fn options(&self, kind: &str, reader: &LabelReader<'_>) -> Result<Options, String> {
+        if let Some((option, fix)) =
+            UNSUPPORTED_SECURITY_OPTIONS.iter().find(|(option, _)| !self.sheet.unread(&self.key(option)).is_empty())
+        {
             return Err(format!("{option} is not supported: {fix}"));
         }
         let replaced = || format!("{} {}", self.text("regex"), self.text("replacement"));
         Ok(match kind {
             "redirectscheme" if self.text("scheme") == "https" => {
-                vec![("to-https", if self.is("permanent") { "permanent" } else { "" }.into())]
+                vec![("to-https", if self.is_enabled("permanent") { "permanent" } else { "" }.into())]
             }
-            "redirectregex" => vec![(if self.is("permanent") { "redirect-permanent" } else { "redirect" }, replaced())],
+            "redirectregex" => vec![(if self.is_enabled("permanent") { "redirect-permanent" } else { "redirect" }, replaced())],
             "replacepathregex" => vec![("rewrite", replaced())],
             "replacepath" => vec![("rewrite", format!("^.* {}", self.text("path")))],
-            "stripprefix" => vec![("strip", self.words("prefixes"))],
-            "stripprefixregex" => vec![("rewrite", format!("^(?:{})/? /", self.words("regex").replace(' ', "|")))],
+            "stripprefix" => vec![("strip", self.joined_list("prefixes"))],
+            "stripprefixregex" => vec![("rewrite", format!("^(?:{})/? /", self.joined_list("regex").replace(' ', "|")))],
             "addprefix" => vec![("prefix", self.text("prefix").into())],
-            "basicauth" if self.is("removeheader") => {
-                vec![("basic-auth", self.words("users")), ("request-header", "authorization:".into())]
+            "basicauth" if self.is_enabled("removeheader") => {
+                vec![("basic-auth", self.joined_list("users")), ("request-header", "authorization:".into())]
             }
-            "basicauth" => vec![("basic-auth", self.words("users"))],
-            "forwardauth" => vec![("forward-auth", format!("{} {}", self.text("address"), self.words("authresponseheaders")))],
-            "ipallowlist" | "ipwhitelist" => vec![("allow", self.words("sourcerange"))],
+            "basicauth" => vec![("basic-auth", self.joined_list("users"))],
+            "forwardauth" => vec![("forward-auth", format!("{} {}", self.text("address"), self.joined_list("authresponseheaders")))],
+            "ipallowlist" | "ipwhitelist" => vec![("allow", self.joined_list("sourcerange"))],
             "buffering" if ["", "0"].contains(&self.text("maxrequestbodybytes")) => Vec::new(),
             "buffering" => vec![("max-body", self.text("maxrequestbodybytes").into())],
             "compress" => vec![("compress", String::new())],
             "errors" => {
-                let page = format!("http://{}/{}", reader.place_of(self.text("service")), self.text("query").trim_start_matches('/'));
-                vec![("error-page", format!("{page} {}", self.words("status")))]
+                let page =
+                    format!("http://{}/{}", reader.service_address(self.text("service")), self.text("query").trim_start_matches('/'));
+                vec![("error-page", format!("{page} {}", self.joined_list("status")))]
             }
             "headers" => self.headers(),
             // Routers already retry requests and avoid failing replicas.
@@ -117,19 +120,19 @@ impl Part<'_> {
     }
 
     fn headers(&self) -> Options {
-        let mut options = Options::from_iter(self.is("sslredirect").then(|| ("to-https", "permanent".to_owned())));
+        let mut options = Options::from_iter(self.is_enabled("sslredirect").then(|| ("to-https", "permanent".to_owned())));
         for (option, key) in [("customrequestheaders.", "request-header"), ("customresponseheaders.", "response-header")] {
-            options.extend(self.sheet.below(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
+            options.extend(self.sheet.with_prefix(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
         }
         // A response passes through the last middleware first, and a custom value overrides a fixed
         // one.
         for (option, name, fixed) in HEADERS.into_iter().rev() {
-            let value = if fixed.is_some() { fixed.filter(|_| self.is(option)) } else { self.sheet.get(&self.key(option)) };
+            let value = if fixed.is_some() { fixed.filter(|_| self.is_enabled(option)) } else { self.sheet.get(&self.key(option)) };
             options.extend(value.map(|value| ("response-header", format!("{name}: {value}"))));
         }
-        if self.is("stsseconds") {
+        if self.is_enabled("stsseconds") {
             let more = [("stsincludesubdomains", "; includeSubDomains"), ("stspreload", "; preload")];
-            let more: String = more.into_iter().filter_map(|(option, words)| self.is(option).then_some(words)).collect();
+            let more: String = more.into_iter().filter_map(|(option, words)| self.is_enabled(option).then_some(words)).collect();
             options.push(("response-header", format!("strict-transport-security: max-age={}{more}", self.text("stsseconds"))));
         }
         options
@@ -143,11 +146,11 @@ impl Part<'_> {
         self.sheet.get(&self.key(option)).unwrap_or_default()
     }
 
-    fn words(&self, option: &str) -> String {
+    fn joined_list(&self, option: &str) -> String {
         self.sheet.list(&self.key(option)).join(" ")
     }
 
-    fn is(&self, option: &str) -> bool {
+    fn is_enabled(&self, option: &str) -> bool {
         self.sheet.flag(&self.key(option)).unwrap_or_default()
     }
 }

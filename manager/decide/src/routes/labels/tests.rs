@@ -10,9 +10,9 @@ fn labelled(name: &str, labels: &str) -> ServiceSpec {
     ServiceSpec { labels: labels.map(|(key, value)| (format!("traefik.{key}"), value.to_owned())).collect(), ..spec(name, 1) }
 }
 
-fn said(labels: &str) -> String {
+fn convert(labels: &str) -> String {
     let pages = labelled("pages", "http.middlewares.zip.compress=true; http.services.oops.loadbalancer.server.port=81");
-    let Read { routes, notes, problems } = read(&labelled("web", labels), &[&pages], &Routing::default());
+    let LabelRoutes { routes, notes, problems } = read(&labelled("web", labels), &[&pages], &RoutingConfig::default());
     let problems = problems.iter().map(|problem| format!("refused: {}", problem.reason));
     routes.iter().map(Route::to_string).chain(notes).chain(problems).collect::<Vec<_>>().join("\n")
 }
@@ -34,7 +34,7 @@ fn routers_become_routes() {
         ),
         ("enable=false", "traefik.enable=false: no routes are created from its labels"),
     ] {
-        assert_eq!(said(&format!("{RULE}; {more}")), routes);
+        assert_eq!(convert(&format!("{RULE}; {more}")), routes);
     }
 }
 
@@ -49,7 +49,7 @@ fn nothing_is_more_open_than_its_labels_say() {
         ("P.rule=Host(`b.example`); P.middleware=in", "refused: traefik.http.routers.p.middleware is not a known", "b.example"),
         ("enable=", "no routes are created", "a.example"),
     ] {
-        let said = said(&format!("{RULE}; {known}; {}", labels.replace("P.", "http.routers.p.")));
+        let said = convert(&format!("{RULE}; {known}; {}", labels.replace("P.", "http.routers.p.")));
         assert!(said.contains(there) && !said.contains(missing), "{said}");
     }
 }
@@ -67,7 +67,7 @@ fn middlewares_become_options_or_refuse_the_route() {
         ("M.basicauth.usersfile=/users", "copy the lines of the file into basicauth.users"),
         ("M.digestauth.users=a", "remove it from the router's middlewares"),
     ] {
-        let said = said(&format!("{RULE}; http.routers.r.middlewares=m; {}", labels.replace("M.", "http.middlewares.m.")));
+        let said = convert(&format!("{RULE}; http.routers.r.middlewares=m; {}", labels.replace("M.", "http.middlewares.m.")));
         assert!(said.ends_with(end), "{said}");
     }
 }
@@ -82,7 +82,7 @@ fn what_is_refused_is_told_what_to_write() {
         (&format!("{RULE}; http.routers.r.entrypoints=lan"), "cluster route settings --entry-point lan=http"),
         (&format!("{RULE}; http.services.t.loadbalancer.server.port=1"), "s or t"),
     ] {
-        assert!(said(labels).starts_with("refused") && said(labels).contains(words), "{}", said(labels));
+        assert!(convert(labels).starts_with("refused") && convert(labels).contains(words), "{}", convert(labels));
     }
 }
 
@@ -90,7 +90,7 @@ fn what_is_refused_is_told_what_to_write() {
 fn labels_count_when_they_change_and_no_other_proxy_reads_them() {
     let mut bed = Testbed::new(1);
     let routes = |bed: &Testbed, mut spec: ServiceSpec| {
-        assert_eq!(honour(&bed.view(), &mut spec, None).1, []);
+        assert_eq!(apply(&bed.view(), &mut spec, None).1, []);
         spec.routes
     };
     let made = routes(&bed, labelled("web", RULE));

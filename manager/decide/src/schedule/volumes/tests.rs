@@ -9,7 +9,7 @@ use cluster_types::*;
 use proptest::prelude::*;
 
 use crate::drain_progress;
-use crate::schedule::{Subject, refusal_after_move, why};
+use crate::schedule::{Subject, failure_after_volume_move, why};
 use crate::testbed::{Testbed, node_id, spec};
 
 fn with(name: &str, replicas: u64) -> ServiceSpec {
@@ -20,7 +20,7 @@ fn with(name: &str, replicas: u64) -> ServiceSpec {
 }
 
 /// Returns the node of each running slot.
-fn places(bed: &Testbed, service: ServiceId) -> BTreeMap<u64, NodeId> {
+fn nodes_by_slot(bed: &Testbed, service: ServiceId) -> BTreeMap<u64, NodeId> {
     let runs = bed.wanted(service).into_iter().filter(|task| task.status.state == TaskState::Running);
     runs.map(|task| (task.slot, task.node.unwrap())).collect()
 }
@@ -28,7 +28,7 @@ fn places(bed: &Testbed, service: ServiceId) -> BTreeMap<u64, NodeId> {
 fn volumes(bed: &Testbed) -> BTreeMap<String, Option<NodeId>> {
     let view = bed.view();
     let node = |named: &Arc<Named>| match &named.content {
-        Content::Volume(volume) => (named.name.clone(), volume.node),
+        NamedContent::Volume(volume) => (named.name.clone(), volume.node),
         other => panic!("{other:?}"),
     };
     view.named_of(NamedKind::Volume, "").map(node).collect()
@@ -43,7 +43,7 @@ fn each_replica_finds_its_own_again() {
     let mut bed = Testbed::new(4);
     let db = bed.create(1, with("data-{{.Task.Slot}}", 3));
     bed.settle();
-    let first = places(&bed, db);
+    let first = nodes_by_slot(&bed, db);
     assert_eq!(first.values().collect::<std::collections::BTreeSet<_>>().len(), 3, "they are spread: {first:?}");
     assert_eq!(volumes(&bed).into_values().collect::<Vec<_>>(), first.values().map(|node| Some(*node)).collect::<Vec<_>>());
     let one_at_a_time = |bed: &Testbed| {
@@ -57,19 +57,19 @@ fn each_replica_finds_its_own_again() {
         spec.task.container.image = "web:2".to_owned();
     });
     bed.settle_checked(one_at_a_time);
-    assert_eq!(places(&bed, db), first);
+    assert_eq!(nodes_by_slot(&bed, db), first);
     // The same holds if a slot is refilled while its last task is still stopping.
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
     bed.pass();
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
     bed.settle_checked(one_at_a_time);
-    assert_eq!(places(&bed, db), first);
+    assert_eq!(nodes_by_slot(&bed, db), first);
 }
 
 /// Covers a database that is recreated while the old one is still stopping, and one whose drain is
 /// canceled.
 #[test]
-fn a_volume_is_not_written_by_who_comes_and_who_goes_at_once() {
+fn a_starting_and_a_stopping_task_never_write_to_one_volume() {
     let mut bed = Testbed::new(1);
     let old = bed.create(1, with("data", 1));
     bed.settle();
@@ -79,7 +79,7 @@ fn a_volume_is_not_written_by_who_comes_and_who_goes_at_once() {
     let old_task = bed.view().tasks_of_service(old).next().unwrap().id.short();
     assert_eq!(errors(&bed, db), [format!("waiting for task {old_task} to stop, because it uses volume data")]);
     bed.settle();
-    assert_eq!(places(&bed, db).len(), 1);
+    assert_eq!(nodes_by_slot(&bed, db).len(), 1);
 
     bed.update_node(1, |spec| spec.availability = Availability::Drain);
     bed.pass();
@@ -92,7 +92,7 @@ fn a_volume_is_not_written_by_who_comes_and_who_goes_at_once() {
 
 /// The node may still receive assignments, although its reports do not reach the managers.
 #[test]
-fn who_follows_on_a_lost_node_waits_for_who_may_still_run_there() {
+fn a_replacement_on_a_lost_node_waits_for_the_old_task() {
     let mut bed = Testbed::new(1);
     let db = bed.create(1, with("data", 1));
     bed.settle();
@@ -102,7 +102,7 @@ fn who_follows_on_a_lost_node_waits_for_who_may_still_run_there() {
     let next = bed.wanted(db).into_iter().find(|task| task.id != old).unwrap().id;
     bed.end(next, TaskState::Ready);
     bed.pass();
-    assert!(!bed.view().task(old).unwrap().is_wanted());
+    assert!(!bed.view().task(old).unwrap().should_run());
     bed.set_node(1, NodeState::Down);
     let desired = |bed: &Testbed| bed.view().task(next).map(|task| task.desired);
     for _ in 0..3 {
@@ -112,7 +112,7 @@ fn who_follows_on_a_lost_node_waits_for_who_may_still_run_there() {
     bed.set_node(1, NodeState::Ready);
     bed.end(old, TaskState::Shutdown);
     bed.settle();
-    assert_eq!(places(&bed, db).len(), 1);
+    assert_eq!(nodes_by_slot(&bed, db).len(), 1);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn a_volume_that_is_shared_brings_all_to_one_node_and_a_global_service_has_one_o
     // A replica of another service goes to a node that has one.
     let reader = bed.create(3, ServiceSpec { name: "reader".to_owned(), ..with("own", 1) });
     bed.settle();
-    assert_eq!(places(&bed, reader).len(), 1);
+    assert_eq!(nodes_by_slot(&bed, reader).len(), 1);
     assert_eq!(bed.view().volumes_named("own").count(), 3);
 }
 
@@ -149,7 +149,7 @@ fn a_replica_waits_for_its_lost_node_and_says_so() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, with("data", 1));
     bed.settle();
-    let home = places(&bed, db)[&1];
+    let home = nodes_by_slot(&bed, db)[&1];
     let number = home.bits();
     bed.set_node(number, NodeState::Down);
     bed.settle();
@@ -164,22 +164,22 @@ fn a_replica_waits_for_its_lost_node_and_says_so() {
     let id = view.volumes_named("data").next().unwrap().id;
     bed.remove(ObjectKey::Named(id));
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::from([(1, node_id(3 - number))]));
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::from([(1, node_id(3 - number))]));
 }
 
 #[test]
 fn a_service_may_take_a_fresh_one_when_its_node_has_been_lost_for_long_enough() {
     let mut bed = Testbed::new(2);
     let mut spec = with("cache", 1);
-    spec.task.on_node_lost = NodeLoss::Fresh { after: Duration::from_secs(60) };
+    spec.task.on_node_lost = NodeLossPolicy::Fresh { after: Duration::from_secs(60) };
     let db = bed.create(1, spec);
     bed.settle();
-    let number = places(&bed, db)[&1].bits();
+    let number = nodes_by_slot(&bed, db)[&1].bits();
     let lost = bed.now;
     bed.set_node(number, NodeState::Down);
     bed.settle();
     let other = node_id(3 - number);
-    assert_eq!(places(&bed, db), BTreeMap::from([(1, other)]));
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::from([(1, other)]));
     assert!(bed.now.since(lost) >= Duration::from_secs(60));
     assert_eq!(volumes(&bed), BTreeMap::from([("cache".to_owned(), Some(other))]));
 }
@@ -189,13 +189,13 @@ fn a_drain_names_what_cannot_move() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, with("data", 1));
     bed.settle();
-    let home = places(&bed, db)[&1];
+    let home = nodes_by_slot(&bed, db)[&1];
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
     let hostname = format!("node-{}", home.bits());
     let why = format!("volume data is on {hostname}, which is drained; to move it, run `cluster volume move data --to NODE`");
     assert_eq!(drain_progress(&bed.view(), home).cannot_move, [("db.1".to_owned(), why)]);
-    assert_eq!(places(&bed, db), BTreeMap::from([(1, home)]), "the task keeps running");
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::from([(1, home)]), "the task keeps running");
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Active);
     bed.settle();
     assert_eq!(bed.wanted(db).len(), 1);
@@ -211,27 +211,27 @@ fn a_task_follows_its_volume_once_all_of_it_is_there() {
     let mut bed = Testbed::new(3);
     let db = bed.create(1, with("data", 1));
     bed.settle();
-    let home = places(&bed, db)[&1];
+    let home = nodes_by_slot(&bed, db)[&1];
     let (to, id) = (node_id(home.bits() % 3 + 1), RequestId::from_bits(7));
     let leave = VolumeStep::Leave(VolumeMove { id, to });
     step(&mut bed, "data", leave.clone());
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new(), "the task has stopped, and no other starts");
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new(), "the task has stopped, and no other starts");
     assert_eq!(errors(&bed, db), [format!("volume data is on its way to node-{}", to.bits())]);
     assert_eq!(why(&bed.view(), bed.now, Subject::Service(db)).unwrap().remedies, ["wait for volume data to finish moving"]);
     // Replicas added during the move wait too.
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new());
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
     step(&mut bed, "data", VolumeStep::Stay(id));
     bed.settle();
-    assert_eq!(places(&bed, db).into_values().collect::<Vec<_>>(), [home; 3], "the tasks return to the original node");
+    assert_eq!(nodes_by_slot(&bed, db).into_values().collect::<Vec<_>>(), [home; 3], "the tasks return to the original node");
     step(&mut bed, "data", VolumeStep::Clear(to));
     step(&mut bed, "data", leave);
     bed.settle();
     step(&mut bed, "data", VolumeStep::Arrive(id));
     bed.settle();
-    assert_eq!(places(&bed, db).into_values().collect::<Vec<_>>(), [to; 3]);
+    assert_eq!(nodes_by_slot(&bed, db).into_values().collect::<Vec<_>>(), [to; 3]);
 }
 
 #[test]
@@ -239,22 +239,22 @@ fn a_task_comes_back_to_a_drained_node_when_its_volume_stays_there() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, with("data", 1));
     bed.settle();
-    let home = places(&bed, db)[&1];
+    let home = nodes_by_slot(&bed, db)[&1];
     let (to, id) = (node_id(3 - home.bits()), RequestId::from_bits(7));
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
     let before = bed.wanted(db).len();
     step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to }));
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new());
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
     step(&mut bed, "data", VolumeStep::Stay(id));
     bed.settle();
-    assert_eq!((places(&bed, db), bed.wanted(db).len()), (BTreeMap::from([(1, home)]), before), "the original state is restored");
+    assert_eq!((nodes_by_slot(&bed, db), bed.wanted(db).len()), (BTreeMap::from([(1, home)]), before), "the original state is restored");
     // After the drain deadline, the node stays empty.
     let now = bed.now;
     bed.update_node(home.bits(), |spec| spec.drain.deadline = Some(now));
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new());
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
 }
 
 /// The task would be stopped again each time the node is reconciled.
@@ -263,16 +263,16 @@ fn a_job_does_not_come_back_to_a_drained_node() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, ServiceSpec { mode: ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 }, ..with("data", 1) });
     bed.settle();
-    let home = places(&bed, db)[&1];
+    let home = nodes_by_slot(&bed, db)[&1];
     let (to, id) = (node_id(3 - home.bits()), RequestId::from_bits(7));
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new());
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
     step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to }));
     bed.settle();
     step(&mut bed, "data", VolumeStep::Stay(id));
     bed.settle();
-    assert_eq!(places(&bed, db), BTreeMap::new());
+    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
 }
 
 #[test]
@@ -283,12 +283,12 @@ fn what_would_keep_a_task_from_following_its_volume_is_known_before() {
     spec.task.container.mounts.push(Mount { kind: MountKind::Volume(logs), target: "/logs".to_owned(), read_only: false });
     let db = bed.create(1, spec);
     bed.settle();
-    let home = places(&bed, db)[&1];
+    let home = nodes_by_slot(&bed, db)[&1];
     let other = node_id(3 - home.bits());
     let refusal = |bed: &Testbed, volumes: &[&str]| {
         let view = bed.view();
         let task = view.tasks_of_service(db).next().unwrap();
-        refusal_after_move(&view, bed.now, task, volumes, other).map(|refusal| refusal.to_string())
+        failure_after_volume_move(&view, bed.now, task, volumes, other).map(|refusal| refusal.to_string())
     };
     assert_eq!(refusal(&bed, &["data", "logs"]), None);
     assert_eq!(refusal(&bed, &["data"]), Some(format!("does not have volume logs, which is on node-{}", home.bits())));
@@ -297,7 +297,7 @@ fn what_would_keep_a_task_from_following_its_volume_is_known_before() {
 }
 
 #[derive(Debug, Clone)]
-enum Deed {
+enum Action {
     Scale(u64),
     Image(u64),
     Node(u128, NodeState),
@@ -307,16 +307,16 @@ enum Deed {
     Agents,
 }
 
-fn any_deed() -> impl Strategy<Value = Deed> {
+fn any_action() -> impl Strategy<Value = Action> {
     let state = prop_oneof![Just(NodeState::Ready), Just(NodeState::Down)];
     prop_oneof![
-        1 => (0..4_u64).prop_map(Deed::Scale),
-        1 => (0..3_u64).prop_map(Deed::Image),
-        1 => (1..4_u128, state).prop_map(|(node, state)| Deed::Node(node, state)),
-        1 => (1..4_u128, any::<bool>()).prop_map(|(node, drains)| Deed::Drain(node, drains)),
-        3 => Just(Deed::Pass),
-        1 => (0..6_usize).prop_map(Deed::Cut),
-        3 => Just(Deed::Agents),
+        1 => (0..4_u64).prop_map(Action::Scale),
+        1 => (0..3_u64).prop_map(Action::Image),
+        1 => (1..4_u128, state).prop_map(|(node, state)| Action::Node(node, state)),
+        1 => (1..4_u128, any::<bool>()).prop_map(|(node, drains)| Action::Drain(node, drains)),
+        3 => Just(Action::Pass),
+        1 => (0..6_usize).prop_map(Action::Cut),
+        3 => Just(Action::Agents),
     ]
 }
 
@@ -325,21 +325,21 @@ proptest! {
 
     /// For any sequence of actions, a volume stays on its node, and so does its replica.
     #[test]
-    fn data_never_changes_its_node(deeds in proptest::collection::vec(any_deed(), 1..60)) {
+    fn data_never_changes_its_node(deeds in proptest::collection::vec(any_action(), 1..60)) {
         let mut bed = Testbed::new(3);
         let db = bed.create(1, with("data-{{.Task.Slot}}", 2));
         let mut known = BTreeMap::new();
         for deed in deeds {
             match deed {
-                Deed::Scale(replicas) => bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas }),
-                Deed::Image(image) => bed.update(db, |spec| spec.task.container.image = format!("web:{image}")),
-                Deed::Node(node, state) => bed.set_node(node, state),
-                Deed::Drain(node, drains) => {
+                Action::Scale(replicas) => bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas }),
+                Action::Image(image) => bed.update(db, |spec| spec.task.container.image = format!("web:{image}")),
+                Action::Node(node, state) => bed.set_node(node, state),
+                Action::Drain(node, drains) => {
                     bed.update_node(node, |spec| spec.availability = if drains { Availability::Drain } else { Availability::Active });
                 }
-                Deed::Pass => drop(bed.pass()),
-                Deed::Cut(keep) => bed.cut_pass(keep),
-                Deed::Agents => drop(bed.agents()),
+                Action::Pass => drop(bed.pass()),
+                Action::Cut(keep) => bed.cut_pass(keep),
+                Action::Agents => drop(bed.agents()),
             }
             prop_assert_eq!(bed.state.check(), Vec::<String>::new());
             for (name, node) in volumes(&bed) {

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::testbed::{Testbed, host_port, node_id, spec};
 
-fn table(bed: &Testbed, subject: Subject) -> Table {
+fn table(bed: &Testbed, subject: Subject) -> Explanation {
     why(&bed.view(), bed.now, subject).unwrap()
 }
 
@@ -24,9 +24,9 @@ fn label(bed: &mut Testbed, number: u128, key: &str, value: &str) {
     bed.update_node(number, |node| drop(node.labels.insert(key.to_owned(), value.to_owned())));
 }
 
-fn refusals(table: &Table) -> Vec<String> {
-    let text = |row: &Row| match &row.verdict {
-        Verdict::Refused(refusal) => format!("{} {refusal}", row.hostname),
+fn refusals(table: &Explanation) -> Vec<String> {
+    let text = |row: &NodeExplanation| match &row.verdict {
+        NodeVerdict::Refused(refusal) => format!("{} {refusal}", row.hostname),
         other => format!("{} {other:?}", row.hostname),
     };
     table.rows.iter().map(text).collect()
@@ -83,7 +83,7 @@ fn a_node_with_a_failing_network_is_the_last_choice_but_a_taken_router_port_is_n
     let web = create(&mut bed, 1, 4, |_| {});
     let tasks_on = |bed: &Testbed, number| bed.view().tasks_on_node(node_id(number)).count();
     assert_eq!([1, 2, 3].map(|number| tasks_on(&bed, number)), [0, 2, 2]);
-    assert_eq!(table(&bed, Subject::Service(web)).rows.last().map(|row| (row.node, row.place())), Some((node_id(1), Some(3))));
+    assert_eq!(table(&bed, Subject::Service(web)).rows.last().map(|row| (row.node, row.rank())), Some((node_id(1), Some(3))));
     create(&mut bed, 2, 3, |spec| spec.task.placement.max_per_node = 1);
     assert_eq!(tasks_on(&bed, 1), 1, "it still takes a task that no other node can take");
 }
@@ -99,9 +99,9 @@ fn a_service_without_waiting_tasks_is_asked_about_one_more() {
     });
     let table = table(&bed, Subject::Service(web));
     assert_eq!((table.task, table.waiting, table.remedies.len()), (None, 0, 0));
-    let level = |value: &str, tasks| vec![Level { key: "node.labels.zone".to_owned(), value: value.to_owned(), tasks }];
+    let level = |value: &str, tasks| vec![SpreadLevel { key: "node.labels.zone".to_owned(), value: value.to_owned(), tasks }];
     let scores: Vec<&Score> =
-        table.rows.iter().filter_map(|row| if let Verdict::Fits(score) = &row.verdict { Some(score) } else { None }).collect();
+        table.rows.iter().filter_map(|row| if let NodeVerdict::Fits(score) = &row.verdict { Some(score) } else { None }).collect();
     assert_eq!(
         scores,
         [
@@ -121,7 +121,7 @@ fn a_task_that_runs_is_judged_as_if_it_were_not_there() {
     let task = bed.wanted(web)[0].id;
     let table = table(&bed, Subject::Task(task));
     assert_eq!((table.task, table.placed), (Some(task), Some(node_id(1))));
-    assert!(matches!(&table.rows[0].verdict, Verdict::Fits(score) if score.free == 1_000 && score.own == 0), "{:?}", table.rows);
+    assert!(matches!(&table.rows[0].verdict, NodeVerdict::Fits(score) if score.free == 1_000 && score.own == 0), "{:?}", table.rows);
 }
 
 #[test]
@@ -156,7 +156,7 @@ proptest! {
         });
         let before = bed.wanted(web);
         let table = table(&bed, Subject::Service(web));
-        let best = table.rows.first().filter(|row| matches!(row.verdict, Verdict::Fits(_))).map(|row| row.node);
+        let best = table.rows.first().filter(|row| matches!(row.verdict, NodeVerdict::Fits(_))).map(|row| row.node);
         prop_assert_eq!(best.is_none(), !table.remedies.is_empty());
         bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: replicas + 1 });
         bed.settle();

@@ -2,15 +2,19 @@
 
 use cluster_types::*;
 
-use crate::stack::{ServiceWish, Wish, plan};
+use crate::stack::{StackService, StackSpec, plan};
 use crate::testbed::{Testbed, node_id, spec};
 
-fn wish(name: &str, image_volumes: Option<&[&str]>, mounts: Vec<Mount>) -> Wish {
+fn stack_spec(name: &str, image_volumes: Option<&[&str]>, mounts: Vec<Mount>) -> StackSpec {
     let mut spec = spec(name, 2);
     spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
     spec.task.container.mounts = mounts;
     let image_volumes = image_volumes.map(|paths| paths.iter().map(ToString::to_string).collect());
-    Wish { name: "shop".to_owned(), services: vec![ServiceWish { spec, image_volumes, ..ServiceWish::default() }], ..Wish::default() }
+    StackSpec {
+        name: "shop".to_owned(),
+        services: vec![StackService { spec, image_volumes, ..StackService::default() }],
+        ..StackSpec::default()
+    }
 }
 
 fn volume(name: &str, target: &str, read_only: bool) -> Mount {
@@ -19,17 +23,17 @@ fn volume(name: &str, target: &str, read_only: bool) -> Mount {
 
 fn bed() -> Testbed {
     let mut bed = Testbed::new(3);
-    (1..=3).for_each(|node| describe(&mut bed, node, Format::NEWEST));
+    (1..=3).for_each(|node| describe(&mut bed, node, FormatVersion::NEWEST));
     bed
 }
 
-fn describe(bed: &mut Testbed, node: u128, format: Format) {
+fn describe(bed: &mut Testbed, node: u128, format: FormatVersion) {
     let description = NodeDescription { format, ..bed.view().node(node_id(node)).unwrap().description.clone() };
     bed.apply(vec![Change::Node(node_id(node), NodeStep::Describe(description))]);
 }
 
 /// Deploys and lets the cluster settle. Returns the warnings and the number of changes.
-fn deploy(bed: &mut Testbed, mut wish: Wish) -> (Vec<String>, usize) {
+fn deploy(bed: &mut Testbed, mut wish: StackSpec) -> (Vec<String>, usize) {
     let warnings = wish.name_volumes(&bed.view());
     let changes = plan(&bed.view(), &wish, &Author::default(), u128::from(bed.view().index().0)).unwrap().changes;
     let count = changes.len();
@@ -61,19 +65,19 @@ fn unnamed_mounts_and_uncovered_image_volumes_get_a_stable_name() {
     let tmpfs = Mount { kind: MountKind::Tmpfs { size: None, mode: None }, target: "/tmp".to_owned(), read_only: false };
     let given = vec![volume("", "/spool", false), volume("", "/site", true), volume("own", "/own", false), tmpfs];
     let declared = ["/data/", "/data", "/own/.", "/tmp", "/spool", "relative", "/", "/proc/x", "/a/../b"];
-    let (warnings, _) = deploy(&mut bed, wish("db", Some(&declared), given.clone()));
+    let (warnings, _) = deploy(&mut bed, stack_spec("db", Some(&declared), given.clone()));
     assert!(warnings.len() == 1 && warnings[0].contains("db keeps /data, /spool in"), "{warnings:?}");
     let names = ["/spool=db_spool-0ac83c0b-{{.Task.Slot}}", "/site=", "/own=own", "/tmp", "/data=db_data-d94c21a4-{{.Task.Slot}}"];
     assert_eq!(mounts(&bed, "db"), names);
-    assert_eq!(deploy(&mut bed, wish("db", Some(&declared), given.clone())), (Vec::new(), 0));
-    assert_eq!(deploy(&mut bed, wish("db", None, given)), (Vec::new(), 0), "an image that cannot be inspected changes nothing");
+    assert_eq!(deploy(&mut bed, stack_spec("db", Some(&declared), given.clone())), (Vec::new(), 0));
+    assert_eq!(deploy(&mut bed, stack_spec("db", None, given)), (Vec::new(), 0), "an image that cannot be inspected changes nothing");
 }
 
 #[test]
 fn long_and_similar_names_are_valid_and_distinct() {
     let (mut bed, name) = (bed(), "s".repeat(63));
     let paths = [format!("/a/{}", "d".repeat(200)), format!("/b/{}", "d".repeat(200)), "/größe und mehr".to_owned()];
-    deploy(&mut bed, wish(&name, Some(&paths.each_ref().map(String::as_str)), Vec::new()));
+    deploy(&mut bed, stack_spec(&name, Some(&paths.each_ref().map(String::as_str)), Vec::new()));
     assert_eq!(bed.view().named_of(NamedKind::Volume, "").count(), 6);
 }
 
@@ -82,18 +86,18 @@ fn replicas_that_already_run_get_their_volumes_on_their_own_nodes() {
     let mut bed = bed();
     // The replicas are not where the scheduler would put new ones.
     bed.update_node(1, |spec| spec.availability = Availability::Pause);
-    deploy(&mut bed, wish("db", Some(&[]), Vec::new()));
+    deploy(&mut bed, stack_spec("db", Some(&[]), Vec::new()));
     bed.update_node(1, |spec| spec.availability = Availability::Active);
     let before = replicas(&bed);
-    assert_eq!(deploy(&mut bed, wish("db", Some(&["/data"]), Vec::new())).1, 3, "two volumes and the service");
+    assert_eq!(deploy(&mut bed, stack_spec("db", Some(&["/data"]), Vec::new())).1, 3, "two volumes and the service");
     assert_eq!(replicas(&bed), before.into_iter().map(|(slot, node, _)| (slot, node, 1)).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_replica_on_a_node_that_cannot_pass_the_data_on_is_left_alone() {
     let mut bed = bed();
-    deploy(&mut bed, wish("db", Some(&[]), Vec::new()));
-    (1..=3).for_each(|node| describe(&mut bed, node, Format::LENT_NAMES));
-    let (warnings, changes) = deploy(&mut bed, wish("db", Some(&["/data"]), Vec::new()));
+    deploy(&mut bed, stack_spec("db", Some(&[]), Vec::new()));
+    (1..=3).for_each(|node| describe(&mut bed, node, FormatVersion::LEASED_NAMES));
+    let (warnings, changes) = deploy(&mut bed, stack_spec("db", Some(&["/data"]), Vec::new()));
     assert!(changes == 0 && warnings[0].contains("loses the data in /data"), "{warnings:?}");
 }

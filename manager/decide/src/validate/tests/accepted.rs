@@ -12,7 +12,7 @@ use crate::{assignment, reap, validate};
 
 /// Generates durations from zero to just beyond the maximum.
 fn any_duration() -> impl Strategy<Value = Duration> {
-    let longest = limits::DURATION_MAX;
+    let longest = limits::MAX_DURATION;
     prop_oneof![
         Just(Duration::ZERO),
         (0..20_000_u64).prop_map(Duration::from_millis),
@@ -29,7 +29,7 @@ fn around(least: u64, most: u64) -> impl Strategy<Value = u64> {
 
 fn any_restart() -> impl Strategy<Value = RestartPolicy> {
     let condition = proptest::sample::select(vec![RestartCondition::Any, RestartCondition::OnFailure, RestartCondition::None]);
-    let attempts = prop_oneof![0..4_u64, Just(limits::RESTART_ATTEMPTS)];
+    let attempts = prop_oneof![0..4_u64, Just(limits::MAX_RESTART_ATTEMPTS)];
     (condition, any_duration(), any_duration(), attempts, any_duration())
         .prop_map(|(condition, delay, max_delay, max_attempts, window)| RestartPolicy { condition, delay, max_delay, max_attempts, window })
 }
@@ -55,8 +55,8 @@ fn any_volume() -> impl Strategy<Value = Option<Mount>> {
 }
 
 fn any_task() -> impl Strategy<Value = TaskSpec> {
-    let cpus = || around(limits::NANO_CPUS_MIN, limits::NANO_CPUS_MAX);
-    let memory = || around(limits::MEMORY_BYTES_MIN, limits::MEMORY_BYTES_MAX);
+    let cpus = || around(limits::MIN_NANO_CPUS, limits::MAX_NANO_CPUS);
+    let memory = || around(limits::MIN_MEMORY_BYTES, limits::MAX_MEMORY_BYTES);
     let per_node = prop_oneof![0..3_u64, Just(u64::MAX)];
     let constraint = proptest::option::of(proptest::sample::select(vec!["node.hostname!=node-1", "node.labels.a==b", "node.id==x"]));
     let image = proptest::sample::select(vec!["web:1", "broken:1", "Not An Image"]);
@@ -82,20 +82,20 @@ fn any_spec() -> impl Strategy<Value = ServiceSpec> {
     let mode = prop_oneof![
         2 => (0..6_u64).prop_map(|replicas| ServiceMode::Replicated { replicas }),
         2 => Just(ServiceMode::Global),
-        1 => (prop_oneof![0..3_u64, Just(limits::REPLICAS)], 0..6_u64).prop_map(job),
+        1 => (prop_oneof![0..3_u64, Just(limits::MAX_REPLICAS)], 0..6_u64).prop_map(job),
         1 => Just(ServiceMode::GlobalJob),
     ];
     let cron = prop::sample::select(vec!["* * * * * *", "*/5 * * * *", "0 0 29 2 *"]);
     let schedule = (cron, any::<bool>()).prop_map(|(cron, replaces)| Schedule {
         cron: cron.to_owned(),
         time_zone: "America/Havana".to_owned(),
-        overlap: if replaces { Overlap::Replace } else { Overlap::Forbid },
+        overlap: if replaces { OverlapPolicy::Replace } else { OverlapPolicy::Forbid },
     });
     let schedule = proptest::option::weighted(0.2, schedule);
     let loss = prop_oneof![
-        Just(NodeLoss::Keep),
-        any_duration().prop_map(|after| NodeLoss::Replace { after }),
-        any_duration().prop_map(|after| NodeLoss::Fresh { after }),
+        Just(NodeLossPolicy::Keep),
+        any_duration().prop_map(|after| NodeLossPolicy::Replace { after }),
+        any_duration().prop_map(|after| NodeLossPolicy::Fresh { after }),
     ];
     let ports = proptest::collection::vec((proptest::sample::select(vec![0_u16, 80, u16::MAX]), any::<bool>()), 0..3);
     (any_task(), mode, any_update(), ports, schedule, loss).prop_map(|(mut task, mode, update, ports, schedule, loss)| {
@@ -137,7 +137,7 @@ proptest! {
         bed.remove(ObjectKey::Node(node_id(3)));
         turn(&mut bed);
         let view = bed.view();
-        let sent: usize = view.nodes().map(|node| assignment::wanted(&view, node.id, &BTreeSet::new()).len()).sum();
+        let sent: usize = view.nodes().map(|node| assignment::for_node(&view, node.id, &BTreeSet::new()).len()).sum();
         prop_assert!(sent <= view.task_count());
         bed.remove(ObjectKey::Service(web));
         turn(&mut bed);

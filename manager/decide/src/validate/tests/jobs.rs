@@ -9,15 +9,15 @@ fn job(spec: &mut ServiceSpec, max_concurrent: u64, total: u64) {
 }
 
 fn schedule(cron: &str, time_zone: &str) -> Option<Schedule> {
-    Some(Schedule { cron: cron.to_owned(), time_zone: time_zone.to_owned(), overlap: Overlap::Forbid })
+    Some(Schedule { cron: cron.to_owned(), time_zone: time_zone.to_owned(), overlap: OverlapPolicy::Forbid })
 }
 
 #[test]
 fn a_job_completes_something_and_not_too_much() {
     assert_eq!(refused(|spec| job(spec, 1, 1)), [] as [&str; 0]);
-    assert_eq!(refused(|spec| job(spec, limits::REPLICAS, limits::REPLICAS)), [] as [&str; 0]);
+    assert_eq!(refused(|spec| job(spec, limits::MAX_REPLICAS, limits::MAX_REPLICAS)), [] as [&str; 0]);
     assert_eq!(refused(|spec| job(spec, 0, 0)), ["mode.max_concurrent", "mode.total"]);
-    assert_eq!(refused(|spec| job(spec, limits::REPLICAS + 1, limits::REPLICAS + 1)), ["mode.max_concurrent", "mode.total"]);
+    assert_eq!(refused(|spec| job(spec, limits::MAX_REPLICAS + 1, limits::MAX_REPLICAS + 1)), ["mode.max_concurrent", "mode.total"]);
     assert_eq!(refused(|spec| spec.mode = ServiceMode::GlobalJob), [] as [&str; 0]);
 }
 
@@ -49,7 +49,7 @@ fn schedules_are_of_jobs_and_make_sense() {
 
 #[test]
 fn a_lost_node_is_waited_for_no_longer_than_a_year() {
-    let after = |after| refused(|spec| spec.task.on_node_lost = NodeLoss::Replace { after });
-    assert_eq!(after(limits::DURATION_MAX), [] as [&str; 0]);
-    assert_eq!(after(limits::DURATION_MAX + std::time::Duration::from_nanos(1)), ["task.on_node_lost"]);
+    let after = |after| refused(|spec| spec.task.on_node_lost = NodeLossPolicy::Replace { after });
+    assert_eq!(after(limits::MAX_DURATION), [] as [&str; 0]);
+    assert_eq!(after(limits::MAX_DURATION + std::time::Duration::from_nanos(1)), ["task.on_node_lost"]);
 }

@@ -37,15 +37,15 @@ fn the_spec_of_a_network_is_looked_at_field_by_field() {
     }
     assert_eq!(of(NetworkSpec { labels: BTreeMap::from([(" ".to_owned(), String::new())]), ..good() }), ["labels"]);
     for prefix in [7, 30, 32] {
-        assert_eq!(of(NetworkSpec { subnet: Subnet::around([10, 0, 0, 0].into(), prefix), ..good() }), ["subnet"]);
+        assert_eq!(of(NetworkSpec { subnet: Subnet::containing([10, 0, 0, 0].into(), prefix), ..good() }), ["subnet"]);
     }
 }
 
 /// Creates a cluster in which `web` publishes port 80 in ingress mode and port 81 in host mode.
 /// Network 1 is internal.
-fn surroundings() -> Testbed {
+fn cluster_with_ports() -> Testbed {
     let mut bed = Testbed::new(1);
-    let seat = ManagerSeat { raft_id: 1, address: "192.0.2.1:4740".parse().unwrap() };
+    let seat = RaftMember { raft_id: 1, address: "192.0.2.1:4740".parse().unwrap() };
     bed.apply(vec![Change::Node(testbed::node_id(1), NodeStep::Seat(Some(seat)))]);
     let spec = NetworkSpec { name: "inside".to_owned(), internal: true, ..NetworkSpec::default() };
     let (meta, id, subnet) = (Meta::default(), testbed::network_id(1), "10.1.0.0/24".parse().unwrap());
@@ -59,7 +59,7 @@ fn surroundings() -> Testbed {
 #[test]
 fn networks_exist_and_ports_are_free() {
     type Edit = fn(&mut ServiceSpec);
-    let mut bed = surroundings();
+    let mut bed = cluster_with_ports();
     let api = |change: Edit| {
         let mut spec = testbed::spec("api", 1);
         change(&mut spec);
@@ -85,7 +85,7 @@ fn networks_exist_and_ports_are_free() {
     ];
     for settled in [false, true] {
         for (field, words, change) in &cases {
-            let problems = service_in(&bed.view(), &api(*change), None);
+            let problems = service_in_cluster(&bed.view(), &api(*change), None);
             match problems.as_slice() {
                 [] => assert_eq!(*field, "", "{words}"),
                 [problem] => assert!(problem.field == *field && problem.reason.contains(words), "{problem}"),
@@ -93,7 +93,7 @@ fn networks_exist_and_ports_are_free() {
             }
         }
         let own = ServiceSpec { ports: vec![ingress_port(80), ingress_port(81)], ..testbed::spec("web", 1) };
-        assert_eq!(service_in(&bed.view(), &own, Some(testbed::service_id(1))), [], "settled: {settled}");
+        assert_eq!(service_in_cluster(&bed.view(), &own, Some(testbed::service_id(1))), [], "settled: {settled}");
         bed.settle();
     }
 }

@@ -14,7 +14,8 @@ fn what_placement_may_say() {
             ["node.labels.zone", "node.labels.rack", "node.hostname", "node.role", "node.platform.arch"].map(str::to_owned).to_vec();
         placement.affinities = ["service==db:100", "service!=web:1", "node.labels.disk==ssd"].map(|text| text.parse().unwrap()).to_vec();
         placement.platforms = vec![Platform { os: "linux".to_owned(), arch: String::new() }];
-        spec.task.generic = [("gpu", 1), ("vendor.com/gpu", limits::GENERIC_COUNT)].map(|(kind, count)| (kind.to_owned(), count)).into();
+        spec.task.generic =
+            [("gpu", 1), ("vendor.com/gpu", limits::MAX_GENERIC_COUNT)].map(|(kind, count)| (kind.to_owned(), count)).into();
     });
     assert_eq!(problems, NONE);
 }
@@ -44,11 +45,11 @@ fn what_it_may_not_say() {
 
 #[test]
 fn generic_kinds_are_named_few_and_counted() {
-    let generic = |kind: &str, count| refused(|spec| spec.task.generic = GenericNeeds::from([(kind.to_owned(), count)]));
+    let generic = |kind: &str, count| refused(|spec| spec.task.generic = GenericRequests::from([(kind.to_owned(), count)]));
     assert_eq!(generic("gpu", 0), ["task.generic[`gpu`]"]);
-    assert_eq!(generic("gpu", limits::GENERIC_COUNT + 1), ["task.generic[`gpu`]"]);
+    assert_eq!(generic("gpu", limits::MAX_GENERIC_COUNT + 1), ["task.generic[`gpu`]"]);
     assert_eq!(generic("g p", 1), ["task.generic[`g p`]"]);
     assert_eq!(generic("", 1), ["task.generic[``]"]);
     let kinds = |count: usize| refused(|spec| spec.task.generic = (0..count).map(|kind| (format!("k{kind}"), 1)).collect());
-    assert_eq!((kinds(limits::PLACEMENT_TERMS), kinds(limits::PLACEMENT_TERMS + 1)), (vec![], vec!["task.generic".to_owned()]));
+    assert_eq!((kinds(limits::MAX_PLACEMENT_TERMS), kinds(limits::MAX_PLACEMENT_TERMS + 1)), (vec![], vec!["task.generic".to_owned()]));
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::disk::{Disk, DiskFile};
 use crate::log::frame;
-use crate::log::segment::{Label, RESERVE};
+use crate::log::segment::{SPARE_FILE, SegmentName};
 
 type Bytes = Arc<Mutex<Vec<u8>>>;
 
@@ -57,13 +57,13 @@ impl FaultyDisk {
     }
 
     /// Starts recording the state of the disk after every change.
-    pub(super) fn remember(&self) {
+    pub(super) fn start_recording(&self) {
         let now = self.copy();
         self.inner().moments = Some(vec![now]);
     }
 
     /// Returns the recorded states, starting with the state when recording began.
-    pub(super) fn moments(&self) -> Vec<Self> {
+    pub(super) fn recorded_states(&self) -> Vec<Self> {
         self.inner().moments.take().expect("recording was started")
     }
 
@@ -76,20 +76,20 @@ impl FaultyDisk {
     }
 
     /// Returns whether any file contains these bytes.
-    pub(super) fn holds(&self, bytes: &[u8]) -> bool {
+    pub(super) fn contains_bytes(&self, bytes: &[u8]) -> bool {
         self.contents().values().any(|file| file.windows(bytes.len()).any(|window| window == bytes))
     }
 
-    pub(super) fn has_reserve(&self) -> bool {
-        self.inner().files.contains_key(RESERVE)
+    pub(super) fn has_spare_segment(&self) -> bool {
+        self.inner().files.contains_key(SPARE_FILE)
     }
 
     pub(super) fn segments(&self) -> Vec<String> {
-        self.inner().files.keys().filter(|name| Label::read(name).is_some()).cloned().collect()
+        self.inner().files.keys().filter(|name| SegmentName::parse(name).is_some()).cloned().collect()
     }
 
     /// Returns a copy of this disk for every prefix of the additional data in `next`.
-    pub(super) fn cuts_towards(&self, next: &Self) -> Vec<Self> {
+    pub(super) fn torn_writes_towards(&self, next: &Self) -> Vec<Self> {
         let (old, new) = (self.contents(), next.contents());
         let mut cuts = Vec::new();
         for name in next.segments() {
@@ -110,11 +110,11 @@ impl FaultyDisk {
         let mut frames = Vec::new();
         let contents = self.contents();
         for name in self.segments() {
-            let salt = Label::read(&name).expect("a segment").salt;
+            let salt = SegmentName::parse(&name).expect("a segment").salt;
             let (bytes, mut offset) = (&contents[&name], 0);
             while let Some(frame) = frame::read(&bytes[offset..], salt) {
                 frames.push((name.clone(), offset as u64));
-                offset += frame::HEAD + frame.body.len();
+                offset += frame::HEADER_LEN + frame.body.len();
             }
         }
         frames
@@ -129,7 +129,7 @@ impl FaultyDisk {
         self.inner().syncs_fail = fail;
     }
 
-    pub(super) fn set_room(&self, room: u64) {
+    pub(super) fn set_free_space(&self, room: u64) {
         self.inner().room = room;
     }
 

@@ -11,56 +11,56 @@ use std::sync::Arc;
 use cluster_types::bug;
 
 use crate::disk::DiskFile;
-use crate::seal::{self, Key, OVERHEAD, Seals};
+use crate::encryption::{self, EncryptionKey, KeySet, OVERHEAD};
 
 const MAGIC: &[u8; 8] = b"CLSNAP02";
-const LABEL: usize = 16;
-const HEAD: usize = MAGIC.len() + LABEL;
+const LABEL_LEN: usize = 16;
+const HEADER_LEN: usize = MAGIC.len() + LABEL_LEN;
 /// The plaintext size of one chunk.
-const PIECE: usize = 64 << 10;
+const CHUNK_LEN: usize = 64 << 10;
 /// The size of one chunk on disk.
-const SEALED: usize = PIECE + OVERHEAD;
+const ENCRYPTED_CHUNK_LEN: usize = CHUNK_LEN + OVERHEAD;
 
 /// Returns the associated data that binds a chunk to its file and position.
-fn place(label: &[u8; LABEL], number: usize, is_last: bool) -> Vec<u8> {
+fn associated_data(label: &[u8; LABEL_LEN], number: usize, is_last: bool) -> Vec<u8> {
     [&b"snapshot"[..], label, &(number as u64).to_le_bytes(), &[u8::from(is_last)]].concat()
 }
 
-fn offset(number: usize) -> u64 {
-    (HEAD + number * SEALED) as u64
+fn chunk_offset(number: usize) -> u64 {
+    (HEADER_LEN + number * ENCRYPTED_CHUNK_LEN) as u64
 }
 
 /// An open snapshot file, decrypted on read.
 #[derive(Debug, Clone)]
-pub(super) struct Content {
+pub(super) struct SnapshotReader {
     file: Arc<dyn DiskFile>,
     length: usize,
-    seal: Option<Seal>,
+    seal: Option<Encryption>,
 }
 
 /// The encryption parameters of a file.
 #[derive(Debug, Clone)]
-struct Seal {
-    seals: Seals,
-    label: [u8; LABEL],
+struct Encryption {
+    seals: KeySet,
+    label: [u8; LABEL_LEN],
     key: u32,
 }
 
-impl Content {
+impl SnapshotReader {
     /// Reads the header of a file.
-    pub(super) fn open(file: Arc<dyn DiskFile>, seals: &Seals) -> io::Result<Self> {
+    pub(super) fn open(file: Arc<dyn DiskFile>, seals: &KeySet) -> io::Result<Self> {
         let length = usize::try_from(file.length()?).map_err(|_| io::ErrorKind::FileTooLarge)?;
-        let mut head = vec![0; length.min(HEAD + OVERHEAD)];
+        let mut head = vec![0; length.min(HEADER_LEN + OVERHEAD)];
         file.read_at(0, &mut head)?;
-        let label = head.strip_prefix(MAGIC).and_then(|rest| rest.split_first_chunk::<LABEL>());
+        let label = head.strip_prefix(MAGIC).and_then(|rest| rest.split_first_chunk::<LABEL_LEN>());
         let Some((label, first)) = label else {
-            seals.take_open().map_err(super::damaged)?;
+            seals.check_plaintext_allowed().map_err(super::corrupt)?;
             return Ok(Self { file, length, seal: None });
         };
-        let key = seal::number(first).ok_or_else(|| super::damaged("it is truncated"))?;
-        let (whole, rest) = ((length - HEAD) / SEALED, (length - HEAD) % SEALED);
-        let length = whole * PIECE + rest.saturating_sub(OVERHEAD);
-        Ok(Self { file, length, seal: Some(Seal { seals: seals.clone(), label: *label, key }) })
+        let key = encryption::key_number(first).ok_or_else(|| super::corrupt("it is truncated"))?;
+        let (whole, rest) = ((length - HEADER_LEN) / ENCRYPTED_CHUNK_LEN, (length - HEADER_LEN) % ENCRYPTED_CHUNK_LEN);
+        let length = whole * CHUNK_LEN + rest.saturating_sub(OVERHEAD);
+        Ok(Self { file, length, seal: Some(Encryption { seals: seals.clone(), label: *label, key }) })
     }
 
     /// Returns the number of the key that the file is encrypted with, if any.
@@ -84,25 +84,25 @@ impl Content {
         let mut bytes = Vec::with_capacity(end - from);
         while from + bytes.len() < end {
             let at = from + bytes.len();
-            let piece = self.open_piece(seal, at / PIECE)?;
-            bytes.extend_from_slice(&piece[at % PIECE..piece.len().min(end - at / PIECE * PIECE)]);
+            let piece = self.decrypt_chunk(seal, at / CHUNK_LEN)?;
+            bytes.extend_from_slice(&piece[at % CHUNK_LEN..piece.len().min(end - at / CHUNK_LEN * CHUNK_LEN)]);
         }
         Ok(bytes)
     }
 
-    fn open_piece(&self, seal: &Seal, number: usize) -> io::Result<Vec<u8>> {
-        let left = self.length - number * PIECE;
-        let mut sealed = vec![0; left.min(PIECE) + OVERHEAD];
-        self.file.read_at(offset(number), &mut sealed)?;
-        seal.seals.open(&place(&seal.label, number, left <= PIECE), &sealed).map_err(super::damaged)
+    fn decrypt_chunk(&self, seal: &Encryption, number: usize) -> io::Result<Vec<u8>> {
+        let left = self.length - number * CHUNK_LEN;
+        let mut sealed = vec![0; left.min(CHUNK_LEN) + OVERHEAD];
+        self.file.read_at(chunk_offset(number), &mut sealed)?;
+        seal.seals.decrypt(&associated_data(&seal.label, number, left <= CHUNK_LEN), &sealed).map_err(super::corrupt)
     }
 }
 
 /// Writes a new snapshot file sequentially.
-pub struct Fresh {
+pub struct SnapshotWriter {
     file: Box<dyn DiskFile>,
-    seals: Seals,
-    seal: Option<(Arc<Key>, [u8; LABEL])>,
+    seals: KeySet,
+    seal: Option<(Arc<EncryptionKey>, [u8; LABEL_LEN])>,
     /// The next write offset in a plaintext file, or the number of the last chunk in an encrypted
     /// file.
     next: usize,
@@ -110,9 +110,9 @@ pub struct Fresh {
     last: Vec<u8>,
 }
 
-impl Fresh {
-    pub(crate) fn new(file: Box<dyn DiskFile>, seals: &Seals) -> io::Result<Self> {
-        let seal = seals.newest().map(|key| (key, rand::random::<[u8; LABEL]>()));
+impl SnapshotWriter {
+    pub(crate) fn new(file: Box<dyn DiskFile>, seals: &KeySet) -> io::Result<Self> {
+        let seal = seals.newest().map(|key| (key, rand::random::<[u8; LABEL_LEN]>()));
         if let Some((_, label)) = &seal {
             file.write_at(0, &[&MAGIC[..], label].concat())?;
         }
@@ -131,20 +131,20 @@ impl Fresh {
         };
         self.last.extend_from_slice(bytes);
         // Split off all chunks except the last at once, because a large state has many.
-        let rest = self.last.split_off(self.last.len().saturating_sub(1) / PIECE * PIECE);
-        for piece in std::mem::replace(&mut self.last, rest).chunks(PIECE) {
-            self.file.write_at(offset(self.next), &key.seal(&place(label, self.next, false), piece))?;
+        let rest = self.last.split_off(self.last.len().saturating_sub(1) / CHUNK_LEN * CHUNK_LEN);
+        for piece in std::mem::replace(&mut self.last, rest).chunks(CHUNK_LEN) {
+            self.file.write_at(chunk_offset(self.next), &key.encrypt(&associated_data(label, self.next, false), piece))?;
             self.next += 1;
         }
-        self.file.write_at(offset(self.next), &key.seal(&place(label, self.next, true), &self.last))
+        self.file.write_at(chunk_offset(self.next), &key.encrypt(&associated_data(label, self.next, true), &self.last))
     }
 
     /// Syncs the file and opens it for reading.
-    pub(super) fn finish(self) -> io::Result<Content> {
+    pub(super) fn finish(self) -> io::Result<SnapshotReader> {
         if !bug!(SnapshotNotSynced) {
             self.file.sync()?;
         }
-        Content::open(self.file.into(), &self.seals)
+        SnapshotReader::open(self.file.into(), &self.seals)
     }
 }
 
@@ -156,8 +156,8 @@ mod tests {
     use crate::disk::Disk as _;
     use crate::disk::directory::Directory;
 
-    fn written(dir: &std::path::Path, seals: &Seals, parts: &[usize]) -> (Content, Vec<u8>) {
-        let mut fresh = Fresh::new(Directory::open(dir).unwrap().create("f", 0).unwrap(), seals).unwrap();
+    fn written(dir: &std::path::Path, seals: &KeySet, parts: &[usize]) -> (SnapshotReader, Vec<u8>) {
+        let mut fresh = SnapshotWriter::new(Directory::open(dir).unwrap().create("f", 0).unwrap(), seals).unwrap();
         let bytes: Vec<u8> = (0..parts.iter().sum()).map(|_| rand::random()).collect();
         let mut from = 0;
         for part in parts {
@@ -167,9 +167,9 @@ mod tests {
         (fresh.finish().unwrap(), bytes)
     }
 
-    fn key() -> Seals {
-        let seals = Seals::default();
-        seals.replace([Key::new(3, &[3; 32])], true);
+    fn key() -> KeySet {
+        let seals = KeySet::default();
+        seals.replace([EncryptionKey::new(3, &[3; 32])], true);
         seals
     }
 
@@ -178,10 +178,10 @@ mod tests {
 
         #[test]
         fn any_part_is_read_as_it_was_written(
-            parts in proptest::collection::vec(1_usize..3 * PIECE, 1..4), from in 0..4 * PIECE, size in 0..2 * PIECE, is_sealed: bool,
+            parts in proptest::collection::vec(1_usize..3 * CHUNK_LEN, 1..4), from in 0..4 * CHUNK_LEN, size in 0..2 * CHUNK_LEN, is_sealed: bool,
         ) {
             let dir = tempfile::tempdir().unwrap();
-            let seals = if is_sealed { key() } else { Seals::default() };
+            let seals = if is_sealed { key() } else { KeySet::default() };
             let (content, bytes) = written(dir.path(), &seals, &parts);
             prop_assert_eq!(content.length(), bytes.len() as u64);
             prop_assert_eq!(content.key(), is_sealed.then_some(3));
@@ -191,13 +191,13 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_at_the_edge_is_whole_and_one_that_is_cut_off_is_missed() {
+    fn truncation_at_a_chunk_boundary_is_detected() {
         let dir = tempfile::tempdir().unwrap();
-        let (content, bytes) = written(dir.path(), &key(), &[PIECE, PIECE]);
+        let (content, bytes) = written(dir.path(), &key(), &[CHUNK_LEN, CHUNK_LEN]);
         assert!(content.read(0, usize::MAX).unwrap() == bytes);
         let whole = std::fs::read(dir.path().join("f")).unwrap();
-        std::fs::write(dir.path().join("f"), &whole[..HEAD + SEALED]).unwrap();
-        let cut = Content::open(Directory::open(dir.path()).map(|disk| disk.open("f").unwrap().into()).unwrap(), &key()).unwrap();
+        std::fs::write(dir.path().join("f"), &whole[..HEADER_LEN + ENCRYPTED_CHUNK_LEN]).unwrap();
+        let cut = SnapshotReader::open(Directory::open(dir.path()).map(|disk| disk.open("f").unwrap().into()).unwrap(), &key()).unwrap();
         assert!(cut.read(0, usize::MAX).unwrap_err().to_string().contains("failed authentication"));
     }
 }

@@ -7,18 +7,18 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
 use super::*;
-use crate::ca::{digest, make_root};
+use crate::ca::{digest, generate_root};
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
 fn certificate(role: Role) -> NodeCertificate {
-    let edition = Edition { incarnation: 1, index: Version(5) };
+    let edition = StateVersion { incarnation: 1, index: Version(5) };
     let (cluster, node) = (ClusterId::from_bits(1), NodeId::from_bits(2));
     NodeCertificate { cluster, node, role, edition, now: NOW, lifetime: Duration::from_secs(60), address: Some([10, 0, 0, 7].into()) }
 }
 
 fn root() -> CaRoot {
-    make_root(ClusterId::from_bits(1), NOW).unwrap()
+    generate_root(ClusterId::from_bits(1), NOW).unwrap()
 }
 
 /// Checks the properties that every certificate must have, regardless of its request.
@@ -46,7 +46,7 @@ fn check(issued: &str, root: &CaRoot, role: Role) {
 #[test]
 fn a_node_gets_what_the_cluster_decides() {
     let root = root();
-    let (_, request) = key_and_request().unwrap();
+    let (_, request) = generate_key_and_csr().unwrap();
     for role in [Role::Worker, Role::Manager] {
         check(&certificate(role).issue(&root, &request).unwrap(), &root, role);
     }
@@ -68,7 +68,7 @@ fn a_hostile_request_gets_nothing_of_what_it_asks_for() {
 
 #[test]
 fn a_request_that_does_not_prove_its_key_is_refused() {
-    let (_, request) = key_and_request().unwrap();
+    let (_, request) = generate_key_and_csr().unwrap();
     let (pem, _) = Pem::read(std::io::Cursor::new(&request)).unwrap();
     let key = key_of(&pem.contents).unwrap();
     let mut without_proof = pem.contents.clone();

@@ -10,18 +10,18 @@ use cluster_api::pb::manager_message::Item;
 use cluster_decide::drain;
 use cluster_state::View;
 use cluster_types::{
-    Delivered as _, Delivery, NodeId, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItem, ViewItems, ViewKey,
+    NodeId, SyncItem as _, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItem, ViewItems, ViewKey,
 };
 
-use super::{Ended, Session};
-use crate::looks::Look;
+use super::{Session, SessionResult};
+use crate::view_rounds::ViewRound;
 
 /// The maximum number of container addresses for which a node may report requests in flight.
-const ANSWERING: usize = 10_000;
+const MAX_BUSY_ADDRESSES: usize = 10_000;
 
 /// The network view that was last sent to the node.
 #[derive(Default)]
-pub(super) struct Shown {
+pub(super) struct SentNetworkView {
     /// The view, except for the peers.
     items: Option<ViewItems>,
     /// All nodes, including this one. The value is shared between sessions.
@@ -34,30 +34,30 @@ pub(super) struct Shown {
     due: Option<Timestamp>,
 }
 
-impl Shown {
+impl SentNetworkView {
     /// Creates the initial state for an agent, with nothing sent.
-    pub(super) fn to(hello: &pb::Hello) -> Self {
+    pub(super) fn for_agent(hello: &pb::Hello) -> Self {
         Self { takes_turnovers: hello.takes_turnovers, ..Self::default() }
     }
 
     /// Returns the messages that bring a node's view up to date.
-    fn next(&mut self, node: NodeId, look: &Look) -> Vec<pb::NetworkPiece> {
+    fn diff(&mut self, node: NodeId, look: &ViewRound) -> Vec<pb::NetworkPiece> {
         let (wanted, peers) = look.fabric.parts(&look.view, node);
-        let mut delivery = self.items.as_ref().map_or_else(|| Delivery::whole(&wanted), |sent| Delivery::between(sent, &wanted));
+        let mut delivery = self.items.as_ref().map_or_else(|| SyncUpdate::full(&wanted), |sent| SyncUpdate::between(sent, &wanted));
         if !Arc::ptr_eq(&self.peers, &peers) {
-            let changed = Delivery::<ViewItem>::between(&self.peers, &peers);
+            let changed = SyncUpdate::<ViewItem>::between(&self.peers, &peers);
             delivery.put.extend(changed.put.into_iter().filter(|peer| peer.key() != ViewKey::Peer(node)));
             delivery.remove.extend(changed.remove);
             self.peers = peers;
         }
         let known = self.items.replace(wanted).filter(|_| self.takes_turnovers);
-        look.wording.pieces(&delivery, known.as_ref(), look.index)
+        look.wording.chunks(&delivery, known.as_ref(), look.index)
     }
 }
 
 impl Session {
     /// Sends the full network view, or the changes since the last one.
-    pub(super) async fn show(&mut self, look: &Look) -> Ended {
+    pub(super) async fn send_network_view(&mut self, look: &ViewRound) -> SessionResult {
         let index = look.index;
         // View versions only increase. If the state is ahead of this index, those entries wake the
         // session again once they are routed.
@@ -65,10 +65,10 @@ impl Session {
             return Ok(());
         }
         self.shown.looked = index;
-        let pieces = self.shown.next(self.handle.node, look);
+        let pieces = self.shown.diff(self.handle.node, look);
         // Record the progress before sending, because the acknowledgment may arrive immediately.
-        if self.handle.progress(|progress| progress.look(index, !pieces.is_empty())) {
-            self.core.sessions.applied();
+        if self.handle.update_progress(|progress| progress.record_evaluation(index, !pieces.is_empty())) {
+            self.core.sessions.notify_view_applied();
         }
         for piece in pieces {
             self.send(Item::Network(piece)).await?;
@@ -79,49 +79,49 @@ impl Session {
     /// Returns whether the node has been sent all networks of a new task. In the rare case that a
     /// network is newer, the task is sent in the next round. A node without a node number gets no
     /// networks at all.
-    pub(super) fn shows_networks(&self, assignment: &TaskAssignment) -> bool {
+    pub(super) fn has_sent_networks(&self, assignment: &TaskAssignment) -> bool {
         let Some(shown) = self.shown.items.as_ref().filter(|shown| shown.contains_key(&ViewKey::Own)) else { return true };
         assignment.addresses.iter().all(|has| shown.contains_key(&ViewKey::Network(has.network)))
     }
 
     /// Records that the node has applied a version of the view.
-    pub(super) fn applied(&self, version: Version) {
-        if self.handle.progress(|progress| progress.acknowledge(version)) {
-            self.core.sessions.applied();
+    pub(super) fn handle_view_applied(&self, version: Version) {
+        if self.handle.update_progress(|progress| progress.acknowledge(version)) {
+            self.core.sessions.notify_view_applied();
         }
     }
 
     /// Records the container addresses to which the node still has requests in flight, but sends no
     /// new ones.
-    pub(super) fn answering(&self, answering: pb::Answering) {
+    pub(super) fn handle_busy_addresses(&self, answering: pb::Answering) {
         // Ignore invalid addresses.
-        let addresses = answering.addresses.iter().take(ANSWERING).filter_map(|address| address.parse().ok()).collect();
-        if self.handle.set_answering(addresses) {
-            self.core.sessions.answered();
+        let addresses = answering.addresses.iter().take(MAX_BUSY_ADDRESSES).filter_map(|address| address.parse().ok()).collect();
+        if self.handle.set_busy_addresses(addresses) {
+            self.core.sessions.notify_busy_addresses_changed();
         }
     }
 
     /// Returns the node's tasks that are draining and must not be told to stop yet. While there are
     /// any, the session is woken when all nodes have applied a newer view, and at the drain
     /// deadline.
-    pub(super) fn held(&mut self, view: &View) -> BTreeSet<TaskId> {
+    pub(super) fn draining_tasks(&mut self, view: &View) -> BTreeSet<TaskId> {
         let mut tasks = view.tasks_on_node(self.handle.node);
-        if !tasks.any(|task| task.status.state == TaskState::Running && !task.is_wanted()) {
+        if !tasks.any(|task| task.status.state == TaskState::Running && !task.should_run()) {
             self.shown.due = None;
-            self.core.sessions.let_go(&self.handle);
+            self.core.sessions.unregister_drain(&self.handle);
             return BTreeSet::new();
         }
-        let traffic = drain::Traffic { leader_since: self.term.since, ..self.core.sessions.hold(&self.handle) };
+        let traffic = drain::Traffic { leader_since: self.term.since, ..self.core.sessions.register_drain(&self.handle) };
         let (held, due) = drain::held(view, self.handle.node, &traffic, self.core.clock.now(), self.grace());
         if held.is_empty() {
-            self.core.sessions.let_go(&self.handle);
+            self.core.sessions.unregister_drain(&self.handle);
         }
         self.shown.due = due.filter(|_| !held.is_empty());
         held
     }
 
     /// Waits until the drain deadline, or forever if no task is draining.
-    pub(super) async fn due(&self) {
+    pub(super) async fn wait_for_drain_deadline(&self) {
         match self.shown.due {
             Some(at) => tokio::time::sleep(at.since(self.core.clock.now())).await,
             None => std::future::pending().await,

@@ -1,14 +1,14 @@
 //! Validates a node's task and network status reports, and queues them for the log.
 
 use cluster_api::pb;
-use cluster_types::limits::{ERROR_BYTES, OUTPUT_BYTES, PROBE_BYTES};
+use cluster_types::limits::{MAX_ERROR_BYTES, MAX_PROBE_OUTPUT_BYTES, MAX_TASK_OUTPUT_BYTES};
 use cluster_types::{Change, NodeNetwork, NodeStep, TaskId, TaskStatus};
 
 use super::Session;
-use crate::described::TEXT_BYTES;
+use crate::node_description::TEXT_BYTES;
 
 /// The maximum number of ports in a node's list of port conflicts, or in a task's status.
-const PORTS: usize = 1_024;
+const MAX_REPORTED_PORTS: usize = 1_024;
 
 impl Session {
     /// Queues the statuses of the node's own tasks. Statuses of other tasks are dropped, because a
@@ -18,7 +18,7 @@ impl Session {
         let view = self.core.raft.view();
         let mut statuses = Vec::with_capacity(report.tasks.len());
         for report in report.tasks {
-            match read(report) {
+            match parse_report(report) {
                 Ok((id, status)) if view.task(id).is_some_and(|task| task.node == Some(self.handle.node)) => statuses.push((id, status)),
                 Ok((id, _)) => {
                     tracing::debug!(node = %self.handle.node, task = %id, "ignoring a report for a task that is not assigned to this node")
@@ -26,7 +26,7 @@ impl Session {
                 Err(error) => tracing::warn!(node = %self.handle.node, %error, "ignoring an invalid task report"),
             }
         }
-        self.core.reports.tasks(&self.handle, statuses, self.received);
+        self.core.reports.push_task_statuses(&self.handle, statuses, self.received);
     }
 
     /// Queues a node's network status if it has changed.
@@ -36,42 +36,42 @@ impl Session {
             Ok(network) => network,
             Err(error) => return tracing::warn!(%node, %error, "ignoring an invalid network status report"),
         };
-        network.conflicts.truncate(PORTS);
+        network.conflicts.truncate(MAX_REPORTED_PORTS);
         for text in network.trouble.iter_mut().chain(&mut network.repaired) {
-            cut(text, ERROR_BYTES);
+            truncate_text(text, MAX_ERROR_BYTES);
         }
         // Compare with the previous report first, because it may not be in the state yet.
         let view = self.core.raft.view();
         let known = self.described.as_ref().or_else(|| view.node(node).map(|node| &node.network));
         if known != Some(&network) {
-            self.core.reports.node(Change::Node(node, NodeStep::Network(network.clone())));
+            self.core.reports.push_node_change(Change::Node(node, NodeStep::Network(network.clone())));
         }
         self.described = Some(network);
     }
 }
 
 /// Parses a task report, and truncates its texts to the limits of the state.
-fn read(report: pb::TaskReport) -> Result<(TaskId, TaskStatus), cluster_api::FieldError> {
+fn parse_report(report: pb::TaskReport) -> Result<(TaskId, TaskStatus), cluster_api::FieldError> {
     let missing = |field: &str| cluster_api::FieldError::new(field, "is missing");
     let task =
         report.task.parse().map_err(|error: cluster_types::id::InvalidId| cluster_api::FieldError::new("task", error.to_string()))?;
     let mut status = TaskStatus::try_from(report.status.ok_or_else(|| missing("status"))?)?;
-    cut(&mut status.message, ERROR_BYTES);
-    let probe = status.health.as_mut().map(|health| (&mut health.output, PROBE_BYTES));
-    let error = status.error.as_mut().map(|text| (text, ERROR_BYTES));
-    let output = status.output.as_mut().map(|text| (text, OUTPUT_BYTES));
+    truncate_text(&mut status.message, MAX_ERROR_BYTES);
+    let probe = status.health.as_mut().map(|health| (&mut health.output, MAX_PROBE_OUTPUT_BYTES));
+    let error = status.error.as_mut().map(|text| (text, MAX_ERROR_BYTES));
+    let output = status.output.as_mut().map(|text| (text, MAX_TASK_OUTPUT_BYTES));
     let container = status.container.as_mut();
     let address = container.and_then(|container| {
-        container.ports.truncate(PORTS);
+        container.ports.truncate(MAX_REPORTED_PORTS);
         container.address.as_mut()
     });
     for (text, most) in [probe, error, output, address.map(|text| (text, TEXT_BYTES))].into_iter().flatten() {
-        cut(text, most);
+        truncate_text(text, most);
     }
     Ok((task, status))
 }
 
-fn cut(text: &mut String, most: usize) {
+fn truncate_text(text: &mut String, most: usize) {
     if text.len() > most {
         text.truncate(text.floor_char_boundary(most));
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 pub(super) use cluster_api::pb::agent_message::Item as Said;
 use cluster_api::pb::dispatcher_server::{Dispatcher, DispatcherServer};
 use cluster_api::pb::manager_message::Item;
-use cluster_api::{pb, pieces};
-use cluster_types::{Delivery, ImageAhead, TaskAssignment, TaskId, TaskState, TaskStatus, Version, ViewItem};
+use cluster_api::{chunking, pb};
+use cluster_types::{ImagePrefetch, SyncUpdate, TaskAssignment, TaskId, TaskState, TaskStatus, Version, ViewItem};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -21,15 +21,15 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::{Dial, DialError};
 
 /// How long to wait for an expected message.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The subscription ID of the marker message that represents the end of a log stream.
 pub(super) const LOG_ENDED: &str = "ended";
 
 /// Creates channels without TLS.
-pub(super) struct Plain;
+pub(super) struct PlaintextDialer;
 
-impl Dial for Plain {
+impl Dial for PlaintextDialer {
     fn dial(&self, address: &str) -> Result<Channel, DialError> {
         let failed = |error: tonic::transport::Error| DialError { address: address.to_owned(), reason: error.to_string() };
         Ok(Endpoint::from_shared(format!("http://{address}")).map_err(failed)?.connect_lazy())
@@ -40,7 +40,7 @@ pub(super) struct FakeManager {
     pub(super) address: String,
     sessions: mpsc::Receiver<FakeSession>,
     logs: mpsc::Receiver<pb::PublishLogsRequest>,
-    visits: mpsc::Receiver<Visit>,
+    visits: mpsc::Receiver<RelayStream>,
     refusals: Arc<Mutex<VecDeque<Status>>>,
     _server: AbortOnDropHandle<()>,
 }
@@ -56,7 +56,7 @@ pub(super) struct FakeSession {
 }
 
 /// The manager's end of a relay stream that an agent opened.
-pub(super) struct Visit {
+pub(super) struct RelayStream {
     pub(super) said: Streaming<pb::FromNode>,
     pub(super) say: mpsc::Sender<Result<pb::ToNode, Status>>,
 }
@@ -64,7 +64,7 @@ pub(super) struct Visit {
 struct Service {
     sessions: mpsc::Sender<FakeSession>,
     logs: mpsc::Sender<pb::PublishLogsRequest>,
-    visits: mpsc::Sender<Visit>,
+    visits: mpsc::Sender<RelayStream>,
     refusals: Arc<Mutex<VecDeque<Status>>>,
 }
 
@@ -100,7 +100,7 @@ impl Dispatcher for Service {
 
     async fn serve(&self, request: Request<Streaming<pb::FromNode>>) -> Result<Response<Self::ServeStream>, Status> {
         let (say, heard) = mpsc::channel(64);
-        self.visits.send(Visit { said: request.into_inner(), say }).await.map_err(|_| Status::unavailable("the test is over"))?;
+        self.visits.send(RelayStream { said: request.into_inner(), say }).await.map_err(|_| Status::unavailable("the test is over"))?;
         Ok(Response::new(ReceiverStream::new(heard)))
     }
 
@@ -146,7 +146,7 @@ impl FakeManager {
 
     /// Accepts the next session without sending a welcome message.
     pub(super) async fn session(&mut self) -> FakeSession {
-        timeout(PATIENCE, self.sessions.recv()).await.expect("timed out waiting for a session").unwrap()
+        timeout(RECEIVE_TIMEOUT, self.sessions.recv()).await.expect("timed out waiting for a session").unwrap()
     }
 
     /// Accepts the next session and sends a welcome message for `term`.
@@ -157,60 +157,60 @@ impl FakeManager {
         session
     }
 
-    pub(super) async fn visit(&mut self) -> Visit {
-        timeout(PATIENCE, self.visits.recv()).await.expect("timed out waiting for a relay stream").unwrap()
+    pub(super) async fn accept_relay(&mut self) -> RelayStream {
+        timeout(RECEIVE_TIMEOUT, self.visits.recv()).await.expect("timed out waiting for a relay stream").unwrap()
     }
 
     pub(super) async fn log(&mut self) -> pb::PublishLogsRequest {
-        timeout(PATIENCE, self.logs.recv()).await.expect("timed out waiting for log lines").unwrap()
+        timeout(RECEIVE_TIMEOUT, self.logs.recv()).await.expect("timed out waiting for log lines").unwrap()
     }
 }
 
-impl Visit {
+impl RelayStream {
     /// Returns the agent's next message, or `None` if it closed the stream.
     pub(super) async fn next(&mut self) -> Option<pb::from_node::Item> {
-        let message = timeout(PATIENCE, self.said.message()).await.expect("timed out waiting for a message from the agent");
+        let message = timeout(RECEIVE_TIMEOUT, self.said.message()).await.expect("timed out waiting for a message from the agent");
         message.ok().flatten().and_then(|message| message.item)
     }
 
-    pub(super) async fn say(&self, item: pb::to_node::Item) {
+    pub(super) async fn send(&self, item: pb::to_node::Item) {
         self.say.send(Ok(pb::ToNode { item: Some(item) })).await.unwrap();
     }
 }
 
 impl FakeSession {
     pub(super) async fn welcome(&self, heartbeat_period_ms: u64) {
-        self.say(Item::Welcome(pb::Welcome { heartbeat_period_ms, ..pb::Welcome::default() })).await;
+        self.send(Item::Welcome(pb::Welcome { heartbeat_period_ms, ..pb::Welcome::default() })).await;
     }
 
-    pub(super) async fn say(&self, item: Item) {
+    pub(super) async fn send(&self, item: Item) {
         let stamp = pb::Stamp { incarnation: 1, term: self.term, sequence: self.sequence };
         self.say.send(Ok(pb::ManagerMessage { stamp: Some(stamp), item: Some(item) })).await.unwrap();
     }
 
-    pub(super) async fn assign(&mut self, delivery: &Delivery<TaskAssignment>) {
-        self.piece(false, delivery).await;
+    pub(super) async fn assign(&mut self, delivery: &SyncUpdate<TaskAssignment>) {
+        self.assign_chunk(false, delivery).await;
     }
 
     /// Sends assignments. `more` indicates that further chunks follow.
-    pub(super) async fn piece(&mut self, more: bool, delivery: &Delivery<TaskAssignment>) {
-        for piece in pieces::assignments(delivery) {
+    pub(super) async fn assign_chunk(&mut self, more: bool, delivery: &SyncUpdate<TaskAssignment>) {
+        for piece in chunking::assignments(delivery) {
             self.sequence += 1;
-            self.say(Item::Assignments(pb::Assignments { more, ..piece })).await;
+            self.send(Item::Assignments(pb::Assignments { more, ..piece })).await;
         }
     }
 
     /// Sends a network view update, or a chunk of one. It does not advance the sequence number.
-    pub(super) async fn view(&mut self, version: u64, more: bool, delivery: &Delivery<ViewItem>) {
-        for piece in pieces::Wording::default().pieces(delivery, None, Version(version)) {
-            self.say(Item::Network(pb::NetworkPiece { more, ..piece })).await;
+    pub(super) async fn view(&mut self, version: u64, more: bool, delivery: &SyncUpdate<ViewItem>) {
+        for piece in chunking::EncodeCache::default().chunks(delivery, None, Version(version)) {
+            self.send(Item::Network(pb::NetworkPiece { more, ..piece })).await;
         }
     }
 
     /// Sends the images that the node must prefetch.
-    pub(super) async fn ahead(&self, delivery: &Delivery<ImageAhead>) {
-        for piece in pieces::ahead(delivery) {
-            self.say(Item::Ahead(piece)).await;
+    pub(super) async fn prefetch(&self, delivery: &SyncUpdate<ImagePrefetch>) {
+        for piece in chunking::prefetches(delivery) {
+            self.send(Item::Ahead(piece)).await;
         }
     }
 
@@ -224,17 +224,17 @@ impl FakeSession {
     }
 
     pub(super) async fn next(&mut self) -> Said {
-        let message = timeout(PATIENCE, self.said.message()).await.expect("timed out waiting for a message from the agent").unwrap();
+        let message = timeout(RECEIVE_TIMEOUT, self.said.message()).await.expect("timed out waiting for a message from the agent").unwrap();
         message.expect("the agent closed the session").item.unwrap()
     }
 
     /// Waits until the agent closes the session.
     pub(super) async fn ended(&mut self) {
-        while let Ok(Some(_)) = timeout(PATIENCE, self.said.message()).await.expect("the agent did not close the session") {}
+        while let Ok(Some(_)) = timeout(RECEIVE_TIMEOUT, self.said.message()).await.expect("the agent did not close the session") {}
     }
 
     /// Reads reports until a task reaches `state`, without acknowledging them.
-    pub(super) async fn until(&mut self, task: TaskId, state: TaskState) -> TaskStatus {
+    pub(super) async fn wait_for_state(&mut self, task: TaskId, state: TaskState) -> TaskStatus {
         loop {
             let Said::Report(report) = self.next().await else { continue };
             self.received += report.tasks.len() as u64;
@@ -249,6 +249,6 @@ impl FakeSession {
 
     /// Acknowledges all reports read so far.
     pub(super) async fn confirm(&self) {
-        self.say(Item::ReportsCommitted(self.received)).await;
+        self.send(Item::ReportsCommitted(self.received)).await;
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use async_trait::async_trait;
-use cluster_types::{NetworkId, NetworkView, NodeNetwork, ServiceId, Turnover, Version, ViewItem, ViewItems, ViewKey};
+use cluster_types::{EndpointDelta, NetworkId, NetworkView, NodeNetwork, ServiceId, Version, ViewItem, ViewItems, ViewKey};
 
 use super::*;
 use crate::DataPath;
@@ -61,8 +61,8 @@ fn network(number: u128) -> Arc<ViewItem> {
     }))
 }
 
-fn view(full: bool, networks: &[u128]) -> Delivery<ViewItem> {
-    Delivery { full, put: networks.iter().map(|number| network(*number)).collect(), remove: Vec::new() }
+fn view(full: bool, networks: &[u128]) -> SyncUpdate<ViewItem> {
+    SyncUpdate { full, put: networks.iter().map(|number| network(*number)).collect(), remove: Vec::new() }
 }
 
 #[tokio::test]
@@ -73,17 +73,17 @@ async fn pieces_are_applied_as_one_and_acknowledged() {
     session.view(5, true, &view(true, &[1])).await;
     // Assignments do not wait for an incomplete view.
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert_eq!(path.carries(), Vec::<String>::new());
     session.view(5, false, &view(false, &[2])).await;
     assert_eq!(session.applied().await, 5);
     assert_eq!(path.carries(), ["net-1", "net-2"]);
-    let gone = Delivery { remove: vec![ViewKey::Network(NetworkId::from_bits(1))], ..view(false, &[3]) };
+    let gone = SyncUpdate { remove: vec![ViewKey::Network(NetworkId::from_bits(1))], ..view(false, &[3]) };
     session.view(9, false, &gone).await;
     assert_eq!(session.applied().await, 9);
     assert_eq!(path.carries(), ["net-2", "net-3"]);
     // Nothing changed for this node, so only the version is sent.
-    session.say(Item::Network(pb::NetworkPiece { version: 12, ..Default::default() })).await;
+    session.send(Item::Network(pb::NetworkPiece { version: 12, ..Default::default() })).await;
     assert_eq!(session.applied().await, 12);
 }
 
@@ -97,7 +97,7 @@ async fn what_the_data_path_refuses_is_tried_again_and_not_acknowledged_before()
     assert_eq!(path.carries(), Vec::<String>::new());
     // The session continues in the meantime.
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert_eq!(session.applied().await, 5);
     assert_eq!(path.carries(), ["net-1"]);
 }
@@ -114,7 +114,7 @@ async fn a_view_outlives_its_session_and_a_full_one_replaces_it() {
     drop(session);
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
-    session.until(task(1), TaskState::Running).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
     assert_eq!(path.carries(), ["net-1", "net-2"]);
     session.view(8, false, &view(true, &[2, 3])).await;
     // The new session acknowledges neither the old session's version nor the incomplete one.
@@ -123,15 +123,15 @@ async fn a_view_outlives_its_session_and_a_full_one_replaces_it() {
 }
 
 #[tokio::test]
-async fn a_turnover_of_an_unknown_service_ends_the_session_and_applies_nothing() {
+async fn an_endpoint_delta_of_an_unknown_service_ends_the_session_and_applies_nothing() {
     let (mut lab, path) = (Lab::new().await, FakePath::new(0));
     let _agent = agent_over(&lab, &path).await;
     let mut session = lab.manager.welcome(1).await;
     session.view(5, false, &view(true, &[1])).await;
     assert_eq!(session.applied().await, 5);
-    let turnover = Turnover { service: ServiceId::from_bits(9), network: NetworkId::from_bits(1), gone: Vec::new(), come: Vec::new() };
+    let turnover = EndpointDelta { service: ServiceId::from_bits(9), network: NetworkId::from_bits(1), gone: Vec::new(), come: Vec::new() };
     let put = [pb::ViewItem::from(&*network(2)), turnover.into()].map(|item| prost::Message::encode_to_vec(&item).into());
-    session.say(Item::Network(pb::NetworkPiece { version: 6, put: put.into(), ..Default::default() })).await;
+    session.send(Item::Network(pb::NetworkPiece { version: 6, put: put.into(), ..Default::default() })).await;
     session.ended().await;
     assert_eq!(path.carries(), ["net-1"]);
 }

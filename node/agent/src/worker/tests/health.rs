@@ -2,7 +2,7 @@
 //! restarts.
 
 use cluster_fake_runtime::FakeProbe;
-use cluster_types::{Check, HealthSpec, HealthState, HealthTest, TaskStatus};
+use cluster_types::{CheckKind, HealthSpec, HealthState, HealthTest, TaskStatus};
 
 use super::*;
 
@@ -53,23 +53,23 @@ impl Running {
 async fn a_task_is_running_once_it_is_healthy_and_failed_once_it_is_not() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    runtime.set_probe(task(1), Check::Health, FakeProbe::Hangs);
+    runtime.set_probe(task(1), CheckKind::Health, FakeProbe::Hangs);
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full([alive(1, DesiredState::Running)])).await;
+    worker.send(full([alive(1, DesiredState::Running)])).await;
     let starting = worker.reported(1, "starting", |status| status.health.is_some()).await;
     assert_eq!((starting.state, starting.health.unwrap().ready), (TaskState::Starting, false));
-    runtime.set_probe(task(1), Check::Health, FakeProbe::Passes);
+    runtime.set_probe(task(1), CheckKind::Health, FakeProbe::Passes);
     let healthy = worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     assert!(healthy.is_serving() && healthy.health.unwrap().output == "ok");
-    let before = runtime.probed(task(1)).0;
-    eventually("probing continues", || runtime.probed(task(1)).0 > before + 3).await;
+    let before = runtime.probe_counts(task(1)).0;
+    eventually("probing continues", || runtime.probe_counts(task(1)).0 > before + 3).await;
     assert_eq!(worker.reports.take(9), [], "an unchanged status is not reported");
-    runtime.set_probe(task(1), Check::Health, FakeProbe::Fails("refused\n".to_owned()));
+    runtime.set_probe(task(1), CheckKind::Health, FakeProbe::Fails("refused\n".to_owned()));
     let failed = worker.reported(1, "failed", |status| status.state == TaskState::Failed).await;
     assert_eq!(failed.error.as_deref(), Some("unhealthy: refused"));
     assert_eq!(failed.health.map(|health| (health.state, health.output)), Some((HealthState::Unhealthy, "refused\n".to_owned())));
     assert!(runtime.running().is_empty());
-    assert_eq!(runtime.probed(task(1)).1, 1, "two probes at the same time");
+    assert_eq!(runtime.probe_counts(task(1)).1, 1, "two probes at the same time");
     worker.end().await;
 }
 
@@ -77,15 +77,15 @@ async fn a_task_is_running_once_it_is_healthy_and_failed_once_it_is_not() {
 async fn readiness_turns_and_stops_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    runtime.set_probe(task(1), Check::Readiness, FakeProbe::Fails("warming up".to_owned()));
+    runtime.set_probe(task(1), CheckKind::Readiness, FakeProbe::Fails("warming up".to_owned()));
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full([checked(1, DesiredState::Running, |spec| spec.readiness = Some(check()))])).await;
+    worker.send(full([checked(1, DesiredState::Running, |spec| spec.readiness = Some(check()))])).await;
     let cold = worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     assert!(!cold.is_serving());
-    eventually("the container is probed", || runtime.probed(task(1)).0 > 4).await;
-    runtime.set_probe(task(1), Check::Readiness, FakeProbe::Passes);
+    eventually("the container is probed", || runtime.probe_counts(task(1)).0 > 4).await;
+    runtime.set_probe(task(1), CheckKind::Readiness, FakeProbe::Passes);
     worker.reported(1, "serving", TaskStatus::is_serving).await;
-    runtime.set_probe(task(1), Check::Readiness, FakeProbe::Fails("too busy".to_owned()));
+    runtime.set_probe(task(1), CheckKind::Readiness, FakeProbe::Fails("too busy".to_owned()));
     let busy = worker.reported(1, "not serving", |status| !status.is_serving()).await;
     assert_eq!((busy.state, busy.health.unwrap().output.as_str()), (TaskState::Running, "too busy"));
     assert_eq!(runtime.running().len(), 1);
@@ -103,51 +103,51 @@ async fn slow_checks_hold_nobody_up() {
     };
     // There are more tasks than probes that may run concurrently.
     let mut all: Vec<_> = (0..100).map(slow).collect();
-    (0..100).for_each(|number| runtime.set_probe(task(number), Check::Health, FakeProbe::Hangs));
-    worker.tell(full(all.clone())).await;
-    eventually("the containers are probed", || (0..100).map(|number| runtime.probed(task(number)).0).sum::<u32>() >= 32).await;
+    (0..100).for_each(|number| runtime.set_probe(task(number), CheckKind::Health, FakeProbe::Hangs));
+    worker.send(full(all.clone())).await;
+    eventually("the containers are probed", || (0..100).map(|number| runtime.probe_counts(task(number)).0).sum::<u32>() >= 32).await;
     all.push(wanted(200, DesiredState::Running));
-    worker.tell(full(all.clone())).await;
+    worker.send(full(all.clone())).await;
     worker.reported(200, "running", |status| status.state == TaskState::Running).await;
     // Slow probes do not delay stopping their own containers either.
     let stopped = (0..100).map(|number| wanted(number, DesiredState::Shutdown)).chain([wanted(200, DesiredState::Running)]);
-    worker.tell(full(stopped)).await;
+    worker.send(full(stopped)).await;
     eventually("they are stopped", || runtime.running() == [task(200)]).await;
-    assert!((0..100).map(|number| runtime.probed(task(number)).0).sum::<u32>() <= 32);
+    assert!((0..100).map(|number| runtime.probe_counts(task(number)).0).sum::<u32>() <= 32);
     worker.end().await;
 }
 
 #[tokio::test]
-async fn a_restarted_agent_goes_on_asking() {
+async fn a_restarted_agent_resumes_probing() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full([alive(1, DesiredState::Running)])).await;
+    worker.send(full([alive(1, DesiredState::Running)])).await;
     worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     worker.end().await;
-    let before = runtime.probed(task(1)).0;
+    let before = runtime.probe_counts(task(1)).0;
     let worker = Running::start(folder.path(), &runtime).await;
     let found = worker.reported(1, "anything", |_| true).await;
     assert!(found.is_serving(), "{found:?}");
-    eventually("probing resumes", || runtime.probed(task(1)).0 > before + 1).await;
-    runtime.set_probe(task(1), Check::Health, FakeProbe::Fails("no".to_owned()));
+    eventually("probing resumes", || runtime.probe_counts(task(1)).0 > before + 1).await;
+    runtime.set_probe(task(1), CheckKind::Health, FakeProbe::Fails("no".to_owned()));
     worker.reported(1, "failed", |status| status.state == TaskState::Failed).await;
     assert_eq!(runtime.starts(task(1)), 1);
     worker.end().await;
 }
 
 #[tokio::test]
-async fn a_stopped_container_is_not_asked() {
+async fn a_stopped_container_is_not_probed() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(folder.path(), &runtime).await;
-    worker.tell(full([alive(1, DesiredState::Running)])).await;
+    worker.send(full([alive(1, DesiredState::Running)])).await;
     worker.reported(1, "running", |status| status.state == TaskState::Running).await;
-    worker.tell(full([alive(1, DesiredState::Shutdown)])).await;
+    worker.send(full([alive(1, DesiredState::Shutdown)])).await;
     worker.reported(1, "stopped", |status| status.state == TaskState::Shutdown).await;
-    let asked = runtime.probed(task(1)).0;
+    let asked = runtime.probe_counts(task(1)).0;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(runtime.probed(task(1)).0, asked);
+    assert_eq!(runtime.probe_counts(task(1)).0, asked);
     worker.end().await;
 }
 
@@ -162,12 +162,12 @@ async fn a_failed_task_shows_its_last_lines_and_a_stopped_one_does_not() {
             spec.args = (1..=7).map(|line| format!("line {line}")).collect();
         })
     };
-    worker.tell(full([talking(1, DesiredState::Running), talking(2, DesiredState::Running)])).await;
+    worker.send(full([talking(1, DesiredState::Running), talking(2, DesiredState::Running)])).await;
     eventually("both run", || runtime.running().len() == 2).await;
     runtime.exit(task(1), 3);
     let failed = worker.reported(1, "failed", |status| status.state == TaskState::Failed).await;
     assert_eq!(failed.output.as_deref(), Some("line 3\nline 4\nline 5\nline 6\nline 7"));
-    worker.tell(full([talking(2, DesiredState::Shutdown)])).await;
+    worker.send(full([talking(2, DesiredState::Shutdown)])).await;
     let stopped = worker.reported(2, "stopped", |status| status.state == TaskState::Shutdown).await;
     assert_eq!(stopped.output, None);
     worker.end().await;

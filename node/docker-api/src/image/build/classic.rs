@@ -6,89 +6,99 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_dockerfile::Ignored;
+use cluster_dockerfile::IgnorePatterns;
 use futures::FutureExt as _;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::needs::Plan;
+use super::dependencies::BuildPlan;
 use super::transcript::Transcript;
-use super::{Needs, Progress, clean, lacking, nano_cpus, run, text, while_read};
+use super::{BuildDependencies, Progress, nano_cpus, normalize_path, read_context_file, run, stream_from_task, unsupported};
 use crate::engine::Engine;
-use crate::image::login::Login;
-use crate::image::upload::Unpacked;
-use crate::image::{check_platform, failure, parsed, short};
-use crate::wire::{Answer, Call, Fault, reply};
+use crate::image::login::RegistryAuth;
+use crate::image::upload::UnpackedUpload;
+use crate::image::{check_platform, error_line, parse_reference, short_id};
+use crate::wire::{ApiError, ApiResult, Call, reply};
 
-const WITHOUT: &str = "build without it";
+const OMIT_HINT: &str = "build without it";
 
 /// Parameters that are rejected because they would change the image, each with a description and an
 /// alternative.
-const REFUSED: [(&str, &str, &str); 10] = [
+const UNSUPPORTED_PARAMS: [(&str, &str, &str); 10] = [
     ("remote", "remote build contexts", "clone or download the context, and build from the local directory"),
     ("outputs", "--output", "build an image, and extract its files with `docker create` and `docker cp`"),
     ("squash", "--squash", "copy the result into a final `FROM scratch` stage"),
     ("extrahosts", "--add-host", "pass the address as a --build-arg"),
     ("shmsize", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
     ("ulimits", "--ulimit", "call `ulimit` in the command"),
-    ("securityopt", "--security-opt", WITHOUT),
-    ("cgroupparent", "--cgroup-parent", WITHOUT),
+    ("securityopt", "--security-opt", OMIT_HINT),
+    ("cgroupparent", "--cgroup-parent", OMIT_HINT),
     ("cpusetcpus", "--cpuset-cpus", "use --cpu-quota"),
-    ("cpusetmems", "--cpuset-mems", WITHOUT),
+    ("cpusetmems", "--cpuset-mems", OMIT_HINT),
 ];
 
 /// Parameters that are ignored with a warning because they do not affect the image.
-const PASSED_OVER: [(&str, &str); 3] = [
+const IGNORED_PARAMS: [(&str, &str); 3] = [
     ("cachefrom", "--cache-from was ignored: only steps built on this host are cached"),
     ("cpushares", "--cpu-shares was ignored: use --cpu-quota"),
     ("memswap", "--memory-swap was ignored: use --memory"),
 ];
 
 /// The state of one classic build.
-struct Classic {
+struct ClassicBuild {
     engine: Arc<Engine>,
     order: pb::BuildOrder,
-    files: Unpacked,
-    logins: BTreeMap<String, Login>,
+    files: UnpackedUpload,
+    logins: BTreeMap<String, RegistryAuth>,
     is_quiet: bool,
 }
 
-pub(in crate::image) async fn classic(engine: &Arc<Engine>, mut call: Call) -> Answer {
+pub(in crate::image) async fn classic(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     // Read the body first, because a client that is still sending would not see an error response.
-    let files = Unpacked::of(engine, call.body()).await;
-    let (order, files) = (order(&call)?, files?);
-    let order = pb::BuildOrder { dockerfile: dockerfile(files.path(), call.text("dockerfile"))?, ..order };
-    let transcript = Transcript::of(&Plan::of(&order)?);
-    let build = Classic { engine: Arc::clone(engine), order, files, logins: Login::all_of(&call)?, is_quiet: call.flag("q") };
-    let warnings = PASSED_OVER.iter().filter(|(key, _)| is_given(&call, key)).map(|(_, why)| format!("[Warning] {why}\n")).collect();
-    reply::objects(while_read(|say| build.tell(transcript, warnings, say)))
+    let files = UnpackedUpload::from_tar(engine, call.body()).await;
+    let (order, files) = (build_request(&call)?, files?);
+    let order = pb::BuildOrder { dockerfile: dockerfile(files.path(), call.param("dockerfile"))?, ..order };
+    let transcript = Transcript::new(&BuildPlan::new(&order)?);
+    let build = ClassicBuild {
+        engine: Arc::clone(engine),
+        order,
+        files,
+        logins: RegistryAuth::from_build_request(&call)?,
+        is_quiet: call.flag("q"),
+    };
+    let warnings = IGNORED_PARAMS.iter().filter(|(key, _)| is_given(&call, key)).map(|(_, why)| format!("[Warning] {why}\n")).collect();
+    reply::json_stream(stream_from_task(|say| build.run_and_report(transcript, warnings, say)))
 }
 
 fn is_given(call: &Call, key: &str) -> bool {
-    call.flag(key) && !["null", "[]", "{}"].contains(&call.text(key))
+    call.flag(key) && !["null", "[]", "{}"].contains(&call.param(key))
 }
 
-fn order(call: &Call) -> Result<pb::BuildOrder, Fault> {
+fn build_request(call: &Call) -> Result<pb::BuildOrder, ApiError> {
     // Clients that request BuildKit but send the context in the body, as dockerode does, get a
     // classic build.
-    if call.text("remote") == "client-session" {
-        return Err(lacking("BuildKit for clients without buildx", "install buildx, or build with DOCKER_BUILDKIT=0"));
+    if call.param("remote") == "client-session" {
+        return Err(unsupported("BuildKit for clients without buildx", "install buildx, or build with DOCKER_BUILDKIT=0"));
     }
-    if let Some((_, what, instead)) = REFUSED.iter().find(|(key, ..)| is_given(call, key)) {
-        return Err(lacking(what, instead));
+    if let Some((_, what, instead)) = UNSUPPORTED_PARAMS.iter().find(|(key, ..)| is_given(call, key)) {
+        return Err(unsupported(what, instead));
     }
-    check_platform(call.text("platform"))?;
-    let names =
-        call.texts("t").iter().filter(|name| !name.is_empty()).map(|name| Ok(parsed(name)?.familiar())).collect::<Result<_, Fault>>()?;
-    let positive = |key| Ok::<_, Fault>(call.number::<i64>(key)?.and_then(|number| u64::try_from(number).ok()));
+    check_platform(call.param("platform"))?;
+    let names = call
+        .params("t")
+        .iter()
+        .filter(|name| !name.is_empty())
+        .map(|name| Ok(parse_reference(name)?.familiar()))
+        .collect::<Result<_, ApiError>>()?;
+    let positive = |key| Ok::<_, ApiError>(call.number::<i64>(key)?.and_then(|number| u64::try_from(number).ok()));
     Ok(pb::BuildOrder {
         names,
-        arguments: pairs(call, "buildargs")?,
-        labels: pairs(call, "labels")?,
-        target: call.text("target").to_owned(),
+        arguments: string_map(call, "buildargs")?,
+        labels: string_map(call, "labels")?,
+        target: call.param("target").to_owned(),
         no_cache: call.flag("nocache"),
         pull: call.flag("pull"),
-        network: call.text("networkmode").replace("bridge", "default"),
+        network: call.param("networkmode").replace("bridge", "default"),
         memory: positive("memory")?.unwrap_or_default(),
         nano_cpus: nano_cpus(positive("cpuquota")?, positive("cpuperiod")?),
         ..Default::default()
@@ -96,45 +106,46 @@ fn order(call: &Call) -> Result<pb::BuildOrder, Fault> {
 }
 
 /// Parses a parameter that is a JSON object of strings. Null values are skipped.
-fn pairs<T: FromIterator<(String, String)>>(call: &Call, key: &str) -> Result<T, Fault> {
-    let read = serde_json::from_str::<BTreeMap<String, Option<String>>>(if is_given(call, key) { call.text(key) } else { "{}" });
-    let read = read.map_err(|error| Fault::bad(format!("invalid value for {key}: {error}")))?;
+fn string_map<T: FromIterator<(String, String)>>(call: &Call, key: &str) -> Result<T, ApiError> {
+    let read = serde_json::from_str::<BTreeMap<String, Option<String>>>(if is_given(call, key) { call.param(key) } else { "{}" });
+    let read = read.map_err(|error| ApiError::bad_request(format!("invalid value for {key}: {error}")))?;
     Ok(read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect())
 }
 
 /// Reads the Dockerfile. Clients send it and `.dockerignore` even if they are ignored, in which
 /// case they are deleted from the context here.
-fn dockerfile(folder: &Path, name: &str) -> Result<String, Fault> {
+fn dockerfile(folder: &Path, name: &str) -> Result<String, ApiError> {
     let usual = if folder.join("Dockerfile").exists() || !folder.join("dockerfile").exists() { "Dockerfile" } else { "dockerfile" };
-    let name = if ["", "Dockerfile"].contains(&name) { usual.to_owned() } else { clean(name) };
-    let recipe = text(folder, &name)?.ok_or_else(|| Fault::bad(format!("Cannot locate specified Dockerfile: {name}")))?;
-    let ignored = Ignored::read(&text(folder, ".dockerignore")?.unwrap_or_default());
-    for name in [name.as_str(), ".dockerignore"].into_iter().filter(|name| ignored.has(name)) {
+    let name = if ["", "Dockerfile"].contains(&name) { usual.to_owned() } else { normalize_path(name) };
+    let recipe =
+        read_context_file(folder, &name)?.ok_or_else(|| ApiError::bad_request(format!("Cannot locate specified Dockerfile: {name}")))?;
+    let ignored = IgnorePatterns::parse(&read_context_file(folder, ".dockerignore")?.unwrap_or_default());
+    for name in [name.as_str(), ".dockerignore"].into_iter().filter(|name| ignored.is_ignored(name)) {
         // Check the parent directory, because one symlink could leave the context and the final one
         // point back into it.
         let above = folder.join(name).parent().and_then(|above| above.canonicalize().ok());
         if above.zip(folder.canonicalize().ok()).is_some_and(|(above, folder)| above.starts_with(folder)) {
-            std::fs::remove_file(folder.join(name)).map_err(Fault::failed)?;
+            std::fs::remove_file(folder.join(name)).map_err(ApiError::internal)?;
         }
     }
     Ok(recipe)
 }
 
-impl Classic {
-    async fn tell(self, mut transcript: Transcript, warnings: Vec<String>, say: mpsc::Sender<Value>) {
+impl ClassicBuild {
+    async fn run_and_report(self, mut transcript: Transcript, warnings: Vec<String>, say: mpsc::Sender<Value>) {
         let (progress, mut events) = Progress::new();
         let passing = async {
             self.print(warnings, &say).await;
             while let Some(event) = events.recv().await {
-                self.print(transcript.take(&event), &say).await;
+                self.print(transcript.lines_for(&event), &say).await;
             }
         };
         let last = match tokio::join!(self.build(progress), passing).0 {
-            Err(fault) => failed(&fault),
+            Err(fault) => build_error_line(&fault),
             Ok(image) if self.is_quiet => json!({ "stream": format!("{}\n", image.id) }),
             Ok(image) => {
-                let id = short(&image.id);
-                self.print([transcript.rest(), vec![format!(" ---> {id}\n")]].concat(), &say).await;
+                let id = short_id(&image.id);
+                self.print([transcript.finish(), vec![format!(" ---> {id}\n")]].concat(), &say).await;
                 let _ = say.send(json!({ "aux": { "ID": image.id } })).await;
                 let tagged = self.order.names.iter().map(|name| format!("Successfully tagged {name}\n"));
                 return self.print(std::iter::once(format!("Successfully built {id}\n")).chain(tagged).collect(), &say).await;
@@ -143,9 +154,9 @@ impl Classic {
         let _ = say.send(last).await;
     }
 
-    async fn build(&self, progress: Progress) -> Result<pb::Image, Fault> {
-        let logins = |registry: String| std::future::ready(self.logins.get(&registry).map_or(Ok(None), Login::credentials)).boxed();
-        let _needs = Needs::of(&self.engine, &self.order, &logins, &progress).await?;
+    async fn build(&self, progress: Progress) -> Result<pb::Image, ApiError> {
+        let logins = |registry: String| std::future::ready(self.logins.get(&registry).map_or(Ok(None), RegistryAuth::credentials)).boxed();
+        let _needs = BuildDependencies::resolve(&self.engine, &self.order, &logins, &progress).await?;
         run(&self.engine, self.order.clone(), self.files.path(), &progress).await
     }
 
@@ -158,12 +169,12 @@ impl Classic {
 
 /// Formats a build error. A failed command uses Docker's wording, which scripts match, and its exit
 /// code becomes the client's.
-fn failed(fault: &Fault) -> Value {
+fn build_error_line(fault: &ApiError) -> Value {
     let command = || {
         let (step, code) = fault.message.lines().next()?.rsplit_once(": it ended with exit code ")?;
         Some((step.split_once(": ")?.1.split_once(' ')?.1, code.parse::<u8>().ok()?))
     };
-    let Some((command, code)) = command() else { return failure(fault) };
+    let Some((command, code)) = command() else { return error_line(fault) };
     let shell = if command.starts_with('[') { "" } else { "/bin/sh -c " };
     let message = format!("The command '{shell}{command}' returned a non-zero code: {code}");
     json!({ "errorDetail": { "code": code, "message": message }, "error": message })

@@ -9,7 +9,7 @@ use cluster_api::pb::BuildEvent;
 use cluster_dockerfile::Base;
 
 use super::Event;
-use super::needs::Plan;
+use super::dependencies::BuildPlan;
 
 /// Tracks which instructions have been printed.
 pub(super) struct Transcript {
@@ -21,7 +21,7 @@ pub(super) struct Transcript {
 }
 
 impl Transcript {
-    pub(super) fn of(Plan { recipe, stages, .. }: &Plan) -> Self {
+    pub(super) fn new(BuildPlan { recipe, stages, .. }: &BuildPlan) -> Self {
         let stage = |(place, base): &(usize, Base)| {
             let stage = &recipe.stages[*place];
             let base = match base {
@@ -37,9 +37,9 @@ impl Transcript {
     }
 
     /// Returns the output lines for an event.
-    pub(super) fn take(&mut self, event: &Event) -> Vec<String> {
+    pub(super) fn lines_for(&mut self, event: &Event) -> Vec<String> {
         match event.event() {
-            BuildEvent::Began => event.line.split_once("] ").map(|(stand, text)| self.reach(stand, text)).unwrap_or_default(),
+            BuildEvent::Began => event.line.split_once("] ").map(|(stand, text)| self.advance_to(stand, text)).unwrap_or_default(),
             BuildEvent::Line => vec![format!("{}\n", event.line)],
             BuildEvent::Cached => vec![" ---> Using cache\n".to_owned()],
             BuildEvent::Done | BuildEvent::Failed | BuildEvent::Files | BuildEvent::Kept => Vec::new(),
@@ -48,22 +48,22 @@ impl Transcript {
 
     /// Prints an instruction and any unprinted ones before it. `stand` is the title prefix:
     /// `[STAGE 2/5`, or `[2/5` if there is only one stage.
-    fn reach(&mut self, stand: &str, text: &str) -> Vec<String> {
+    fn advance_to(&mut self, stand: &str, text: &str) -> Vec<String> {
         let name = stand.trim_start_matches('[').split_once(' ').map(|(name, _)| name);
         let stage = self.stages.iter_mut().find(|(has, _)| name.is_none_or(|name| name == has));
         let Some((_, left)) = stage.filter(|_| stand.contains('/')) else { return Vec::new() };
         match left.iter().position(|other| other == text) {
-            Some(place) => left.drain(..=place).collect::<Vec<_>>().iter().map(|text| self.name(text)).collect(),
+            Some(place) => left.drain(..=place).collect::<Vec<_>>().iter().map(|text| self.step_line(text)).collect(),
             None => vec![format!("# Executing build trigger {text}\n")],
         }
     }
 
     /// Returns the lines for the instructions after the last reported steps.
-    pub(super) fn rest(mut self) -> Vec<String> {
-        std::mem::take(&mut self.stages).into_iter().flat_map(|(_, left)| left).map(|text| self.name(&text)).collect()
+    pub(super) fn finish(mut self) -> Vec<String> {
+        std::mem::take(&mut self.stages).into_iter().flat_map(|(_, left)| left).map(|text| self.step_line(&text)).collect()
     }
 
-    fn name(&mut self, text: &str) -> String {
+    fn step_line(&mut self, text: &str) -> String {
         self.named += 1;
         format!("Step {}/{} : {text}\n", self.named, self.all)
     }
@@ -76,10 +76,10 @@ mod tests {
     #[test]
     fn every_instruction_is_named_once() {
         let order = cluster_api::pb::BuildOrder { dockerfile: "FROM a\nENV b=c\nRUN d\nCMD e".to_owned(), ..Default::default() };
-        let mut transcript = Transcript::of(&Plan::of(&order).unwrap());
+        let mut transcript = Transcript::new(&BuildPlan::new(&order).unwrap());
         let began = |line: &str| Event { event: BuildEvent::Began.into(), line: line.to_owned(), ..Event::default() };
         let titles = ["[internal] load metadata for a", "[1/2] FROM a", "[2/2] RUN d"];
-        let lines: String = titles.iter().flat_map(|title| transcript.take(&began(title))).collect();
-        assert_eq!(lines + &transcript.rest().concat(), "Step 1/4 : FROM a\nStep 2/4 : ENV b=c\nStep 3/4 : RUN d\nStep 4/4 : CMD e\n");
+        let lines: String = titles.iter().flat_map(|title| transcript.lines_for(&began(title))).collect();
+        assert_eq!(lines + &transcript.finish().concat(), "Step 1/4 : FROM a\nStep 2/4 : ENV b=c\nStep 3/4 : RUN d\nStep 4/4 : CMD e\n");
     }
 }

@@ -14,16 +14,18 @@ use tonic::{Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use super::job::Job;
-use super::messages::{Ability, Data, Info, Nothing, Platform, Pong, Prune, Record, Release, Solve, Text, Usage, Worker, Workers};
-use super::session::{Names, within_call};
+use super::messages::{
+    BuildkitVersion, Capability, Data, Empty, Info, Platform, Pong, Prune, Record, SolveRequest, Text, Usage, Worker, Workers,
+};
+use super::session::{SessionHeaders, tunnel_session};
 use crate::engine::Engine;
-use crate::image::build::lacking;
+use crate::image::build::unsupported;
 use crate::image::{ARCHITECTURE, prune};
-use crate::wire::Fault;
+use crate::wire::ApiError;
 
 /// The advertised capabilities. With these, a client returns the build result without reading its
 /// files.
-const ABILITIES: [&str; 6] = ["solve.base", "return", "proto.refarray", "importcaches", "gateway.solve.evaluate", "gateway.evaluate"];
+const CAPABILITIES: [&str; 6] = ["solve.base", "return", "proto.refarray", "importcaches", "gateway.solve.evaluate", "gateway.evaluate"];
 
 type Request = http::Request<Incoming>;
 type Reply = http::Response<Body>;
@@ -40,26 +42,27 @@ impl Control {
         Self { engine, jobs: Mutex::default() }
     }
 
-    pub(super) async fn answer(self: Arc<Self>, request: Request) -> Result<Reply, Infallible> {
+    pub(super) async fn handle(self: Arc<Self>, request: Request) -> Result<Reply, Infallible> {
         let build = request.headers().get("buildkit-controlapi-buildid").and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
         let path = request.uri().path().to_owned();
         let (this, build) = (&*self, build.as_str());
         Ok(match path.trim_start_matches("/moby.buildkit.v1.") {
-            "Control/ListWorkers" => one(request, |Nothing {}| async { Ok(Workers { workers: vec![worker()] }) }).await,
-            "Control/Info" => one(request, |Nothing {}| async { Ok(Info { version: worker().version }) }).await,
-            "Control/Solve" => one(request, |solve: Solve| async move { this.job(&solve.id).run(&this.engine, solve).await }).await,
-            "Control/Status" => many(request, |Text { text }| async move { this.job(&text).status() }).await,
-            "Control/Session" => this.session(request).await,
-            "Control/DiskUsage" => one(request, |Nothing {}| this.usage()).await,
-            "Control/Prune" => many(request, |asked| this.prune(asked)).await,
-            "frontend.LLBBridge/Ping" => one(request, |Nothing {}| async { Ok(pong()) }).await,
-            "frontend.LLBBridge/Solve" => one(request, |make| async move { this.job(build).make(make).await }).await,
-            // Results are always fully evaluated already.
-            "frontend.LLBBridge/Evaluate" => one(request, |Nothing {}| async { Ok(Nothing {}) }).await,
-            "frontend.LLBBridge/Return" => one(request, |end| async move { this.job(build).end(end).await }).await,
-            other => {
-                Status::unimplemented(lacking(other, "it only builds images from Dockerfiles, as in `docker build .`").message).into_http()
+            "Control/ListWorkers" => unary(request, |Empty {}| async { Ok(Workers { workers: vec![worker()] }) }).await,
+            "Control/Info" => unary(request, |Empty {}| async { Ok(Info { version: worker().version }) }).await,
+            "Control/Solve" => {
+                unary(request, |solve: SolveRequest| async move { this.job(&solve.id).run(&this.engine, solve).await }).await
             }
+            "Control/Status" => server_streaming(request, |Text { text }| async move { this.job(&text).status() }).await,
+            "Control/Session" => this.session(request).await,
+            "Control/DiskUsage" => unary(request, |Empty {}| this.usage()).await,
+            "Control/Prune" => server_streaming(request, |asked| this.prune(asked)).await,
+            "frontend.LLBBridge/Ping" => unary(request, |Empty {}| async { Ok(pong()) }).await,
+            "frontend.LLBBridge/Solve" => unary(request, |make| async move { this.job(build).solve(make).await }).await,
+            // Results are always fully evaluated already.
+            "frontend.LLBBridge/Evaluate" => unary(request, |Empty {}| async { Ok(Empty {}) }).await,
+            "frontend.LLBBridge/Return" => unary(request, |end| async move { this.job(build).finish(end).await }).await,
+            other => Status::unimplemented(unsupported(other, "it only builds images from Dockerfiles, as in `docker build .`").message)
+                .into_http(),
         })
     }
 
@@ -74,28 +77,28 @@ impl Control {
     async fn session(&self, request: Request) -> Reply {
         let engine = Arc::clone(&self.engine);
         let service = tower::service_fn(move |asked: tonic::Request<Streaming<Data>>| {
-            let names = Names::of(asked.metadata().as_ref()).map_err(|fault| Status::invalid_argument(fault.message));
-            std::future::ready(names.map(|names| Response::new(within_call(Arc::clone(&engine), names, asked.into_inner()).map(Ok))))
+            let names = SessionHeaders::parse(asked.metadata().as_ref()).map_err(|fault| Status::invalid_argument(fault.message));
+            std::future::ready(names.map(|names| Response::new(tunnel_session(Arc::clone(&engine), names, asked.into_inner()).map(Ok))))
         });
         Grpc::new(ProstCodec::<Data, Data>::default()).streaming(service, request).await
     }
 
-    async fn usage(&self) -> Result<Usage, Fault> {
-        let things = prune::remembered(&self.engine).await?.into_iter();
+    async fn usage(&self) -> Result<Usage, ApiError> {
+        let things = prune::build_cache_entries(&self.engine).await?.into_iter();
         Ok(Usage {
             records: things.map(|one| Record { id: one.id, is_used: one.is_used, size: one.size, description: one.name }).collect(),
         })
     }
 
-    async fn prune(&self, asked: Prune) -> Result<BoxStream<'static, Record>, Fault> {
+    async fn prune(&self, asked: Prune) -> Result<BoxStream<'static, Record>, ApiError> {
         if asked.filters.iter().any(|filter| !filter.is_empty()) {
-            return Err(lacking("this filter", "prune everything, or use the `until` filter"));
+            return Err(unsupported("this filter", "prune everything, or use the `until` filter"));
         }
         if [asked.reserved, asked.most, asked.free] != [0; 3] {
-            return Err(prune::by_size());
+            return Err(prune::size_limit_unsupported());
         }
         let until = (asked.younger_nanoseconds > 0).then(|| jiff::Timestamp::now().as_second() - asked.younger_nanoseconds / 1_000_000_000);
-        let gone = prune::forget(&self.engine, until).await?;
+        let gone = prune::prune_build_cache(&self.engine, until).await?;
         Ok(stream::iter(gone).map(|(id, size)| Record { id, size, ..Record::default() }).boxed())
     }
 }
@@ -103,7 +106,7 @@ impl Control {
 /// Describes the worker. It has no snapshotter label, so buildx itself rejects multi-platform
 /// builds, attestations and archive outputs, and pushes through `/images`.
 fn worker() -> Worker {
-    let version = Release { package: "cluster".to_owned(), version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned() };
+    let version = BuildkitVersion { package: "cluster".to_owned(), version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned() };
     Worker { id: "cluster".to_owned(), platforms: vec![platform()], version: Some(version) }
 }
 
@@ -112,25 +115,25 @@ pub(super) fn platform() -> Platform {
 }
 
 fn pong() -> Pong {
-    Pong { abilities: ABILITIES.iter().map(|id| Ability { id: (*id).to_owned(), is_enabled: true }).collect() }
+    Pong { abilities: CAPABILITIES.iter().map(|id| Capability { id: (*id).to_owned(), is_enabled: true }).collect() }
 }
 
 /// Handles a unary RPC.
-async fn one<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
+async fn unary<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
 where
     Q: Message + Default + 'static,
     A: Message + 'static,
-    F: Future<Output = Result<A, Fault>>,
+    F: Future<Output = Result<A, ApiError>>,
 {
-    many(request, |asked| async { Ok(stream::iter([answer(asked).await?]).boxed()) }).await
+    server_streaming(request, |asked| async { Ok(stream::iter([answer(asked).await?]).boxed()) }).await
 }
 
 /// Handles a server-streaming RPC. On the wire, a unary response is a stream of one message.
-async fn many<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
+async fn server_streaming<Q, A, F>(request: Request, answer: impl FnOnce(Q) -> F) -> Reply
 where
     Q: Message + Default + 'static,
     A: Message + 'static,
-    F: Future<Output = Result<BoxStream<'static, A>, Fault>>,
+    F: Future<Output = Result<BoxStream<'static, A>, ApiError>>,
 {
     let mut answer = Some(answer);
     let service = tower::service_fn(move |asked: tonic::Request<Q>| {

@@ -12,31 +12,33 @@ use futures::stream::BoxStream;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::messages::{Made, Make, Nothing, Outcome, Report, Return, Solve, Solved, Text, Texts};
-use super::order::Order;
-use super::source::Source;
+use super::messages::{
+    Empty, GatewaySolveRequest, GatewaySolveResponse, Return, SolveRequest, SolveResponse, SolveResult, StatusResponse, StringMap, Text,
+};
+use super::request::BuildOptions;
+use super::source::ContextSource;
 use super::{policy, status};
 use crate::engine::Engine;
-use crate::image::build::{self, Event, Needs, Progress};
-use crate::wire::Fault;
+use crate::image::build::{self, BuildDependencies, Event, Progress};
+use crate::wire::ApiError;
 
 /// How long a finished build waits for its status RPC. A status RPC that arrived later would not
 /// find the build and would hang.
-const LATE: Duration = Duration::from_secs(2);
+const STATUS_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that the RPCs of one build share.
 pub(super) struct Job {
-    ask: mpsc::Sender<Asked>,
+    ask: mpsc::Sender<JobCommand>,
     /// Taken by the RPC that runs the build.
-    work: Mutex<Option<(mpsc::Receiver<Asked>, Progress)>>,
+    work: Mutex<Option<(mpsc::Receiver<JobCommand>, Progress)>>,
     /// Taken by the RPC that reads the progress.
     events: Mutex<Option<mpsc::Receiver<Event>>>,
     is_watched: Notify,
 }
 
-enum Asked {
-    Make(Make, oneshot::Sender<Result<Made, Fault>>),
-    End(Return),
+enum JobCommand {
+    Solve(GatewaySolveRequest, oneshot::Sender<Result<GatewaySolveResponse, ApiError>>),
+    Return(Return),
 }
 
 impl Job {
@@ -45,74 +47,91 @@ impl Job {
         Self { ask, work: Mutex::new(Some((asked, progress))), events: Mutex::new(Some(events)), is_watched: Notify::new() }
     }
 
-    pub(super) async fn run(&self, engine: &Engine, solve: Solve) -> Result<Solved, Fault> {
-        let (asked, progress) = once(&self.work)?;
+    pub(super) async fn run(&self, engine: &Engine, solve: SolveRequest) -> Result<SolveResponse, ApiError> {
+        let (asked, progress) = take_once(&self.work)?;
         let image = serve(engine, &solve, asked, progress).await;
-        let _ = timeout(LATE, self.is_watched.notified()).await;
-        Ok(Solved { exported: image?.map(exported).unwrap_or_default() })
+        let _ = timeout(STATUS_WAIT_TIMEOUT, self.is_watched.notified()).await;
+        Ok(SolveResponse { exported: image?.map(exporter_response).unwrap_or_default() })
     }
 
-    pub(super) fn status(self: Arc<Self>) -> Result<BoxStream<'static, Report>, Fault> {
-        let events = once(&self.events)?;
+    pub(super) fn status(self: Arc<Self>) -> Result<BoxStream<'static, StatusResponse>, ApiError> {
+        let events = take_once(&self.events)?;
         self.is_watched.notify_one();
         Ok(status::reports(events, self))
     }
 
-    pub(super) async fn make(&self, make: Make) -> Result<Made, Fault> {
+    pub(super) async fn solve(&self, make: GatewaySolveRequest) -> Result<GatewaySolveResponse, ApiError> {
         let (answer, answered) = oneshot::channel();
-        self.ask.send(Asked::Make(make, answer)).await.map_err(|_| over())?;
-        answered.await.map_err(|_| over())?
+        self.ask.send(JobCommand::Solve(make, answer)).await.map_err(|_| ended_error())?;
+        answered.await.map_err(|_| ended_error())?
     }
 
-    pub(super) async fn end(&self, end: Return) -> Result<Nothing, Fault> {
-        self.ask.send(Asked::End(end)).await.map_err(|_| over())?;
+    pub(super) async fn finish(&self, end: Return) -> Result<Empty, ApiError> {
+        self.ask.send(JobCommand::Return(end)).await.map_err(|_| ended_error())?;
         // This may be the build's first RPC, so keep the job alive until the others have arrived.
         self.ask.closed().await;
-        Ok(Nothing {})
+        Ok(Empty {})
     }
 }
 
-fn once<T>(slot: &Mutex<Option<T>>) -> Result<T, Fault> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or_else(|| Fault::conflict("duplicate request for the same build"))
+fn take_once<T>(slot: &Mutex<Option<T>>) -> Result<T, ApiError> {
+    slot.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or_else(|| ApiError::conflict("duplicate request for the same build"))
 }
 
-fn over() -> Fault {
-    Fault::conflict("the build has already ended")
+fn ended_error() -> ApiError {
+    ApiError::conflict("the build has already ended")
 }
 
 /// Runs the client's solve requests until it sends `Return`.
-async fn serve(engine: &Engine, solve: &Solve, mut asked: mpsc::Receiver<Asked>, progress: Progress) -> Result<Option<pb::Image>, Fault> {
+async fn serve(
+    engine: &Engine,
+    solve: &SolveRequest,
+    mut asked: mpsc::Receiver<JobCommand>,
+    progress: Progress,
+) -> Result<Option<pb::Image>, ApiError> {
     if !solve.frontend.is_empty() || solve.graph.as_ref().is_some_and(|graph| !graph.steps.is_empty()) {
-        let make = Make { graph: solve.graph.clone(), frontend: solve.frontend.clone(), options: solve.options.clone(), ..Make::default() };
-        return make_image(engine, solve, &make, &progress).await.map(Some);
+        let make = GatewaySolveRequest {
+            graph: solve.graph.clone(),
+            frontend: solve.frontend.clone(),
+            options: solve.options.clone(),
+            ..GatewaySolveRequest::default()
+        };
+        return build_image(engine, solve, &make, &progress).await.map(Some);
     }
     let mut image = None;
     loop {
-        match asked.recv().await.ok_or_else(over)? {
-            Asked::End(Return { error: Some(error) }) => return Err(Fault::failed(error.message)),
-            Asked::End(Return { error: None }) => return Ok(image),
-            Asked::Make(make, mut answer) => {
+        match asked.recv().await.ok_or_else(ended_error)? {
+            JobCommand::Return(Return { error: Some(error) }) => return Err(ApiError::internal(error.message)),
+            JobCommand::Return(Return { error: None }) => return Ok(image),
+            JobCommand::Solve(make, mut answer) => {
                 let made = tokio::select! {
-                    made = make_image(engine, solve, &make, &progress) => made,
+                    made = build_image(engine, solve, &make, &progress) => made,
                     () = answer.closed() => continue,
                 };
                 image = made.clone().ok();
-                let _ = answer.send(made.map(|image| Made { result: Some(Outcome { reference: Some(Text { text: image.id }) }) }));
+                let _ = answer.send(
+                    made.map(|image| GatewaySolveResponse { result: Some(SolveResult { reference: Some(Text { text: image.id }) }) }),
+                );
             }
         }
     }
 }
 
-async fn make_image(engine: &Engine, solve: &Solve, make: &Make, progress: &Progress) -> Result<pb::Image, Fault> {
-    let order = Order::read(solve, make)?;
+async fn build_image(
+    engine: &Engine,
+    solve: &SolveRequest,
+    make: &GatewaySolveRequest,
+    progress: &Progress,
+) -> Result<pb::Image, ApiError> {
+    let order = BuildOptions::parse(solve, make)?;
     if order.names_caches {
         progress.step("--cache-from was ignored: each host uses its own build cache", async { Ok(()) }).await?;
     }
     let session = engine.images.sessions.find(&solve.session).await?;
-    let source = Source::open(engine, &order, &session, progress).await?;
-    let (dockerfile, ignored) = progress.step(&format!("load build definition from {}", order.file), source.recipe()).await?;
+    let source = ContextSource::open(engine, &order, &session, progress).await?;
+    let (dockerfile, ignored) = progress.step(&format!("load build definition from {}", order.file), source.dockerfile()).await?;
     let mut built = pb::BuildOrder { dockerfile, ..order.built.clone() };
-    let needs = Needs::of(engine, &built, &|registry| session.clone().login(registry).boxed(), progress).await?;
+    let needs = BuildDependencies::resolve(engine, &built, &|registry| session.clone().login(registry).boxed(), progress).await?;
     if !solve.policy_session.is_empty() {
         policy::check(&engine.images.sessions.find(&solve.policy_session).await?, &needs).await?;
     }
@@ -126,7 +145,7 @@ async fn make_image(engine: &Engine, solve: &Solve, make: &Make, progress: &Prog
 }
 
 /// Returns the exporter response. As in Docker without containerd, both digests are the image ID.
-fn exported(image: pb::Image) -> Texts {
+fn exporter_response(image: pb::Image) -> StringMap {
     let said =
         [("containerimage.digest", image.id.clone()), ("containerimage.config.digest", image.id), ("image.name", image.names.join(","))];
     said.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| (key.to_owned(), value)).collect()

@@ -12,11 +12,11 @@ macro_rules! messages {
     )*};
 }
 
-pub(super) type Texts = BTreeMap<String, String>;
+pub(super) type StringMap = BTreeMap<String, String>;
 
 messages! {
     /// An empty message. It is also used for messages where only their presence matters.
-    Nothing {}
+    Empty {}
     Text { 1 => text: String [string], }
     Data { 1 => data: Vec<u8> [bytes = "vec"], }
     Time {
@@ -28,63 +28,63 @@ messages! {
     Worker {
         1 => id: String [string],
         3 => platforms: Vec<Platform> [message, repeated],
-        5 => version: Option<Release> [message, optional],
+        5 => version: Option<BuildkitVersion> [message, optional],
     }
     Platform {
         1 => architecture: String [string],
         2 => os: String [string],
     }
-    Info { 1 => version: Option<Release> [message, optional], }
-    Release {
+    Info { 1 => version: Option<BuildkitVersion> [message, optional], }
+    BuildkitVersion {
         1 => package: String [string],
         2 => version: String [string],
     }
-    Pong { 1 => abilities: Vec<Ability> [message, repeated], }
-    Ability {
+    Pong { 1 => abilities: Vec<Capability> [message, repeated], }
+    Capability {
         1 => id: String [string],
         2 => is_enabled: bool [bool],
     }
 
     /// The request of `Control/Solve`, which spans a whole build.
-    Solve {
+    SolveRequest {
         1 => id: String [string],
         2 => graph: Option<Graph> [message, optional],
         3 => old_exporter: String [string],
-        4 => old_attributes: Texts [btree_map = "string, string"],
+        4 => old_attributes: StringMap [btree_map = "string, string"],
         5 => session: String [string],
         6 => frontend: String [string],
-        7 => options: Texts [btree_map = "string, string"],
+        7 => options: StringMap [btree_map = "string, string"],
         8 => cache: Option<Cache> [message, optional],
-        12 => policy: Option<Nothing> [message, optional],
+        12 => policy: Option<Empty> [message, optional],
         13 => exporters: Vec<Exporter> [message, repeated],
         15 => policy_session: String [string],
     }
     Graph { 1 => steps: Vec<Vec<u8>> [bytes = "vec", repeated], }
     Cache {
-        4 => exports: Vec<Nothing> [message, repeated],
-        5 => imports: Vec<Nothing> [message, repeated],
+        4 => exports: Vec<Empty> [message, repeated],
+        5 => imports: Vec<Empty> [message, repeated],
     }
     Exporter {
         1 => kind: String [string],
-        2 => attributes: Texts [btree_map = "string, string"],
+        2 => attributes: StringMap [btree_map = "string, string"],
     }
-    Solved { 1 => exported: Texts [btree_map = "string, string"], }
+    SolveResponse { 1 => exported: StringMap [btree_map = "string, string"], }
 
     /// The request of `LLBBridge/Solve`, which defines what to build.
-    Make {
+    GatewaySolveRequest {
         1 => graph: Option<Graph> [message, optional],
         2 => frontend: String [string],
-        3 => options: Texts [btree_map = "string, string"],
-        12 => imports: Vec<Nothing> [message, repeated],
-        13 => inputs: Vec<Nothing> [message, repeated],
+        3 => options: StringMap [btree_map = "string, string"],
+        12 => imports: Vec<Empty> [message, repeated],
+        13 => inputs: Vec<Empty> [message, repeated],
     }
-    Made { 3 => result: Option<Outcome> [message, optional], }
-    Outcome { 3 => reference: Option<Text> [message, optional], }
+    GatewaySolveResponse { 3 => result: Option<SolveResult> [message, optional], }
+    SolveResult { 3 => reference: Option<Text> [message, optional], }
     /// The request of `LLBBridge/Return`, which the client sends when it has finished.
-    Return { 2 => error: Option<Trouble> [message, optional], }
-    Trouble { 2 => message: String [string], }
+    Return { 2 => error: Option<RpcStatus> [message, optional], }
+    RpcStatus { 2 => message: String [string], }
 
-    Report {
+    StatusResponse {
         1 => steps: Vec<Vertex> [message, repeated],
         3 => lines: Vec<Log> [message, repeated],
     }
@@ -119,12 +119,12 @@ messages! {
     }
 
     /// The request of `PolicyVerifier/CheckPolicy`.
-    Check {
+    CheckPolicyRequest {
         1 => platform: Option<Platform> [message, optional],
         2 => origin: Option<Origin> [message, optional],
     }
     Origin { 1 => address: Option<Text> [message, optional], }
-    Checked { 1 => decision: Option<Decision> [message, optional], }
+    CheckPolicyResponse { 1 => decision: Option<Decision> [message, optional], }
     Decision {
         1 => action: i32 [int32],
         2 => reasons: Vec<Text> [message, repeated],

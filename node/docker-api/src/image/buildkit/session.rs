@@ -25,15 +25,15 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Extensions, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-use super::messages::{Data, Login, Nothing, Text};
+use super::messages::{Data, Empty, Login, Text};
 use crate::engine::Engine;
-use crate::image::upload::Pieces;
-use crate::wire::Fault;
+use crate::image::upload::ByteStream;
+use crate::wire::ApiError;
 
 /// How long a build waits for its session to be opened.
-const LATE: Duration = Duration::from_secs(15);
+const SESSION_WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The buffer size in each direction of a tunneled session.
-const BUFFER: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 
 /// The open sessions, by ID.
 #[derive(Default)]
@@ -48,26 +48,26 @@ pub(super) struct Session {
 }
 
 /// The ID and shared key that a client sends when it opens a session.
-pub(super) struct Names {
+pub(super) struct SessionHeaders {
     id: String,
     key: String,
 }
 
-impl Names {
-    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Fault> {
+impl SessionHeaders {
+    pub(super) fn parse(headers: &HeaderMap) -> Result<Self, ApiError> {
         let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        let id = text("x-docker-expose-session-uuid").ok_or_else(|| Fault::bad("the session has no ID"))?;
+        let id = text("x-docker-expose-session-uuid").ok_or_else(|| ApiError::bad_request("the session has no ID"))?;
         Ok(Self { id, key: text("x-docker-expose-session-sharedkey").unwrap_or_default() })
     }
 }
 
 /// Runs a session that is tunneled through the messages of an RPC, as used by builds that share a
 /// directory. Returns the stream to send to the client.
-pub(super) fn within_call(engine: Arc<Engine>, names: Names, incoming: Streaming<Data>) -> BoxStream<'static, Data> {
-    let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER), CancellationToken::new());
+pub(super) fn tunnel_session(engine: Arc<Engine>, names: SessionHeaders, incoming: Streaming<Data>) -> BoxStream<'static, Data> {
+    let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER_BYTES), CancellationToken::new());
     let (outgoing, mut inwards) = tokio::io::split(theirs);
     let (over, ends) = (gone.clone(), gone.drop_guard());
-    tokio::spawn(async move { engine.images.sessions.keep(names, TokioIo::new(ours), over).await });
+    tokio::spawn(async move { engine.images.sessions.register(names, TokioIo::new(ours), over).await });
     let passing = async move {
         let _ends = ends;
         let mut incoming = StreamReader::new(incoming.map_ok(|Data { data }| Bytes::from(data)).map_err(io::Error::other));
@@ -79,9 +79,9 @@ pub(super) fn within_call(engine: Arc<Engine>, names: Names, incoming: Streaming
 
 impl Sessions {
     /// Registers a session until its client disconnects.
-    pub(super) async fn keep(
+    pub(super) async fn register(
         &self,
-        Names { id, key }: Names,
+        SessionHeaders { id, key }: SessionHeaders,
         connection: impl Read + Write + Send + Unpin + 'static,
         gone: CancellationToken,
     ) {
@@ -97,10 +97,11 @@ impl Sessions {
         }
     }
 
-    pub(super) async fn find(&self, id: &str) -> Result<Session, Fault> {
+    pub(super) async fn find(&self, id: &str) -> Result<Session, ApiError> {
         let mut all = self.0.subscribe();
-        let found = timeout(LATE, all.wait_for(|all| all.contains_key(id))).await.ok().and_then(|all| all.ok()?.get(id).cloned());
-        found.ok_or_else(|| Fault::bad("the client did not open a session for the build context"))
+        let found =
+            timeout(SESSION_WAIT_TIMEOUT, all.wait_for(|all| all.contains_key(id))).await.ok().and_then(|all| all.ok()?.get(id).cloned());
+        found.ok_or_else(|| ApiError::bad_request("the client did not open a session for the build context"))
     }
 }
 
@@ -120,39 +121,40 @@ impl Session {
 
     /// Makes a unary call to the client. Returns `None` if the client reports not found or
     /// unimplemented.
-    pub(super) async fn ask<A: Message + Default + 'static>(
+    pub(super) async fn unary<A: Message + Default + 'static>(
         &self,
         path: &'static str,
         asked: impl Message + 'static,
-    ) -> Result<Option<A>, Fault> {
+    ) -> Result<Option<A>, ApiError> {
         match async { self.call(path, MetadataMap::new(), stream::iter([asked])).await?.message().await }.await {
             Err(status) if [Code::NotFound, Code::Unimplemented].contains(&status.code()) => Ok(None),
-            answer => answer.map_err(broken),
+            answer => answer.map_err(session_error),
         }
     }
 
-    pub(super) async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>, Fault> {
-        Ok(self.ask("/moby.buildkit.secrets.v1.Secrets/GetSecret", Text { text: id.to_owned() }).await?.map(|Data { data }| data))
+    pub(super) async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>, ApiError> {
+        Ok(self.unary("/moby.buildkit.secrets.v1.Secrets/GetSecret", Text { text: id.to_owned() }).await?.map(|Data { data }| data))
     }
 
-    pub(super) async fn login(self, registry: String) -> Result<Option<Credentials>, Fault> {
+    pub(super) async fn login(self, registry: String) -> Result<Option<Credentials>, ApiError> {
         let host = if registry == DEFAULT_REGISTRY { format!("registry-1.{registry}") } else { registry };
-        match self.ask::<Login>("/moby.filesync.v1.Auth/Credentials", Text { text: host }).await?.filter(|login| !login.secret.is_empty()) {
+        match self.unary::<Login>("/moby.filesync.v1.Auth/Credentials", Text { text: host }).await?.filter(|login| !login.secret.is_empty())
+        {
             Some(Login { name, secret }) if name.is_empty() => Ok(Some((IDENTITY_TOKEN.to_owned(), secret))),
             login => Ok(login.map(|Login { name, secret }| (name, secret))),
         }
     }
 
     /// Streams the data from the client's stdin.
-    pub(super) async fn upload(&self, path: &str) -> Result<Pieces, Fault> {
+    pub(super) async fn upload(&self, path: &str) -> Result<ByteStream, ApiError> {
         let mut metadata = MetadataMap::new();
-        metadata.insert("urlpath", path.parse().map_err(Fault::bad)?);
-        metadata.insert("urlhost", "buildkit-session".parse().map_err(Fault::bad)?);
-        let pieces = self.call("/moby.upload.v1.Upload/Pull", metadata, stream::empty::<Nothing>()).await.map_err(broken)?;
+        metadata.insert("urlpath", path.parse().map_err(ApiError::bad_request)?);
+        metadata.insert("urlhost", "buildkit-session".parse().map_err(ApiError::bad_request)?);
+        let pieces = self.call("/moby.upload.v1.Upload/Pull", metadata, stream::empty::<Empty>()).await.map_err(session_error)?;
         Ok(pieces.map_ok(|Data { data }| data.into()).map_err(io::Error::other).boxed())
     }
 }
 
-pub(super) fn broken(status: Status) -> Fault {
-    Fault::failed(format!("a request to the client's build session failed: {}", status.message()))
+pub(super) fn session_error(status: Status) -> ApiError {
+    ApiError::internal(format!("a request to the client's build session failed: {}", status.message()))
 }

@@ -3,52 +3,59 @@
 
 use std::path::PathBuf;
 
-use super::order::Order;
+use super::request::BuildOptions;
 use super::session::Session;
-use super::transfer::Wanted;
+use super::transfer::FileSelection;
 use crate::engine::Engine;
-use crate::image::build::{self, Needs, Progress, lacking};
-use crate::image::upload::Unpacked;
-use crate::wire::Fault;
+use crate::image::build::{self, BuildDependencies, Progress, unsupported};
+use crate::image::upload::UnpackedUpload;
+use crate::wire::ApiError;
 
 /// The source of one build's files.
-pub(super) struct Source<'a> {
+pub(super) struct ContextSource<'a> {
     engine: &'a Engine,
-    order: &'a Order,
+    order: &'a BuildOptions,
     session: &'a Session,
     /// The whole context, if it was uploaded as an archive.
-    uploaded: Option<Unpacked>,
+    uploaded: Option<UnpackedUpload>,
 }
 
-impl<'a> Source<'a> {
-    pub(super) async fn open(engine: &'a Engine, order: &'a Order, session: &'a Session, progress: &Progress) -> Result<Self, Fault> {
+impl<'a> ContextSource<'a> {
+    pub(super) async fn open(
+        engine: &'a Engine,
+        order: &'a BuildOptions,
+        session: &'a Session,
+        progress: &Progress,
+    ) -> Result<Self, ApiError> {
         let uploaded = match order.upload.as_deref().map(|address| address.strip_prefix("http://buildkit-session")) {
             None => None,
             Some(None) => {
-                return Err(lacking("remote build contexts", "clone or download the context, and build from the local directory"));
+                return Err(unsupported("remote build contexts", "clone or download the context, and build from the local directory"));
             }
-            Some(Some(path)) => {
-                Some(progress.step("load remote build context", async { Unpacked::of(engine, session.upload(path).await?).await }).await?)
-            }
+            Some(Some(path)) => Some(
+                progress
+                    .step("load remote build context", async { UnpackedUpload::from_tar(engine, session.upload(path).await?).await })
+                    .await?,
+            ),
         };
         Ok(Self { engine, order, session, uploaded })
     }
 
     /// Returns the session that serves a directory. Builds that share a directory get it from a
     /// separate session.
-    async fn holder(&self, folder: &str) -> Result<Session, Fault> {
+    async fn session_for(&self, folder: &str) -> Result<Session, ApiError> {
         match self.order.sessions.get(folder) {
             Some(id) => self.engine.images.sessions.find(id).await,
             None => Ok(self.session.clone()),
         }
     }
 
-    async fn fetch(&self, folder: &'static str, paths: Vec<String>) -> Result<Unpacked, Fault> {
-        Wanted { folder, paths, left_out: Vec::new() }.fetch(self.engine, &self.holder(folder).await?).await
+    async fn fetch(&self, folder: &'static str, paths: Vec<String>) -> Result<UnpackedUpload, ApiError> {
+        FileSelection { folder, paths, left_out: Vec::new() }.fetch(self.engine, &self.session_for(folder).await?).await
     }
 
     /// Returns the Dockerfile and its Dockerfile-specific `.dockerignore`, if any.
-    pub(super) async fn recipe(&self) -> Result<(String, Option<String>), Fault> {
+    pub(super) async fn dockerfile(&self) -> Result<(String, Option<String>), ApiError> {
         let (name, own) = (&self.order.file, format!("{}.dockerignore", self.order.file));
         let fetched;
         let files = match &self.uploaded {
@@ -58,29 +65,28 @@ impl<'a> Source<'a> {
                 &fetched
             }
         };
-        let missing = || Fault::missing(format!("failed to read dockerfile: open {name}: no such file or directory"));
-        Ok((build::text(files.path(), name)?.ok_or_else(missing)?, build::text(files.path(), &own)?))
+        let missing = || ApiError::not_found(format!("failed to read dockerfile: open {name}: no such file or directory"));
+        Ok((build::read_context_file(files.path(), name)?.ok_or_else(missing)?, build::read_context_file(files.path(), &own)?))
     }
 
     /// Returns a directory with the files that the build needs, and a guard that keeps the
     /// directory alive.
-    pub(super) async fn files(self, needs: &Needs, ignored: Option<String>) -> Result<(PathBuf, Box<dyn Send>), Fault> {
-        let kept = |files: Unpacked| (files.path().to_owned(), Box::new(files) as Box<dyn Send>);
+    pub(super) async fn files(self, needs: &BuildDependencies, ignored: Option<String>) -> Result<(PathBuf, Box<dyn Send>), ApiError> {
+        let kept = |files: UnpackedUpload| (files.path().to_owned(), Box::new(files) as Box<dyn Send>);
         match self.uploaded {
             Some(files) => return Ok(kept(files)),
-            None if needs.paths.is_empty() => return Ok(kept(Unpacked::empty(self.engine)?)),
+            None if needs.paths.is_empty() => return Ok(kept(UnpackedUpload::empty(self.engine)?)),
             None => {}
         }
         let ignored = match ignored {
             Some(own) => own,
-            None => {
-                build::text(self.fetch("context", vec![".dockerignore".to_owned()]).await?.path(), ".dockerignore")?.unwrap_or_default()
-            }
+            None => build::read_context_file(self.fetch("context", vec![".dockerignore".to_owned()]).await?.path(), ".dockerignore")?
+                .unwrap_or_default(),
         };
-        let (wanted, holder) = (Wanted::context(&needs.paths, &ignored), self.holder("context").await?);
+        let (wanted, holder) = (FileSelection::context(&needs.paths, &ignored), self.session_for("context").await?);
         if holder.key.is_empty() {
             return wanted.fetch(self.engine, &holder).await.map(kept);
         }
-        wanted.renew(self.engine, &holder).await.map(|(folder, sent)| (folder, Box::new(sent) as Box<dyn Send>))
+        wanted.fetch_incremental(self.engine, &holder).await.map(|(folder, sent)| (folder, Box::new(sent) as Box<dyn Send>))
     }
 }

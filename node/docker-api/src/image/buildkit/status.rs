@@ -7,11 +7,11 @@ use cluster_api::pb::BuildEvent;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::mpsc;
 
-use super::messages::{Log, Report, Time, Vertex};
+use super::messages::{Log, StatusResponse, Time, Vertex};
 use crate::image::build::Event;
 
 /// Streams status messages until the build ends. `kept` is kept alive as long as the stream.
-pub(super) fn reports(mut events: mpsc::Receiver<Event>, kept: impl Send + 'static) -> BoxStream<'static, Report> {
+pub(super) fn reports(mut events: mpsc::Receiver<Event>, kept: impl Send + 'static) -> BoxStream<'static, StatusResponse> {
     // Make the digests unique per build, because a client shows all its builds together and merges
     // steps with the same digest.
     let mut steps = Steps { build: cluster_client::request_id(), open: BTreeMap::new() };
@@ -19,7 +19,7 @@ pub(super) fn reports(mut events: mpsc::Receiver<Event>, kept: impl Send + 'stat
         let _ = &kept;
         events.poll_recv(context)
     });
-    events.map(move |event| steps.take(event)).boxed()
+    events.map(move |event| steps.report(event)).boxed()
 }
 
 struct Steps {
@@ -28,13 +28,13 @@ struct Steps {
 }
 
 impl Steps {
-    fn take(&mut self, event: Event) -> Report {
+    fn report(&mut self, event: Event) -> StatusResponse {
         let (now, digest) = (jiff::Timestamp::now(), format!("step:{}-{}", self.build, event.step));
         let time = Some(Time { seconds: now.as_second(), nanos: now.subsec_nanosecond() });
         let step = match event.event() {
             BuildEvent::Line => {
                 let line = Log { vertex: digest, time, stream: 1, text: (event.line + "\n").into_bytes() };
-                return Report { lines: vec![line], ..Report::default() };
+                return StatusResponse { lines: vec![line], ..StatusResponse::default() };
             }
             BuildEvent::Began => {
                 Some(self.open.entry(event.step).or_insert(Vertex { digest, name: event.line, started: time, ..Vertex::default() }).clone())
@@ -44,6 +44,6 @@ impl Steps {
                 self.open.remove(&event.step).map(|step| Vertex { completed: time, is_cached: end == BuildEvent::Cached, error, ..step })
             }
         };
-        Report { steps: step.into_iter().collect(), ..Report::default() }
+        StatusResponse { steps: step.into_iter().collect(), ..StatusResponse::default() }
     }
 }

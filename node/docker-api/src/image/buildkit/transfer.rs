@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cluster_archive::Listing;
-use cluster_build::Sent;
+use cluster_build::RemoteContext;
 use futures::stream::{self, StreamExt as _};
 use prost::Message as _;
 use tar::{EntryType, Header};
@@ -19,33 +19,33 @@ use tonic::Streaming;
 use tonic::metadata::MetadataMap;
 
 use super::messages::{Packet, Stat};
-use super::session::{Session, broken};
+use super::session::{Session, session_error};
 use crate::engine::Engine;
-use crate::image::build::{clean, while_read};
-use crate::image::upload::{self, Pieces, Unpacked};
-use crate::wire::Fault;
+use crate::image::build::{normalize_path, stream_from_task};
+use crate::image::upload::{self, ByteStream, UnpackedUpload};
+use crate::wire::ApiError;
 
 /// The packet types.
 const STAT: i32 = 0;
-const ASK: i32 = 1;
+const REQUEST: i32 = 1;
 const DATA: i32 = 2;
 const END: i32 = 3;
 /// Go's file mode bits for a directory, symlink and named pipe, and the mask of all non-regular
 /// types.
-const FOLDER: u32 = 1 << 31;
-const LINK: u32 = 1 << 27;
-const PIPE: u32 = 1 << 25;
-const NO_FILE: u32 = FOLDER | LINK | PIPE | 1 << 26 | 1 << 24 | 1 << 21 | 1 << 19;
+const MODE_DIR: u32 = 1 << 31;
+const MODE_SYMLINK: u32 = 1 << 27;
+const MODE_NAMED_PIPE: u32 = 1 << 25;
+const MODE_TYPE: u32 = MODE_DIR | MODE_SYMLINK | MODE_NAMED_PIPE | 1 << 26 | 1 << 24 | 1 << 21 | 1 << 19;
 /// The maximum number and total size of files that are prefetched and buffered in memory.
-const AHEAD: usize = 64;
-const AHEAD_BYTES: u64 = 4 << 20;
+const MAX_PREFETCH_FILES: usize = 64;
+const MAX_PREFETCH_BYTES: u64 = 4 << 20;
 /// The memory limit of the file list, which allows about 500,000 files.
-const LIST_BYTES: usize = 96 << 20;
+const MAX_LIST_BYTES: usize = 96 << 20;
 /// The size of a tar block.
-const BLOCK: u64 = 512;
+const TAR_BLOCK_BYTES: u64 = 512;
 
 /// The files to request from a client.
-pub(super) struct Wanted {
+pub(super) struct FileSelection {
     /// The client's name for the directory.
     pub(super) folder: &'static str,
     /// The paths and patterns to include, along with the targets of any symlinks among them. Empty
@@ -55,39 +55,49 @@ pub(super) struct Wanted {
     pub(super) left_out: Vec<String>,
 }
 
-impl Wanted {
+impl FileSelection {
     pub(super) fn context(paths: &BTreeSet<String>, ignored: &str) -> Self {
         let lines = ignored.trim_start_matches('\u{feff}').lines().filter(|line| !line.starts_with('#')).map(str::trim);
-        let pattern = |line: &str| line.strip_prefix('!').map_or_else(|| clean(line), |rest| format!("!{}", clean(rest.trim())));
+        let pattern =
+            |line: &str| line.strip_prefix('!').map_or_else(|| normalize_path(line), |rest| format!("!{}", normalize_path(rest.trim())));
         let left_out = lines.map(pattern).filter(|pattern| ![".", "!."].contains(&pattern.as_str())).collect();
         let is_all = paths.iter().any(|path| path == "." || path.contains("**"));
         Self { folder: "context", paths: paths.iter().filter(|_| !is_all).cloned().collect(), left_out }
     }
 
     /// Fetches all selected files for a single build.
-    pub(super) async fn fetch(&self, engine: &Engine, session: &Session) -> Result<Unpacked, Fault> {
-        Unpacked::of(engine, Transfer::begin(self, session).await?.tar(|_| false)).await
+    pub(super) async fn fetch(&self, engine: &Engine, session: &Session) -> Result<UnpackedUpload, ApiError> {
+        UnpackedUpload::from_tar(engine, Transfer::start(self, session).await?.tar(|_| false)).await
     }
 
     /// Fetches the files that changed since the last build from this directory. Returns the synced
     /// directory and a guard that keeps it alive.
-    pub(super) async fn renew(&self, engine: &Engine, session: &Session) -> Result<(PathBuf, Sent), Fault> {
-        let sent = engine.images.builder()?.sent(&format!("{} {}", session.key, self.paths.join(" "))).await.map_err(Fault::failed)?;
-        let transfer = Transfer::begin(self, session).await?;
-        let listing: Vec<u8> = transfer.files.iter().flat_map(|file| [mark(file).as_bytes(), b" ", &file.path, b"\0"].concat()).collect();
+    pub(super) async fn fetch_incremental(&self, engine: &Engine, session: &Session) -> Result<(PathBuf, RemoteContext), ApiError> {
+        let sent = engine
+            .images
+            .builder()?
+            .remote_context(&format!("{} {}", session.key, self.paths.join(" ")))
+            .await
+            .map_err(ApiError::internal)?;
+        let transfer = Transfer::start(self, session).await?;
+        let listing: Vec<u8> =
+            transfer.files.iter().flat_map(|file| [fingerprint(file).as_bytes(), b" ", &file.path, b"\0"].concat()).collect();
         let (now, before) = (Listing::read(&listing), Listing::read(&sent.listing()));
-        upload::read(transfer.tar(|path| now.spares(&before, path)), move |tar| Ok((sent.renew(&listing, tar)?, sent))).await
+        upload::read_blocking(transfer.tar(|path| now.can_skip(&before, path)), move |tar| Ok((sent.update(&listing, tar)?, sent))).await
     }
 
-    fn metadata(&self) -> Result<MetadataMap, Fault> {
+    fn metadata(&self) -> Result<MetadataMap, ApiError> {
         let mut metadata = MetadataMap::new();
-        metadata.insert("dir-name", self.folder.parse().map_err(Fault::bad)?);
+        metadata.insert("dir-name", self.folder.parse().map_err(ApiError::bad_request)?);
         for (key, flag, texts) in
             [("followpaths", "followpaths-encoded", &self.paths), ("exclude-patterns", "exclude-patterns-encoded", &self.left_out)]
         {
             metadata.insert(flag, 1.into());
             for text in texts {
-                metadata.append(key, form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>().parse().map_err(Fault::bad)?);
+                metadata.append(
+                    key,
+                    form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>().parse().map_err(ApiError::bad_request)?,
+                );
             }
         }
         Ok(metadata)
@@ -96,8 +106,8 @@ impl Wanted {
 
 /// Returns a fingerprint for detecting changes. As in BuildKit, a file with the same size, mode and
 /// modification time is considered unchanged. Links are always transferred.
-fn mark(file: &Stat) -> String {
-    match file.mode & FOLDER {
+fn fingerprint(file: &Stat) -> String {
+    match file.mode & MODE_DIR {
         0 if has_content(file) => format!("{}.{}.{}", file.mode, file.size, file.changed_nanoseconds),
         0 => String::new(),
         _ => "d".to_owned(),
@@ -105,7 +115,7 @@ fn mark(file: &Stat) -> String {
 }
 
 fn has_content(file: &Stat) -> bool {
-    file.mode & NO_FILE == 0 && file.link.is_empty()
+    file.mode & MODE_TYPE == 0 && file.link.is_empty()
 }
 
 fn path(bytes: &[u8]) -> &Path {
@@ -118,10 +128,10 @@ struct Transfer {
     packets: Streaming<Packet>,
     files: Vec<Stat>,
     /// The files that have been requested but not yet written to the tar, by index.
-    coming: BTreeMap<u32, Coming>,
+    coming: BTreeMap<u32, PendingFile>,
 }
 
-struct Coming {
+struct PendingFile {
     /// The number of bytes still to be received.
     left: u64,
     bytes: Vec<u8>,
@@ -129,15 +139,15 @@ struct Coming {
 }
 
 impl Transfer {
-    async fn begin(wanted: &Wanted, session: &Session) -> Result<Self, Fault> {
-        let (ask, mut asked) = mpsc::channel(AHEAD + 1);
+    async fn start(wanted: &FileSelection, session: &Session) -> Result<Self, ApiError> {
+        let (ask, mut asked) = mpsc::channel(MAX_PREFETCH_FILES + 1);
         let asked = stream::poll_fn(move |context| asked.poll_recv(context));
-        let mut packets = session.call("/moby.filesync.v1.FileSync/DiffCopy", wanted.metadata()?, asked).await.map_err(broken)?;
+        let mut packets = session.call("/moby.filesync.v1.FileSync/DiffCopy", wanted.metadata()?, asked).await.map_err(session_error)?;
         let (mut files, mut bytes) = (Vec::new(), 0);
-        while let Some(file) = next(&mut packets, STAT).await.map_err(Fault::failed)?.stat {
+        while let Some(file) = next(&mut packets, STAT).await.map_err(ApiError::internal)?.stat {
             bytes += size_of::<Stat>() + file.encoded_len();
-            if bytes > LIST_BYTES {
-                return Err(Fault::bad("the build context has too many files; exclude some with a .dockerignore file"));
+            if bytes > MAX_LIST_BYTES {
+                return Err(ApiError::bad_request("the build context has too many files; exclude some with a .dockerignore file"));
             }
             files.push(file);
         }
@@ -145,31 +155,31 @@ impl Transfer {
     }
 
     /// Streams a tar of the files, skipping those for which `is_spared` returns true.
-    fn tar(mut self, is_spared: impl Fn(&Path) -> bool) -> Pieces {
+    fn tar(mut self, is_spared: impl Fn(&Path) -> bool) -> ByteStream {
         let files = (0..).zip(std::mem::take(&mut self.files)).filter(|(_, file)| !is_spared(path(&file.path))).collect();
-        while_read(|to| async move {
-            if let Err(error) = self.pack(files, &to).await {
+        stream_from_task(|to| async move {
+            if let Err(error) = self.write_tar(files, &to).await {
                 let _ = to.send(Err(error)).await;
             }
         })
         .boxed()
     }
 
-    async fn pack(&mut self, files: Vec<(u32, Stat)>, to: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
+    async fn write_tar(&mut self, files: Vec<(u32, Stat)>, to: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
         let write = async |bytes: Vec<u8>| to.send(Ok(bytes.into())).await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe));
         let mut unasked: VecDeque<(u32, u64)> =
             files.iter().filter(|(_, file)| has_content(file)).map(|(at, file)| (*at, file.size)).collect();
-        write(header(&Stat { path: b".".to_vec(), mode: FOLDER | 0o755, ..Stat::default() })?).await?;
+        write(header(&Stat { path: b".".to_vec(), mode: MODE_DIR | 0o755, ..Stat::default() })?).await?;
         for (place, file) in &files {
             write(header(file)?).await?;
             if has_content(file) {
-                self.ask_ahead(&mut unasked).await?;
+                self.prefetch(&mut unasked).await?;
                 while let Some(piece) =
-                    self.piece(*place).await.map_err(|error| io::Error::other(format!("{}: {error}", path(&file.path).display())))?
+                    self.next_chunk(*place).await.map_err(|error| io::Error::other(format!("{}: {error}", path(&file.path).display())))?
                 {
                     write(piece).await?;
                 }
-                write(vec![0; usize::try_from(file.size.wrapping_neg() % BLOCK).unwrap_or_default()]).await?;
+                write(vec![0; usize::try_from(file.size.wrapping_neg() % TAR_BLOCK_BYTES).unwrap_or_default()]).await?;
             }
         }
         self.ask.send(Packet { kind: END, ..Packet::default() }).await.map_err(io::Error::other)?;
@@ -179,20 +189,20 @@ impl Transfer {
 
     /// Requests upcoming files within the prefetch limits. A large file is only requested when it
     /// is next, so that it is not buffered.
-    async fn ask_ahead(&mut self, unasked: &mut VecDeque<(u32, u64)>) -> io::Result<()> {
+    async fn prefetch(&mut self, unasked: &mut VecDeque<(u32, u64)>) -> io::Result<()> {
         let mut bytes = self.coming.values().fold(0_u64, |sum, file| sum.saturating_add(file.left + file.bytes.len() as u64));
-        while let Some((place, size)) = unasked
-            .pop_front_if(|(_, size)| self.coming.is_empty() || (self.coming.len() < AHEAD && bytes.saturating_add(*size) <= AHEAD_BYTES))
-        {
+        while let Some((place, size)) = unasked.pop_front_if(|(_, size)| {
+            self.coming.is_empty() || (self.coming.len() < MAX_PREFETCH_FILES && bytes.saturating_add(*size) <= MAX_PREFETCH_BYTES)
+        }) {
             bytes = bytes.saturating_add(size);
-            self.coming.insert(place, Coming { left: size, bytes: Vec::new(), is_over: false });
-            self.ask.send(Packet { kind: ASK, file: place, ..Packet::default() }).await.map_err(io::Error::other)?;
+            self.coming.insert(place, PendingFile { left: size, bytes: Vec::new(), is_over: false });
+            self.ask.send(Packet { kind: REQUEST, file: place, ..Packet::default() }).await.map_err(io::Error::other)?;
         }
         Ok(())
     }
 
     /// Returns the next chunk of a file, or `None` at its end.
-    async fn piece(&mut self, place: u32) -> io::Result<Option<Vec<u8>>> {
+    async fn next_chunk(&mut self, place: u32) -> io::Result<Option<Vec<u8>>> {
         // A client sends no data for a file that it cannot open.
         let changed = || io::Error::other("the client cannot read the file, or it changed during the transfer");
         loop {
@@ -216,7 +226,7 @@ impl Transfer {
 /// Returns the next packet, which must have this type. Any other type means that the client has
 /// failed.
 async fn next(packets: &mut Streaming<Packet>, kind: i32) -> io::Result<Packet> {
-    match packets.message().await.map_err(|status| io::Error::other(broken(status).message))? {
+    match packets.message().await.map_err(|status| io::Error::other(session_error(status).message))? {
         Some(packet) if packet.kind == kind => Ok(packet),
         Some(packet) => {
             Err(io::Error::other(format!("the client failed to send the build context: {}", String::from_utf8_lossy(&packet.data))))
@@ -227,12 +237,12 @@ async fn next(packets: &mut Streaming<Packet>, kind: i32) -> io::Result<Packet> 
 
 /// Returns the tar headers for a file. Sockets and devices are skipped, as in every build.
 fn header(file: &Stat) -> io::Result<Vec<u8>> {
-    let kind = match file.mode & NO_FILE {
+    let kind = match file.mode & MODE_TYPE {
         0 if file.link.is_empty() => EntryType::Regular,
         0 => EntryType::Link,
-        FOLDER => EntryType::Directory,
-        LINK => EntryType::Symlink,
-        PIPE => EntryType::Fifo,
+        MODE_DIR => EntryType::Directory,
+        MODE_SYMLINK => EntryType::Symlink,
+        MODE_NAMED_PIPE => EntryType::Fifo,
         _ => return Ok(Vec::new()),
     };
     let special = [(23, 0o4000), (22, 0o2000), (20, 0o1000)].iter().filter(|(bit, _)| file.mode >> bit & 1 == 1).map(|(_, mode)| mode);
@@ -259,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_says_what_go_says() {
+    fn go_file_modes_are_converted_to_tar_headers() {
         let file =
             Stat { path: "long/".repeat(40).into_bytes().into_iter().chain(*b"f").collect(), mode: 1 << 23 | 0o750, ..Stat::default() };
         let bytes = header(&file).unwrap();
@@ -271,7 +281,7 @@ mod tests {
 
     #[test]
     fn the_client_gets_the_patterns_of_a_dockerignore() {
-        let wanted = Wanted::context(&[".".to_owned(), "a".to_owned()].into(), "# no\n\n/a/./b/\n! c \n");
+        let wanted = FileSelection::context(&[".".to_owned(), "a".to_owned()].into(), "# no\n\n/a/./b/\n! c \n");
         assert_eq!((wanted.paths, wanted.left_out), (vec![], vec!["a/b".to_owned(), "!c".to_owned()]));
     }
 }

@@ -4,7 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, answer, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_image::IDENTITY_TOKEN;
 use cluster_types::{ImageRef, Named};
 use serde_json::Value;
@@ -13,7 +13,7 @@ use crate::swarm::fields;
 
 /// Stores the credentials in `header` for the image's registry, unless the cluster is logged in
 /// there as another user. Returns a warning for the client, if any.
-pub(super) async fn keep(client: &Client, header: &str, image: &str) -> Option<String> {
+pub(super) async fn store_credentials(client: &Client, header: &str, image: &str) -> Option<String> {
     let given: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(header.trim_end_matches('=')).ok()?).ok()?;
     let registry = image.parse::<ImageRef>().ok()?.registry;
     let read = fields::read(&given, |given| ["username", "password", "identitytoken", "registrytoken"].map(|key| given.get::<String>(key)));
@@ -39,6 +39,6 @@ async fn set(client: &Client, registry: &str, user: String, password: String) ->
     let news =
         format!("the cluster is now logged in to {registry} as {user} for all services; to undo this, run `cluster logout {registry}`");
     let request = pb::SetLoginRequest { registry: registry.to_owned(), user, password, request_id: request_id(), helper: String::new() };
-    answer(client.images().set_login(request)).await?;
+    call_with_timeout(client.images().set_login(request)).await?;
     Ok(known.is_none().then_some(news))
 }

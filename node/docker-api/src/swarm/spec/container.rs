@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 
 use cluster_client::spec::value;
-use cluster_types::{ContainerSpec, Guard, HealthSpec, HealthTest, Isolation, LogDriver, Logging, Ulimit, ValueKind};
+use cluster_types::{ContainerSpec, FileKind, HealthSpec, HealthTest, Isolation, LogDriver, Logging, Protection, Ulimit};
 
 use super::mounts;
 use crate::swarm::fields::Fields;
 
 pub(super) fn read(spec: &Fields<'_>, log: &Fields<'_>) -> ContainerSpec {
-    spec.only("Isolation", &["default"], "this option is only for Windows");
-    spec.idle::<i64>("OomScoreAdj", &[]);
+    spec.allow_only("Isolation", &["default"], "this option is only for Windows");
+    spec.ignore::<i64>("OomScoreAdj", &[]);
     let (usual, dns, privileges) = (ContainerSpec::default(), spec.at("DNSConfig"), spec.at("Privileges"));
-    let secrets = spec.each("Secrets").map(|secret| mounts::value(ValueKind::Secret, &secret));
+    let secrets = spec.each("Secrets").map(|secret| mounts::file_reference(FileKind::Secret, &secret));
     ContainerSpec {
         image: spec.get("Image"),
-        command: spec.said("Command"),
+        command: spec.non_zero("Command"),
         args: spec.get("Args"),
         env: spec.get("Env"),
-        dir: spec.said("Dir"),
-        user: spec.said("User"),
+        dir: spec.non_zero("Dir"),
+        user: spec.non_zero("User"),
         groups: spec.get("Groups"),
-        hostname: spec.said("Hostname"),
+        hostname: spec.non_zero("Hostname"),
         labels: spec.get("Labels"),
         mounts: spec.each("Mounts").map(|mount| mounts::mount(&mount)).collect(),
         hosts: spec.parsed("Hosts", hosts).concat(),
@@ -35,13 +35,13 @@ pub(super) fn read(spec: &Fields<'_>, log: &Fields<'_>) -> ContainerSpec {
         cap_drop: spec.parsed("CapabilityDrop", value::capability),
         ulimits: spec.each("Ulimits").map(|limit| ulimit(&limit)).collect(),
         sysctls: spec.get("Sysctls"),
-        stop_signal: spec.said("StopSignal"),
+        stop_signal: spec.non_zero("StopSignal"),
         stop_grace: spec.duration("StopGracePeriod").unwrap_or(usual.stop_grace),
         health: health(&spec.at("Healthcheck")),
         tty: spec.get("TTY"),
         interactive: spec.get("OpenStdin"),
-        values: secrets.chain(spec.each("Configs").map(|config| mounts::value(ValueKind::Config, &config))).collect(),
-        isolation: Isolation { without: unguarded(&privileges), ..Isolation::default() },
+        values: secrets.chain(spec.each("Configs").map(|config| mounts::file_reference(FileKind::Config, &config))).collect(),
+        isolation: Isolation { without: disabled_protections(&privileges), ..Isolation::default() },
         logging: logging(log),
         ..usual
     }
@@ -68,7 +68,7 @@ fn health(check: &Fields<'_>) -> HealthSpec {
         Some(("CMD", command)) => HealthTest::Cmd(command.to_vec()),
         Some(("CMD-SHELL", line)) => HealthTest::CmdShell(line.join(" ")),
         Some(_) => {
-            check.wrong("Test", "must begin with NONE, CMD or CMD-SHELL");
+            check.invalid("Test", "must begin with NONE, CMD or CMD-SHELL");
             HealthTest::Inherit
         }
     };
@@ -77,7 +77,7 @@ fn health(check: &Fields<'_>) -> HealthSpec {
         test,
         interval: time("Interval"),
         timeout: time("Timeout"),
-        retries: check.said("Retries"),
+        retries: check.non_zero("Retries"),
         start_period: time("StartPeriod"),
         start_interval: time("StartInterval"),
     }
@@ -85,18 +85,18 @@ fn health(check: &Fields<'_>) -> HealthSpec {
 
 /// Returns the protections to disable. AppArmor and SELinux are never used, so disabling them
 /// changes nothing.
-fn unguarded(privileges: &Fields<'_>) -> BTreeSet<Guard> {
-    privileges.only("CredentialSpec", &[], "this option is only for Windows");
-    privileges.at("AppArmor").idle::<String>("Mode", &["disabled"]);
+fn disabled_protections(privileges: &Fields<'_>) -> BTreeSet<Protection> {
+    privileges.allow_only("CredentialSpec", &[], "this option is only for Windows");
+    privileges.at("AppArmor").ignore::<String>("Mode", &["disabled"]);
     let (selinux, seccomp) = (privileges.at("SELinuxContext"), privileges.at("Seccomp"));
     selinux.get::<bool>("Disable");
-    ["User", "Role", "Type", "Level"].iter().for_each(|key| selinux.idle::<String>(key, &[]));
-    seccomp.only("Mode", &["default", "unconfined"], "custom seccomp profiles are not available; use default or unconfined");
-    (seccomp.get::<String>("Mode") == "unconfined").then_some(Guard::Seccomp).into_iter().collect()
+    ["User", "Role", "Type", "Level"].iter().for_each(|key| selinux.ignore::<String>(key, &[]));
+    seccomp.allow_only("Mode", &["default", "unconfined"], "custom seccomp profiles are not available; use default or unconfined");
+    (seccomp.get::<String>("Mode") == "unconfined").then_some(Protection::Seccomp).into_iter().collect()
 }
 
 fn logging(log: &Fields<'_>) -> Logging {
-    let drivers = LogDriver::ALL.map(LogDriver::word);
-    log.only("Name", &drivers, &format!("use one of {}", drivers.join(", ")));
-    Logging { driver: LogDriver::named(&log.get::<String>("Name")).unwrap_or_default(), options: log.get("Options") }
+    let drivers = LogDriver::ALL.map(LogDriver::as_str);
+    log.allow_only("Name", &drivers, &format!("use one of {}", drivers.join(", ")));
+    Logging { driver: LogDriver::from_name(&log.get::<String>("Name")).unwrap_or_default(), options: log.get("Options") }
 }

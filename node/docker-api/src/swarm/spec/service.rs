@@ -8,14 +8,14 @@ use cluster_types::{
     ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, limits,
 };
 
-use super::{container, kept};
+use super::{container, passthrough};
 use crate::network::mode_of;
 use crate::swarm::fields::Fields;
 
 pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {
     let (template, endpoint) = (spec.at("TaskTemplate"), spec.at("EndpointSpec"));
     let mut labels: BTreeMap<String, String> = spec.get("Labels");
-    labels.remove(kept::LABEL);
+    labels.remove(passthrough::LABEL);
     let mut task = task(&template);
     // Old clients put the networks next to the template instead of inside it.
     let has_networks = template.each("Networks").next().is_some();
@@ -31,7 +31,7 @@ pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {
         update: update(&spec.at("UpdateConfig")),
         rollback: update(&spec.at("RollbackConfig")),
         ports: endpoint.each("Ports").map(|port| published(&port)).collect(),
-        endpoint: EndpointSpec { mode: endpoint.said("Mode").unwrap_or_default(), ..EndpointSpec::default() },
+        endpoint: EndpointSpec { mode: endpoint.non_zero("Mode").unwrap_or_default(), ..EndpointSpec::default() },
         ..ServiceSpec::default()
     }
 }
@@ -39,7 +39,7 @@ pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {
 fn mode(spec: &Fields<'_>) -> ServiceMode {
     let modes = ["Replicated", "Global", "ReplicatedJob", "GlobalJob"].map(|key| spec.at("Mode").at(key));
     let max_concurrent = modes[2].given("MaxConcurrent").unwrap_or(1);
-    match modes.each_ref().map(Fields::is_there) {
+    match modes.each_ref().map(Fields::is_present) {
         [_, false, false, false] => ServiceMode::Replicated { replicas: modes[0].given("Replicas").unwrap_or(1) },
         [false, true, false, false] => ServiceMode::Global,
         [false, false, true, false] => {
@@ -47,7 +47,7 @@ fn mode(spec: &Fields<'_>) -> ServiceMode {
         }
         [false, false, false, true] => ServiceMode::GlobalJob,
         _ => {
-            spec.wrong("Mode", "must specify only one service mode");
+            spec.invalid("Mode", "must specify only one service mode");
             ServiceMode::Global
         }
     }
@@ -57,16 +57,16 @@ fn update(config: &Fields<'_>) -> UpdateConfig {
     let usual = UpdateConfig::default();
     let share = config.get::<f64>("MaxFailureRatio");
     if !(0.0..=1.0).contains(&share) {
-        config.wrong("MaxFailureRatio", "must be between 0 and 1");
+        config.invalid("MaxFailureRatio", "must be between 0 and 1");
     }
     #[expect(clippy::cast_possible_truncation, reason = "values outside 0 to 1000 are rejected")]
     let max_failure_ratio = Ratio((share * 1_000.0).round() as u32);
     UpdateConfig {
-        parallelism: if config.is_there() { config.get("Parallelism") } else { usual.parallelism },
+        parallelism: if config.is_present() { config.get("Parallelism") } else { usual.parallelism },
         delay: config.duration("Delay").unwrap_or_default(),
-        order: config.said("Order").unwrap_or_default(),
+        order: config.non_zero("Order").unwrap_or_default(),
         monitor: config.duration("Monitor").filter(|monitor| !monitor.is_zero()).unwrap_or(usual.monitor),
-        failure_action: config.said("FailureAction").unwrap_or_default(),
+        failure_action: config.non_zero("FailureAction").unwrap_or_default(),
         max_failure_ratio,
         ..usual
     }
@@ -74,26 +74,26 @@ fn update(config: &Fields<'_>) -> UpdateConfig {
 
 fn published(port: &Fields<'_>) -> PublishedPort {
     if port.get::<String>("Protocol") == "sctp" {
-        port.refuse("Protocol", "use tcp or udp");
+        port.unsupported("Protocol", "use tcp or udp");
     }
     // The port name is only informational.
     port.get::<String>("Name");
     PublishedPort {
         target: port.get("TargetPort"),
         published: port.get("PublishedPort"),
-        protocol: port.said("Protocol").unwrap_or_default(),
-        mode: port.said("PublishMode").unwrap_or_default(),
+        protocol: port.non_zero("Protocol").unwrap_or_default(),
+        mode: port.non_zero("PublishMode").unwrap_or_default(),
         address: None,
     }
 }
 
 fn task(template: &Fields<'_>) -> TaskSpec {
-    template.only("Runtime", &["container"], "only container tasks are available, not plugins");
+    template.allow_only("Runtime", &["container"], "only container tasks are available, not plugins");
     let resources = template.at("Resources");
-    ["SwapBytes", "MemorySwappiness"].iter().for_each(|key| resources.idle::<i64>(key, &[]));
+    ["SwapBytes", "MemorySwappiness"].iter().for_each(|key| resources.ignore::<i64>(key, &[]));
     let (most, least) = (resources.at("Limits"), resources.at("Reservations"));
     let need = |need: Fields<'_>| {
-        need.only("NamedResourceSpec", &[], "request a count with DiscreteResourceSpec");
+        need.allow_only("NamedResourceSpec", &[], "request a count with DiscreteResourceSpec");
         (need.at("DiscreteResourceSpec").get("Kind"), need.at("DiscreteResourceSpec").get("Value"))
     };
     TaskSpec {
@@ -102,7 +102,7 @@ fn task(template: &Fields<'_>) -> TaskSpec {
         limits: Limits {
             nano_cpus: most.get("NanoCPUs"),
             memory: most.get("MemoryBytes"),
-            pids: u64::try_from(most.get::<i64>("Pids")).unwrap_or(limits::PIDS_MAX),
+            pids: u64::try_from(most.get::<i64>("Pids")).unwrap_or(limits::MAX_PIDS),
         },
         restart: restart(&template.at("RestartPolicy")),
         placement: placement(&template.at("Placement")),
@@ -116,7 +116,7 @@ fn restart(policy: &Fields<'_>) -> RestartPolicy {
     let usual = RestartPolicy::default();
     let delay = policy.duration("Delay").unwrap_or(usual.delay);
     RestartPolicy {
-        condition: policy.said("Condition").unwrap_or_default(),
+        condition: policy.non_zero("Condition").unwrap_or_default(),
         delay,
         max_delay: usual.max_delay.max(delay),
         max_attempts: policy.get("MaxAttempts"),
@@ -129,7 +129,7 @@ fn placement(placement: &Fields<'_>) -> Placement {
     // variants of one architecture.
     let mut platforms = Vec::new();
     for platform in placement.each("Platforms").map(|platform| Platform { os: platform.get("OS"), arch: platform.get("Architecture") }) {
-        if platform != Platform::default() && platforms.len() <= limits::PLACEMENT_TERMS && !platforms.contains(&platform) {
+        if platform != Platform::default() && platforms.len() <= limits::MAX_PLACEMENT_TERMS && !platforms.contains(&platform) {
             platforms.push(platform);
         }
     }
@@ -143,7 +143,7 @@ fn placement(placement: &Fields<'_>) -> Placement {
 }
 
 fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]) {
-    attachment.idle::<BTreeMap<String, String>>("DriverOpts", &[]);
+    attachment.ignore::<BTreeMap<String, String>>("DriverOpts", &[]);
     let target: String = attachment.get("Target");
     task.network = match (mode_of(&target).unwrap_or(&target), target.strip_prefix("service:")) {
         (_, Some(service)) => NetworkMode::Service(service.to_owned()),
@@ -151,11 +151,11 @@ fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]
         ("none", _) => NetworkMode::None,
         _ => {
             let found = find(&target, networks).ok_or_else(|| format!("network {target} not found in the swarm"));
-            let (network, aliases) = (attachment.sound("Target", found), attachment.get("Aliases"));
+            let (network, aliases) = (attachment.ok_or_invalid("Target", found), attachment.get("Aliases"));
             return task.networks.extend(network.map(|network| NetworkAttachment { network, aliases, address: None }));
         }
     };
-    attachment.idle::<Vec<String>>("Aliases", &[]);
+    attachment.ignore::<Vec<String>>("Aliases", &[]);
 }
 
 /// Finds a network by name, ID or unique ID prefix.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use cluster_types::{
-    Dependency, Guard, HealthSpec, Mount, MountKind, NamedId, NetworkAttachment, NetworkId, NodeLoss, PublishMode, PublishedPort, Ranking,
-    Schedule, ServiceMode, Shared, ValueKind, ValueMount, VolumeMount,
+    Dependency, FileKind, FileMount, HealthSpec, HostNamespace, Mount, MountKind, NamedId, NetworkAttachment, NetworkId, NodeLossPolicy,
+    Protection, PublishMode, PublishedPort, Ranking, Schedule, ServiceMode, VolumeMount,
 };
 
 use super::*;
@@ -19,24 +19,25 @@ fn native() -> ServiceSpec {
     (spec.update.progress_deadline, spec.update.monitor) = (Duration::from_secs(7), Duration::ZERO);
     let task = &mut spec.task;
     task.networks = vec![NetworkAttachment { network: NetworkId::from_bits(9), aliases: vec!["www".into()], address }];
-    (task.on_node_lost, task.restart.max_delay, task.placement.ranking) = (NodeLoss::Keep, Duration::from_secs(9), Ranking::Binpack);
+    (task.on_node_lost, task.restart.max_delay, task.placement.ranking) = (NodeLossPolicy::Keep, Duration::from_secs(9), Ranking::Binpack);
     task.placement.affinities = vec!["service==db".parse().unwrap()];
     let container = &mut task.container;
     (container.image, container.command, container.domain) = ("web".into(), Some(Vec::new()), Some("example".into()));
     (container.readiness, container.isolation.privileged) = (Some(HealthSpec::default()), true);
-    (container.isolation.shares, container.isolation.without) = ([Shared::Pid].into(), [Guard::Seccomp, Guard::Paths].into());
+    (container.isolation.shares, container.isolation.without) =
+        ([HostNamespace::Pid].into(), [Protection::Seccomp, Protection::Paths].into());
     container.mounts = vec![Mount { kind: MountKind::Volume(VolumeMount::default()), target: "/data".into(), read_only: false }];
-    let value = |kind, id, target| ValueMount { object: NamedId::from_bits(id), number: 3, ..ValueMount::newest(kind, "v", target) };
-    container.values = vec![value(ValueKind::Secret, 1, "key"), ValueMount { fills: true, ..value(ValueKind::Config, 2, "/data") }];
+    let value = |kind, id, target| FileMount { object: NamedId::from_bits(id), number: 3, ..FileMount::newest(kind, "v", target) };
+    container.values = vec![value(FileKind::Secret, 1, "key"), FileMount { fills: true, ..value(FileKind::Config, 2, "/data") }];
     spec
 }
 
-fn shown(spec: &ServiceSpec) -> Value {
-    Written::new(Arc::new(spec.clone())).shown(false)
+fn to_json(spec: &ServiceSpec) -> Value {
+    DockerSpec::new(Arc::new(spec.clone())).to_json(false)
 }
 
 fn updated(spec: &ServiceSpec, edit: impl FnOnce(&mut Value)) -> ServiceSpec {
-    let mut json = shown(spec);
+    let mut json = to_json(spec);
     edit(&mut json);
     let (spec, warnings) = read(&json, Some(spec), &[]).unwrap();
     assert!(warnings.iter().all(|warning| warning.starts_with("kept")), "{warnings:?}");
@@ -73,7 +74,7 @@ fn mounts_in_another_order_are_no_change() {
 }
 
 #[test]
-fn another_image_and_port_lose_nothing_of_ours() {
+fn changing_image_and_port_preserves_extensions() {
     let mut expected = native();
     (expected.task.container.image, expected.ports[0].published) = ("web:2".into(), 81);
     let edit = |json: &mut Value| {
@@ -84,9 +85,9 @@ fn another_image_and_port_lose_nothing_of_ours() {
 }
 
 #[test]
-fn a_client_gets_its_own_words_back_and_is_told_what_has_no_effect() {
+fn client_values_round_trip_and_ignored_fields_cause_warnings() {
     let (spec, warnings) = read(&of_docker(), None, &[]).unwrap();
-    let (given, back) = (of_docker(), shown(&spec));
+    let (given, back) = (of_docker(), to_json(&spec));
     for path in ["Placement", "Networks", "ContainerSpec/OomScoreAdj", "ContainerSpec/CapabilityAdd", "ContainerSpec/Hosts"] {
         assert_eq!(back["TaskTemplate"].pointer(&format!("/{path}")), given["TaskTemplate"].pointer(&format!("/{path}")), "{path}");
     }
@@ -100,23 +101,23 @@ fn a_label_cannot_show_another_spec_than_there_is() {
     let root = json!([{ "Type": "bind", "Source": "/", "Target": "/host" }]);
     for (key, value) in [("Mounts", &root), ("mounts", &root), ("Mount\u{17f}", &root), ("OomScoreAdj", &json!("x")), ("Image/x", &root)] {
         let mut spec = native();
-        spec.labels.insert(kept::LABEL.into(), json!({ format!("/TaskTemplate/ContainerSpec/{key}"): value }).to_string());
-        assert_eq!(shown(&spec), shown(&native()), "{key}");
+        spec.labels.insert(passthrough::LABEL.into(), json!({ format!("/TaskTemplate/ContainerSpec/{key}"): value }).to_string());
+        assert_eq!(to_json(&spec), to_json(&native()), "{key}");
     }
 }
 
 #[test]
-fn a_label_sets_what_is_ours_until_it_is_removed() {
+fn a_label_sets_an_extension_until_it_is_removed() {
     let labels = json!({ "cluster.route": "http://a.example; http://b.example", "cluster.depends-on": "db:healthy" });
     let spec = updated(&native(), |json| json["Labels"] = labels);
-    assert_eq!((spec.routes.len(), spec.depends_on[0].condition), (2, cluster_types::Condition::Healthy));
+    assert_eq!((spec.routes.len(), spec.depends_on[0].condition), (2, cluster_types::DependencyCondition::Healthy));
     let spec = updated(&spec, |json| json["Labels"] = json!({}));
     assert!(spec.routes.is_empty() && spec.depends_on.is_empty() && spec.schedule.is_some());
     assert_eq!(read(&json!({ "Labels": { "cluster.overlap": "replace" } }), None, &[]).unwrap_err().status, 400);
 }
 
 #[test]
-fn what_would_run_otherwise_than_asked_is_refused() {
+fn unsupported_settings_are_rejected() {
     let mounts = [json!({ "Type": "npipe" }), json!({ "Type": "volume", "VolumeOptions": { "Subpath": "a" } })];
     let containers = mounts.map(|mount| json!({ "ContainerSpec": { "Mounts": [mount] } }));
     for template in containers.into_iter().chain([json!({ "Runtime": "plugin" }), json!({ "LogDriver": { "Name": "splunk" } })]) {

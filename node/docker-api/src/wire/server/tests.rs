@@ -10,26 +10,26 @@ use tokio::time::sleep;
 use super::*;
 
 /// An operation that takes longer than this is considered hung.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A delay that exceeds the header timeout.
-const REST: Duration = Duration::from_millis(1200);
+const IDLE_TIME: Duration = Duration::from_millis(1200);
 const PING: &[u8] = b"GET /ping HTTP/1.1\r\nHost: d\r\n\r\n";
 
 /// Returns the client's end of a connection, and a channel with the `gone` token of each request.
 fn connect() -> (UnixStream, mpsc::UnboundedReceiver<CancellationToken>) {
     let ((client, server), (calls, called)) = (UnixStream::pair().unwrap(), mpsc::unbounded_channel());
-    let hangups = Hangups::new().unwrap();
+    let hangups = HangupWatcher::new().unwrap();
     let hung_up = hangups.watch(&server).unwrap();
-    tokio::spawn(async move { hangups.tell().await });
-    tokio::spawn(converse(server, hung_up, move |request, gone| {
+    tokio::spawn(async move { hangups.run().await });
+    tokio::spawn(serve_with(server, hung_up, move |request, gone| {
         drop(calls.send(gone.clone()));
         let path = request.uri().path().to_owned();
-        endpoint(Call::new(request.into_parts(), Version::OWN, &path, Access::Full, gone))
+        endpoint(Call::new(request.into_parts(), Version::CURRENT, &path, Access::Full, gone))
     }));
     (client, called)
 }
 
-async fn endpoint(mut call: Call) -> Answer {
+async fn endpoint(mut call: Call) -> ApiResult {
     match call.object.as_str() {
         "/json" => call.json::<serde_json::Value>().await.and_then(|value| reply::json(&value)),
         "/silent" => reply::stream(reply::JSON, futures::stream::pending()),
@@ -45,21 +45,21 @@ async fn endpoint(mut call: Call) -> Answer {
             });
             reply::switching("tcp", reply::JSON)
         }
-        _ => Ok(reply::whole("text/plain", Bytes::from_static(b"pong"))),
+        _ => Ok(reply::full_body("text/plain", Bytes::from_static(b"pong"))),
     }
 }
 
 /// Reads until the received text ends with `end`.
-async fn hear(client: &mut UnixStream, end: &str) -> String {
+async fn read_until(client: &mut UnixStream, end: &str) -> String {
     let mut heard = String::new();
     while !heard.ends_with(end) {
-        heard.push(timeout(PATIENCE, client.read_u8()).await.unwrap().unwrap_or_else(|error| panic!("{heard}: {error}")).into());
+        heard.push(timeout(TEST_TIMEOUT, client.read_u8()).await.unwrap().unwrap_or_else(|error| panic!("{heard}: {error}")).into());
     }
     heard
 }
 
 #[tokio::test]
-async fn malformed_huge_and_half_sent_requests_get_a_400_and_the_door() {
+async fn malformed_huge_and_partial_requests_get_a_400_and_are_closed() {
     let post = |rest: &str| format!("POST /json HTTP/1.1\r\n{rest}");
     let requests = [
         "\x16\x03\x01\x02\x00\x01".to_owned(),
@@ -80,21 +80,21 @@ async fn malformed_huge_and_half_sent_requests_get_a_400_and_the_door() {
     let tries = requests.iter().flat_map(|request| [(request, false), (request, true)]).map(async |(request, closes)| {
         let mut client = connect().0;
         client.write_all(PING).await.unwrap();
-        hear(&mut client, "pong").await;
+        read_until(&mut client, "pong").await;
         // The server may close the connection before the whole request is written.
         drop(client.write_all(request.as_bytes()).await);
         if closes {
             drop(client.shutdown().await);
         }
         let mut heard = Vec::new();
-        drop(timeout(PATIENCE, client.read_to_end(&mut heard)).await.unwrap());
+        drop(timeout(TEST_TIMEOUT, client.read_to_end(&mut heard)).await.unwrap());
         assert!(heard.starts_with(b"HTTP/1.1 400 "), "{request:.60?}: {}", String::from_utf8_lossy(&heard));
     });
     futures::future::join_all(tries).await;
 }
 
 #[tokio::test]
-async fn a_head_that_drips_is_not_waited_for() {
+async fn slow_headers_time_out() {
     let (mut hears, mut says) = connect().0.into_split();
     tokio::spawn(async move {
         while says.write_all(b"G").await.is_ok() {
@@ -102,7 +102,7 @@ async fn a_head_that_drips_is_not_waited_for() {
         }
     });
     let mut heard = [0; 12];
-    timeout(PATIENCE, hears.read_exact(&mut heard)).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, hears.read_exact(&mut heard)).await.unwrap().unwrap();
     assert_eq!(&heard, b"HTTP/1.1 400");
 }
 
@@ -114,10 +114,10 @@ async fn a_connection_may_rest_before_and_after_any_request() {
     let tries = requests.map(async |(request, answer)| {
         let mut client = connect().0;
         client.write_all(request).await.unwrap();
-        hear(&mut client, answer).await;
-        sleep(REST).await;
+        read_until(&mut client, answer).await;
+        sleep(IDLE_TIME).await;
         client.write_all(PING).await.unwrap();
-        assert!(hear(&mut client, "pong").await.starts_with("HTTP/1.1 200 "));
+        assert!(read_until(&mut client, "pong").await.starts_with("HTTP/1.1 200 "));
     });
     futures::future::join_all(tries).await;
 }
@@ -127,40 +127,40 @@ async fn a_connection_may_rest_before_and_after_any_request() {
 async fn a_body_may_come_after_its_answer() {
     let mut client = connect().0;
     client.write_all(b"POST /ping HTTP/1.1\r\nContent-Length: 2\r\n\r\n").await.unwrap();
-    hear(&mut client, "pong").await;
+    read_until(&mut client, "pong").await;
     client.write_all(&[b"{}", PING].concat()).await.unwrap();
-    hear(&mut client, "pong").await;
+    read_until(&mut client, "pong").await;
     client.write_all(b"nonsense\r\n\r\n").await.unwrap();
-    hear(&mut client, "\r\n\r\n").await;
+    read_until(&mut client, "\r\n\r\n").await;
     client.write_all(b"more").await.unwrap();
 }
 
 #[tokio::test]
-async fn who_sends_no_more_is_not_gone_and_who_closes_is() {
+async fn a_half_close_is_not_a_disconnect_but_a_close_is() {
     let attach = "POST /attach HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n";
     let requests = [("GET /never HTTP/1.1\r\n\r\n", "", ""), ("GET /silent HTTP/1.1\r\n\r\n", "\r\n\r\n", ""), (attach, "\r\n\r\n", "hi")];
     let tries = requests.map(async |(request, head, input)| {
         let (mut client, mut calls) = connect();
         client.write_all(request.as_bytes()).await.unwrap();
-        hear(&mut client, head).await;
+        read_until(&mut client, head).await;
         client.write_all(input.as_bytes()).await.unwrap();
-        sleep(REST).await;
+        sleep(IDLE_TIME).await;
         client.shutdown().await.unwrap();
-        assert_eq!(hear(&mut client, input).await, input);
+        assert_eq!(read_until(&mut client, input).await, input);
         let gone = calls.recv().await.unwrap();
-        sleep(REST).await;
+        sleep(IDLE_TIME).await;
         assert!(!gone.is_cancelled(), "{request}");
         drop(client);
-        timeout(PATIENCE, gone.cancelled()).await.unwrap();
+        timeout(TEST_TIMEOUT, gone.cancelled()).await.unwrap();
     });
     futures::future::join_all(tries).await;
 }
 
 #[tokio::test]
-async fn an_answer_that_waits_holds_up_no_other_of_its_reader() {
-    let (seat, begun) = (Room::default().enter(Access::Read, String::new).unwrap(), Mutex::new(0));
+async fn a_waiting_request_does_not_block_the_readers_other_requests() {
+    let (seat, begun) = (ClientLimits::default().try_acquire(Access::Read, String::new).unwrap(), Mutex::new(0));
     let waits = || {
-        seat.in_turn(async {
+        seat.throttle(async {
             *begun.lock().unwrap() += 1;
             std::future::pending::<()>().await;
         })
@@ -170,6 +170,6 @@ async fn an_answer_that_waits_holds_up_no_other_of_its_reader() {
     assert_eq!(*begun.lock().unwrap(), 2);
     tokio::select! {
         _ = waiting => unreachable!(),
-        answered = timeout(PATIENCE, seat.in_turn(async {})) => answered.unwrap(),
+        answered = timeout(TEST_TIMEOUT, seat.throttle(async {})) => answered.unwrap(),
     }
 }

@@ -12,7 +12,7 @@ use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue, WWW_A
 use reqwest::{Method, RequestBuilder, Response, Url};
 use serde::Deserialize;
 
-use super::{REDIRECTS, Registry};
+use super::{MAX_REDIRECTS, Registry};
 use crate::error::ImageError;
 use crate::pull::challenge::{self, Bearer, Challenge};
 use crate::pull::client::{authority, is_insecure};
@@ -20,10 +20,11 @@ use crate::pull::retry::Failure;
 use crate::pull::{Credentials, IDENTITY_TOKEN, StoredLogin};
 
 /// The maximum size of a token server's response.
-const TOKEN_BYTES: u64 = 1 << 20;
+const MAX_TOKEN_BYTES: u64 = 1 << 20;
 
 /// Public registries and their token servers.
-const KNOWN: [(&str, &str); 2] = [(DEFAULT_REGISTRY, "auth.docker.io"), ("registry.digitalocean.com", "api.digitalocean.com")];
+const KNOWN_TOKEN_SERVERS: [(&str, &str); 2] =
+    [(DEFAULT_REGISTRY, "auth.docker.io"), ("registry.digitalocean.com", "api.digitalocean.com")];
 
 /// The authorization that is sent with a request.
 #[derive(Clone)]
@@ -73,7 +74,7 @@ impl Registry {
                         format!("it returned 401 Unauthorized and no credentials are stored; log in with: cluster login {}", self.name)
                     }
                 };
-                return Err(self.refused(reason).into());
+                return Err(self.unauthorized(reason).into());
             }
         };
         self.authorizations.lock().unwrap_or_else(PoisonError::into_inner).insert(url.origin().ascii_serialization(), authorization);
@@ -83,7 +84,7 @@ impl Registry {
     /// Returns the credentials that the caller passed, or else the stored ones.
     async fn login(&self) -> Result<Option<StoredLogin>, ImageError> {
         match (&self.credentials, &self.logins) {
-            (None, Some(logins)) => logins(self.name.clone()).await.map_err(|reason| self.refused(reason)),
+            (None, Some(logins)) => logins(self.name.clone()).await.map_err(|reason| self.unauthorized(reason)),
             (given, _) => Ok(given.clone().map(|credentials| StoredLogin { credentials, token_server: None })),
         }
     }
@@ -104,7 +105,7 @@ impl Registry {
         if !response.status().is_success() {
             return Err(self.failure("its token server", response).await);
         }
-        let bytes = self.body(response, "its token", TOKEN_BYTES).await?;
+        let bytes = self.body(response, "its token", MAX_TOKEN_BYTES).await?;
         let token = serde_json::from_slice::<Token>(&bytes).ok().and_then(|token| token.token.or(token.access_token));
         let token = token.ok_or_else(|| self.failed("its token server returned no token".to_owned()))?;
         let header = HeaderValue::from_str(&format!("Bearer {token}"));
@@ -126,7 +127,7 @@ impl Registry {
             return self.send(request.body(form)).await;
         }
         url.query_pairs_mut().extend_pairs(parameters);
-        for _ in 0..=REDIRECTS {
+        for _ in 0..=MAX_REDIRECTS {
             let request = self.client.request(Method::GET, url.clone());
             let request = credentials.iter().fold(request, |request, (user, password)| request.basic_auth(user, Some(password)));
             let response = self.send(request).await?;
@@ -134,7 +135,7 @@ impl Registry {
             credentials = credentials.filter(|_| next.origin() == url.origin());
             url = next;
         }
-        Err(self.failed(format!("its token server redirected more than {REDIRECTS} times")).into())
+        Err(self.failed(format!("its token server redirected more than {MAX_REDIRECTS} times")).into())
     }
 
     /// Validates the token server that the server at `asking` specified.
@@ -149,7 +150,7 @@ impl Registry {
         let allow = format!("start each daemon with --registry-token-server {registry}={server}");
         if url.scheme() != "https" {
             let advice = format!("to allow this, list both {registry} and {server} with --insecure-registry");
-            return Err(self.refused(format!("its token server `{shown}` does not use HTTPS; {advice}")));
+            return Err(self.unauthorized(format!("its token server `{shown}` does not use HTTPS; {advice}")));
         }
         if login.is_none_or(|login| self.may_get_password(&url, login)) {
             return Ok(url);
@@ -158,13 +159,13 @@ impl Registry {
             return Ok(url);
         }
         let advice = if self.is_verified { format!("use `cluster login {registry}`, or {allow}") } else { allow };
-        Err(self.refused(format!("it requires sending the password to another host, `{shown}`; to allow this, {advice}")))
+        Err(self.unauthorized(format!("it requires sending the password to another host, `{shown}`; to allow this, {advice}")))
     }
 
     fn may_get_password(&self, url: &Url, login: &StoredLogin) -> bool {
         let server = authority(url);
         let configured = self.config.token_servers.iter().map(|(registry, server)| (registry.as_str(), server.as_str()));
-        configured.chain(KNOWN).any(|pair| pair == (&self.name, &server))
+        configured.chain(KNOWN_TOKEN_SERVERS).any(|pair| pair == (&self.name, &server))
             || login.token_server.as_ref() == Some(&server)
             || (self.is_verified && is_related(&self.base, url))
     }

@@ -68,7 +68,7 @@ impl Host {
     }
 
     async fn error(&self, server: &Server) -> String {
-        self.store.look_up(&server.image(":1")).await.unwrap_err().to_string()
+        self.store.resolve_tag(&server.image(":1")).await.unwrap_err().to_string()
     }
 }
 
@@ -155,7 +155,7 @@ async fn an_unrelated_token_server_gets_the_password_only_by_a_login_or_a_settin
     }));
     let advice = format!("--registry-token-server {}={name}", server.address);
     assert!(host.error(&server).await.contains(&advice));
-    assert!(host.store.enter(&server.address, ann().unwrap()).await.unwrap_err().to_string().contains(&advice));
+    assert!(host.store.check_login(&server.address, ann().unwrap()).await.unwrap_err().to_string().contains(&advice));
     assert_eq!(issuer.requests().len(), 0);
 
     let learned = host.store.log_in(&server.address, ann().unwrap()).await.unwrap();

@@ -101,7 +101,7 @@ fn spawn(config: &Path) -> Child {
 #[tokio::test]
 async fn what_another_client_pushed_is_pulled() {
     let registry = Registry::start(None).await;
-    let layers = [layer("base"), Tar::new().folder("etc/").file("etc/motd", vec![b'x'; 3 << 20]).done()];
+    let layers = [layer("base"), Tar::new().directory("etc/").file("etc/motd", vec![b'x'; 3 << 20]).finish()];
     registry.push(&layers, None).await;
     let (_dir, store) = registry.store();
     let (image, _) = store.ensure(&registry.image().to_string()).await.unwrap();
@@ -120,9 +120,9 @@ async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest
     let (_dir, store) = registry.store();
     let tag = registry.image();
     let (old, _) = store.ensure(&tag.to_string()).await.unwrap();
-    assert_eq!(store.look_up(&tag).await.unwrap(), old.digest);
+    assert_eq!(store.resolve_tag(&tag).await.unwrap(), old.digest);
     registry.push(&[layer("two")], None).await;
-    let digest = store.look_up(&tag).await.unwrap();
+    let digest = store.resolve_tag(&tag).await.unwrap();
     assert_ne!(digest, old.digest);
     let pinned = ImageRef { digest: Some(digest.clone()), ..tag.clone() };
     let (new, _) = store.ensure(&pinned.to_string()).await.unwrap();
@@ -130,10 +130,10 @@ async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest
     assert_eq!(store.resolve(&tag.to_string()).unwrap().id, old.id);
     drop(registry);
     assert_eq!(store.ensure(&pinned.to_string()).await.unwrap().0, new, "a local image needs no registry request");
-    assert!(matches!(store.look_up(&tag).await, Err(ImageError::Unreachable { .. })));
+    assert!(matches!(store.resolve_tag(&tag).await, Err(ImageError::Unreachable { .. })));
     let imported = crate::fixture::docker_archive("own", &[layer("own")]);
     let own = store.import(std::io::Cursor::new(imported), None).await.unwrap().remove(0);
-    assert_eq!(store.look_up(&"own".parse().unwrap()).await.unwrap(), own.id, "an imported image needs no registry request");
+    assert_eq!(store.resolve_tag(&"own".parse().unwrap()).await.unwrap(), own.id, "an imported image needs no registry request");
     assert_eq!(store.resolve(&format!("own:latest@{}", own.id)), Some(own));
 }
 
@@ -145,7 +145,7 @@ async fn a_registry_with_users_wants_the_right_password() {
     let (_dir, store) = registry.store();
     for wrong in [None, Some(("ann".to_owned(), "wrong".to_owned()))] {
         let error = store.pull(&registry.image(), wrong, |_| {}).await.unwrap_err();
-        assert!(matches!(error, ImageError::NotAuthorised { .. }), "{error}");
+        assert!(matches!(error, ImageError::NotAuthorized { .. }), "{error}");
         assert_eq!(store.list(), []);
     }
     assert!(store.pull(&registry.image(), ann(), |_| {}).await.is_ok());
@@ -158,7 +158,7 @@ async fn a_push_compresses_layers_and_continues_while_it_makes_progress() {
     let registry = Registry::start(None).await;
     let stall_timeout = std::time::Duration::from_secs(3);
     let (_dir, store) = store(StoreConfig { insecure: vec![registry.address.clone()], stall_timeout, ..StoreConfig::default() });
-    let tar = Tar::new().file("text", vec![b'x'; 1 << 20]).done();
+    let tar = Tar::new().file("text", vec![b'x'; 1 << 20]).finish();
     let archive = crate::fixture::docker_archive("web", std::slice::from_ref(&tar));
     let image = store.import(std::io::Cursor::new(archive), None).await.unwrap().remove(0);
     let (steps, opened) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(0)));
@@ -179,7 +179,7 @@ async fn a_push_compresses_layers_and_continues_while_it_makes_progress() {
         let report = Arc::new(move |step: PushProgress| steps.lock().unwrap().push(step.stage));
         let manifest = store.manifest("web").unwrap();
         let media_type = serde_json::from_slice::<serde_json::Value>(&manifest).unwrap()["mediaType"].as_str().unwrap().to_owned();
-        Outgoing { manifest, media_type, open: Box::new(open), report }
+        PushSource { manifest, media_type, open: Box::new(open), report }
     };
     let pushed = store.push(&registry.image(), None, outgoing()).await.unwrap();
     steps.lock().unwrap().dedup();

@@ -4,15 +4,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::*;
 
-fn explained(code: u16, message: &str) -> Reply {
+fn error_reply(code: u16, message: &str) -> Reply {
     Reply { status: code, body: json!({"errors": [{"code": "X", "message": message}]}).to_string().into(), ..Reply::default() }
 }
 
 #[tokio::test]
 async fn a_refusal_is_reported_with_its_status_and_cause() {
     for (code, attempts) in [(403, 1), (429, 5), (500, 5), (501, 1), (503, 5)] {
-        let server = Server::start(move |_| explained(code, "the quota is used up")).await;
-        let error = refusal(&server, ":1", None).await;
+        let server = Server::start(move |_| error_reply(code, "the quota is used up")).await;
+        let error = pull_error(&server, ":1", None).await;
         let text = error.to_string();
         assert!(!error.is_unreachable() && text.contains(&format!("returned {code}")) && text.contains(": the quota is used up"), "{text}");
         assert_eq!(server.manifests("HEAD"), attempts, "{code}");
@@ -22,7 +22,7 @@ async fn a_refusal_is_reported_with_its_status_and_cause() {
 #[tokio::test]
 async fn a_long_retry_after_is_reported_instead_of_waited_for() {
     let server = Server::start(|_| Reply { headers: vec![("Retry-After", "21600".to_owned())], ..status(429) }).await;
-    let error = refusal(&server, ":1", None).await.to_string();
+    let error = pull_error(&server, ":1", None).await.to_string();
     assert!(error.contains("429 Too Many Requests (retry after 21600 s)"), "{error}");
     assert_eq!(server.manifests("HEAD"), 1);
 }
@@ -47,7 +47,7 @@ async fn every_request_of_a_pull_survives_transient_failures() {
 
 #[tokio::test]
 async fn an_interrupted_layer_is_resumed_with_or_without_range_support() {
-    let pieces = pieces(&[Tar::new().file("big", noise(1, 5_000)).done()]);
+    let pieces = image_blobs(&[Tar::new().file("big", noise(1, 5_000)).finish()]);
     let layer = Digest::of(&pieces.blobs[1]).to_string();
     for supports_ranges in [true, false] {
         let (inside, wanted, attempts) = (registry(&pieces), layer.clone(), AtomicUsize::new(0));
@@ -93,7 +93,7 @@ async fn mirrors_are_tried_in_order_and_never_get_the_registrys_password() {
     let image = origin.image(":1");
     drop(origin);
     tokio::task::yield_now().await;
-    let error = store.look_up(&image).await.unwrap_err().to_string();
+    let error = store.resolve_tag(&image).await.unwrap_err().to_string();
     assert!(
         error.contains(&limited.address) && error.contains("429"),
         "the error should come from the only server that responded: {error}"

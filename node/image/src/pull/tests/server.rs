@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use crate::digest::Digest;
-use crate::fixture::Pieces;
+use crate::fixture::ImageBlobs;
 use crate::store::StoreConfig;
 
 /// A received request.
@@ -154,7 +154,7 @@ async fn serve(
 }
 
 /// Returns the handler of a well-behaved registry that serves one image under every tag.
-pub(super) fn registry(pieces: &Pieces) -> impl Fn(&Request) -> Reply + Send + Sync + Clone + use<> {
+pub(super) fn registry(pieces: &ImageBlobs) -> impl Fn(&Request) -> Reply + Send + Sync + Clone + use<> {
     let blobs: HashMap<_, _> =
         pieces.blobs.iter().chain([&pieces.manifest]).map(|blob| (Digest::of(blob).to_string(), blob.clone())).collect();
     let manifest = pieces.manifest.clone();

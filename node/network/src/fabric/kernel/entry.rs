@@ -8,21 +8,21 @@ use netlink_packet_route::route::{RouteMessage, RouteScope, RouteType};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Error, Handle, RouteMessageBuilder};
 
-use super::{PROTOCOL, link_index};
+use super::{ROUTE_PROTOCOL, link_index};
 use crate::NetworkError;
-use crate::fabric::{Entry, Operation, Policy, Target};
-use crate::places::{LOOPBACK, Mac, NODE_MARK, Places};
+use crate::fabric::{FabricEntry, Operation, PolicyRule, RouteTarget};
+use crate::naming::{KernelNames, LOOPBACK_INDEX, Mac, NODE_MARK};
 use cluster_types::Subnet;
 
 /// Adds and removes entries in the kernel.
-pub(crate) struct Writer<'a> {
+pub(crate) struct EntryWriter<'a> {
     pub(crate) handle: &'a Handle,
-    pub(crate) places: &'a Places,
+    pub(crate) places: &'a KernelNames,
     /// The interface index of the VXLAN device.
     pub(crate) device: Option<u32>,
 }
 
-impl Writer<'_> {
+impl EntryWriter<'_> {
     /// Applies one operation. A failed removal is ignored, because the entry is either already gone
     /// or will be found by the drift check.
     pub(crate) async fn run(&self, operation: &Operation) -> Result<(), NetworkError> {
@@ -37,21 +37,21 @@ impl Writer<'_> {
         }
     }
 
-    async fn put(&self, entry: &Entry) -> Result<(), NetworkError> {
+    async fn put(&self, entry: &FabricEntry) -> Result<(), NetworkError> {
         let neighbours = self.handle.neighbours();
         let result = match entry {
-            Entry::Tunnel { mac, underlay } => {
+            FabricEntry::Tunnel { mac, underlay } => {
                 let tunnel = neighbours.add_bridge(self.device()?, mac).destination(IpAddr::V4(*underlay));
                 tunnel.flags(NeighbourFlags::Own).replace().execute().await
             }
-            Entry::Neighbour { address, mac } => {
+            FabricEntry::Neighbour { address, mac } => {
                 let neighbour = neighbours.add(self.device()?, IpAddr::V4(*address)).link_layer_address(mac);
                 neighbour.state(NeighbourState::Permanent).replace().execute().await
             }
-            Entry::Route { table, destination, target } => {
+            FabricEntry::Route { table, destination, target } => {
                 self.handle.route().add(self.route(*table, *destination, target).await?).replace().execute().await
             }
-            Entry::Policy(policy) => {
+            FabricEntry::Policy(policy) => {
                 let mut request = self.handle.rule().add();
                 *request.message_mut() = self.policy(*policy);
                 request.execute().await
@@ -63,18 +63,18 @@ impl Writer<'_> {
         }
     }
 
-    async fn remove(&self, entry: &Entry) -> Result<(), NetworkError> {
+    async fn remove(&self, entry: &FabricEntry) -> Result<(), NetworkError> {
         let result = match entry {
-            Entry::Tunnel { mac, underlay } => {
+            FabricEntry::Tunnel { mac, underlay } => {
                 self.handle.neighbours().del(neighbour(self.device()?, AddressFamily::Bridge, *underlay, *mac)).execute().await
             }
-            Entry::Neighbour { address, mac } => {
+            FabricEntry::Neighbour { address, mac } => {
                 self.handle.neighbours().del(neighbour(self.device()?, AddressFamily::Inet, *address, *mac)).execute().await
             }
-            Entry::Route { table, destination, target } => {
+            FabricEntry::Route { table, destination, target } => {
                 self.handle.route().del(self.route(*table, *destination, target).await?).execute().await
             }
-            Entry::Policy(policy) => self.handle.rule().del(self.policy(*policy)).execute().await,
+            FabricEntry::Policy(policy) => self.handle.rule().del(self.policy(*policy)).execute().await,
         };
         result.map_err(NetworkError::kernel(step(entry)))
     }
@@ -83,29 +83,29 @@ impl Writer<'_> {
         self.device.ok_or_else(|| NetworkError::kernel("looking up the VXLAN device")("the device does not exist"))
     }
 
-    async fn route(&self, table: u32, destination: Subnet, target: &Target) -> Result<RouteMessage, NetworkError> {
+    async fn route(&self, table: u32, destination: Subnet, target: &RouteTarget) -> Result<RouteMessage, NetworkError> {
         let route = RouteMessageBuilder::<Ipv4Addr>::new()
             .destination_prefix(destination.base(), destination.prefix())
             .table_id(table)
-            .protocol(PROTOCOL);
+            .protocol(ROUTE_PROTOCOL);
         Ok(match target {
-            Target::Overlay(None) => route.output_interface(self.device()?).scope(RouteScope::Link).build(),
-            Target::Overlay(Some(via)) => route.output_interface(self.device()?).gateway(*via).onlink().build(),
-            Target::Host => {
-                route.kind(RouteType::Local).scope(RouteScope::Host).output_interface(LOOPBACK).priority(self.places.metric).build()
+            RouteTarget::Overlay(None) => route.output_interface(self.device()?).scope(RouteScope::Link).build(),
+            RouteTarget::Overlay(Some(via)) => route.output_interface(self.device()?).gateway(*via).onlink().build(),
+            RouteTarget::Host => {
+                route.kind(RouteType::Local).scope(RouteScope::Host).output_interface(LOOPBACK_INDEX).priority(self.places.metric).build()
             }
-            Target::Unreachable => route.kind(RouteType::Unreachable).priority(self.places.metric).build(),
-            Target::Container(name) => route.output_interface(link_index(self.handle, name).await?).scope(RouteScope::Link).build(),
+            RouteTarget::Unreachable => route.kind(RouteType::Unreachable).priority(self.places.metric).build(),
+            RouteTarget::Container(name) => route.output_interface(link_index(self.handle, name).await?).scope(RouteScope::Link).build(),
         })
     }
 
-    fn policy(&self, policy: Policy) -> RuleMessage {
+    fn policy(&self, policy: PolicyRule) -> RuleMessage {
         let mut message = RuleMessage::default();
         message.header.family = AddressFamily::Inet;
-        message.attributes.push(RuleAttribute::Protocol(PROTOCOL));
+        message.attributes.push(RuleAttribute::Protocol(ROUTE_PROTOCOL));
         let first = self.places.priority;
         let (action, more) = match policy {
-            Policy::Skip => (
+            PolicyRule::Skip => (
                 RuleAction::Goto,
                 vec![
                     RuleAttribute::Priority(first),
@@ -114,7 +114,7 @@ impl Writer<'_> {
                     RuleAttribute::Goto(first + 2),
                 ],
             ),
-            Policy::Return { from, number } => {
+            PolicyRule::Return { from, number } => {
                 message.header.src_len = from.prefix();
                 let table = self.places.table_of(number);
                 let source = RuleAttribute::Source(IpAddr::V4(from.base()));
@@ -123,7 +123,7 @@ impl Writer<'_> {
                 more.extend(mark);
                 (RuleAction::ToTable, more)
             }
-            Policy::End => (RuleAction::Nop, vec![RuleAttribute::Priority(first + 2)]),
+            PolicyRule::End => (RuleAction::Nop, vec![RuleAttribute::Priority(first + 2)]),
         };
         message.header.action = action;
         message.attributes.extend(more);
@@ -144,12 +144,12 @@ pub(crate) fn neighbour(device: u32, family: AddressFamily, address: Ipv4Addr, m
     message
 }
 
-fn step(entry: &Entry) -> &'static str {
+fn step(entry: &FabricEntry) -> &'static str {
     match entry {
-        Entry::Tunnel { .. } => "configuring the VXLAN tunnel to a node",
-        Entry::Neighbour { .. } => "configuring the neighbor entry of a node",
-        Entry::Route { target: Target::Container(_), .. } => "configuring the route to a container",
-        Entry::Route { .. } => "configuring an overlay route",
-        Entry::Policy(_) => "configuring a routing policy rule",
+        FabricEntry::Tunnel { .. } => "configuring the VXLAN tunnel to a node",
+        FabricEntry::Neighbour { .. } => "configuring the neighbor entry of a node",
+        FabricEntry::Route { target: RouteTarget::Container(_), .. } => "configuring the route to a container",
+        FabricEntry::Route { .. } => "configuring an overlay route",
+        FabricEntry::Policy(_) => "configuring a routing policy rule",
     }
 }

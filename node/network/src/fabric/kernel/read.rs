@@ -14,25 +14,25 @@ use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, Ro
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
 
-use super::{Link, PROTOCOL, mac_of};
+use super::{InterfaceInfo, ROUTE_PROTOCOL, mac_of};
 use crate::NetworkError;
-use crate::fabric::desired::everywhere;
-use crate::fabric::{Device, Entry, Policy, Target};
-use crate::places::{NODE_MARK, Places, VNI};
+use crate::fabric::desired::default_prefix;
+use crate::fabric::{FabricEntry, PolicyRule, RouteTarget, VxlanDevice};
+use crate::naming::{KernelNames, NODE_MARK, VNI};
 
 pub(super) fn name(link: &LinkMessage) -> Option<&String> {
     link.attributes.iter().find_map(|attribute| if let LinkAttribute::IfName(name) = attribute { Some(name) } else { None })
 }
 
-pub(super) fn link(link: &LinkMessage) -> Link {
+pub(super) fn link(link: &LinkMessage) -> InterfaceInfo {
     let mtu = link.attributes.iter().find_map(|attribute| if let LinkAttribute::Mtu(mtu) = attribute { Some(*mtu) } else { None });
-    Link { index: link.header.index, mtu: mtu.unwrap_or_default(), up: link.header.flags.contains(LinkFlags::Up) }
+    InterfaceInfo { index: link.header.index, mtu: mtu.unwrap_or_default(), up: link.header.flags.contains(LinkFlags::Up) }
 }
 
 /// Parses the VXLAN device. A device that is down gets an MTU of 0, and a foreign device gets no
 /// local address, so neither matches any desired state.
-pub(super) fn device(message: &LinkMessage) -> Device {
-    let mut device = Device { mac: [0; 6], local: Ipv4Addr::UNSPECIFIED, port: 0, mtu: 0, address: None };
+pub(super) fn device(message: &LinkMessage) -> VxlanDevice {
+    let mut device = VxlanDevice { mac: [0; 6], local: Ipv4Addr::UNSPECIFIED, port: 0, mtu: 0, address: None };
     if link(message).up {
         device.mtu = link(message).mtu;
     }
@@ -57,7 +57,7 @@ pub(super) fn device(message: &LinkMessage) -> Device {
             _ => {}
         }
     }
-    if ours { device } else { Device { local: Ipv4Addr::UNSPECIFIED, ..device } }
+    if ours { device } else { VxlanDevice { local: Ipv4Addr::UNSPECIFIED, ..device } }
 }
 
 pub(super) fn address(message: &AddressMessage) -> Option<Ipv4Addr> {
@@ -69,21 +69,21 @@ pub(super) fn address(message: &AddressMessage) -> Option<Ipv4Addr> {
 
 pub(super) async fn routes(
     handle: &Handle,
-    places: &Places,
+    places: &KernelNames,
     device: Option<u32>,
     names: &BTreeMap<u32, &str>,
-    entries: &mut BTreeSet<Entry>,
+    entries: &mut BTreeSet<FabricEntry>,
 ) -> Result<(), NetworkError> {
     let mut routes = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
     while let Some(found) = routes.try_next().await.map_err(NetworkError::kernel("listing routes"))? {
-        if found.header.protocol == PROTOCOL {
+        if found.header.protocol == ROUTE_PROTOCOL {
             entries.extend(route(&found, places, device, names));
         }
     }
     Ok(())
 }
 
-fn route(message: &RouteMessage, places: &Places, device: Option<u32>, names: &BTreeMap<u32, &str>) -> Option<Entry> {
+fn route(message: &RouteMessage, places: &KernelNames, device: Option<u32>, names: &BTreeMap<u32, &str>) -> Option<FabricEntry> {
     let (mut table, mut oif, mut gateway, mut metric, mut base) = (u32::from(message.header.table), None, None, 0, Ipv4Addr::UNSPECIFIED);
     for attribute in &message.attributes {
         match attribute {
@@ -95,29 +95,29 @@ fn route(message: &RouteMessage, places: &Places, device: Option<u32>, names: &B
             _ => {}
         }
     }
-    let destination = Subnet::around(base, message.header.destination_prefix_length)?;
+    let destination = Subnet::containing(base, message.header.destination_prefix_length)?;
     let target = match message.header.kind {
-        RouteType::Unreachable if metric == places.metric => Target::Unreachable,
-        RouteType::Local if metric == places.metric => Target::Host,
-        RouteType::Unicast if oif.is_some() && oif == device => Target::Overlay(gateway),
+        RouteType::Unreachable if metric == places.metric => RouteTarget::Unreachable,
+        RouteType::Local if metric == places.metric => RouteTarget::Host,
+        RouteType::Unicast if oif.is_some() && oif == device => RouteTarget::Overlay(gateway),
         RouteType::Unicast => {
             let link = names.get(&oif?).filter(|name| name.starts_with(&places.links))?;
-            Target::Container((*link).to_owned())
+            RouteTarget::Container((*link).to_owned())
         }
         _ => return None,
     };
-    Some(Entry::Route { table, destination, target })
+    Some(FabricEntry::Route { table, destination, target })
 }
 
-pub(super) async fn policies(handle: &Handle, places: &Places, entries: &mut BTreeSet<Entry>) -> Result<(), NetworkError> {
+pub(super) async fn policies(handle: &Handle, places: &KernelNames, entries: &mut BTreeSet<FabricEntry>) -> Result<(), NetworkError> {
     let mut rules = handle.rule().get(IpVersion::V4).execute();
     while let Some(rule) = rules.try_next().await.map_err(NetworkError::kernel("listing routing policy rules"))? {
-        entries.extend(policy(&rule, places).map(Entry::Policy));
+        entries.extend(policy(&rule, places).map(FabricEntry::Policy));
     }
     Ok(())
 }
 
-fn policy(message: &RuleMessage, places: &Places) -> Option<Policy> {
+fn policy(message: &RuleMessage, places: &KernelNames) -> Option<PolicyRule> {
     let (mut priority, mut mark, mut mask, mut table, mut goto, mut from) = (0, 0, 0, u32::from(message.header.table), 0, None);
     for attribute in &message.attributes {
         match attribute {
@@ -126,7 +126,7 @@ fn policy(message: &RuleMessage, places: &Places) -> Option<Policy> {
             RuleAttribute::FwMask(value) => mask = *value,
             RuleAttribute::Table(value) => table = *value,
             RuleAttribute::Goto(value) => goto = *value,
-            RuleAttribute::Source(IpAddr::V4(address)) => from = Subnet::around(*address, message.header.src_len),
+            RuleAttribute::Source(IpAddr::V4(address)) => from = Subnet::containing(*address, message.header.src_len),
             _ => {}
         }
     }
@@ -134,16 +134,16 @@ fn policy(message: &RuleMessage, places: &Places) -> Option<Policy> {
         return None;
     }
     match (message.header.action, priority - places.priority) {
-        (RuleAction::Goto, 0) if (mark, mask, goto) == (0, NODE_MARK, places.priority + 2) => Some(Policy::Skip),
+        (RuleAction::Goto, 0) if (mark, mask, goto) == (0, NODE_MARK, places.priority + 2) => Some(PolicyRule::Skip),
         (RuleAction::ToTable, 1) if mask == NODE_MARK && table == places.first_table + mark => {
-            Some(Policy::Return { from: from.unwrap_or_else(everywhere), number: u16::try_from(mark).ok()? })
+            Some(PolicyRule::Return { from: from.unwrap_or_else(default_prefix), number: u16::try_from(mark).ok()? })
         }
-        (RuleAction::Nop, 2) => Some(Policy::End),
+        (RuleAction::Nop, 2) => Some(PolicyRule::End),
         _ => None,
     }
 }
 
-pub(super) async fn neighbours(handle: &Handle, device: u32, entries: &mut BTreeSet<Entry>) -> Result<(), NetworkError> {
+pub(super) async fn neighbours(handle: &Handle, device: u32, entries: &mut BTreeSet<FabricEntry>) -> Result<(), NetworkError> {
     for family in [AddressFamily::Inet, AddressFamily::Bridge] {
         let mut found = handle.neighbours().get().set_address_family(family).execute();
         while let Some(message) = found.try_next().await.map_err(NetworkError::kernel("listing neighbor entries"))? {
@@ -155,7 +155,7 @@ pub(super) async fn neighbours(handle: &Handle, device: u32, entries: &mut BTree
     Ok(())
 }
 
-fn neighbour(message: &NeighbourMessage) -> Option<Entry> {
+fn neighbour(message: &NeighbourMessage) -> Option<FabricEntry> {
     let (mut address, mut mac) = (None, None);
     for attribute in &message.attributes {
         match attribute {
@@ -168,8 +168,8 @@ fn neighbour(message: &NeighbourMessage) -> Option<Entry> {
         }
     }
     match message.header.family {
-        AddressFamily::Bridge => Some(Entry::Tunnel { mac: mac?, underlay: address? }),
-        _ if message.header.state == NeighbourState::Permanent => Some(Entry::Neighbour { address: address?, mac: mac? }),
+        AddressFamily::Bridge => Some(FabricEntry::Tunnel { mac: mac?, underlay: address? }),
+        _ if message.header.state == NeighbourState::Permanent => Some(FabricEntry::Neighbour { address: address?, mac: mac? }),
         _ => None,
     }
 }

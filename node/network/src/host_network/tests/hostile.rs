@@ -9,12 +9,12 @@ use rustix::net::sockopt::set_ipv6_multicast_hops;
 use rustix::net::{AddressFamily, SendFlags, SocketType, ipproto, sendto, socket};
 
 use super::three_hosts::{Lab, address, service, underlay};
-use crate::places::{VNI, node_mac};
-use crate::tests::lab::{Place, until};
+use crate::naming::{VNI, node_mac};
+use crate::tests::lab::{TestNamespace, until};
 
 /// The IPv6 link-local address that the kernel derives from the MAC address of every host-side veth
 /// interface.
-const HOST_END: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0xecee, 0xeeff, 0xfeee, 0xeeee);
+const HOST_LINK_LOCAL_ADDRESS: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0xecee, 0xeeff, 0xfeee, 0xeeee);
 
 /// Sends an IPv6 router advertisement to all nodes on the link.
 fn advertise(link: u32) {
@@ -25,7 +25,7 @@ fn advertise(link: u32) {
 }
 
 #[test]
-fn a_container_does_not_meet_its_host_over_ipv6() {
+fn a_container_cannot_reach_its_host_over_ipv6() {
     let lab = Lab::new();
     lab.apply(1, &[]);
     let host = &lab.host(1).machine.place;
@@ -37,7 +37,7 @@ fn a_container_does_not_meet_its_host_over_ipv6() {
     let reached = inner.within(|| {
         let link = nix::net::if_::if_nametoindex("eth0").unwrap();
         advertise(link);
-        TcpStream::connect_timeout(&SocketAddrV6::new(HOST_END, 91, 0, link).into(), Duration::from_secs(1)).is_ok()
+        TcpStream::connect_timeout(&SocketAddrV6::new(HOST_LINK_LOCAL_ADDRESS, 91, 0, link).into(), Duration::from_secs(1)).is_ok()
     });
     assert!(!reached, "the container reached a program on the host");
     let (routes, addresses) = (host.sh("ip -6 route show default"), host.sh("ip -6 -o addr"));
@@ -60,7 +60,7 @@ fn overlay_packet(from: Ipv4Addr, to: Ipv4Addr) -> Vec<u8> {
 
 /// Returns whether `victim`, a member of the internal network on host 2, receives a datagram when
 /// `send` runs.
-fn gets(victim: &Place, send: impl FnOnce()) -> bool {
+fn receives_datagram(victim: &TestNamespace, send: impl FnOnce()) -> bool {
     let socket = victim.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 80)).unwrap());
     socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
     send();
@@ -75,12 +75,12 @@ fn no_container_sends_the_overlays_own_packets() {
     lab.apply(2, &[service(10, 1, 8080, &[address(1, 1, 11)])]);
     let packet = overlay_packet(address(2, 1, 50), address(2, 2, 21));
     let overlay = (underlay(2), 4789);
-    let send = |place: &Place| {
+    let send = |place: &TestNamespace| {
         let packet = packet.clone();
         place.within(move || UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap().send_to(&packet, overlay).unwrap());
     };
-    assert!(gets(&victim, || send(&lab.host(1).machine.place)), "the packet is accepted from a host");
-    assert!(!gets(&victim, || send(&forger)), "a container sent the packet to another host");
+    assert!(receives_datagram(&victim, || send(&lab.host(1).machine.place)), "the packet is accepted from a host");
+    assert!(!receives_datagram(&victim, || send(&forger)), "a container sent the packet to another host");
     // The friend connects to the forger's published port from the VXLAN port. Once the friend is
     // gone, a reply to that port would reach the VXLAN device.
     let server = forger.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 80)).unwrap());
@@ -93,6 +93,6 @@ fn no_container_sends_the_overlays_own_packets() {
     until("the friend's conntrack entry is deleted", || {
         !lab.host(2).machine.place.sh("cat /proc/net/nf_conntrack").contains("sport=4789 dport=8080")
     });
-    assert!(!gets(&victim, || drop(server.send_to(&packet, asker))), "a container sent the packet as a reply");
+    assert!(!receives_datagram(&victim, || drop(server.send_to(&packet, asker))), "a container sent the packet as a reply");
     lab.close();
 }

@@ -5,12 +5,12 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 
-use cluster_types::{NetworkPool, NetworkView, NodeId, OwnView, Protocol, PublishMode};
+use cluster_types::{LocalNodeView, NetworkPool, NetworkView, NodeId, Protocol, PublishMode};
 
 use super::super::*;
 use super::three_hosts::items;
 use crate::namespace;
-use crate::tests::lab::{Dir, Machine, Place, until};
+use crate::tests::lab::{Dir, Machine, TestNamespace, until};
 
 const HOST: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
@@ -35,7 +35,7 @@ fn address(last: u8) -> TaskAddress {
 }
 
 fn view(networks: &[u128], services: Vec<ViewItem>) -> Arc<ViewItems> {
-    let mut list = vec![ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() })];
+    let mut list = vec![ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() })];
     for number in networks {
         let subnet = format!("10.{}.0.0/16", 195 + number).parse().unwrap();
         list.push(ViewItem::Network(NetworkView {
@@ -51,7 +51,7 @@ fn view(networks: &[u128], services: Vec<ViewItem>) -> Arc<ViewItems> {
     items(list)
 }
 
-fn further() -> TaskAddress {
+fn second_address() -> TaskAddress {
     TaskAddress { network: NetworkId::from_bits(2), address: Ipv4Addr::new(10, 197, 0, 9) }
 }
 
@@ -79,30 +79,33 @@ fn a_container_answers_at_its_address_and_at_its_published_port() {
     let (network, attachment) = attached(&machine, &dir, task, vec![port(0, PublishMode::Host), private]);
     let again = network.clone();
     assert_eq!(machine.run(async move { again.attach(task, &[address(3)], &[], &[]).await.unwrap() }), attachment);
-    assert_eq!(network.asker(address(3).address), Some(Asker { task, networks: vec![address(3).network], name_servers: Vec::new() }));
-    let server = Place::at(&attachment.netns).serve("it", 80);
+    assert_eq!(
+        network.dns_client(address(3).address),
+        Some(DnsClient { task, networks: vec![address(3).network], name_servers: Vec::new() })
+    );
+    let server = TestNamespace::at(&attachment.netns).serve("it", 80);
     let published = attachment.ports[0].published;
     for to in [(address(3).address, 80), (Ipv4Addr::LOCALHOST, published), (HOST, published)] {
-        assert!(machine.place.ask(to).is_some_and(|answer| answer.starts_with("it")), "{to:?}");
+        assert!(machine.place.request(to).is_some_and(|answer| answer.starts_with("it")), "{to:?}");
     }
-    let inside = Place::at(&attachment.netns);
-    assert!(inside.ask((HOST, published)).is_some(), "the container reaches its own published port");
-    assert!(machine.place.ask((Ipv4Addr::LOCALHOST, 8090)).is_some(), "a port published on 127.0.0.1 is reachable there");
+    let inside = TestNamespace::at(&attachment.netns);
+    assert!(inside.request((HOST, published)).is_some(), "the container reaches its own published port");
+    assert!(machine.place.request((Ipv4Addr::LOCALHOST, 8090)).is_some(), "a port published on 127.0.0.1 is reachable there");
     assert!(
-        machine.place.ask((HOST, 8090)).is_none() && inside.ask((HOST, 8090)).is_none(),
+        machine.place.request((HOST, 8090)).is_none() && inside.request((HOST, 8090)).is_none(),
         "a port published on 127.0.0.1 is not reachable elsewhere"
     );
     assert!(inside.sh("ip link show eth0").contains("mtu 1450"));
     drop((server, inside));
     machine.run(async move {
         network.detach(task).await.unwrap();
-        assert!(!namespace::is_alive(&attachment.netns) && network.asker(address(3).address).is_none());
+        assert!(!namespace::is_alive(&attachment.netns) && network.dns_client(address(3).address).is_none());
         network.close().await;
     });
 }
 
 #[test]
-fn what_an_earlier_life_gave_is_taken_over_and_what_nobody_owns_goes() {
+fn attachments_are_restored_and_orphans_are_removed() {
     let (machine, dir) = (machine(), Dir::new());
     let path = dir.path().to_owned();
     let (kept, lost) = (TaskId::from_bits(1), TaskId::from_bits(2));
@@ -110,7 +113,7 @@ fn what_an_earlier_life_gave_is_taken_over_and_what_nobody_owns_goes() {
         let first = open(&path).await;
         let given = first.attach(kept, &[address(1)], &[port(0, PublishMode::Host)], &[]).await.unwrap();
         let stray = first.attach(lost, &[address(2)], &[], &[]).await.unwrap();
-        first.shared.ledger.forget(lost);
+        first.shared.ledger.remove(lost);
         let mut state = first.shared.state.lock().await;
         state.held.clear();
         state.closed = true;
@@ -119,12 +122,12 @@ fn what_an_earlier_life_gave_is_taken_over_and_what_nobody_owns_goes() {
         let second = HostNetwork::open(config(&path)).await.unwrap();
         assert_eq!(second.attach(kept, &[], &[], &[]).await.unwrap(), given);
         assert!(namespace::is_alive(&given.netns) && !namespace::is_alive(&stray.netns));
-        assert!(second.asker(address(1).address).is_some() && second.asker(address(2).address).is_none());
+        assert!(second.dns_client(address(1).address).is_some() && second.dns_client(address(2).address).is_none());
         assert_eq!(second.view(), view(&[1], Vec::new()), "the last view is restored without a manager");
         (second, given)
     });
-    let server = Place::at(&given.netns).serve("kept", 80);
-    assert!(machine.place.ask((Ipv4Addr::LOCALHOST, given.ports[0].published)).is_some());
+    let server = TestNamespace::at(&given.netns).serve("kept", 80);
+    assert!(machine.place.request((Ipv4Addr::LOCALHOST, given.ports[0].published)).is_some());
     drop(server);
     machine.run(async move { first.close().await });
 }
@@ -134,7 +137,7 @@ fn a_namespace_ends_with_its_attachment() {
     let (machine, dir, task) = (machine(), Dir::new(), TaskId::from_bits(1));
     let (network, attachment) = attached(&machine, &dir, task, Vec::new());
     // A veth interface whose peer is in the namespace exists exactly as long as the namespace.
-    Place::at(&attachment.netns).sh(&format!("ip link add probe type veth peer name probed netns {}", machine.place.path()));
+    TestNamespace::at(&attachment.netns).sh(&format!("ip link add probe type veth peer name probed netns {}", machine.place.path()));
     assert!(machine.place.sh("ip -o link").contains("probed"));
     machine.run(async move {
         network.detach(task).await.unwrap();
@@ -145,12 +148,12 @@ fn a_namespace_ends_with_its_attachment() {
 
 /// Otherwise a new connection from the same client port could be deleted instead.
 #[test]
-fn of_a_containers_connections_those_that_have_ended_are_left_to_the_kernel() {
+fn conntrack_entries_of_closed_connections_are_left_to_expire() {
     let (machine, dir, task) = (machine(), Dir::new(), TaskId::from_bits(1));
     let (network, attachment) = attached(&machine, &dir, task, vec![port(0, PublishMode::Host)]);
     let published = attachment.ports[0].published;
-    let server = Place::at(&attachment.netns).serve("it", 80);
-    assert!(machine.place.ask((HOST, published)).is_some(), "closed on both sides");
+    let server = TestNamespace::at(&attachment.netns).serve("it", 80);
+    assert!(machine.place.request((HOST, published)).is_some(), "closed on both sides");
     let half_open = machine.place.within(move || TcpStream::connect((HOST, published)).unwrap());
     let table = || machine.place.sh("grep 10.196.1.3 /proc/net/nf_conntrack || true");
     until("the server has closed its side", || table().contains("CLOSE_WAIT"));
@@ -164,7 +167,7 @@ fn of_a_containers_connections_those_that_have_ended_are_left_to_the_kernel() {
 }
 
 #[test]
-fn an_address_is_nobodys_until_its_connections_are_forgotten() {
+fn an_address_is_not_reused_until_its_conntrack_entries_are_deleted() {
     let (machine, dir) = (machine(), Dir::new());
     let path = dir.path().to_owned();
     machine.run(async move {
@@ -173,8 +176,8 @@ fn an_address_is_nobodys_until_its_connections_are_forgotten() {
         network.attach(old, &[address(1)], &[], &[]).await.unwrap();
         let turn = network.shared.forgetting.lock().await;
         network.detach(old).await.unwrap();
-        assert_eq!(network.asker(address(1).address), None, "the address is no longer a DNS client");
-        let refused = network.ready(&*network.shared.state.lock().await, &[address(1)]).unwrap_err();
+        assert_eq!(network.dns_client(address(1).address), None, "the address is no longer a DNS client");
+        let refused = network.check_attachable(&*network.shared.state.lock().await, &[address(1)]).unwrap_err();
         assert!(matches!(refused, NetworkError::AddressTaken { task, .. } if task == old), "{refused}");
         drop(turn);
         network.attach(new, &[address(1)], &[], &[]).await.unwrap();
@@ -190,7 +193,7 @@ fn an_address_is_waited_for_and_so_is_a_further_network() {
         let network = open(&path).await;
         let (old, new, third) = (TaskId::from_bits(1), TaskId::from_bits(2), TaskId::from_bits(3));
         network.attach(old, &[address(1)], &[], &[]).await.unwrap();
-        let (first, both) = ([address(1)], [address(5), further()]);
+        let (first, both) = ([address(1)], [address(5), second_address()]);
         let (given, _) = tokio::join!(network.attach(new, &first, &[], &[]), async {
             tokio::task::yield_now().await;
             network.detach(old).await.unwrap();
@@ -203,7 +206,7 @@ fn an_address_is_waited_for_and_so_is_a_further_network() {
             tokio::task::yield_now().await;
             network.apply(&view(&[1, 2], Vec::new()), Version(2)).await.unwrap();
         });
-        let routes = Place::at(&given.unwrap().netns).sh("ip route");
+        let routes = TestNamespace::at(&given.unwrap().netns).sh("ip route");
         assert!(routes.contains("10.197.0.0/16 via 169.254.1.1 dev eth0 proto static src 10.197.0.9"), "{routes}");
         assert!(routes.contains("default via 169.254.1.1 dev eth0 proto static src 10.196.1.5"), "{routes}");
         network.close().await;
@@ -218,13 +221,13 @@ fn published(version: u64) -> (Arc<ViewItems>, Version) {
 }
 
 /// Sets how long a port must be free before the cluster may use it.
-async fn rest(network: &HostNetwork, seconds: u64) {
+async fn set_release_delay(network: &HostNetwork, seconds: u64) {
     network.shared.state.lock().await.host_ports.rest = std::time::Duration::from_secs(seconds);
 }
 
 /// Checks that a program on the host responds with `ssh` on port 8080, and then closes its
 /// listener.
-fn greeted(machine: &Machine, sshd: TcpListener) {
+fn assert_sshd_responds(machine: &Machine, sshd: TcpListener) {
     let answer = std::thread::spawn(move || {
         let (mut stream, _) = sshd.accept().unwrap();
         stream.write_all(b"ssh").unwrap();
@@ -253,9 +256,9 @@ fn a_port_of_another_program_stays_its_own_until_it_leaves() {
         network.apply(&view, version).await.unwrap();
         (network, attachment)
     });
-    let _server = Place::at(&attachment.netns).serve("service", 80);
+    let _server = TestNamespace::at(&attachment.netns).serve("service", 80);
     assert_eq!(first.report().borrow().conflicts, [(8080, Protocol::Tcp)]);
-    greeted(&machine, sshd);
+    assert_sshd_responds(&machine, sshd);
 
     // The program restarts while the host applies a new view.
     let path = dir.path().to_owned();
@@ -263,19 +266,19 @@ fn a_port_of_another_program_stays_its_own_until_it_leaves() {
         first.apply(&view(&[1, 2], published(3).0.values().map(|item| (**item).clone()).collect()), Version(3)).await.unwrap();
         assert!(crate::port::is_free(8080, Protocol::Tcp), "the port stays free while the program restarts");
         // The same applies at boot, when the program starts after the daemon.
-        end(&first).await;
+        simulate_daemon_exit(&first).await;
         let network = HostNetwork::open(config(&path)).await.unwrap();
         assert_eq!(network.report().borrow().conflicts, [(8080, Protocol::Tcp)]);
         let host_port = network.attach(TaskId::from_bits(2), &[address(2)], &[port(8080, PublishMode::Host)], &[]).await;
         assert!(matches!(host_port, Err(NetworkError::PortTaken { .. })), "{host_port:?}");
         network
     });
-    greeted(&machine, start());
+    assert_sshd_responds(&machine, start());
 
     let left = network.clone();
-    machine.run(async move { rest(&left, 1).await });
+    machine.run(async move { set_release_delay(&left, 1).await });
     until("the port is reserved after it has been free for a while", || network.report().borrow().conflicts.is_empty());
-    until("the port reaches the service", || machine.place.ask((HOST, 8080)).is_some_and(|answer| answer.starts_with("service")));
+    until("the port reaches the service", || machine.place.request((HOST, 8080)).is_some_and(|answer| answer.starts_with("service")));
     machine.run(async move {
         network.apply(&view(&[1], Vec::new()), Version(4)).await.unwrap();
         assert!(crate::port::is_free(8080, Protocol::Tcp), "a port is released with its service");
@@ -284,7 +287,7 @@ fn a_port_of_another_program_stays_its_own_until_it_leaves() {
 }
 
 #[test]
-fn the_port_of_names_can_be_published_beside_the_hosts_own_resolvers() {
+fn the_dns_port_can_be_published_beside_the_hosts_own_resolvers() {
     let (machine, dir) = (machine(), Dir::new());
     let (local, task) = (Ipv4Addr::new(127, 0, 0, 53), TaskId::from_bits(1));
     let _resolved = machine.place.serve_at("resolved", (local, 53));
@@ -301,17 +304,18 @@ fn the_port_of_names_can_be_published_beside_the_hosts_own_resolvers() {
             (network, attachment)
         });
         assert_eq!(network.report().borrow().conflicts, [], "{mode:?}");
-        let (_names, _server) = (machine.place.serve_at("names", (RESOLVER, 53)), Place::at(&attachment.netns).serve("service", 80));
+        let (_names, _server) =
+            (machine.place.serve_at("names", (RESOLVER, 53)), TestNamespace::at(&attachment.netns).serve("service", 80));
         for (at, who) in [(HOST, "service"), (Ipv4Addr::LOCALHOST, "service"), (local, "resolved"), (RESOLVER, "names")] {
-            assert_eq!(machine.place.ask_udp(0, (at, 53)).as_deref(), Some(who), "{mode:?}: {at}");
-            assert!(machine.place.ask((at, 53)).is_some_and(|answer| answer.starts_with(who)), "{mode:?}: {at}");
+            assert_eq!(machine.place.request_udp(0, (at, 53)).as_deref(), Some(who), "{mode:?}: {at}");
+            assert!(machine.place.request((at, 53)).is_some_and(|answer| answer.starts_with(who)), "{mode:?}: {at}");
         }
         machine.run(async move { network.close().await });
     }
 }
 
 /// Simulates an exit of the daemon, which leaves the kernel state in place.
-async fn end(network: &HostNetwork) {
+async fn simulate_daemon_exit(network: &HostNetwork) {
     let mut state = network.shared.state.lock().await;
     state.held.clear();
     state.ingress.clear();
@@ -319,8 +323,8 @@ async fn end(network: &HostNetwork) {
 }
 
 #[test]
-fn a_host_passes_on_what_is_its_containers_and_nothing_for_its_neighbours() {
-    let (machine, dir, near, far, guest) = (Machine::new(), Dir::new(), Place::new(), Place::new(), Place::new());
+fn a_host_forwards_only_container_traffic() {
+    let (machine, dir, near, far, guest) = (Machine::new(), Dir::new(), TestNamespace::new(), TestNamespace::new(), TestNamespace::new());
     let host = &machine.place;
     host.sh("echo 0 > /proc/sys/net/ipv4/ip_forward; ip link add br0 type bridge; ip addr add 10.91.0.1/24 dev br0; ip link set br0 up");
     for (place, link, net) in [(&near, "eth0", "192.0.2"), (&far, "eth1", "198.51.100")] {
@@ -339,27 +343,27 @@ fn a_host_passes_on_what_is_its_containers_and_nothing_for_its_neighbours() {
 
     let path = dir.path().to_owned();
     let idle = machine.run(async move { HostNetwork::open(config(&path)).await.unwrap() });
-    assert_eq!((near.ask(there), switch().trim()), (None, "0"), "outside a cluster");
-    machine.run(async move { end(&idle).await });
+    assert_eq!((near.request(there), switch().trim()), (None, "0"), "outside a cluster");
+    machine.run(async move { simulate_daemon_exit(&idle).await });
     let (first, given) = attached(&machine, &dir, TaskId::from_bits(1), Vec::new());
-    assert_eq!(near.ask(there), None);
-    assert!(Place::at(&given.netns).ask(there).is_some(), "outbound traffic of a container");
-    assert!(guest.ask(there).is_some(), "a guest on another program's bridge");
+    assert_eq!(near.request(there), None);
+    assert!(TestNamespace::at(&given.netns).request(there).is_some(), "outbound traffic of a container");
+    assert!(guest.request(there).is_some(), "a guest on another program's bridge");
     let path = dir.path().to_owned();
     let network = machine.run(async move {
-        end(&first).await;
+        simulate_daemon_exit(&first).await;
         open(&path).await
     });
-    assert_eq!(near.ask(there), None, "after a restart of the daemon");
+    assert_eq!(near.request(there), None, "after a restart of the daemon");
     let left = network.clone();
     machine.run(async move { left.apply(&Arc::default(), Version(0)).await.unwrap() });
-    assert_eq!((near.ask(there), switch().trim()), (None, "0"), "after the host has left its cluster");
+    assert_eq!((near.request(there), switch().trim()), (None, "0"), "after the host has left its cluster");
     assert_eq!(settings(), hardened);
 
     host.sh("echo 1 > /proc/sys/net/ipv4/ip_forward");
     let back = network.clone();
     machine.run(async move { back.apply(&view(&[1], Vec::new()), Version(1)).await.unwrap() });
-    assert!(near.ask(there).is_some(), "a host that was a router stays one");
+    assert!(near.request(there).is_some(), "a host that was a router stays one");
     machine.run(async move { network.close().await });
 }
 
@@ -395,7 +399,7 @@ fn a_change_does_not_hide_what_somebody_did_before_it() {
         place.sh("nft flush chain ip cluster_test forward");
         network.shared.view.send_replace(view(&[1, 2], Vec::new()));
         network.write_rules(&mut state).await.unwrap();
-        assert!(network.audit_rules(&mut state).await.unwrap());
+        assert!(network.repair_rules(&mut state).await.unwrap());
         assert!(place.sh("nft list chain ip cluster_test forward").contains("goto inward"));
         drop(state);
         network.close().await;

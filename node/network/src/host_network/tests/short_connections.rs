@@ -9,10 +9,10 @@ use rustix::net::sockopt::{Timeout, set_socket_reuseaddr, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrV4, SocketType, bind, connect, socket};
 
 use super::three_hosts::{Lab, address, service, underlay};
-use crate::tests::lab::Place;
+use crate::tests::lab::TestNamespace;
 
 /// Connects from source port `from` and waits until the server closes the connection.
-fn ask(from: u16, host: u8) -> Result<(), Errno> {
+fn request(from: u16, host: u8) -> Result<(), Errno> {
     let socket = socket(AddressFamily::INET, SocketType::STREAM, None)?;
     set_socket_reuseaddr(&socket, true)?;
     // The timeout is shorter than the one-second SYN retransmission delay.
@@ -26,7 +26,7 @@ fn ask(from: u16, host: u8) -> Result<(), Errno> {
 }
 
 /// Reads a kernel network counter.
-fn count(place: &Place, name: &str) -> u64 {
+fn kernel_counter(place: &TestNamespace, name: &str) -> u64 {
     place.sh(&format!("nstat -asz {name} | awk '/{name}/ {{ print $2 }}'")).trim().parse().unwrap()
 }
 
@@ -41,9 +41,9 @@ fn a_client_that_comes_by_several_hosts_is_not_taken_for_its_own_old_connections
     // are reused quickly.
     let failed = lab.client.within(|| {
         let tries = (0..5).flat_map(|_| (400..440).flat_map(|port| (1..=3).map(move |host| (port, host))));
-        tries.filter(|(port, host)| ask(*port, *host).is_err()).take(5).count()
+        tries.filter(|(port, host)| request(*port, *host).is_err()).take(5).count()
     });
-    let (refused, again) = (count(&place, "TcpExtPAWSTimewait"), count(&lab.client, "TcpExtTCPSynRetrans"));
+    let (refused, again) = (kernel_counter(&place, "TcpExtPAWSTimewait"), kernel_counter(&lab.client, "TcpExtTCPSynRetrans"));
     assert_eq!((failed, refused, again), (0, 0, 0), "failed connections, PAWS rejections, SYN retransmissions");
     lab.close();
 }

@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 
 use cluster_types::{
-    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkPool, NetworkView, NodeId, OwnView, PeerView, Protocol,
-    PublishMode, ServiceId, ServiceNetworkView, ServiceView,
+    EndpointAffinity, EndpointMode, EndpointView, LocalNodeView, NetworkPool, NetworkView, NodeId, PeerView, Protocol, PublishMode,
+    ServiceId, ServiceNetworkView, ServiceView, SyncItem as _,
 };
 
 use super::super::*;
-use crate::tests::lab::{Dir, Machine, Place, Server, until};
+use crate::tests::lab::{Dir, Machine, Server, TestNamespace, until};
 
 const CLIENT: Ipv4Addr = Ipv4Addr::new(10, 91, 0, 100);
 
@@ -35,7 +35,7 @@ pub(super) fn items(list: Vec<ViewItem>) -> Arc<ViewItems> {
 
 /// Returns a host's view with the nodes, networks 1 and 2, and the services.
 fn view(host: u8, services: &[ServiceView]) -> Arc<ViewItems> {
-    let own = OwnView { node: NodeId::from_bits(u128::from(host)), number: u16::from(host), pool: NetworkPool::standard() };
+    let own = LocalNodeView { node: NodeId::from_bits(u128::from(host)), number: u16::from(host), pool: NetworkPool::large() };
     let mut list = vec![ViewItem::Own(own)];
     for peer in (1..=3).filter(|peer| *peer != host) {
         let blocks = [1, 2].map(|network| format!("{}/26", address(network, peer, 0)));
@@ -85,14 +85,14 @@ pub(super) struct Host {
 }
 
 pub(super) struct Lab {
-    _switch: Place,
-    pub(super) client: Place,
+    _switch: TestNamespace,
+    pub(super) client: TestNamespace,
     hosts: Vec<Host>,
 }
 
 impl Lab {
     pub(super) fn new() -> Self {
-        let (switch, client) = (Place::new(), Place::new());
+        let (switch, client) = (TestNamespace::new(), TestNamespace::new());
         switch.sh("ip link add br0 type bridge; ip link set br0 up");
         client.plug(&switch, 100);
         let host = |number: u8| {
@@ -124,13 +124,13 @@ impl Lab {
     }
 
     /// Creates a container that is attached to `networks`.
-    pub(super) fn container(&self, host: u8, last: u8, networks: &[u8]) -> Place {
+    pub(super) fn container(&self, host: u8, last: u8, networks: &[u8]) -> TestNamespace {
         let addresses: Vec<TaskAddress> = networks
             .iter()
             .map(|network| TaskAddress { network: net(u128::from(*network)), address: address(*network, host, last) })
             .collect();
         let (network, task) = (self.host(host).network.clone(), TaskId::from_bits(u128::from(last)));
-        Place::at(&self.host(host).machine.run(async move { network.attach(task, &addresses, &[], &[]).await.unwrap() }).netns)
+        TestNamespace::at(&self.host(host).machine.run(async move { network.attach(task, &addresses, &[], &[]).await.unwrap() }).netns)
     }
 
     pub(super) fn close(&self) {
@@ -148,9 +148,9 @@ fn all_saw(client: Ipv4Addr) -> Vec<String> {
 }
 
 /// Starts a service on port 8080 with one backend on each host.
-pub(super) fn web(lab: &Lab) -> (Vec<Place>, Vec<Server>) {
+pub(super) fn web(lab: &Lab) -> (Vec<TestNamespace>, Vec<Server>) {
     lab.apply(1, &[]);
-    let places: Vec<Place> = (1..=3).map(|host| lab.container(host, 11, &[1])).collect();
+    let places: Vec<TestNamespace> = (1..=3).map(|host| lab.container(host, 11, &[1])).collect();
     let servers = places.iter().zip(1..).map(|(place, host)| place.serve(&format!("web{host}"), 80)).collect();
     let endpoints: Vec<Ipv4Addr> = (1..=3).map(|host| address(1, host, 11)).collect();
     lab.apply(2, &[service(10, 1, 8080, &endpoints)]);
@@ -162,24 +162,24 @@ fn a_published_port_and_a_services_address_are_spread_over_all_hosts_and_the_cli
     let lab = Lab::new();
     let (web, _servers) = web(&lab);
     for host in 1..=3 {
-        assert_eq!(lab.client.ask_often((underlay(host), 8080)), all_saw(CLIENT), "host {host}");
+        assert_eq!(lab.client.request_three_times((underlay(host), 8080)), all_saw(CLIENT), "host {host}");
     }
     let other = lab.container(1, 12, &[1]);
-    assert_eq!(other.ask_often((vip(1, 10), 80)), all_saw(address(1, 1, 12)));
-    let named: Vec<String> = web[0].ask_often((vip(1, 10), 80)).iter().map(|answer| answer[..4].to_owned()).collect();
+    assert_eq!(other.request_three_times((vip(1, 10), 80)), all_saw(address(1, 1, 12)));
+    let named: Vec<String> = web[0].request_three_times((vip(1, 10), 80)).iter().map(|answer| answer[..4].to_owned()).collect();
     assert_eq!(named, ["web1", "web2", "web3"], "one of the backends is the client itself");
     let own = Ipv4Addr::new(10, 192, 0, 1);
     for from in [Ipv4Addr::LOCALHOST, underlay(1)] {
-        assert_eq!(lab.host(1).machine.place.ask_often((from, 8080)), all_saw(own), "the host itself, at {from}");
+        assert_eq!(lab.host(1).machine.place.request_three_times((from, 8080)), all_saw(own), "the host itself, at {from}");
     }
-    assert_eq!(other.ask_often((underlay(1), 8080)), all_saw(own), "a container, at its host");
+    assert_eq!(other.request_three_times((underlay(1), 8080)), all_saw(own), "a container, at its host");
     // Host 2 sees host 1 as the source. Connections that it forwards back to host 1 must use host
     // 2's address, or the reply would never leave host 1.
     let mut seen = all_saw(underlay(1));
     seen[0] = "web1 saw 10.192.0.2".to_owned();
-    assert_eq!(other.ask_often((underlay(2), 8080)), seen, "a container, at another host");
+    assert_eq!(other.request_three_times((underlay(2), 8080)), seen, "a container, at another host");
     let _world = lab.client.serve("world", 90);
-    assert_eq!(other.ask((CLIENT, 90)), Some(format!("world saw {}", underlay(1))), "outbound traffic");
+    assert_eq!(other.request((CLIENT, 90)), Some(format!("world saw {}", underlay(1))), "outbound traffic");
     lab.close();
 }
 
@@ -191,9 +191,9 @@ fn networks_are_kept_apart() {
     let _program = lab.host(1).machine.place.serve("program", 91);
     let (inner, far) = (lab.container(1, 21, &[2]), lab.container(2, 21, &[2]));
     let (both, _far) = (lab.container(3, 22, &[1, 2]), far.serve("far", 80));
-    assert_eq!(inner.ask((address(2, 2, 21), 80)), Some(format!("far saw {}", address(2, 1, 21))), "within the network");
-    assert_eq!(both.ask((address(2, 2, 21), 80)), Some(format!("far saw {}", address(2, 3, 22))), "from its second address");
-    assert_eq!(both.ask((address(1, 2, 11), 80)), Some(format!("web2 saw {}", address(1, 3, 22))), "from its first address");
+    assert_eq!(inner.request((address(2, 2, 21), 80)), Some(format!("far saw {}", address(2, 1, 21))), "within the network");
+    assert_eq!(both.request((address(2, 2, 21), 80)), Some(format!("far saw {}", address(2, 3, 22))), "from its second address");
+    assert_eq!(both.request((address(1, 2, 11), 80)), Some(format!("web2 saw {}", address(1, 3, 22))), "from its first address");
     for (place, to, why) in [
         (&inner, (address(1, 1, 11), 80), "another network, on the same host"),
         (&inner, (address(1, 2, 11), 80), "another network, on another host"),
@@ -203,20 +203,20 @@ fn networks_are_kept_apart() {
         (&inner, (underlay(1), 91), "a program of its own host, from an internal network"),
         (&inner, (RESOLVER, 91), "a program of its own host, at the DNS server's address"),
     ] {
-        assert_eq!(place.ask(to), None, "{why}");
+        assert_eq!(place.request(to), None, "{why}");
     }
     let _resolver = lab.host(1).machine.place.serve("resolver", 53);
     for place in [&inner, &web[0]] {
-        assert!(place.ask((RESOLVER, 53)).is_some() && place.ask_udp(5353, (RESOLVER, 53)).is_some(), "the DNS server on the host");
+        assert!(place.request((RESOLVER, 53)).is_some() && place.request_udp(5353, (RESOLVER, 53)).is_some(), "the DNS server on the host");
     }
     lab.client.sh("ip route add 10.192.0.0/10 via 10.91.0.1");
-    assert_eq!(lab.client.ask((address(1, 1, 11), 80)), None, "an external client, at a container's address");
-    assert_eq!(lab.client.ask((vip(1, 10), 80)), None, "an external client, at a service's VIP");
+    assert_eq!(lab.client.request((address(1, 1, 11), 80)), None, "an external client, at a container's address");
+    assert_eq!(lab.client.request((vip(1, 10), 80)), None, "an external client, at a service's VIP");
     lab.close();
 }
 
 #[test]
-fn what_others_change_is_put_right_and_nothing_is_left_at_the_end() {
+fn drift_is_repaired_and_close_removes_everything() {
     let lab = Lab::new();
     let (_web, _servers) = web(&lab);
     let first = lab.host(1);
@@ -241,7 +241,7 @@ fn what_others_change_is_put_right_and_nothing_is_left_at_the_end() {
         let repairs = first.network.report().borrow().repairs;
         first.machine.place.sh(&damage);
         until(&damage, || {
-            first.network.report().borrow().repairs > repairs && lab.client.ask_often((underlay(1), 8080)) == all_saw(CLIENT)
+            first.network.report().borrow().repairs > repairs && lab.client.request_three_times((underlay(1), 8080)) == all_saw(CLIENT)
         });
         assert_eq!(first.machine.place.snapshot(), right, "{damage}");
         assert!(!first.machine.place.sh("ip -6 -o addr").contains(" cl"), "{damage}");
@@ -260,20 +260,20 @@ fn udp_clients_leave_a_container_that_left_the_view() {
     let (_web, _servers) = web(&lab);
     let endpoints: Vec<Ipv4Addr> = (1..=3).map(|host| address(1, host, 11)).collect();
     // A flow stays with its backend until that backend is removed.
-    let first = lab.client.ask_udp(5555, (underlay(1), 8080)).unwrap();
-    assert_eq!(lab.client.ask_udp(5555, (underlay(1), 8080)).as_ref(), Some(&first));
+    let first = lab.client.request_udp(5555, (underlay(1), 8080)).unwrap();
+    assert_eq!(lab.client.request_udp(5555, (underlay(1), 8080)).as_ref(), Some(&first));
     let left: Vec<Ipv4Addr> =
         endpoints.iter().zip(1..).filter(|(_, host)| first != format!("web{host}")).map(|(address, _)| *address).collect();
     lab.apply(3, &[service(10, 1, 8080, &left)]);
-    let second = lab.client.ask_udp(5555, (underlay(1), 8080)).unwrap();
+    let second = lab.client.request_udp(5555, (underlay(1), 8080)).unwrap();
     assert_ne!(first, second);
     lab.apply(4, &[service(10, 1, 8080, &[])]);
-    assert_eq!(lab.client.ask_udp(5555, (underlay(1), 8080)), None);
+    assert_eq!(lab.client.request_udp(5555, (underlay(1), 8080)), None);
     lab.close();
 }
 
 #[test]
-fn a_service_without_tasks_fails_at_once_and_strangers_packets_do_not_come_in() {
+fn a_service_without_tasks_fails_at_once_and_vxlan_from_non_peers_is_dropped() {
     let lab = Lab::new();
     let (_web, _servers) = web(&lab);
     let other = lab.container(1, 12, &[1]);
@@ -289,14 +289,14 @@ fn a_service_without_tasks_fails_at_once_and_strangers_packets_do_not_come_in() 
          bridge fdb append 02:43:4c:00:00:01 dev clv dst 10.91.0.1; ip route add 10.196.1.0/24 dev clv; \
          ip neigh add 10.196.1.11 lladdr 02:43:4c:00:00:01 dev clv";
     lab.client.sh(stranger);
-    assert_eq!(lab.client.ask_udp(4444, (address(1, 1, 11), 80)), None);
+    assert_eq!(lab.client.request_udp(4444, (address(1, 1, 11), 80)), None);
     // The same packets are accepted once the client's address is that of host 2.
     let mut view = view(1, &[]);
     let peer = ViewItem::Peer(PeerView { node: NodeId::from_bits(2), number: 2, underlay: CLIENT, blocks: Vec::new() });
     Arc::make_mut(&mut view).insert(peer.key(), Arc::new(peer));
     let network = lab.host(1).network.clone();
     lab.host(1).machine.run(async move { network.apply(&view, Version(3)).await.unwrap() });
-    assert_eq!(lab.client.ask_udp(4444, (address(1, 1, 11), 80)).as_deref(), Some("web1"));
+    assert_eq!(lab.client.request_udp(4444, (address(1, 1, 11), 80)).as_deref(), Some("web1"));
     lab.close();
 }
 
@@ -308,7 +308,7 @@ fn a_client_may_come_to_one_container_by_two_hosts_from_one_port_of_its_own() {
     let _server = place.serve("web", 80);
     lab.apply(2, &[service(10, 1, 8080, &[address(1, 1, 11)])]);
     for host in [2, 3, 1, 2, 3] {
-        let answer = lab.client.answer_udp(5000, (underlay(host), 8080));
+        let answer = lab.client.request_udp_with_sender(5000, (underlay(host), 8080));
         assert_eq!(answer, Some(("web".to_owned(), (underlay(host), 8080).into())), "host {host}");
     }
     lab.close();

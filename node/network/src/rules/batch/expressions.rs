@@ -5,11 +5,11 @@
 
 use cluster_types::{EndpointAffinity, Protocol, Subnet};
 
-use super::RULES_MAP;
+use super::ANONYMOUS_MAP_NAME;
 use super::elements::{ITEM, bytes, verdict};
+use crate::naming::PUBLISHED_MARK;
 use crate::netfilter::message::{nested, put_number, put_text};
-use crate::places::PUBLISHED_MARK;
-use crate::rules::{Action, Condition, Lot, Rule, Target};
+use crate::rules::{Condition, DnatTarget, Rule, RuleAction, Selector};
 
 type Expression = Vec<u8>;
 
@@ -32,13 +32,13 @@ const IN_KIND: u32 = 26;
 const STATUS: u32 = 2;
 const MARK: u32 = 3;
 /// `IPS_DST_NAT`.
-const STATUS_LED: u32 = 0x20;
+const STATUS_DST_NAT: u32 = 0x20;
 /// The offsets of the addresses in an IPv4 header.
 const SOURCE: u32 = 12;
 const DESTINATION: u32 = 16;
 
 /// Encodes the expressions of a rule. `map` is the ID of its anonymous map, if it has one.
-pub(super) fn of(rule: &Rule, map: u32) -> Vec<Expression> {
+pub(super) fn encode_rule(rule: &Rule, map: u32) -> Vec<Expression> {
     let mut list = rule.when.map(condition).unwrap_or_default();
     list.extend(action(&rule.then, map));
     list
@@ -46,32 +46,34 @@ pub(super) fn of(rule: &Rule, map: u32) -> Vec<Expression> {
 
 fn condition(condition: Condition) -> Vec<Expression> {
     match condition {
-        Condition::To(address) => vec![address_at(DESTINATION, FIRST), compare(EQUAL, &address.octets())],
-        Condition::Into(subnet) => {
-            vec![address_at(DESTINATION, FIRST), bits(mask(subnet), [0; 4]), compare(EQUAL, &subnet.base().octets())]
+        Condition::Destination(address) => vec![address_at(DESTINATION, FIRST), compare(EQUAL, &address.octets())],
+        Condition::DestinationSubnet(subnet) => {
+            vec![address_at(DESTINATION, FIRST), bitwise(mask(subnet), [0; 4]), compare(EQUAL, &subnet.base().octets())]
         }
-        Condition::Drawn(lot, number) => [draw(lot), vec![compare(EQUAL, &number.to_ne_bytes())]].concat(),
+        Condition::Selected(lot, number) => [select_backend(lot), vec![compare(EQUAL, &number.to_ne_bytes())]].concat(),
         // Only the given bytes are compared, so an exact name must be padded with zeros.
-        Condition::InBy(prefix) => vec![load("meta", IN_NAME), compare(EQUAL, prefix.as_bytes())],
-        Condition::OutBy(prefix) => vec![load("meta", OUT_NAME), compare(EQUAL, prefix.as_bytes())],
+        Condition::InputInterface(prefix) => vec![load("meta", IN_NAME), compare(EQUAL, prefix.as_bytes())],
+        Condition::OutputInterface(prefix) => vec![load("meta", OUT_NAME), compare(EQUAL, prefix.as_bytes())],
         Condition::Bridged => vec![load("meta", IN_KIND), compare(EQUAL, b"bridge\0\0\0\0\0\0\0\0\0\0")],
-        Condition::Led => vec![load("ct", STATUS), bits(STATUS_LED.to_ne_bytes(), [0; 4]), compare(UNEQUAL, &[0; 4])],
+        Condition::Translated => vec![load("ct", STATUS), bitwise(STATUS_DST_NAT.to_ne_bytes(), [0; 4]), compare(UNEQUAL, &[0; 4])],
     }
 }
 
-fn action(action: &Action, map: u32) -> Vec<Expression> {
+fn action(action: &RuleAction, map: u32) -> Vec<Expression> {
     match action {
-        Action::Accept => vec![decide(ACCEPT)],
-        Action::Drop => vec![decide(DROP)],
-        Action::Flag => vec![load("ct", MARK), bits((!PUBLISHED_MARK).to_ne_bytes(), PUBLISHED_MARK.to_ne_bytes()), store_mark()],
-        Action::Lead(to, None) => [target(to, map), vec![dnat(None)]].concat(),
-        Action::Lead(to, Some((protocol, port))) => {
-            [only(*protocol), target(to, map), vec![constant(SECOND, &port.to_be_bytes()), dnat(Some(SECOND))]].concat()
+        RuleAction::Accept => vec![immediate_verdict(ACCEPT)],
+        RuleAction::Drop => vec![immediate_verdict(DROP)],
+        RuleAction::MarkPublished => {
+            vec![load("ct", MARK), bitwise((!PUBLISHED_MARK).to_ne_bytes(), PUBLISHED_MARK.to_ne_bytes()), store_mark()]
+        }
+        RuleAction::Dnat(to, None) => [target(to, map), vec![dnat(None)]].concat(),
+        RuleAction::Dnat(to, Some((protocol, port))) => {
+            [match_protocol(*protocol), target(to, map), vec![constant(SECOND, &port.to_be_bytes()), dnat(Some(SECOND))]].concat()
         }
     }
 }
 
-fn only(protocol: Protocol) -> Vec<Expression> {
+fn match_protocol(protocol: Protocol) -> Vec<Expression> {
     let number = match protocol {
         Protocol::Tcp => 6,
         Protocol::Udp => 17,
@@ -79,16 +81,16 @@ fn only(protocol: Protocol) -> Vec<Expression> {
     vec![load("meta", PROTOCOL), compare(EQUAL, &[number])]
 }
 
-fn target(target: &Target, map: u32) -> Vec<Expression> {
+fn target(target: &DnatTarget, map: u32) -> Vec<Expression> {
     match target {
-        Target::One(address) => vec![constant(FIRST, &address.octets())],
-        Target::Among(lot, _) => [draw(*lot), vec![look_up(map)]].concat(),
+        DnatTarget::One(address) => vec![constant(FIRST, &address.octets())],
+        DnatTarget::Among(lot, _) => [select_backend(*lot), vec![look_up(map)]].concat(),
     }
 }
 
-fn draw(lot: Lot) -> Vec<Expression> {
+fn select_backend(lot: Selector) -> Vec<Expression> {
     match lot.affinity {
-        EndpointAffinity::None => vec![count(lot.among)],
+        EndpointAffinity::None => vec![round_robin(lot.among)],
         EndpointAffinity::ClientIp => vec![address_at(SOURCE, SECOND), hash(lot.among)],
     }
 }
@@ -97,7 +99,7 @@ fn mask(subnet: Subnet) -> [u8; 4] {
     (subnet.base() | !*subnet.range().end()).octets()
 }
 
-fn count(among: u32) -> Expression {
+fn round_robin(among: u32) -> Expression {
     let (to, modulus, kind, in_turn) = (1, 2, 3, 0);
     expression("numgen", &[put_number(to, FIRST), put_number(modulus, among), put_number(kind, in_turn)])
 }
@@ -132,7 +134,7 @@ fn compare(how: u32, value: &[u8]) -> Expression {
 }
 
 /// Applies an AND mask and then an XOR mask to the first register.
-fn bits(kept: [u8; 4], turned: [u8; 4]) -> Expression {
+fn bitwise(kept: [u8; 4], turned: [u8; 4]) -> Expression {
     let (from, to, length, and, xor) = (1, 2, 3, 4, 5);
     expression("bitwise", &[put_number(from, FIRST), put_number(to, FIRST), put_number(length, 4), bytes(and, &kept), bytes(xor, &turned)])
 }
@@ -142,14 +144,14 @@ fn constant(register: u32, value: &[u8]) -> Expression {
     expression("immediate", &[put_number(to, register), bytes(data, value)])
 }
 
-fn decide(code: u32) -> Expression {
+fn immediate_verdict(code: u32) -> Expression {
     let (to, data) = (1, 2);
     expression("immediate", &[put_number(to, VERDICT), verdict(data, code, None)])
 }
 
 fn look_up(map: u32) -> Expression {
     let (set, from, to, set_id) = (1, 2, 3, 4);
-    expression("lookup", &[put_text(set, RULES_MAP), put_number(from, FIRST), put_number(to, FIRST), put_number(set_id, map)])
+    expression("lookup", &[put_text(set, ANONYMOUS_MAP_NAME), put_number(from, FIRST), put_number(to, FIRST), put_number(set_id, map)])
 }
 
 /// Translates the destination to the address in the first register and optionally to the port in

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, NetworkView, NodeId, PeerView, Protocol, PublishMode,
-    PublishedPort, ServiceId, ServiceNetworkView, ServiceView, Subnet, ViewItem,
+    EndpointAffinity, EndpointMode, EndpointView, NetworkId, NetworkView, NodeId, PeerView, Protocol, PublishMode, PublishedPort,
+    ServiceId, ServiceNetworkView, ServiceView, Subnet, SyncItem as _, ViewItem,
 };
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
@@ -14,21 +14,21 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 use super::*;
 use crate::netfilter::Netfilter;
 use crate::nft;
-use crate::rules::tests::wishes;
-use crate::rules::{Basis, Change, Draft};
+use crate::rules::tests::strategies;
+use crate::rules::{RuleInputs, RulesetChange, RulesetDraft};
 use crate::tests::lab::Machine;
 
 const AFFINITIES: [EndpointAffinity; 2] = [EndpointAffinity::None, EndpointAffinity::ClientIp];
 const NAME: &str = "cluster_test";
 
 /// Two network namespaces, of which one receives batches and the other whole documents.
-struct Witness {
+struct KernelPair {
     changed: Machine,
     whole: Machine,
     socket: Netfilter,
 }
 
-impl Witness {
+impl KernelPair {
     fn new() -> Self {
         let changed = Machine::new();
         let socket = changed.place.within(Netfilter::open).unwrap();
@@ -36,13 +36,13 @@ impl Witness {
     }
 
     /// Loads the first table and then moves to each following one with a batch.
-    fn follow(&self, wishes: impl IntoIterator<Item = Basis>) {
-        let mut draft = Draft::default();
+    fn follow(&self, wishes: impl IntoIterator<Item = RuleInputs>) {
+        let mut draft = RulesetDraft::default();
         for (number, basis) in wishes.into_iter().enumerate() {
-            match draft.turn(basis) {
-                Change::Whole if number == 0 => load(&self.changed, draft.rules().document()),
-                Change::Whole => panic!("input {number} needs a full rewrite"),
-                Change::Steps(steps) => {
+            match draft.update(basis) {
+                RulesetChange::Whole if number == 0 => load(&self.changed, draft.rules().document()),
+                RulesetChange::Whole => panic!("input {number} needs a full rewrite"),
+                RulesetChange::Steps(steps) => {
                     self.socket.commit(&batch(NAME, &steps)).unwrap_or_else(|error| panic!("input {number}: {error}"));
                     load(&self.whole, draft.rules().document());
                     let (changed, whole) = (list(&self.changed), list(&self.whole));
@@ -50,7 +50,7 @@ impl Witness {
                     assert!(changed == whole, "input {number}: {differing:#?}");
                 }
             }
-            draft.written();
+            draft.mark_written();
         }
     }
 }
@@ -63,10 +63,10 @@ fn list(machine: &Machine) -> String {
     machine.run(nft::list(NAME)).unwrap().unwrap()
 }
 
-fn host(items: impl IntoIterator<Item = ViewItem>) -> Basis {
-    let mut view = wishes::host();
+fn host(items: impl IntoIterator<Item = ViewItem>) -> RuleInputs {
+    let mut view = strategies::host();
     view.extend(items.into_iter().map(|item| (item.key(), Arc::new(item))));
-    Basis { tag: "test".to_owned(), view: Arc::new(view), ..Basis::default() }
+    RuleInputs { tag: "test".to_owned(), view: Arc::new(view), ..RuleInputs::default() }
 }
 
 fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &[Protocol]) -> ViewItem {
@@ -91,7 +91,7 @@ fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &
 
 /// Returns inputs with numbered internal networks and a peer that owns their addresses, so that
 /// every interval set contains them.
-fn networks(subnets: &[Subnet]) -> Basis {
+fn networks(subnets: &[Subnet]) -> RuleInputs {
     let network = |(subnet, number): (&Subnet, u128)| {
         let id = NetworkId::from_bits(number);
         ViewItem::Network(NetworkView {
@@ -112,10 +112,10 @@ fn subnets(texts: &str) -> Vec<Subnet> {
 }
 
 /// Runs a property test. A failure prints the seed that reproduces it.
-fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<Basis>>) {
+fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<RuleInputs>>) {
     let seed = if let RngSeed::Fixed(seed) = Config::default().rng_seed { seed } else { rand::random() };
     let config = Config { cases, rng_seed: RngSeed::Fixed(seed), max_shrink_iters: 50, failure_persistence: None, ..Config::default() };
-    let witness = Witness::new();
+    let witness = KernelPair::new();
     let follow = |sequence| {
         witness.follow(sequence);
         Ok(())
@@ -124,25 +124,25 @@ fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<Basis>>) {
 }
 
 #[test]
-fn any_wishes() {
-    check_all(12, proptest::collection::vec(wishes::basis(), 6));
+fn any_inputs() {
+    check_all(12, proptest::collection::vec(strategies::basis(), 6));
 }
 
 #[test]
-fn wishes_that_differ_in_services() {
-    check_all(12, wishes::neighbours().prop_map(|(old, new)| vec![old.clone(), new, old]));
+fn inputs_that_differ_in_services() {
+    check_all(12, strategies::similar_inputs().prop_map(|(old, new)| vec![old.clone(), new, old]));
 }
 
 #[test]
 fn few_endpoints_and_many() {
     let both = |count| AFFINITIES.into_iter().zip(1..).map(move |(by, id)| service(id, by, count, &[Protocol::Tcp, Protocol::Udp]));
-    Witness::new().follow([0, 1, 2, 64, 65, 3000, 5000, 64, 65, 0].map(|count| host(both(count))));
+    KernelPair::new().follow([0, 1, 2, 64, 65, 3000, 5000, 64, 65, 0].map(|count| host(both(count))));
 }
 
 #[test]
 fn ten_thousand_services_at_once() {
     let all = |endpoints| host((0..10_000).map(|number| service(number, AFFINITIES[usize::from(number % 2)], endpoints, &[])));
-    Witness::new().follow([all(0), all(1), all(2), all(0)]);
+    KernelPair::new().follow([all(0), all(1), all(2), all(0)]);
 }
 
 #[test]
@@ -161,15 +161,15 @@ fn ranges_that_touch_each_other_and_the_edges() {
         "255.255.254.0/24",
         "",
     ];
-    Witness::new().follow(sequence.map(|texts| networks(&subnets(texts))));
+    KernelPair::new().follow(sequence.map(|texts| networks(&subnets(texts))));
     // Ranges that `nft` created can be deleted too.
-    Witness::new().follow(sequence.into_iter().rev().skip(3).map(|texts| networks(&subnets(texts))));
+    KernelPair::new().follow(sequence.into_iter().rev().skip(3).map(|texts| networks(&subnets(texts))));
 }
 
 #[test]
 fn any_ranges_side_by_side() {
     let quarter = |third: u8| {
-        let part = move |last, prefix| Subnet::around(Ipv4Addr::new(10, 1, third, last), prefix).unwrap();
+        let part = move |last, prefix| Subnet::containing(Ipv4Addr::new(10, 1, third, last), prefix).unwrap();
         proptest::sample::select(vec![vec![], vec![part(0, 24)], vec![part(0, 25)], vec![part(128, 25)], vec![part(0, 25), part(128, 25)]])
     };
     let basis = [0, 1, 2, 3].map(quarter).prop_map(|parts| networks(&parts.concat()));
@@ -178,30 +178,30 @@ fn any_ranges_side_by_side() {
 
 #[test]
 fn more_ranges_than_one_message_holds() {
-    let many = |range: std::ops::Range<u32>| range.map(|at| Subnet::around(Ipv4Addr::from_bits(0x0a01_0000 + 8 * at), 29).unwrap());
-    Witness::new().follow([0..0, 0..300, 150..450, 0..0].map(|range| networks(&many(range).collect::<Vec<_>>())));
+    let many = |range: std::ops::Range<u32>| range.map(|at| Subnet::containing(Ipv4Addr::from_bits(0x0a01_0000 + 8 * at), 29).unwrap());
+    KernelPair::new().follow([0..0, 0..300, 150..450, 0..0].map(|range| networks(&many(range).collect::<Vec<_>>())));
 }
 
 #[test]
 fn networks_of_the_host_and_what_it_passes_on() {
     let with = |local: &[u128], is_router| {
         let local = local.iter().copied().map(NetworkId::from_bits).collect();
-        Basis { local, is_router, ..networks(&subnets("172.24.0.0/20 172.25.0.0/16")) }
+        RuleInputs { local, is_router, ..networks(&subnets("172.24.0.0/20 172.25.0.0/16")) }
     };
-    Witness::new().follow([with(&[1], true), with(&[1, 2], false), with(&[2], true)]);
+    KernelPair::new().follow([with(&[1], true), with(&[1, 2], false), with(&[2], true)]);
 }
 
 #[test]
 fn a_refused_batch_changes_nothing_and_leaves_nothing_in_the_socket() {
-    let witness = Witness::new();
+    let witness = KernelPair::new();
     witness.follow([host([])]);
     let before = (list(&witness.changed), witness.socket.generation().unwrap());
     // The errors of the larger batch overflow the socket buffer.
     for wrong in [1, 5000] {
-        let mut steps = vec![Step::AddChain("new".to_owned())];
-        steps.extend(vec![Step::FlushChain("missing".to_owned()); wrong]);
+        let mut steps = vec![RulesetStep::AddChain("new".to_owned())];
+        steps.extend(vec![RulesetStep::FlushChain("missing".to_owned()); wrong]);
         assert!(witness.socket.commit(&batch(NAME, &steps)).is_err());
         assert_eq!((list(&witness.changed), witness.socket.generation().unwrap()), before);
     }
-    witness.socket.commit(&batch(NAME, &[Step::AddChain("new".to_owned())])).unwrap();
+    witness.socket.commit(&batch(NAME, &[RulesetStep::AddChain("new".to_owned())])).unwrap();
 }

@@ -1,23 +1,23 @@
 //! Tests that an incrementally updated table equals one generated from scratch.
 
-use cluster_types::{Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, ServiceId, ServiceNetworkView};
+use cluster_types::{EndpointAffinity, EndpointMode, EndpointView, NetworkId, ServiceId, ServiceNetworkView, SyncItem as _};
 use proptest::prelude::*;
 
 use super::*;
-use crate::rules::tests::{model, wishes};
+use crate::rules::tests::{model, strategies};
 
-fn written(basis: &Basis) -> Draft {
-    let mut draft = Draft::default();
-    assert_eq!(draft.turn(basis.clone()), Change::Whole);
-    draft.written();
+fn written(basis: &RuleInputs) -> RulesetDraft {
+    let mut draft = RulesetDraft::default();
+    assert_eq!(draft.update(basis.clone()), RulesetChange::Whole);
+    draft.mark_written();
     draft
 }
 
-fn check(old: &Basis, new: &Basis) -> Result<(), TestCaseError> {
+fn check(old: &RuleInputs, new: &RuleInputs) -> Result<(), TestCaseError> {
     let mut draft = written(old);
     let before = draft.rules().clone();
-    let way = draft.turn(new.clone());
-    prop_assert_eq!(draft.rules(), &desired(&new.wanted()));
+    let way = draft.update(new.clone());
+    prop_assert_eq!(draft.rules(), &desired(&new.as_borrowed()));
     prop_assert_eq!(model::apply(&before, &way), Ok(draft.rules().clone()));
     prop_assert_eq!(draft.is_written(), way.is_empty());
     Ok(())
@@ -25,29 +25,29 @@ fn check(old: &Basis, new: &Basis) -> Result<(), TestCaseError> {
 
 proptest! {
     #[test]
-    fn any_update_matches_the_whole_table(old in wishes::basis(), new in wishes::basis()) {
+    fn any_update_matches_the_whole_table(old in strategies::basis(), new in strategies::basis()) {
         check(&old, &new)?;
     }
 
     #[test]
-    fn an_update_of_services_matches_the_whole_table((old, new) in wishes::neighbours()) {
+    fn an_update_of_services_matches_the_whole_table((old, new) in strategies::similar_inputs()) {
         check(&old, &new)?;
         check(&new, &old)?;
     }
 
     #[test]
-    fn what_the_kernel_did_not_take_is_written_as_a_whole((old, new) in wishes::neighbours()) {
+    fn what_the_kernel_did_not_take_is_written_as_a_whole((old, new) in strategies::similar_inputs()) {
         let mut draft = written(&old);
-        if !draft.turn(new.clone()).is_empty() {
-            prop_assert_eq!(draft.turn(new.clone()), Change::Whole);
- prop_assert_eq!(draft.rules(), &desired(&new.wanted()));
+        if !draft.update(new.clone()).is_empty() {
+            prop_assert_eq!(draft.update(new.clone()), RulesetChange::Whole);
+ prop_assert_eq!(draft.rules(), &desired(&new.as_borrowed()));
         }
     }
 }
 
 /// Returns the inputs of a host with 50 services that do not conflict.
-fn many() -> Basis {
-    let mut view = wishes::host();
+fn many() -> RuleInputs {
+    let mut view = strategies::host();
     for number in 1..=50_u8 {
         let endpoints =
             [1, 2].map(|last| EndpointView { address: Ipv4Addr::new(10, 196, number, last), hostname: String::new(), replica: None });
@@ -68,28 +68,28 @@ fn many() -> Basis {
         });
         view.insert(item.key(), Arc::new(item));
     }
-    Basis { tag: "test".to_owned(), view: Arc::new(view), ..Basis::default() }
+    RuleInputs { tag: "test".to_owned(), view: Arc::new(view), ..RuleInputs::default() }
 }
 
 /// Changes one endpoint of a service, and its VIP if `vip` is set.
-fn with_another_endpoint(basis: &Basis, number: u8, vip: Option<Ipv4Addr>) -> Basis {
+fn with_another_endpoint(basis: &RuleInputs, number: u8, vip: Option<Ipv4Addr>) -> RuleInputs {
     let mut view = ViewItems::clone(&basis.view);
     let key = cluster_types::ViewKey::Service(ServiceId::from_bits(u128::from(number)));
     let mut changed = service(&view[&key]).unwrap().clone();
     changed.networks[0].endpoints[0].address = Ipv4Addr::new(10, 196, 200, 1);
     changed.networks[0].vip = vip.or(changed.networks[0].vip);
     view.insert(key, Arc::new(ViewItem::Service(changed)));
-    Basis { view: Arc::new(view), ..basis.clone() }
+    RuleInputs { view: Arc::new(view), ..basis.clone() }
 }
 
 #[test]
 fn only_the_service_that_changed_is_made_again() {
     let old = many();
     let new = with_another_endpoint(&old, 7, None);
-    let way = written(&old).turn_services(&new).expect("nothing else changed");
-    assert!(matches!(&way, Change::Steps(steps) if steps.len() == 2), "{way:?}");
+    let way = written(&old).update_services(&new).expect("nothing else changed");
+    assert!(matches!(&way, RulesetChange::Steps(steps) if steps.len() == 2), "{way:?}");
     // A service that takes another's VIP changes the rules of both.
     let meeting = with_another_endpoint(&old, 7, Some(Ipv4Addr::new(10, 196, 0, 8)));
-    assert_eq!(written(&old).turn_services(&meeting), None);
+    assert_eq!(written(&old).update_services(&meeting), None);
     check(&old, &meeting).unwrap();
 }

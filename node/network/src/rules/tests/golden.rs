@@ -5,11 +5,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    Delivered as _, EndpointAffinity, EndpointMode, EndpointView, NetworkId, NetworkPool, NetworkView, NodeId, OwnView, PeerView, Protocol,
-    PublishMode, PublishedPort, ServiceId, ServiceNetworkView, ServiceView, Subnet, ViewItem, ViewItems,
+    EndpointAffinity, EndpointMode, EndpointView, LocalNodeView, NetworkId, NetworkPool, NetworkView, NodeId, PeerView, Protocol,
+    PublishMode, PublishedPort, ServiceId, ServiceNetworkView, ServiceView, Subnet, SyncItem as _, ViewItem, ViewItems,
 };
 
-use crate::rules::{Forward, Ruleset, Wanted, desired};
+use crate::rules::{PortForward, RuleInputsRef, Ruleset, desired};
 
 fn view() -> ViewItems {
     let service = |id: u8, mode, affinity, endpoints: &[u8], ports: &[u16]| {
@@ -49,12 +49,12 @@ fn view() -> ViewItems {
         })
     };
     let list = [
-        ViewItem::Own(OwnView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::standard() }),
+        ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() }),
         ViewItem::Peer(PeerView {
             node: NodeId::from_bits(2),
             number: 0x0203,
             underlay: Ipv4Addr::new(192, 0, 2, 2),
-            blocks: vec![Subnet::around(Ipv4Addr::new(10, 196, 2, 0), 26).unwrap()],
+            blocks: vec![Subnet::containing(Ipv4Addr::new(10, 196, 2, 0), 26).unwrap()],
         }),
         network(1, "10.196.0.0/14", false),
         network(2, "10.1.0.0/24", true),
@@ -68,10 +68,10 @@ fn view() -> ViewItems {
 
 fn rules(view: &ViewItems) -> Ruleset {
     let attached = BTreeSet::from([Ipv4Addr::new(10, 196, 1, 9), Ipv4Addr::new(10, 196, 1, 10)]);
-    let forward = |protocol, published, at, target| Forward { protocol, published, at, address: Ipv4Addr::new(10, 196, 1, 10), target };
+    let forward = |protocol, published, at, target| PortForward { protocol, published, at, address: Ipv4Addr::new(10, 196, 1, 10), target };
     let forwards = [forward(Protocol::Udp, 53, None, 5353), forward(Protocol::Tcp, 5432, Some(Ipv4Addr::LOCALHOST), 5432)];
     let closed = BTreeSet::from([(8081, Protocol::Tcp)]);
-    desired(&Wanted {
+    desired(&RuleInputsRef {
         tag: "x",
         view,
         attached: &attached,

@@ -4,33 +4,33 @@ use cluster_types::NamedId;
 use rustls::pki_types::ServerName;
 
 use super::*;
-use crate::line::Bundle;
+use crate::control_socket::CertificateBundle;
 
 #[tokio::test]
-async fn who_drips_is_cut_off_and_who_rests_is_not() {
-    let bed = Bed::with(Limits { head: 5 * MOMENT, ..Limits::default() }).await;
+async fn a_slow_client_times_out_and_an_idle_one_does_not() {
+    let bed = TestRouter::with(Limits { head: 5 * MOMENT, ..Limits::default() }).await;
     bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
     let mut resting = bed.client(GET).await;
-    resting.hear().await;
+    resting.receive().await;
     for (begun, end) in [("GET / HTTP/1.1\nA: ", None), ("POST / HTTP/1.1\nHost: a\nContent-Length: 600\n\n", Some(408))] {
         let mut client = bed.client(begun).await;
         let drip = async {
             while client.is_silent().await {
-                client.say("x").await;
+                client.send("x").await;
             }
         };
-        timeout(FOR_EVER, drip).await.unwrap();
+        timeout(TEST_TIMEOUT, drip).await.unwrap();
         assert_eq!(client.message().await.as_deref().map(status), end);
     }
     assert_eq!(bed.client("").await.message().await, None);
-    resting.say(GET).await;
-    assert_eq!(status(&resting.hear().await), 200);
+    resting.send(GET).await;
+    assert_eq!(status(&resting.receive().await), 200);
 }
 
 #[tokio::test]
-async fn one_address_has_so_many_connections_and_not_for_ever() {
-    let bed = Bed::with(Limits { per_address: 3, idle: 10 * MOMENT, ..Limits::default() }).await;
+async fn connections_are_limited_per_address_and_time_out_when_idle() {
+    let bed = TestRouter::with(Limits { per_address: 3, idle: 10 * MOMENT, ..Limits::default() }).await;
     let mut clients = Vec::new();
     for _ in 0..3 {
         clients.push(bed.client(GET).await);
@@ -41,45 +41,45 @@ async fn one_address_has_so_many_connections_and_not_for_ever() {
 }
 
 #[tokio::test]
-async fn a_client_that_takes_nothing_holds_its_replica_back_and_is_given_up() {
-    let bed = Bed::with(Limits { stall: MOMENT, ..Limits::default() }).await;
-    let listener = bed.played("").await;
+async fn a_client_that_does_not_read_applies_backpressure_and_times_out() {
+    let bed = TestRouter::with(Limits { stall: MOMENT, ..Limits::default() }).await;
+    let listener = bed.scripted_replica("").await;
     let _client = bed.client(GET).await;
-    let mut replica = Wire::accept(&listener).await;
-    replica.hear().await;
-    replica.say("HTTP/1.1 200 OK\n\n").await;
-    let sent = timeout(FOR_EVER, tokio::io::copy(&mut tokio::io::repeat(0).take(100 << 20), &mut replica.0)).await.unwrap();
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
+    replica.send("HTTP/1.1 200 OK\n\n").await;
+    let sent = timeout(TEST_TIMEOUT, tokio::io::copy(&mut tokio::io::repeat(0).take(100 << 20), &mut replica.0)).await.unwrap();
     assert!(sent.is_err(), "the router buffered 100 MB");
 }
 
 #[tokio::test]
 async fn a_client_that_has_ended_its_side_gets_its_answer() {
-    let bed = Bed::new().await;
-    let listener = bed.played("").await;
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
     let mut client = bed.client(POST).await;
     client.0.shutdown().await.unwrap();
-    let mut replica = Wire::accept(&listener).await;
-    assert!(replica.hear().await.ends_with("ok") && replica.is_silent().await);
-    replica.answer("200 OK", "late").await;
-    assert!(client.hear().await.ends_with("late") && client.message().await.is_none());
+    let mut replica = RawConnection::accept(&listener).await;
+    assert!(replica.receive().await.ends_with("ok") && replica.is_silent().await);
+    replica.respond("200 OK", "late").await;
+    assert!(client.receive().await.ends_with("late") && client.message().await.is_none());
 }
 
 #[tokio::test]
 async fn a_body_is_asked_for_when_a_replica_is_there() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     bed.serve("web", &["http://a"], &[]);
     let mut client = bed.client("POST / HTTP/1.1\nHost: a\nExpect: 100-continue\nContent-Length: 3000000\n\n").await;
     assert!(client.is_silent().await);
     bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
-    assert_eq!(status(&client.hear().await), 100);
-    client.say(&"x".repeat(3_000_000)).await;
-    assert!(client.hear().await.len() > 3_000_000);
+    assert_eq!(status(&client.receive().await), 100);
+    client.send(&"x".repeat(3_000_000)).await;
+    assert!(client.receive().await.len() > 3_000_000);
 }
 
 #[tokio::test]
 async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     let listener = bed.listen(1).await;
     bed.serve("web", &["https://a.b.x", "http://*"], &[1]);
     let made = rcgen::generate_simple_self_signed(["*.b.x".to_owned()]).unwrap();
@@ -91,19 +91,19 @@ async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
     let connect = async || tls.connect(ServerName::try_from("a.b.x").unwrap(), TcpStream::connect(bed.secure).await.unwrap()).await;
     assert!(connect().await.unwrap_err().to_string().contains("UnrecognisedName"));
     assert_eq!(status(&bed.get("a.b.x", "").await), 503);
-    let bundle = Bundle { key: (NamedId::from_bits(1), 1), pem: made.cert.pem() + &made.signing_key.serialize_pem() };
-    bed.router.certificates.apply(&Delivery { put: vec![Arc::new(bundle)], ..Delivery::default() });
+    let bundle = CertificateBundle { key: (NamedId::from_bits(1), 1), pem: made.cert.pem() + &made.signing_key.serialize_pem() };
+    bed.router.certificates.apply(&SyncUpdate { put: vec![Arc::new(bundle)], ..SyncUpdate::default() });
     assert_eq!(header(&bed.get("a.b.x/c?d", "").await, "location"), Some("https://a.b.x/c?d"));
 
     let (mut client, driver) = h2::client::handshake(connect().await.unwrap()).await.unwrap();
     tokio::spawn(driver);
     let request = http::Request::post("https://a.b.x/").header("cookie", "a=1").header("cookie", "b=2");
     let (answer, mut upload) = client.send_request(request.body(()).unwrap(), false).unwrap();
-    let mut replica = Wire::accept(&listener).await;
+    let mut replica = RawConnection::accept(&listener).await;
     let head = replica.head().await.unwrap();
     assert_eq!(["host", "cookie", "x-forwarded-proto"].map(|name| header(&head, name).unwrap()), ["a.b.x", "a=1; b=2", "https"]);
     // An early response does not end the upload.
-    replica.answer("202 OK", "").await;
+    replica.respond("202 OK", "").await;
     assert_eq!(answer.await.unwrap().status(), 202);
     upload.send_data("rest".into(), true).unwrap();
     assert_eq!(replica.chunk().await.unwrap(), b"rest");
@@ -114,9 +114,9 @@ async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
 }
 
 #[tokio::test]
-async fn each_request_of_http_2_takes_a_place_and_head_gets_no_body() {
-    let bed = Bed::with(Limits { per_address: 2, ..Limits::default() }).await;
-    let _listener = bed.played("").await;
+async fn each_http_2_request_takes_a_permit_and_head_gets_no_body() {
+    let bed = TestRouter::with(Limits { per_address: 2, ..Limits::default() }).await;
+    let _listener = bed.scripted_replica("").await;
     let (mut client, driver) = h2::client::handshake(bed.client("").await.0).await.unwrap();
     tokio::spawn(driver);
     let [_open, (refused, _)] = [(); 2].map(|()| client.send_request(http::Request::head("http://a/").body(()).unwrap(), true).unwrap());
@@ -125,29 +125,29 @@ async fn each_request_of_http_2_takes_a_place_and_head_gets_no_body() {
 }
 
 #[tokio::test]
-async fn a_connection_goes_on_where_it_was_after_each_rest() {
-    let bed = Bed::with(Limits { head: 30 * MOMENT, ..Limits::default() }).await;
-    let (listener, rest) = (bed.played("").await, || sleep(9 * MOMENT));
+async fn a_connection_resumes_correctly_after_each_idle_period() {
+    let bed = TestRouter::with(Limits { head: 30 * MOMENT, ..Limits::default() }).await;
+    let (listener, rest) = (bed.scripted_replica("").await, || sleep(9 * MOMENT));
     let mut client = bed.client(GET).await;
-    let mut replica = Wire::accept(&listener).await;
-    replica.hear().await;
-    replica.answer("200 OK", "").await;
-    client.hear().await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
+    replica.respond("200 OK", "").await;
+    client.receive().await;
     rest().await;
     // A partial request is left in the buffer.
-    client.say(&format!("{GET}PUT /sec")).await;
-    replica.hear().await;
-    replica.answer("200 OK", "").await;
-    client.hear().await;
+    client.send(&format!("{GET}PUT /sec")).await;
+    replica.receive().await;
+    replica.respond("200 OK", "").await;
+    client.receive().await;
     rest().await;
-    client.say(&format!("ond HTTP/1.1\nHost: a\nContent-Length: {}\n\n", GET.len() + 3)).await;
+    client.send(&format!("ond HTTP/1.1\nHost: a\nContent-Length: {}\n\n", GET.len() + 3)).await;
     assert!(replica.head().await.unwrap().starts_with("PUT /second "));
     // A body that arrives after its response is not parsed as a request.
-    replica.answer("202 OK", "").await;
-    client.hear().await;
+    replica.respond("202 OK", "").await;
+    client.receive().await;
     rest().await;
-    client.say(GET).await;
-    assert_eq!(replica.hear().await, GET);
+    client.send(GET).await;
+    assert_eq!(replica.receive().await, GET);
 }
 
 #[tokio::test]
@@ -155,30 +155,30 @@ async fn thousands_of_idle_connections_keep_nobody_out() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let (bed, mut clients) = (Bed::new().await, Vec::new());
+    let (bed, mut clients) = (TestRouter::new().await, Vec::new());
     bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
     for _ in 0..2_000 {
         let mut client = bed.client(GET).await;
-        assert_eq!(status(&client.hear().await), 200);
+        assert_eq!(status(&client.receive().await), 200);
         clients.push(client);
     }
     for mut client in clients {
-        client.say(GET).await;
-        assert_eq!(status(&client.hear().await), 200);
+        client.send(GET).await;
+        assert_eq!(status(&client.receive().await), 200);
     }
     until(|| bed.router.crowd.is_empty()).await;
 }
 
 #[tokio::test]
 async fn half_a_body_of_http_2_never_passes_for_a_whole_one() {
-    let bed = Bed::new().await;
-    let listener = bed.played("").await;
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
     let (mut client, driver) = h2::client::handshake(bed.client("").await.0).await.unwrap();
     tokio::spawn(driver);
     let (_answer, mut upload) = client.send_request(http::Request::post("http://a/").body(()).unwrap(), false).unwrap();
     upload.send_data("half".into(), false).unwrap();
-    let mut replica = Wire::accept(&listener).await;
+    let mut replica = RawConnection::accept(&listener).await;
     replica.head().await.unwrap();
     assert_eq!(replica.chunk().await.unwrap(), b"half");
     upload.send_reset(h2::Reason::NO_ERROR);
@@ -186,7 +186,7 @@ async fn half_a_body_of_http_2_never_passes_for_a_whole_one() {
 
     bed.serve("web", &["http://a,protocol=h2c"], &[1]);
     let mut client = bed.client(GET).await;
-    let mut replica = h2::server::handshake(Wire::accept(&listener).await.0).await.unwrap();
+    let mut replica = h2::server::handshake(RawConnection::accept(&listener).await.0).await.unwrap();
     let (_, mut answer) = replica.accept().await.unwrap().unwrap();
     tokio::spawn(async move { replica.accept().await.map(drop) });
     let mut body = answer.send_response(http::Response::new(()), false).unwrap();

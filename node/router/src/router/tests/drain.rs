@@ -6,46 +6,46 @@ use tokio_tungstenite::tungstenite::Message;
 use super::*;
 
 #[tokio::test]
-async fn who_has_left_is_told_of_until_it_has_answered_all() {
-    let bed = Bed::new().await;
-    let listener = bed.played("").await;
+async fn a_removed_replica_is_reported_as_draining_until_its_requests_finish() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
     let mut client = bed.client(POST).await;
-    let mut replica = Wire::accept(&listener).await;
-    replica.hear().await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
     bed.echo(2).await;
     assert_eq!([&[2][..], &[1, 2], &[2]].map(|replicas| bed.serve("web", &["http://a"], replicas)), [1, 0, 1]);
     assert_eq!(header(&bed.get("a", "").await, "x-replica"), Some("2"));
-    replica.say("HTTP/1.1 200 OK\ncontent-length: 2\n\no").await;
+    replica.send("HTTP/1.1 200 OK\ncontent-length: 2\n\no").await;
     client.head().await;
     assert_eq!(bed.serve("web", &["http://a"], &[2]), 1);
-    replica.say("k").await;
+    replica.send("k").await;
     assert_eq!(client.bytes(2).await.unwrap(), b"ok");
     bed.until_drained().await;
     assert_eq!(replica.message().await, None, "no idle connection stays open to a drained replica");
 }
 
 #[tokio::test]
-async fn events_come_at_once_and_end_between_two() {
-    let bed = Bed::new().await;
-    let listener = bed.played("compress").await;
+async fn server_sent_events_are_not_buffered_and_end_on_an_event_boundary() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("compress").await;
     let mut client = bed.client("GET / HTTP/1.1\nHost: a\nAccept-Encoding: gzip\n\n").await;
-    let mut replica = Wire::accept(&listener).await;
-    replica.hear().await;
-    replica.say("HTTP/1.1 200 OK\ncontent-type: text/event-stream\n\ndata: 1\n").await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
+    replica.send("HTTP/1.1 200 OK\ncontent-type: text/event-stream\n\ndata: 1\n").await;
     client.head().await;
     assert_eq!(client.chunk().await.unwrap(), b"data: 1\r\n");
     bed.serve("web", &["http://a,drain=0"], &[2]);
     assert!(client.is_silent().await);
-    replica.say("\n").await;
+    replica.send("\n").await;
     assert_eq!([client.chunk().await.unwrap(), client.chunk().await.unwrap()], [&b"\r\n"[..], b""]);
     bed.until_drained().await;
 }
 
 #[tokio::test]
-async fn a_websocket_goes_on_as_long_as_it_may_and_is_told_to_come_again() {
-    let bed = Bed::new().await;
-    let listener = bed.played("").await;
-    let accept = async { tokio_tungstenite::accept_async(Wire::accept(&listener).await.0).await };
+async fn a_websocket_lasts_until_the_drain_timeout_and_is_closed_with_1012() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
+    let accept = async { tokio_tungstenite::accept_async(RawConnection::accept(&listener).await.0).await };
     let ((mut client, _), mut replica) =
         tokio::try_join!(tokio_tungstenite::client_async("ws://a/", bed.client("").await.0), accept).unwrap();
     // The replica leaves and returns, as when its daemon restarts. Then it leaves with a long drain
@@ -67,16 +67,16 @@ async fn a_websocket_goes_on_as_long_as_it_may_and_is_told_to_come_again() {
 
 #[tokio::test]
 async fn a_retired_router_closes_no_connection_under_its_client() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
     let mut client = bed.client(GET).await;
-    client.hear().await;
+    client.receive().await;
     bed.router.retired.cancel();
     assert!(client.is_silent().await);
-    client.say(POST).await;
-    let last = client.hear().await;
+    client.send(POST).await;
+    let last = client.receive().await;
     assert_eq!((status(&last), header(&last, "connection")), (200, Some("close")));
     drop(client);
-    timeout(FOR_EVER, bed.router.deserted()).await.unwrap();
+    timeout(TEST_TIMEOUT, bed.router.wait_until_drained()).await.unwrap();
 }

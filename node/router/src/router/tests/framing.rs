@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_request_finds_its_route() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     let routes = [
         "http://a.x",
         "http://a.x/api",
@@ -34,8 +34,8 @@ async fn a_request_finds_its_route() {
 }
 
 #[tokio::test]
-async fn what_can_be_read_in_two_ways_reaches_no_replica() {
-    let bed = Bed::new().await;
+async fn an_ambiguous_request_reaches_no_replica() {
+    let bed = TestRouter::new().await;
     let mut got = bed.echo(1).await;
     bed.serve("web", &["http://*"], &[1]);
     let lines = [
@@ -78,7 +78,7 @@ async fn what_can_be_read_in_two_ways_reaches_no_replica() {
     all.extend(chunks.map(|chunks| format!("POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n{chunks}")));
     for request in all {
         let mut client = bed.client(&format!("{request}\n{GET}")).await;
-        assert_eq!((status(&client.hear().await), client.message().await), (400, None), "{request:?}");
+        assert_eq!((status(&client.receive().await), client.message().await), (400, None), "{request:?}");
     }
     assert_eq!(status(&bed.get("a", &"A: b\n".repeat(101)).await), 431);
     assert_eq!(status(&bed.get("a", &format!("A: {}\n", "b".repeat(70_000))).await), 431);
@@ -88,20 +88,20 @@ async fn what_can_be_read_in_two_ways_reaches_no_replica() {
 
 #[tokio::test]
 async fn a_body_stays_a_body() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     let mut got = bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
     for framed in
         [format!("Connection: content-length\nContent-Length: 27\n\n{GET}"), format!("Transfer-Encoding: chunked\n\n1b\n{GET}\n0\n\n")]
     {
-        assert!(bed.client(&format!("GET / HTTP/1.1\nHost: a\n{framed}")).await.hear().await.ends_with(GET));
+        assert!(bed.client(&format!("GET / HTTP/1.1\nHost: a\n{framed}")).await.receive().await.ends_with(GET));
         assert!(got.try_recv().is_ok() && got.try_recv().is_err());
     }
 }
 
 #[tokio::test]
-async fn only_a_trusted_balancer_says_who_the_client_is() {
-    let bed = Bed::new().await;
+async fn only_a_trusted_load_balancer_sets_the_client_address() {
+    let bed = TestRouter::new().await;
     bed.echo(1).await;
     bed.serve("web", &["http://a", "https://a"], &[1]);
     let who =
@@ -113,43 +113,43 @@ async fn only_a_trusted_balancer_says_who_the_client_is() {
         ("127.0.0.1 | 127.0.0.1 | http", false, Some("trailers"))
     );
     let line = format!("PROXY TCP4 5.6.7.8 1.1.1.1 1 80\nGET / HTTP/1.1\nHost: a\n{lies}\n");
-    assert_eq!(status(&bed.client(&line).await.hear().await), 400);
+    assert_eq!(status(&bed.client(&line).await.receive().await), 400);
 
-    let routing = Routing { trusted: vec!["127.0.0.0/8".parse().unwrap()], ..Routing::default() };
+    let routing = RoutingConfig { trusted: vec!["127.0.0.0/8".parse().unwrap()], ..RoutingConfig::default() };
     bed.set(routing.clone());
     let answer = bed.get("a", lies).await;
     assert_eq!((who(&answer).as_str(), answer.contains("6.6.6.6")), ("1.2.3.4, 127.0.0.9, 127.0.0.1 | 1.2.3.4 | https", false));
 
-    bed.set(Routing { proxy_protocol: true, ..routing });
-    assert_eq!(who(&bed.client(&line).await.hear().await), "5.6.7.8 | 5.6.7.8 | http");
+    bed.set(RoutingConfig { proxy_protocol: true, ..routing });
+    assert_eq!(who(&bed.client(&line).await.receive().await), "5.6.7.8 | 5.6.7.8 | http");
     let mut client = bed.client("").await;
     client.0.write_all(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x09\x08\x07\x06\x01\x01\x01\x01\0\x01\0\x50").await.unwrap();
-    client.say(GET).await;
-    assert_eq!(who(&client.hear().await), "9.8.7.6 | 9.8.7.6 | http");
+    client.send(GET).await;
+    assert_eq!(who(&client.receive().await), "9.8.7.6 | 9.8.7.6 | http");
     assert_eq!(bed.client(GET).await.message().await, None);
 }
 
 #[tokio::test]
 async fn bytes_flow_freely_only_after_a_replica_has_agreed() {
-    let bed = Bed::new().await;
-    let listener = bed.played("").await;
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
     let wish = |protocol| format!("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: {protocol}\n\n");
     let mut client = bed.client(&(wish("echo") + GET)).await;
-    let mut replica = Wire::accept(&listener).await;
-    assert_eq!(header(&replica.hear().await, "upgrade"), Some("echo"));
-    replica.answer("200 OK", "no").await;
-    assert!(client.hear().await.ends_with("no") && client.message().await.is_none() && replica.is_silent().await);
+    let mut replica = RawConnection::accept(&listener).await;
+    assert_eq!(header(&replica.receive().await, "upgrade"), Some("echo"));
+    replica.respond("200 OK", "no").await;
+    assert!(client.receive().await.ends_with("no") && client.message().await.is_none() && replica.is_silent().await);
 
     let mut client = bed.client(&wish("h2c")).await;
-    assert_eq!(header(&replica.hear().await, "upgrade"), None);
-    replica.say("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: h2c\n\n").await;
-    assert_eq!(status(&client.hear().await), 502);
+    assert_eq!(header(&replica.receive().await, "upgrade"), None);
+    replica.send("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: h2c\n\n").await;
+    assert_eq!(status(&client.receive().await), 502);
 
     let mut client = bed.client(&(wish("echo") + "early\n")).await;
-    let mut replica = Wire::accept(&listener).await;
-    replica.hear().await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
     assert!(replica.is_silent().await);
-    replica.say("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: echo\n\nback\n").await;
-    assert_eq!(status(&client.hear().await), 101);
+    replica.send("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: echo\n\nback\n").await;
+    assert_eq!(status(&client.receive().await), 101);
     assert_eq!([replica.line().await.unwrap(), client.line().await.unwrap()], ["early\n", "back\n"]);
 }

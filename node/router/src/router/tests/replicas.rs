@@ -5,57 +5,57 @@ use cluster_types::{Canary, Ratio};
 use super::*;
 
 #[tokio::test]
-async fn an_order_takes_no_connection_that_its_server_may_be_closing() {
-    let bed = Bed::new().await;
-    let listener = bed.played("").await;
+async fn a_post_does_not_reuse_a_connection_that_its_server_may_be_closing() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
     let mut client = bed.client("").await;
     let mut connections = Vec::new();
     // The server has never been observed to keep a connection open for twice this idle time.
     for pause in [MOMENT, 10 * MOMENT] {
         sleep(pause).await;
-        client.say(POST).await;
-        let mut replica = Wire::accept(&listener).await;
-        replica.hear().await;
-        replica.answer("200 OK", "").await;
-        client.hear().await;
+        client.send(POST).await;
+        let mut replica = RawConnection::accept(&listener).await;
+        replica.receive().await;
+        replica.respond("200 OK", "").await;
+        client.receive().await;
         connections.push(replica);
     }
-    client.say(POST).await;
-    assert!(connections[1].hear().await.starts_with("POST"), "a recently used connection is reused");
+    client.send(POST).await;
+    assert!(connections[1].receive().await.starts_with("POST"), "a recently used connection is reused");
 }
 
 #[tokio::test]
-async fn only_what_may_be_done_twice_is_sent_again() {
+async fn only_idempotent_requests_are_retried() {
     let large = format!("PUT / HTTP/1.1\nHost: a\nContent-Length: 70000\n\n{}", "x".repeat(70_000));
     for (request, tries) in [(POST, 1), (&large, 1), (GET, 3), (&POST.replace("POST", "PUT"), 3)] {
-        let bed = Bed::new().await;
-        let listener = bed.played("").await;
+        let bed = TestRouter::new().await;
+        let listener = bed.scripted_replica("").await;
         let mut client = bed.client(request).await;
         for _ in 0..tries {
-            assert!(Wire::accept(&listener).await.hear().await.ends_with(&request[request.len() - 2..]));
+            assert!(RawConnection::accept(&listener).await.receive().await.ends_with(&request[request.len() - 2..]));
         }
-        assert_eq!(status(&client.hear().await), 502);
+        assert_eq!(status(&client.receive().await), 502);
     }
 }
 
 #[tokio::test]
 async fn an_answer_that_breaks_off_or_never_begins_is_no_success() {
-    let bed = Bed::new().await;
-    let listener = bed.played("timeout=1s").await;
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("timeout=1s").await;
     let mut client = bed.client(GET).await;
-    let _silent = Wire::accept(&listener).await;
-    assert_eq!(status(&client.hear().await), 504);
-    client.say(GET).await;
-    let mut replica = Wire::accept(&listener).await;
-    replica.hear().await;
-    replica.say("HTTP/1.1 200 OK\ntransfer-encoding: chunked\n\n1\na\n").await;
+    let _silent = RawConnection::accept(&listener).await;
+    assert_eq!(status(&client.receive().await), 504);
+    client.send(GET).await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
+    replica.send("HTTP/1.1 200 OK\ntransfer-encoding: chunked\n\n1\na\n").await;
     drop(replica);
     assert_eq!(client.message().await, None);
 }
 
 #[tokio::test]
 async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
-    let bed = Bed::with(Limits { held: 1, ..Limits::default() }).await;
+    let bed = TestRouter::with(Limits { held: 1, ..Limits::default() }).await;
     bed.serve("web", &["http://a"], &[]);
     let mut client = bed.client(POST).await;
     assert!(client.is_silent().await);
@@ -64,7 +64,7 @@ async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
     until(|| bed.router.traffic(&[]).iter().filter(|it| it.retries > 0).count() == 2).await;
     assert!(client.is_silent().await, "the replicas are not listening yet");
     bed.echo(2).await;
-    assert_eq!(status(&client.hear().await), 200);
+    assert_eq!(status(&client.receive().await), 200);
     let mut stopped = bed.service("web", &["http://a"], &[]);
     stopped.routes.as_mut().unwrap().is_stopped = true;
     bed.put(ViewItem::Service(stopped));
@@ -76,8 +76,8 @@ async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
 }
 
 #[tokio::test]
-async fn those_that_fail_are_left_alone_but_no_more_than_a_third() {
-    let bed = Bed::new().await;
+async fn at_most_a_third_of_failing_replicas_are_ejected() {
+    let bed = TestRouter::new().await;
     for replica in 1..=3 {
         bed.echo(replica).await;
     }
@@ -91,7 +91,7 @@ async fn those_that_fail_are_left_alone_but_no_more_than_a_third() {
 
 #[tokio::test]
 async fn a_client_stays_at_its_replica_and_on_its_side_of_a_canary() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     bed.echo(1).await;
     bed.echo(2).await;
     let mut service = bed.service("web", &["http://a,sticky=id", "http://b"], &[1, 2]);
@@ -110,47 +110,48 @@ async fn a_client_stays_at_its_replica_and_on_its_side_of_a_canary() {
 
 #[tokio::test]
 async fn each_of_5000_services_keeps_its_last_requests() {
-    let bed = Bed::new().await;
+    let bed = TestRouter::new().await;
     bed.echo(1).await;
     let service = |number| Arc::new(ViewItem::Service(bed.service(&format!("s{number}"), &[&format!("http://s{number}")], &[1])));
-    bed.router.apply(&Delivery { put: (0..5_000).map(service).collect(), ..Delivery::default() });
+    bed.router.apply(&SyncUpdate { put: (0..5_000).map(service).collect(), ..SyncUpdate::default() });
     for number in 0..25 {
         bed.get(&format!("s4999/{number}?secret"), "").await;
     }
-    let wanted = Wanted { service: "s4999".to_owned(), tail: Some(1), since_ns: None };
-    let last = &bed.router.requests(&wanted, None).lines[0].text;
+    let wanted = AccessLogQuery { service: "s4999".to_owned(), tail: Some(1), since_ns: None };
+    let last = &bed.router.access_log(&wanted, None).lines[0].text;
     assert!(last.contains(r#""path":"/24""#) && last.contains(r#""replica":"s4999.1""#), "{last}");
-    assert_eq!(bed.router.requests(&wanted, Some(0)).lines[0].text, r#"{"missed":5}"#);
+    assert_eq!(bed.router.access_log(&wanted, Some(0)).lines[0].text, r#"{"missed":5}"#);
 }
 
 #[tokio::test]
 async fn answers_without_a_body_keep_their_connection_in_step() {
-    let bed = Bed::new().await;
-    let listener = bed.played("compress").await;
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("compress").await;
     let mut client = bed.client(&format!("{}{GET}{GET}", GET.replace("GET", "HEAD"))).await;
-    let mut replica = Wire::accept(&listener).await;
+    let mut replica = RawConnection::accept(&listener).await;
     for answer in [
         "200 OK\ncontent-length: 9000\n\n",
         "304 X\ncontent-length: 9000\n\n",
         "200 OK\ncontent-length: 9\ntransfer-encoding: chunked\n\n1\na\n0\n\n",
     ] {
-        replica.hear().await;
-        replica.say(&format!("HTTP/1.1 {answer}")).await;
+        replica.receive().await;
+        replica.send(&format!("HTTP/1.1 {answer}")).await;
     }
     assert_eq!(header(&client.head().await.unwrap(), "content-length"), Some("9000"));
     assert_eq!(status(&client.head().await.unwrap()), 304);
-    assert!(client.hear().await.ends_with("\n\na"));
+    assert!(client.receive().await.ends_with("\n\na"));
 }
 
 #[tokio::test]
 async fn a_replica_may_speak_tls_with_any_certificate() {
-    let bed = Bed::new().await;
-    let listener = bed.played("protocol=https").await;
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("protocol=https").await;
     let made = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
     let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![made.cert.into()], made.signing_key.into());
     let mut client = bed.client(GET).await;
-    let mut replica = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap())).accept(Wire::accept(&listener).await.0).await.unwrap();
+    let mut replica =
+        tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap())).accept(RawConnection::accept(&listener).await.0).await.unwrap();
     assert!(replica.fill_buf().await.unwrap().starts_with(b"GET / "));
     replica.write_all(b"HTTP/1.1 204 X\r\n\r\n").await.unwrap();
-    assert_eq!(status(&client.hear().await), 204);
+    assert_eq!(status(&client.receive().await), 204);
 }

@@ -12,29 +12,29 @@ use rustix::fs::{CWD, FlockOperation, Mode, RenameFlags, chmod, flock, renameat_
 use tokio_util::sync::CancellationToken;
 
 use super::super::streams::Streams;
-use super::{COMES, GONE, Shared, delete, failed, named, user};
+use super::{DELETING_PREFIX, IMPORTING_PREFIX, Shared, container_using, delete_in_background, failed, validate_name};
 use crate::record::private_dir;
 use crate::usage::now_ns;
 use crate::{Execution, RuntimeError};
 use cluster_archive as archive;
 
 /// The size of the export's write buffer.
-const CHUNK: usize = 256 << 10;
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Streams a volume as a tar archive. The export fails at the end if the data was removed or
 /// replaced in the meantime, because the archive may be incomplete. It also fails if an import is
 /// in progress, because a move based on this archive would lose the imported data.
 pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeError> {
-    let data = shared.config.volumes_dir.join(named(name)?).join("data");
+    let data = shared.config.volumes_dir.join(validate_name(name)?).join("data");
     if !data.is_dir() {
         return Err(RuntimeError::Failed(format!("this node has no data for volume `{name}`")));
     }
     let Streams { input, output, errors, control, theirs: [_, out, _] } = Streams::pipes().map_err(failed("create a pipe"))?;
     let (dir, name) = (shared.config.volumes_dir.clone(), name.to_owned());
     let packing = tokio::task::spawn_blocking(move || {
-        let before = at_rest(&dir, &name)?;
-        archive::pack_volume(&data, BufWriter::with_capacity(CHUNK, File::from(out)))?;
-        let stayed = at_rest(&dir, &name)? == before;
+        let before = stable_inode(&dir, &name)?;
+        archive::pack_volume(&data, BufWriter::with_capacity(WRITE_BUFFER_BYTES, File::from(out)))?;
+        let stayed = stable_inode(&dir, &name)? == before;
         if stayed { Ok(()) } else { Err(io::Error::other("its data was removed or replaced during the export")) }
     });
     let ended = Box::pin(async move {
@@ -45,19 +45,19 @@ pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeEr
 }
 
 /// Returns the inode of a volume's data directory, if it exists. Fails if an import is in progress.
-fn at_rest(dir: &Path, name: &str) -> io::Result<Option<u64>> {
-    if !coming(dir, name)?.is_empty() {
+fn stable_inode(dir: &Path, name: &str) -> io::Result<Option<u64>> {
+    if !imports_in_progress(dir, name)?.is_empty() {
         return Err(io::Error::other("an import into the volume is in progress: try again when it has finished"));
     }
     Ok(fs::metadata(dir.join(name).join("data")).ok().map(|data| data.ino()))
 }
 
 /// Returns the temporary directories of a volume's imports.
-pub(super) fn coming(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
+pub(super) fn imports_in_progress(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let comes = entry.file_name().to_str().and_then(|entry| Some(entry.strip_prefix(COMES)?.rsplit_once('-')?.0 == name));
+        let comes = entry.file_name().to_str().and_then(|entry| Some(entry.strip_prefix(IMPORTING_PREFIX)?.rsplit_once('-')?.0 == name));
         found.extend(comes.filter(|comes| *comes).map(|_| entry.path()));
     }
     Ok(found)
@@ -65,7 +65,7 @@ pub(super) fn coming(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
 
 /// Imports a tar archive as a volume's data. Dropping the future cancels the import.
 pub(crate) async fn import(shared: &Arc<Shared>, name: &str, tar: Box<dyn Read + Send>, replace: bool) -> Result<(), RuntimeError> {
-    named(name)?;
+    validate_name(name)?;
     let wanted = CancellationToken::new();
     let _wanted = wanted.clone().drop_guard();
     let shared = Arc::clone(shared);
@@ -86,15 +86,15 @@ struct Import<'a> {
 impl Import<'_> {
     fn run(&self, tar: impl Read) -> Result<(), RuntimeError> {
         let keeps = self.shared.config.volumes_dir.join(self.name);
-        self.refuse(&keeps.join("data"))?;
-        let comes = self.shared.config.volumes_dir.join(format!("{COMES}{}-{}", self.name, now_ns()));
+        self.check_can_import(&keeps.join("data"))?;
+        let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
         fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
-        let taken = unpack(tar, &comes).map_err(failed("write the volume")).and_then(|()| self.take_place(&comes, &keeps));
+        let taken = unpack(tar, &comes).map_err(failed("write the volume")).and_then(|()| self.swap_in(&comes, &keeps));
         // The temporary directory now holds the old data or an incomplete import. If the rename
         // fails, it no longer exists.
-        let gone = self.shared.config.volumes_dir.join(format!("{GONE}{}-{}", self.name, now_ns()));
+        let gone = self.shared.config.volumes_dir.join(format!("{DELETING_PREFIX}{}-{}", self.name, now_ns()));
         if fs::rename(&comes, &gone).is_ok() {
-            delete(vec![gone]);
+            delete_in_background(vec![gone]);
         }
         taken
     }
@@ -102,11 +102,11 @@ impl Import<'_> {
     /// Swaps the imported data in. The launcher creates volumes under the same lock, so a container
     /// gets either the old or the new data. Any container that got that far is already in the
     /// table.
-    fn take_place(&self, comes: &Path, keeps: &Path) -> Result<(), RuntimeError> {
+    fn swap_in(&self, comes: &Path, keeps: &Path) -> Result<(), RuntimeError> {
         let data = keeps.join("data");
         let lock = private_dir(keeps).and_then(|()| File::open(keeps)).map_err(failed("open the volume"))?;
         flock(&lock, FlockOperation::LockExclusive).map_err(failed("lock the volume"))?;
-        self.refuse(&data)?;
+        self.check_can_import(&data)?;
         if self.dropped.is_cancelled() {
             return Err(RuntimeError::Failed("the import was canceled".to_owned()));
         }
@@ -116,8 +116,8 @@ impl Import<'_> {
     }
 
     /// Fails if the volume is in use, or has data that may not be replaced.
-    fn refuse(&self, data: &Path) -> Result<(), RuntimeError> {
-        if let Some(user) = user(self.shared, self.name) {
+    fn check_can_import(&self, data: &Path) -> Result<(), RuntimeError> {
+        if let Some(user) = container_using(self.shared, self.name) {
             return Err(RuntimeError::Failed(format!("{user} is using volume `{}`", self.name)));
         }
         let has_data = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());

@@ -12,24 +12,24 @@ use super::*;
 use crate::log::LogLimits;
 use crate::log::writer::LogWriter;
 
-fn sending(dir: &Path, address: &str) -> Sending {
+fn sending(dir: &Path, address: &str) -> LogForwarder {
     let options = BTreeMap::from([("syslog-address".to_owned(), address.to_owned())]);
     let [name, id, image, image_id, host] = ["web.1", "1", "web", "2", "h"].map(str::to_owned);
-    Sending {
+    LogForwarder {
         dir: dir.to_owned(),
         end_mark: dir.join("exit.json"),
         logging: Logging { driver: LogDriver::Syslog, options },
-        source: Source { name, id, image, image_id, host, attributes: Vec::new() },
+        source: ContainerMetadata { name, id, image, image_id, host, attributes: Vec::new() },
     }
 }
 
 /// Accepts a connection and returns its next `count` lines without their syslog headers.
-async fn hear(server: &TcpListener, count: usize) -> Vec<String> {
+async fn accept_lines(server: &TcpListener, count: usize) -> Vec<String> {
     let (connection, _) = timeout(Duration::from_secs(30), server.accept()).await.unwrap().unwrap();
-    hear_from(connection, count).await
+    read_lines(connection, count).await
 }
 
-async fn hear_from(connection: impl AsyncRead + Unpin, count: usize) -> Vec<String> {
+async fn read_lines(connection: impl AsyncRead + Unpin, count: usize) -> Vec<String> {
     let mut lines = BufReader::new(connection).lines();
     let mut heard = Vec::new();
     while heard.len() < count {
@@ -50,29 +50,29 @@ async fn a_receiver_that_was_away_gets_what_it_missed() {
     sleep(Duration::from_millis(100)).await;
     log.push(true, b"three\n", 6);
     let server = TcpListener::bind(&place).await.unwrap();
-    assert_eq!(hear(&server, 3).await, ["one", "two", "three"]);
+    assert_eq!(accept_lines(&server, 3).await, ["one", "two", "three"]);
     // A restarted agent resumes after the cursor, even if several lines have the same timestamp.
     first.abort();
-    record::save(&dir.path().join("sent.json"), &Place { at_ns: 5, lines: 1 }, false).unwrap();
+    record::save(&dir.path().join("sent.json"), &LogCursor { at_ns: 5, lines: 1 }, false).unwrap();
     std::fs::write(dir.path().join("exit.json"), "{}").unwrap();
-    let (heard, ()) = tokio::join!(hear(&server, 2), sending(dir.path(), &address).run());
+    let (heard, ()) = tokio::join!(accept_lines(&server, 2), sending(dir.path(), &address).run());
     assert_eq!(heard, ["two", "three"]);
-    assert_eq!(record::load(&dir.path().join("sent.json")).unwrap(), Some(Place { at_ns: 6, lines: 1 }));
+    assert_eq!(record::load(&dir.path().join("sent.json")).unwrap(), Some(LogCursor { at_ns: 6, lines: 1 }));
 }
 
 #[tokio::test]
-async fn what_a_receiver_took_along_is_sent_again() {
+async fn lines_lost_with_a_receiver_are_resent() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = LogWriter::open(dir.path(), LogLimits::default()).unwrap();
     log.push(false, b"one\n", 5);
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let sending = tokio::spawn(sending(dir.path(), &format!("tcp://{}", server.local_addr().unwrap())).run());
     // This closes the connection, but the kernel still accepts the next write.
-    assert_eq!(hear(&server, 1).await, ["one"]);
+    assert_eq!(accept_lines(&server, 1).await, ["one"]);
     log.push(false, b"two\n", 6);
     sleep(Duration::from_millis(100)).await;
     log.push(false, b"three\n", 7);
-    assert_eq!(hear(&server, 3).await, ["one", "two", "three"]);
+    assert_eq!(accept_lines(&server, 3).await, ["one", "two", "three"]);
     sending.abort();
 }
 
@@ -102,6 +102,6 @@ async fn a_socket_may_take_connections() {
     let server = UnixListener::bind(&path).unwrap();
     let sending = tokio::spawn(sending(dir.path(), &format!("unix://{}", path.display())).run());
     let (connection, _) = timeout(Duration::from_secs(30), server.accept()).await.unwrap().unwrap();
-    assert_eq!(hear_from(connection, 2).await, ["one", "two"]);
+    assert_eq!(read_lines(connection, 2).await, ["one", "two"]);
     sending.abort();
 }

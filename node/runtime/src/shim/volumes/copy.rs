@@ -12,19 +12,19 @@ use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, chmod, mkno
 use cluster_archive::attributes;
 
 /// Copies a directory's contents and its own metadata.
-pub(crate) fn contents(from: &Path, to: &Path) -> io::Result<()> {
+pub(crate) fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        one(&entry.path(), &to.join(entry.file_name()), &entry.metadata()?)?;
+        copy_entry(&entry.path(), &to.join(entry.file_name()), &entry.metadata()?)?;
     }
-    keep(from, to, &fs::metadata(from)?)
+    copy_metadata(from, to, &fs::metadata(from)?)
 }
 
-fn one(from: &Path, to: &Path, what: &Metadata) -> io::Result<()> {
+fn copy_entry(from: &Path, to: &Path, what: &Metadata) -> io::Result<()> {
     let kind = what.file_type();
     if kind.is_dir() {
         fs::create_dir(to)?;
-        return contents(from, to);
+        return copy_directory(from, to);
     }
     if kind.is_symlink() {
         symlink(fs::read_link(from)?, to)?;
@@ -39,11 +39,11 @@ fn one(from: &Path, to: &Path, what: &Metadata) -> io::Result<()> {
         // explicitly.
         return Ok(());
     }
-    keep(from, to, what)
+    copy_metadata(from, to, what)
 }
 
 /// Copies metadata. The owner is set first, because `chown` clears setuid bits and capabilities.
-fn keep(from: &Path, path: &Path, what: &Metadata) -> io::Result<()> {
+fn copy_metadata(from: &Path, path: &Path, what: &Metadata) -> io::Result<()> {
     lchown(path, Some(what.uid()), Some(what.gid()))?;
     chmod(path, Mode::from_raw_mode(what.mode() & 0o7777))?;
     // Opening a FIFO could block forever.

@@ -18,7 +18,7 @@ use rustix::pipe::{PipeFlags, pipe_with};
 use crate::shim::fork;
 
 /// The timeout for mounting a network file system.
-const PATIENCE: Duration = Duration::from_secs(30);
+const NETWORK_MOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The options that map to mount flags. All others are passed to the file system as text.
 const FLAGS: [(&str, MountFlags); 12] = [
@@ -36,7 +36,7 @@ const FLAGS: [(&str, MountFlags); 12] = [
     ("lazytime", MountFlags::LAZYTIME),
 ];
 /// Options that are the default or are implied by the type.
-const PLAIN: [&str; 9] = ["rw", "exec", "suid", "dev", "atime", "async", "defaults", "bind", "rbind"];
+const IGNORED_OPTIONS: [&str; 9] = ["rw", "exec", "suid", "dev", "atime", "async", "defaults", "bind", "rbind"];
 
 /// Mounts the volume that the options describe.
 pub(super) fn mount(options: &VolumeOptions, at: &Path) -> io::Result<()> {
@@ -55,18 +55,18 @@ pub(super) fn mount(options: &VolumeOptions, at: &Path) -> io::Result<()> {
     }
     let port = port(kind);
     if let Some(port) = port {
-        locate(device, port, &mut texts)?;
+        resolve_server(device, port, &mut texts)?;
     }
     let data = CString::new(texts.join(","))?;
     let device = if device.is_empty() { kind } else { device };
     let mount = || rustix::mount::mount(device, at, kind, flags, data.as_c_str()).map_err(io::Error::from);
-    let mounted = if port.is_some() { within(PATIENCE, mount) } else { mount() };
+    let mounted = if port.is_some() { run_with_timeout(NETWORK_MOUNT_TIMEOUT, mount) } else { mount() };
     mounted.map_err(|error| io::Error::new(error.kind(), format!("cannot mount {device} as {kind}: {error}")))
 }
 
 /// Runs `step` in a child process in the same mount namespace, and kills it after `limit`. The
 /// kernel can wait for an unreachable server indefinitely, and only a fatal signal interrupts that.
-fn within(limit: Duration, step: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+fn run_with_timeout(limit: Duration, step: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let (answer, theirs) = pipe_with(PipeFlags::CLOEXEC)?;
     let child = fork::child(move || {
         let code = step().err().map_or(0, |error| error.raw_os_error().unwrap_or(libc::EIO));
@@ -77,13 +77,13 @@ fn within(limit: Duration, step: impl FnOnce() -> io::Result<()>) -> io::Result<
         kill(child, Signal::SIGKILL)?;
         return Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the server"));
     }
-    match code(answer)? {
+    match read_errno(answer)? {
         0 => Ok(()),
         code => Err(io::Error::from_raw_os_error(code)),
     }
 }
 
-fn code(answer: OwnedFd) -> io::Result<i32> {
+fn read_errno(answer: OwnedFd) -> io::Result<i32> {
     let mut bytes = [0; 4];
     File::from(answer).read_exact(&mut bytes)?;
     Ok(i32::from_ne_bytes(bytes))
@@ -91,7 +91,7 @@ fn code(answer: OwnedFd) -> io::Result<i32> {
 
 fn parse(options: &str) -> (MountFlags, Vec<String>) {
     let (mut flags, mut texts) = (MountFlags::empty(), Vec::new());
-    for option in options.split(',').map(str::trim).filter(|option| !option.is_empty() && !PLAIN.contains(option)) {
+    for option in options.split(',').map(str::trim).filter(|option| !option.is_empty() && !IGNORED_OPTIONS.contains(option)) {
         match FLAGS.iter().find(|(name, _)| *name == option) {
             Some((_, flag)) => flags |= *flag,
             None => texts.push(option.to_owned()),
@@ -111,7 +111,7 @@ fn port(kind: &str) -> Option<u16> {
 
 /// Sets `addr` to the server's IP address, which the kernel requires. The hostname comes from
 /// `addr` or else the device.
-fn locate(device: &str, port: u16, texts: &mut Vec<String>) -> io::Result<()> {
+fn resolve_server(device: &str, port: u16, texts: &mut Vec<String>) -> io::Result<()> {
     let given = texts.iter().position(|text| text.starts_with("addr=")).map(|place| texts.remove(place));
     let host = given.as_ref().and_then(|text| text.strip_prefix("addr=")).unwrap_or_else(|| host(device));
     let unknown = |reason: String| io::Error::other(format!("cannot resolve the server `{host}`{reason}"));
@@ -144,7 +144,7 @@ mod tests {
     fn the_server_is_an_address() {
         let located = |device: &str, options: &str| {
             let mut texts = parse(options).1;
-            locate(device, 1, &mut texts).map(|()| texts.join(","))
+            resolve_server(device, 1, &mut texts).map(|()| texts.join(","))
         };
         assert_eq!(located(":/export", "addr=10.0.0.1,soft").unwrap(), "soft,addr=10.0.0.1");
         assert_eq!(located("10.0.0.2:/export", "").unwrap(), "addr=10.0.0.2");
@@ -153,15 +153,15 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_does_not_answer_holds_nobody() {
+    fn an_unresponsive_server_times_out() {
         let wait = || {
             nix::unistd::pause();
             Ok(())
         };
-        let error = within(Duration::from_millis(50), wait).unwrap_err();
+        let error = run_with_timeout(Duration::from_millis(50), wait).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        let refused = within(PATIENCE, || Err(io::Error::from_raw_os_error(libc::ECONNREFUSED))).unwrap_err();
+        let refused = run_with_timeout(NETWORK_MOUNT_TIMEOUT, || Err(io::Error::from_raw_os_error(libc::ECONNREFUSED))).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        assert!(within(PATIENCE, || Ok(())).is_ok());
+        assert!(run_with_timeout(NETWORK_MOUNT_TIMEOUT, || Ok(())).is_ok());
     }
 }

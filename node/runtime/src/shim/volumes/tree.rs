@@ -10,13 +10,13 @@ use rustix::fs::{FileType, Mode, OFlags, fstat};
 use rustix::mount::mount_bind;
 
 use crate::overlay::{Overlay, Upper};
-use crate::record::{Folder, Tree, private_dir};
+use crate::record::{ContainerDir, LayerSubtree, private_dir};
 use crate::shim::root;
 
 /// Mounts the subtree at `at`. Writes go to a separate upper directory, which is removed with the
 /// container.
-pub(super) fn mount(folder: &Folder, tree: &Tree, place: usize, at: &Path) -> io::Result<()> {
-    let (keeps, whole) = (folder.own_volumes().join(place.to_string()), folder.stage().join("trees").join(place.to_string()));
+pub(super) fn mount(folder: &ContainerDir, tree: &LayerSubtree, place: usize, at: &Path) -> io::Result<()> {
+    let (keeps, whole) = (folder.own_volumes().join(place.to_string()), folder.staging().join("trees").join(place.to_string()));
     let (upper, work) = (keeps.join("upper"), keeps.join("work"));
     for dir in [&upper, &work, &whole] {
         private_dir(dir)?;

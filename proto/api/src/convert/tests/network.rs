@@ -5,9 +5,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    BlockOwner, Canary, Delivery, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, EndpointView, Network, NetworkAttachment,
-    NetworkPool, NetworkSpec, NetworkView, NodeNetwork, OwnView, PeerView, Protocol, Ratio, RoutesView, ServiceNetworkView, ServiceView,
-    Subnet, TaskAddress, Turnover, Version, ViewDelivery, ViewItem, ViewKey,
+    BlockOwner, Canary, Endpoint, EndpointAffinity, EndpointDelta, EndpointMode, EndpointSpec, EndpointView, LocalNodeView, Network,
+    NetworkAttachment, NetworkPool, NetworkSpec, NetworkView, NodeNetwork, PeerView, Protocol, Ratio, RoutesView, ServiceNetworkView,
+    ServiceView, Subnet, SyncUpdate, TaskAddress, Version, ViewItem, ViewKey, ViewUpdate,
 };
 use proptest::collection::{btree_map, vec};
 use proptest::option;
@@ -16,7 +16,7 @@ use proptest::sample::select;
 use prost::Message as _;
 
 use super::{id, labels, meta, port, text, texts};
-use crate::{FieldError, pb, pieces};
+use crate::{FieldError, chunking, pb};
 
 pub(super) fn ipv4() -> impl Strategy<Value = Ipv4Addr> {
     any::<u32>().prop_map(Ipv4Addr::from)
@@ -24,12 +24,12 @@ pub(super) fn ipv4() -> impl Strategy<Value = Ipv4Addr> {
 
 /// Generates a subnet of a size that users may specify.
 fn subnet() -> impl Strategy<Value = Subnet> {
-    (ipv4(), 8_u8..=29).prop_map(|(address, prefix)| Subnet::around(address, prefix).unwrap())
+    (ipv4(), 8_u8..=29).prop_map(|(address, prefix)| Subnet::containing(address, prefix).unwrap())
 }
 
 /// Generates an address block of any size.
 fn block() -> impl Strategy<Value = Subnet> {
-    (ipv4(), 0_u8..=32).prop_map(|(address, prefix)| Subnet::around(address, prefix).unwrap())
+    (ipv4(), 0_u8..=32).prop_map(|(address, prefix)| Subnet::containing(address, prefix).unwrap())
 }
 
 fn mode() -> impl Strategy<Value = EndpointMode> {
@@ -104,7 +104,7 @@ prop_compose! {
 }
 
 fn view_item() -> impl Strategy<Value = ViewItem> {
-    let own = (id(), any::<u16>(), pool()).prop_map(|(node, number, pool)| ViewItem::Own(OwnView { node, number, pool }));
+    let own = (id(), any::<u16>(), pool()).prop_map(|(node, number, pool)| ViewItem::Own(LocalNodeView { node, number, pool }));
     let peer = (id(), any::<u16>(), ipv4(), vec(block(), 0..3))
         .prop_map(|(node, number, underlay, blocks)| ViewItem::Peer(PeerView { node, number, underlay, blocks }));
     let network = (id(), text(), block(), any::<bool>(), vec((any::<u64>(), block()), 0..3), btree_map(ipv4(), vec(text(), 0..3), 0..3))
@@ -148,24 +148,24 @@ proptest! {
 
     #[test]
     fn views_come_back_as_they_went(full: bool, version: u64, put in vec(view_item(), 0..4), remove in vec(view_key(), 0..3)) {
-        let delivery = Delivery { full, put: put.into_iter().map(Arc::new).collect(), remove };
-        let piece = pieces::Wording::default().pieces(&delivery, None, Version(version)).pop().unwrap_or_default();
-        prop_assert_eq!(ViewDelivery::try_from(piece).map(|read| read.items), Ok(delivery));
+        let delivery = SyncUpdate { full, put: put.into_iter().map(Arc::new).collect(), remove };
+        let piece = chunking::EncodeCache::default().chunks(&delivery, None, Version(version)).pop().unwrap_or_default();
+        prop_assert_eq!(ViewUpdate::try_from(piece).map(|read| read.items), Ok(delivery));
     }
 
     #[test]
     fn turnovers_come_back_as_they_went(service in service_view(), gone in vec(any::<std::net::Ipv4Addr>(), 0..3)) {
         for part in service.networks {
-            let turnover = Turnover { service: service.id, network: part.network, gone: gone.clone(), come: part.endpoints };
+            let turnover = EndpointDelta { service: service.id, network: part.network, gone: gone.clone(), come: part.endpoints };
             let piece = pb::NetworkPiece { put: vec![pb::ViewItem::from(turnover.clone()).encode_to_vec().into()], ..Default::default() };
-            prop_assert_eq!(ViewDelivery::try_from(piece).map(|read| read.turnovers), Ok(vec![turnover]));
+            prop_assert_eq!(ViewUpdate::try_from(piece).map(|read| read.turnovers), Ok(vec![turnover]));
         }
     }
 }
 
 #[test]
-fn what_is_wrong_in_a_view_is_named_by_its_path() {
-    let refused = |piece: pb::NetworkPiece| ViewDelivery::try_from(piece).unwrap_err().to_string();
+fn view_errors_name_the_field_path() {
+    let refused = |piece: pb::NetworkPiece| ViewUpdate::try_from(piece).unwrap_err().to_string();
     let put = |item| refused(pb::NetworkPiece { put: vec![pb::ViewItem { item }.encode_to_vec().into()], ..Default::default() });
     assert_eq!(put(None), "put[0].item: is missing");
     let peer = pb::PeerView { node: "0".repeat(25), underlay: "10.0.0.1".into(), blocks: vec!["10.0.0.1/8".into()], ..Default::default() };
@@ -175,7 +175,7 @@ fn what_is_wrong_in_a_view_is_named_by_its_path() {
 }
 
 #[test]
-fn what_is_wrong_in_a_network_is_named_by_its_path() {
+fn network_errors_name_the_field_path() {
     let refused = |spec: pb::NetworkSpec| NetworkSpec::try_from(spec).unwrap_err();
     let FieldError { field, reason } = refused(pb::NetworkSpec { subnet: "10.0.0.1/20".into(), ..Default::default() });
     assert!(field == "subnet" && reason.contains("10.0.0.1/20"), "{field}: {reason}");

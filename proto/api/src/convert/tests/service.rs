@@ -2,8 +2,8 @@
 
 use cluster_types::{
     Affinity, AffinityTarget, Author, DrainSpec, FailureAction, GenericGrant, GenericPool, HealthSpec, HealthState, HealthTest, JobRun,
-    JobStatus, NodeLoss, Overlap, Placement, Platform, Ranking, Ratio, Revision, Scaling, Schedule, ServiceMode, TaskHealth, UpdateConfig,
-    UpdateOrder, UpdateState, Version,
+    JobStatus, NodeLossPolicy, OverlapPolicy, Placement, Platform, Ranking, Ratio, Revision, Scaling, Schedule, ServiceMode, TaskHealth,
+    UpdateConfig, UpdateOrder, UpdateState, Version,
 };
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
@@ -54,7 +54,7 @@ prop_compose! {
 }
 
 pub(super) fn schedule() -> impl Strategy<Value = Schedule> {
-    let overlap = select(vec![Overlap::Forbid, Overlap::Replace]);
+    let overlap = select(vec![OverlapPolicy::Forbid, OverlapPolicy::Replace]);
     (text(), text(), overlap).prop_map(|(cron, time_zone, overlap)| Schedule { cron, time_zone, overlap })
 }
 
@@ -113,11 +113,11 @@ prop_compose! {
     }
 }
 
-pub(super) fn node_loss() -> impl Strategy<Value = NodeLoss> {
+pub(super) fn node_loss() -> impl Strategy<Value = NodeLossPolicy> {
     prop_oneof![
-        Just(NodeLoss::Keep),
-        duration().prop_map(|after| NodeLoss::Replace { after }),
-        duration().prop_map(|after| NodeLoss::Fresh { after })
+        Just(NodeLossPolicy::Keep),
+        duration().prop_map(|after| NodeLossPolicy::Replace { after }),
+        duration().prop_map(|after| NodeLossPolicy::Fresh { after })
     ]
 }
 

@@ -57,7 +57,7 @@ fn outdated() -> State {
 /// A plan replaces both replicas at once, which an update may not do. The node was down, and came
 /// back before the plan was applied.
 #[test]
-fn what_was_lost_for_the_plan_is_not_stopped_by_an_update() {
+fn tasks_on_a_node_that_was_down_during_planning_do_not_count() {
     let mut state = outdated();
     apply(&mut state, becomes(NodeState::Down));
     let lost = state.index().0;

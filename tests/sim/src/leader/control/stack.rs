@@ -3,19 +3,19 @@
 
 use std::sync::Arc;
 
-use cluster_decide::stack::{self, ServiceWish, Wish as StackWish};
+use cluster_decide::stack::{self, StackService, StackSpec as StackWish};
 use cluster_state::View;
 use cluster_types::{Change, Entry, EntryMode, RequestId};
 
-use super::value;
-use crate::client::{Answer, Origin, Request, Wish};
+use super::versioned_file;
+use crate::client::{Operation, Origin, Reply, Request};
 use crate::context::Context;
 use crate::event::Event;
-use crate::leader::{Waits, answer};
+use crate::leader::{WaiterKind, send_reply};
 use crate::manager::Manager;
 
 /// The delay before retrying a deployment that is waiting for another one.
-const AGAIN: u64 = 20;
+const RETRY_DELAY_MS: u64 = 20;
 
 impl Manager {
     /// Queues a deployment. It is planned once no other is in progress and all earlier proposals
@@ -25,22 +25,22 @@ impl Manager {
         let request = Arc::clone(request);
         if leader.deploys.is_some_and(|index| leader.waiters.contains_key(&index)) {
             let Origin { client, attempt } = origin;
-            return context.after(AGAIN, Event::Request { manager: self.id, client, attempt, request });
+            return context.after(RETRY_DELAY_MS, Event::Request { manager: self.id, client, attempt, request });
         }
         let entry = Entry { request: context.chance.id(), at: self.now(context), mode: EntryMode::Each, changes: Vec::new() };
         let index = self.propose(entry, context);
         match index {
-            Some(index) => self.wait_for(index, Waits::Turn(origin, request), context),
-            None => answer(origin, Answer::NotLeading(None), context),
+            Some(index) => self.wait_for(index, WaiterKind::QueuedDeploy(origin, request), context),
+            None => send_reply(origin, Reply::NotLeading(None), context),
         }
         self.note_deploy(index);
     }
 
     /// Plans and proposes a queued deployment.
     pub(in crate::leader) fn deploy(&mut self, origin: Origin, request: &Request, context: &mut Context) {
-        let Wish::Deploy(wish) = &request.wish else { return };
+        let Operation::Deploy(wish) = &request.wish else { return };
         match changes(&self.state.view(), wish, request.key) {
-            Err(reason) => answer(origin, Answer::Refused(reason), context),
+            Err(reason) => send_reply(origin, Reply::Refused(reason), context),
             Ok(changes) => {
                 context.watch.deploys(request.key, wish);
                 let index = self.submit(origin, request.key, changes, context);
@@ -60,7 +60,7 @@ fn changes(view: &View, wish: &StackWish, key: RequestId) -> Result<Vec<Change>,
     if view.request(key).is_some() {
         return Ok(Vec::new());
     }
-    let service = |service: &ServiceWish| Ok(ServiceWish { spec: value::resolved(view, &service.spec)?, ..service.clone() });
+    let service = |service: &StackService| Ok(StackService { spec: versioned_file::resolved(view, &service.spec)?, ..service.clone() });
     let services = wish.services.iter().map(service).collect::<Result<_, String>>()?;
     let mut wish = StackWish { services, ..wish.clone() };
     wish.name_volumes(view);

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use cluster_types::{Change, NamedId, NodeId, ObjectKey, RequestId};
 
-use crate::client::{Answer, Origin, Request};
+use crate::client::{Origin, Reply, Request};
 use crate::context::Context;
-use crate::errand::{Deed, Word};
 use crate::event::Event;
-use crate::leader::errands::Caller;
 use crate::leader::moves::{Move, volume};
+use crate::leader::relay::RelayOwner;
 use crate::manager::Manager;
+use crate::relay::{RelayMessage, VolumeAction};
 
 /// The delay before retrying a removal that is waiting for a move to start.
-const AGAIN: u64 = 20;
+const RETRY_DELAY_MS: u64 = 20;
 
 /// A volume removal in progress.
 pub(in crate::leader) struct Removal {
@@ -36,25 +36,25 @@ impl Manager {
         context: &mut Context,
     ) {
         let Some(leader) = &self.leader else { return };
-        if leader.moves.values().any(Move::is_leaving) {
+        if leader.moves.values().any(Move::is_starting) {
             let Origin { client, attempt } = origin;
             let request = Arc::clone(request);
-            return context.after(AGAIN, Event::Request { manager: self.id, client, attempt, request });
+            return context.after(RETRY_DELAY_MS, Event::Request { manager: self.id, client, attempt, request });
         }
-        self.dismiss_all(|by| by == Caller::Removal(origin.client), context);
+        self.close_relays(|by| by == RelayOwner::Removal(origin.client), context);
         let view = self.state.view();
         let Some(named) = view.volumes_named(name).next() else {
             return match view.request(request.key) {
                 Some(_) => drop(self.submit(origin, request.key, Vec::new(), context)),
-                None => self.reply(origin, Answer::Refused(format!("there is no volume {name}")), context),
+                None => self.reply(origin, Reply::Refused(format!("there is no volume {name}")), context),
             };
         };
         let data = volume(named);
         if let Some(task) = view.volume_user(named.id) {
-            return self.reply(origin, Answer::Refused(format!("task {} uses it", task.id.short())), context);
+            return self.reply(origin, Reply::Refused(format!("task {} uses it", task.id.short())), context);
         }
         if data.is_some_and(|volume| volume.moving.is_some()) {
-            return self.reply(origin, Answer::Refused("it moves to another node".to_owned()), context);
+            return self.reply(origin, Reply::Refused("it moves to another node".to_owned()), context);
         }
         let holders = data.into_iter().filter(|_| !only_forget).flat_map(|volume| volume.node.iter().chain(&volume.remains));
         let holders = holders.copied().filter(|node| view.node(*node).is_some()).collect();
@@ -77,22 +77,22 @@ impl Manager {
             let _index = self.submit(origin, key, vec![remove], context);
             return;
         };
-        let deed = Deed::Delete(removal.name.clone());
-        match self.summon(node, deed, Caller::Removal(client), context) {
+        let deed = VolumeAction::Delete(removal.name.clone());
+        match self.open_relay(node, deed, RelayOwner::Removal(client), context) {
             Ok(errand) => context.watch.asked_to_delete(errand, volume),
-            Err(reason) => self.reply(origin, Answer::Refused(reason), context),
+            Err(reason) => self.reply(origin, Reply::Refused(reason), context),
         }
     }
 
     /// Handles a node's response to a deletion.
-    pub(in crate::leader) fn deleted(&mut self, client: usize, word: Word, context: &mut Context) {
+    pub(in crate::leader) fn deleted(&mut self, client: usize, word: RelayMessage, context: &mut Context) {
         let Some(removal) = self.leader.as_ref().and_then(|leader| leader.removals.get(&client)) else { return };
         let origin = removal.origin;
         match word {
-            Word::Done => self.delete_next(client, context),
-            Word::Failed(reason) => self.reply(origin, Answer::Refused(reason), context),
-            Word::Gone => self.reply(origin, Answer::Refused("its node went before it was done".to_owned()), context),
-            Word::Comes | Word::Begins | Word::Data(_) => {}
+            RelayMessage::Done => self.delete_next(client, context),
+            RelayMessage::Failed(reason) => self.reply(origin, Reply::Refused(reason), context),
+            RelayMessage::Disconnected => self.reply(origin, Reply::Refused("its node went before it was done".to_owned()), context),
+            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
         }
     }
 }

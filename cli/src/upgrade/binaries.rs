@@ -1,0 +1,69 @@
+//! The binaries that a command installs on hosts, at most one per architecture.
+
+use std::path::{Path, PathBuf};
+
+use cluster_client::{Exit, Failure};
+
+use super::Binary;
+
+/// A set of binaries, at most one per architecture.
+#[derive(Debug, Default)]
+pub(crate) struct Binaries(Vec<Binary>);
+
+impl Binaries {
+    /// Loads the files that the user passed.
+    pub(crate) fn read(files: &[PathBuf]) -> Result<Self, Failure> {
+        let mut builds = Self::default();
+        for file in files {
+            let build = Binary::read(file)?;
+            if builds.find(&build.processor).is_some() {
+                let failure = Failure::new("E0211", format!("{} is a second binary for {}", file.display(), build.processor));
+                return Err(failure.exit(Exit::Usage).fix("pass only one file per architecture").note("Nothing was changed."));
+            }
+            builds.0.push(build);
+        }
+        Ok(builds)
+    }
+
+    /// Adds the running binary, unless the set already has one for its architecture.
+    pub(crate) fn or_own(mut self) -> Result<Self, Failure> {
+        if self.find(std::env::consts::ARCH).is_none() {
+            self.0.push(Binary::read(Path::new("/proc/self/exe"))?);
+        }
+        Ok(self)
+    }
+
+    /// Returns the binary for an architecture, named as by `uname -m`.
+    pub(crate) fn find(&self, architecture: &str) -> Option<&Binary> {
+        self.0.iter().find(|build| build.processor == architecture)
+    }
+
+    /// Lists the architectures, for use in a message.
+    pub(crate) fn architectures(&self) -> String {
+        self.0.iter().map(|build| build.processor.as_str()).collect::<Vec<_>>().join(" and ")
+    }
+
+    /// Lists the shortened digests, for use in a message.
+    pub(crate) fn digests(&self) -> String {
+        self.0.iter().map(|build| &build.digest[..12]).collect::<Vec<_>>().join(" and ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_architecture_gets_its_own_binary_and_only_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let elf = |name: &str, machine: u8| {
+            let path = directory.path().join(name);
+            std::fs::write(&path, [b"\x7fELF".as_slice(), &[0; 14], &[machine], name.as_bytes()].concat()).unwrap();
+            path
+        };
+        let builds = Binaries::read(&[elf("arm", 0xb7), elf("amd", 0x3e)]).unwrap().or_own().unwrap();
+        assert!(builds.find("aarch64").unwrap().program.ends_with(b"arm") && builds.find("x86_64").unwrap().program.ends_with(b"amd"));
+        assert_eq!((builds.architectures().as_str(), builds.find("riscv64")), ("aarch64 and x86_64", None));
+        assert!(Binaries::read(&[elf("one", 0xb7), elf("two", 0xb7)]).unwrap_err().what.contains("second binary for aarch64"));
+    }
+}

@@ -1,0 +1,23 @@
+//! Volume events: creation, placement, moves and removal. Deleting stale copies produces no event.
+
+use cluster_types::{NodeId, Volume};
+
+use super::{EventDetails, NameCache};
+
+pub(super) fn describe(volume: &Volume, before: Option<&Volume>, is_gone: bool, names: &NameCache) -> Option<EventDetails> {
+    let on = |action, words: &str, node: NodeId| {
+        EventDetails::new(action, format!("{words} {}", names.node(node))).with("node", names.node(node)).with("node.id", node)
+    };
+    if is_gone {
+        return Some(EventDetails::new("remove", "removed"));
+    }
+    let Some(before) = before else {
+        return Some(volume.node.map_or_else(|| EventDetails::new("create", "created"), |node| on("create", "created on", node)));
+    };
+    match (&volume.moving, volume.node) {
+        (Some(moving), _) => Some(on("update", "is moving to", moving.to)),
+        (None, Some(node)) if before.node == Some(node) => before.moving.as_ref().map(|_| on("update", "stays on", node)),
+        (None, Some(node)) => Some(on("update", "is now on", node)),
+        (None, None) => None,
+    }
+}

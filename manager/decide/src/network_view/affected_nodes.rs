@@ -1,0 +1,152 @@
+//! Determines whose network views an event can change. Most events change none. The result may
+//! include unaffected nodes, but never omits an affected node.
+
+use std::collections::BTreeSet;
+
+use cluster_state::View;
+use cluster_types::{Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
+
+use super::fabric::node_is_ready;
+use super::{is_attached, routing, takes_traffic};
+
+/// The nodes whose view may have changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AffectedNodes {
+    /// The listed nodes, which may be none.
+    Nodes(BTreeSet<NodeId>),
+    /// All nodes.
+    All,
+}
+
+impl AffectedNodes {
+    /// Returns the empty set.
+    #[must_use]
+    pub fn none() -> Self {
+        Self::Nodes(BTreeSet::new())
+    }
+
+    /// Returns whether the set includes a node.
+    #[must_use]
+    pub fn includes(&self, node: NodeId) -> bool {
+        match self {
+            Self::All => true,
+            Self::Nodes(nodes) => nodes.contains(&node),
+        }
+    }
+}
+
+/// The nodes affected by one event. Thousands of tasks may share a network, whose members are then
+/// looked up only once.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Audience {
+    All,
+    Node(NodeId),
+    Members(NetworkId),
+}
+
+/// Returns the nodes whose views the events can change. `view` must include the events, and may
+/// include later ones.
+#[must_use]
+pub fn affected_nodes(events: &[Event], view: &View) -> AffectedNodes {
+    let mut nodes = BTreeSet::new();
+    for who in events.iter().flat_map(|event| of_event(event, view)).collect::<BTreeSet<Audience>>() {
+        match who {
+            Audience::All => return AffectedNodes::All,
+            Audience::Node(node) => nodes.extend([node]),
+            Audience::Members(network) => nodes.extend(members(view, network)),
+        }
+    }
+    AffectedNodes::Nodes(nodes)
+}
+
+fn of_event(event: &Event, view: &View) -> Vec<Audience> {
+    let after = event.after();
+    let before = event.before.as_ref();
+    match &event.object {
+        Object::Named(_) if routing::is_changed_by(event) => vec![Audience::All],
+        Object::Cluster(_) if event.kind == EventKind::Created => vec![Audience::All],
+        Object::Named(_) | Object::Cluster(_) => Vec::new(),
+        Object::Node(_) => of_node(view, before.and_then(Object::node), after.and_then(Object::node)),
+        Object::Network(_) => of_network(before.and_then(Object::network), after.and_then(Object::network)),
+        Object::Service(_) => of_service(before.and_then(Object::service), after.and_then(Object::service)),
+        Object::Task(_) if bug!(ViewForgotten) => Vec::new(),
+        Object::Task(_) => of_task(view, before.and_then(Object::task), after.and_then(Object::task)),
+    }
+}
+
+/// Every view lists all peers. A node's readiness matters only to the nodes that send traffic to
+/// its tasks.
+fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Audience> {
+    let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node));
+    if before.map(peer) != after.map(peer) {
+        return vec![Audience::All];
+    }
+    let Some(id) = after.map(|node| node.id).filter(|_| before.is_some_and(node_is_ready) != after.is_some_and(node_is_ready)) else {
+        return Vec::new();
+    };
+    view.tasks_on_node(id).filter(|task| takes_traffic(task)).flat_map(|task| senders(view, task)).collect()
+}
+
+/// Every view lists the peers' blocks, and a network's members also get its DNS names. A network's
+/// name and subnet never change.
+fn of_network(before: Option<&Network>, after: Option<&Network>) -> Vec<Audience> {
+    let of_nodes = |network: &Network| {
+        let blocks = network.blocks.iter().filter(|(_, owner)| owner.node().is_some());
+        blocks.map(|(number, owner)| (*number, *owner)).collect::<Vec<_>>()
+    };
+    if before.map(of_nodes).unwrap_or_default() != after.map(of_nodes).unwrap_or_default() {
+        return vec![Audience::All];
+    }
+    let renamed = before.zip(after).filter(|(before, after)| before.names != after.names);
+    renamed.into_iter().map(|(_, network)| Audience::Members(network.id)).collect()
+}
+
+fn of_service(before: Option<&Service>, after: Option<&Service>) -> Vec<Audience> {
+    let is_same = before.zip(after).is_some_and(|(before, after)| has_same_view(before, after));
+    if is_same {
+        return Vec::new();
+    }
+    let both = || before.into_iter().chain(after);
+    if both().any(Service::is_exposed) {
+        return vec![Audience::All];
+    }
+    both().flat_map(|service| service.spec.task.network_ids()).map(Audience::Members).collect()
+}
+
+/// Returns whether two versions of a service appear the same in views.
+fn has_same_view(before: &Service, after: &Service) -> bool {
+    before.spec.endpoint == after.spec.endpoint
+        && before.spec.task.network_ids().eq(after.spec.task.network_ids())
+        && before.spec.task.networks == after.spec.task.networks
+        && before.endpoint.vips == after.endpoint.vips
+        && before.endpoint.ports == after.endpoint.ports
+        && before.spec.routes == after.spec.routes
+        && (after.spec.routes.is_empty() || rollout_stage(before) == rollout_stage(after))
+}
+
+/// Returns the fields that determine the revision and canary data sent to routers.
+fn rollout_stage(service: &Service) -> impl PartialEq + use<> {
+    (service.spec_version, service.update.as_ref().map(|update| (update.state, update.promoted)))
+}
+
+/// A task affects its own node when it attaches or detaches, and its senders when it starts or
+/// stops receiving traffic.
+fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Audience> {
+    let changing = |is: fn(&Task) -> bool| before.into_iter().chain(after).filter(move |_| before.is_some_and(is) != after.is_some_and(is));
+    let own = changing(is_attached).filter_map(|task| task.node).map(Audience::Node);
+    own.chain(changing(takes_traffic).flat_map(|task| senders(view, task))).collect()
+}
+
+/// Returns the nodes that may send traffic to a task.
+fn senders(view: &View, task: &Task) -> Vec<Audience> {
+    match view.service(task.service) {
+        None => Vec::new(),
+        Some(service) if service.is_exposed() => vec![Audience::All],
+        Some(_) => task.addresses.iter().map(|has| Audience::Members(has.network)).collect(),
+    }
+}
+
+/// Returns the nodes that own blocks of a network, and so may have containers in it.
+fn members(view: &View, network: NetworkId) -> Vec<NodeId> {
+    view.network(network).map(|network| network.blocks.values().filter_map(|owner| owner.node()).collect()).unwrap_or_default()
+}

@@ -1,0 +1,113 @@
+//! Determines the status that a rollout continues from: the stored status, the stored status with a
+//! new target if the task template is unchanged, or a new status.
+
+use std::sync::Arc;
+
+use cluster_types::{Service, ServiceSpec, UpdateState, UpdateStatus, Version};
+
+use super::stale;
+use crate::draft::Draft;
+
+/// An update status and the condition under which it takes effect.
+pub(super) struct CurrentStatus {
+    pub(super) status: UpdateStatus,
+    pub(super) kind: Activation,
+}
+
+/// The condition under which a status takes effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Activation {
+    /// The update is already running or paused.
+    Ongoing,
+    /// The update supersedes an unfinished one. Its completion must be reported even if no task
+    /// needs replacing.
+    TakesOver,
+    /// The update starts only if a task needs replacing.
+    IfStale,
+}
+
+impl Activation {
+    pub(super) fn is_live(self, any_stale: bool) -> bool {
+        match self {
+            Self::Ongoing | Self::TakesOver => true,
+            Self::IfStale => any_stale,
+        }
+    }
+}
+
+impl CurrentStatus {
+    pub(super) fn of(draft: &Draft<'_>, service: &Service) -> Self {
+        let Some(update) = &service.update else { return Self { status: new_status(draft, service), kind: Activation::IfStale } };
+        if update.target != service.spec_version && !has_same_template(draft, service, update.target, &service.spec) {
+            let kind = if update.state.is_completed() { Activation::IfStale } else { Activation::TakesOver };
+            return Self { status: new_status(draft, service), kind };
+        }
+        // After scaling or a similar change, a completed update stays completed and a paused update
+        // stays paused.
+        let same = UpdateStatus { target: service.spec_version, ..update.clone() };
+        match update.state.is_completed() {
+            true => Self { status: reopened_status(draft, same), kind: Activation::IfStale },
+            false => Self { status: same, kind: Activation::Ongoing },
+        }
+    }
+}
+
+/// Returns the status of a new update. Earlier failures do not count against it.
+fn new_status(draft: &Draft<'_>, service: &Service) -> UpdateStatus {
+    let index = draft.view.index();
+    UpdateStatus {
+        state: UpdateState::Updating,
+        target: service.spec_version,
+        started: draft.now,
+        not_before: Some(draft.now),
+        message: "update in progress".to_owned(),
+        progressed: draft.now,
+        base: base(draft, service),
+        counted: index,
+        forgiven: index,
+        steered: service.update.as_ref().map_or(Version::default(), |update| update.steered),
+        ..UpdateStatus::default()
+    }
+}
+
+/// Reopens a completed update for slots that it could not reach earlier, such as those on nodes
+/// that were unavailable.
+fn reopened_status(draft: &Draft<'_>, update: UpdateStatus) -> UpdateStatus {
+    let index = draft.view.index();
+    let (state, message) = match update.state.is_rollback() {
+        true => (UpdateState::RollbackStarted, "rollback in progress"),
+        false => (UpdateState::Updating, "update in progress"),
+    };
+    UpdateStatus {
+        state,
+        started: draft.now,
+        completed: None,
+        not_before: Some(draft.now),
+        message: message.to_owned(),
+        places: 0,
+        failed: 0,
+        progressed: draft.now,
+        promoted: true,
+        counted: index,
+        forgiven: index,
+        ..update
+    }
+}
+
+/// Returns the last spec that ran everywhere. An unfinished update does not change it, and a
+/// rollback's target counts as good.
+fn base(draft: &Draft<'_>, service: &Service) -> Version {
+    let in_force = match &service.update {
+        Some(update) if !update.state.is_completed() && !update.state.is_rollback() => return update.base,
+        Some(update) => Some(update.target),
+        None => service.history.first().map(|revision| revision.spec_version),
+    };
+    let Some(spec) = in_force.and_then(|version| draft.view.spec(service.id, version)) else { return Version::default() };
+    let before = service.history.iter().rev().map(|revision| revision.spec_version).filter(|version| *version < service.spec_version);
+    before.into_iter().find(|version| has_same_template(draft, service, *version, spec)).unwrap_or_default()
+}
+
+/// Returns whether another version of the service's spec produces the same tasks.
+fn has_same_template(draft: &Draft<'_>, service: &Service, version: Version, spec: &Arc<ServiceSpec>) -> bool {
+    draft.view.spec(service.id, version).is_some_and(|other| stale::is_same_template(other, spec))
+}

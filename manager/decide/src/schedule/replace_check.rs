@@ -1,0 +1,39 @@
+//! Checks whether an unschedulable task would fit once the task that it replaces has stopped. The
+//! rollout checks this first, so that it does not stop a running task for nothing.
+
+use std::sync::Arc;
+
+use cluster_types::Task;
+
+use super::dependency;
+use super::filters::TaskRequirements;
+use super::node_set::NodeSet;
+use super::service_stats::ServiceStats;
+use crate::draft::Draft;
+
+/// A pending task and the running task that it replaces.
+pub(crate) type ReplacementPair<'a> = (&'a Arc<Task>, &'a Arc<Task>);
+
+/// Returns the pairs, all from one service, whose new task would fit on the old task's node if all
+/// the old tasks stopped. Tasks that are or just were blocked by a dependency, such as a database
+/// migration, are excluded: their old tasks keep serving until the new ones are prepared.
+pub(crate) fn fits_instead<'a>(draft: &Draft<'_>, tasks: &[Arc<Task>], mut pairs: Vec<ReplacementPair<'a>>) -> Vec<ReplacementPair<'a>> {
+    pairs.retain(|(new, _)| !dependency::is_blocking(draft, new));
+    let Some((first, _)) = pairs.first() else { return pairs };
+    let mut fleet = NodeSet::of(draft);
+    let mut standing = ServiceStats::of(&fleet, tasks, first.spec_version, draft.now);
+    let demand = |task: &Task| draft.spec_of(task).map(|spec| TaskRequirements::of(spec)).unwrap_or_default();
+    for (new, old) in &pairs {
+        fleet.load_usage(draft, &demand(new));
+        let Some(place) = old.node.and_then(|node| fleet.find(node)) else { continue };
+        fleet.rooms[place].release(&demand(old), old);
+        standing.tasks[place] = standing.tasks[place].saturating_sub(1);
+    }
+    pairs.retain(|(new, old)| {
+        let place = old.node.and_then(|node| fleet.find(node));
+        // A global service has no per-node limit.
+        let count = |place: usize| if new.slot == 0 { 0 } else { standing.tasks[place] };
+        place.is_some_and(|place| demand(new).first_failure(&fleet.rooms[place], count(place)).is_none())
+    });
+    pairs
+}

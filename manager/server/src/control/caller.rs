@@ -1,0 +1,77 @@
+//! The caller of a control method: its name for the audit log and service history, and the
+//! authorization checks that depend on the content of a request.
+
+use std::fmt;
+use std::sync::Arc;
+
+use cluster_api::callers::CallerKind;
+use cluster_api::{ApiError, Caller, FieldError};
+use cluster_decide::volume_access::existing_volume_host_access;
+use cluster_state::View;
+use cluster_types::privileges::service_host_access;
+use cluster_types::{Author, ServiceSpec, limits};
+use tonic::{Request, Status};
+
+use crate::core::Core;
+
+/// The authenticated caller of a request.
+pub(crate) struct Requester {
+    caller: Caller,
+    /// The name of the caller's access token, if it used one.
+    token: Option<String>,
+    /// The state at the time of the request.
+    view: Arc<View>,
+}
+
+impl Requester {
+    pub(crate) fn of<T>(core: &Core, request: &Request<T>) -> Result<Self, Status> {
+        let caller = Caller::from_request(request)?;
+        let view = core.raft.view();
+        let name = |token| view.named(token).map_or_else(|| "(removed)".to_owned(), |named| named.name.clone());
+        Ok(Self { caller, token: caller.token.map(name), view })
+    }
+
+    /// Returns the author to record for the caller's change.
+    pub(crate) fn author(&self, message: String) -> Result<Author, ApiError> {
+        if message.len() > limits::MAX_CHANGE_MESSAGE_BYTES {
+            let reason = format!("is {} bytes long, but the limit is {}", message.len(), limits::MAX_CHANGE_MESSAGE_BYTES);
+            return Err(FieldError::new("message", reason).into());
+        }
+        let by = self.token.as_ref().map_or_else(|| "operator".to_owned(), |name| format!("token {name}"));
+        Ok(Author { by, message })
+    }
+
+    /// Rejects a spec with host access if the caller has the deploy role, because host access would
+    /// give it operator privileges.
+    pub(crate) fn authorize_spec(&self, spec: &ServiceSpec) -> Result<(), ApiError> {
+        let what = service_host_access(spec).into_iter().next().or_else(|| existing_volume_host_access(&self.view, spec));
+        self.authorize_host_access(what.map(|what| format!("service {} has host access through {what}", spec.name)))
+    }
+
+    /// Rejects any other kind of host access for the deploy role. `what` describes the access, or
+    /// is `None` if there is none.
+    pub(crate) fn authorize_host_access(&self, what: Option<String>) -> Result<(), ApiError> {
+        let Some(what) = what.filter(|_| self.caller.kind == CallerKind::Deployer) else { return Ok(()) };
+        let hint = "create an operator token on a manager: cluster token create --role operator NAME";
+        Err(ApiError::denied(format!("{what}: this requires the operator role")).hint(hint))
+    }
+
+    /// Requires the operator role, because a caller that can replace a host's binary has full
+    /// control of that host.
+    pub(crate) fn authorize_daemon_access(&self) -> Result<(), ApiError> {
+        if self.caller.kind == CallerKind::Operator {
+            return Ok(());
+        }
+        let hint = "create an operator token on a manager: cluster token create --role operator NAME";
+        Err(ApiError::denied("requests to a host's daemon require the operator role").hint(hint))
+    }
+}
+
+impl fmt::Display for Requester {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.token {
+            Some(name) => write!(f, "token {name}"),
+            None => f.write_str(&self.caller.to_forwarded()),
+        }
+    }
+}

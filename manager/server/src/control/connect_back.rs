@@ -1,0 +1,157 @@
+//! Sends connect-back requests to nodes, for callers that need to reach a container or a daemon.
+//! The manager that received the call delegates this to the leader, which resolves the task and has
+//! a session with its node. The node then connects to the first manager's relay.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::pb::control_client::ControlClient;
+use cluster_api::pb::control_server::ControlServer;
+use cluster_api::pb::errand::What;
+use cluster_api::pb::manager_message::Item;
+use cluster_api::{ApiError, Caller, pb};
+use cluster_state::View;
+use cluster_types::{Node, NodeState, Task, TaskState};
+use tokio::time::Instant;
+use tonic::{Request, Status};
+
+use super::caller::Requester;
+use super::reference::{self, ServiceOrTask};
+use super::{ControlService, required, volume};
+use crate::core::Core;
+use crate::forward::Forward;
+use crate::relay::{self, NodeConnection};
+use crate::sessions::SessionHandle;
+
+/// How long to wait for a node that is presumed up to connect to a new leader. The manager that
+/// received the call waits slightly longer.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Asks the leader to send a connect-back request. The node then connects to this manager and
+/// presents `id`.
+pub(super) async fn request_via_leader(
+    control: &ControlService,
+    caller: Caller,
+    id: &str,
+    errand: pb::Errand,
+) -> Result<pb::Reached, Status> {
+    let core = &control.core;
+    let view = core.raft.view();
+    let own = view
+        .node(core.node)
+        .and_then(|node| node.manager.as_ref())
+        .ok_or_else(|| Status::unavailable("this manager is not a raft member yet"))?;
+    let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), errand: Some(errand) };
+    let mut request = Request::new(request);
+    request.extensions_mut().insert(caller);
+    let answer = ControlClient::new(Forward::new(core, ControlServer::new(control.clone()))).summon(request).await?.into_inner();
+    answer.reached.ok_or_else(|| Status::internal("the leader's response does not identify a node"))
+}
+
+/// Runs on the leader: resolves the caller's target and asks its node to connect back.
+pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: pb::SummonRequest) -> Result<pb::SummonResponse, ApiError> {
+    let mut errand = required("errand", request.errand)?;
+    let volume = volume::resolve_relay_target(core, &mut errand).await?;
+    let view = core.read_current().await?;
+    let (node, reached) = match errand.what {
+        Some(What::Upgrade(_) | What::Talk(_)) => {
+            by.authorize_daemon_access()?;
+            daemon_target(&view, &errand.reference)?
+        }
+        Some(What::ShowDisk(_)) => daemon_target(&view, &errand.reference)?,
+        Some(What::ExportVolume(_) | What::ImportVolume(_)) => {
+            let (node, reached) = daemon_target(&view, &errand.reference)?;
+            (node, pb::Reached { task_name: volume, ..reached })
+        }
+        _ => container_target(&view, by, &errand.reference)?,
+    };
+    if matches!(errand.what, Some(What::RemoveVolume(_))) {
+        return Err(ApiError::precondition("a volume cannot be removed through a relay request").hint("use `cluster volume rm NAME`"));
+    }
+    let summons = pb::Summons { id: request.request_id, manager: request.manager, task: reached.task.clone(), errand: Some(errand) };
+    let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(summons)));
+    if sent {
+        return Ok(pb::SummonResponse { reached: Some(reached) });
+    }
+    let who = if reached.task.is_empty() { String::new() } else { format!("{} runs on ", reached.task_name) };
+    let what = format!("{who}{}, which is not connected", reached.node_hostname);
+    Err(ApiError::unavailable(what).hint("try again in a moment, or choose another task from `cluster service ps`"))
+}
+
+/// Sends a relay request from the leader itself to a node, and waits for it to complete.
+pub(super) async fn run(control: &ControlService, node: &Node, what: What) -> Result<(), ApiError> {
+    relay::wait_for_completion(connect(control, node, what).await?).await
+}
+
+/// Asks a node to connect back for a relay request from the leader itself, and returns the
+/// connection.
+pub(super) async fn connect(control: &ControlService, node: &Node, what: What) -> Result<NodeConnection, ApiError> {
+    let core = &control.core;
+    let view = core.raft.view();
+    let own = view.node(core.node).and_then(|node| node.manager.as_ref()).map(|seat| seat.address.to_string()).unwrap_or_default();
+    let errand = Some(pb::Errand { reference: node.id.to_string(), what: Some(what) });
+    let summon = async |id: &str| {
+        let summons = pb::Summons { id: id.to_owned(), manager: own, task: String::new(), errand };
+        let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(summons)));
+        if sent { Ok(()) } else { Err(ApiError::unavailable("it is not connected")) }
+    };
+    relay::connect_node(&control.relay, node.id, summon).await
+}
+
+/// Resolves a reference to a node's daemon.
+fn daemon_target<'v>(view: &'v View, text: &str) -> Result<(&'v Node, pb::Reached), ApiError> {
+    let node = reference::node(view, text)?;
+    let hostname = node.description.hostname.clone();
+    Ok((node, pb::Reached { node: node.id.to_string(), node_hostname: hostname, ..Default::default() }))
+}
+
+/// Resolves a reference to the container of a running task, and its node.
+fn container_target<'v>(view: &'v View, by: &Requester, text: &str) -> Result<(&'v Node, pb::Reached), ApiError> {
+    let task = running_task(view, text)?;
+    view.spec_of(task).map_or(Ok(()), |spec| by.authorize_spec(spec))?;
+    let service = view.service(task.service).map(|service| service.spec.name.clone()).unwrap_or_default();
+    let name = task.name(&service);
+    let node =
+        task.node.and_then(|node| view.node(node)).ok_or_else(|| ApiError::precondition(format!("{name} is not assigned to a node")))?;
+    let hostname = node.description.hostname.clone();
+    let container = view.spec_of(task).map(|spec| &spec.task.container);
+    let reached = pb::Reached {
+        task: task.id.to_string(),
+        task_name: name,
+        node: node.id.to_string(),
+        node_hostname: hostname,
+        tty: container.is_some_and(|container| container.tty),
+        interactive: container.is_some_and(|container| container.interactive),
+    };
+    Ok((node, reached))
+}
+
+/// Returns a node's session. Waits briefly, because the node may be reconnecting after a leader
+/// change.
+async fn wait_for_session(core: &Core, node: &Node) -> Option<Arc<SessionHandle>> {
+    let comes = matches!(node.status.state, NodeState::Unknown | NodeState::Ready);
+    let until = Instant::now() + if comes { RECONNECT_TIMEOUT } else { Duration::ZERO };
+    loop {
+        match core.sessions.get(node.id) {
+            None if Instant::now() < until => tokio::time::sleep(RECONNECT_TIMEOUT / 20).await,
+            session => return session,
+        }
+    }
+}
+
+/// Returns the named task if it is running. For a service, returns one of its running tasks,
+/// preferably a serving one.
+fn running_task<'v>(view: &'v View, text: &str) -> Result<&'v Task, ApiError> {
+    let runs = |task: &&Arc<Task>| task.status.state == TaskState::Running;
+    let found = match reference::service_or_task(view, text)? {
+        ServiceOrTask::Task(task) => Some(task).filter(runs),
+        ServiceOrTask::Service(service) => {
+            let tasks = view.tasks_of_service(service.id).filter(runs).filter(|task| task.should_run());
+            tasks.min_by_key(|task| (!task.status.is_serving(), task.slot, task.id))
+        }
+    };
+    let service = text.split('.').next().unwrap_or(text);
+    let missing =
+        || ApiError::precondition(format!("{text} has no running container")).hint(format!("see why: cluster service ps {service}"));
+    found.map(|task| &**task).ok_or_else(missing)
+}

@@ -1,0 +1,319 @@
+//! Moves volumes to another node. Their tasks are stopped, the data is streamed between the nodes
+//! through the leader, and then the volumes are reassigned and their tasks follow. A move only
+//! continues while its client is waiting for it
+//! (docs/decisions/0026-a-volume-moves-whole-or-not-at-all.md).
+//!
+//! The state records only that a volume is moving, with the id and target of the move. If the
+//! leader has no client for a move, because the client disconnected or the leader changed,
+//! [`cleanup`] rolls the move back. The tasks therefore restart no matter which process is killed,
+//! or when. [`cleanup`] also deletes stale copies.
+
+mod cleanup;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use cluster_api::pb::errand::What;
+use cluster_api::{ApiError, pb};
+use cluster_decide::volume_move::find_blocker;
+use cluster_types::bytes::format_bytes;
+use cluster_types::{Change, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep};
+use futures::StreamExt as _;
+use futures::stream::BoxStream;
+use tokio::sync::{RwLock, mpsc};
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::super::{ControlService, connect_back, reference};
+use crate::core::LeaderTerm;
+use crate::relay;
+use crate::request::IdempotencyKey;
+use crate::usage;
+
+pub(crate) use cleanup::run_cleanup;
+
+/// The interval for polling the state during a move.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the target node may take to delete a stale copy from an earlier move.
+const STALE_COPY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The number of bytes copied between progress messages.
+const PROGRESS_INTERVAL_BYTES: u64 = 8 << 20;
+/// The number of progress messages buffered for a slow client.
+const PROGRESS_BUFFER: usize = 4;
+
+/// The stream of progress messages for the client.
+pub(crate) type ProgressStream = BoxStream<'static, Result<pb::MoveVolumesResponse, Status>>;
+
+/// The moves in progress on the leader.
+#[derive(Default)]
+pub(crate) struct ActiveMoves {
+    /// The ids of the moves that a client is waiting for.
+    awaited: Mutex<BTreeSet<RequestId>>,
+    /// Held for reading by each volume removal, and for writing by the start of a move. A removal
+    /// deletes the data before it updates the state, so a copy made at that time would be
+    /// incomplete.
+    pub(super) removals: RwLock<()>,
+}
+
+impl ActiveMoves {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<RequestId>> {
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Marks a move as having a waiting client until it is dropped.
+struct MoveGuard {
+    moves: Arc<ActiveMoves>,
+    id: RequestId,
+}
+
+impl MoveGuard {
+    fn begin(moves: &Arc<ActiveMoves>) -> Self {
+        let id = RequestId::from_bits(rand::random());
+        moves.lock().insert(id);
+        Self { moves: Arc::clone(moves), id }
+    }
+}
+
+impl Drop for MoveGuard {
+    fn drop(&mut self) {
+        self.moves.lock().remove(&self.id);
+    }
+}
+
+/// Checks that the move is possible, and starts it.
+pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesRequest) -> Result<ProgressStream, Status> {
+    let core = &control.core;
+    let term = core.term().ok_or_else(|| core.not_leader_error())?;
+    let view = core.read_current().await?;
+    let mut volumes = BTreeMap::new();
+    for text in &request.references {
+        let named = reference::volume(&view, text)?;
+        volumes.insert(named.id, Arc::clone(named));
+    }
+    let (volumes, to) = (volumes.into_values().collect::<Vec<_>>(), Arc::clone(reference::node(&view, &request.node)?));
+    if volumes.is_empty() {
+        return Err(ApiError::precondition("no volume was specified").into());
+    }
+    if let Some(found) = find_blocker(&view, core.clock.now(), &volumes, &to) {
+        return Err(ApiError::precondition(found.why).hint(found.fix).into());
+    }
+    let (tell, told) = mpsc::channel(PROGRESS_BUFFER);
+    tokio::spawn(run(MoveJob { control: control.clone(), volumes, to, tell, began: AtomicBool::new(false) }, term));
+    Ok(ReceiverStream::new(told).boxed())
+}
+
+/// Runs a move to completion, or rolls it back.
+async fn run(job: MoveJob, term: LeaderTerm) {
+    let awaited = MoveGuard::begin(&job.control.moves);
+    let outcome = tokio::select! {
+        outcome = job.execute(awaited.id) => outcome,
+        () = job.tell.closed() => Err(ApiError::unavailable("the client disconnected")),
+        () = term.ended.cancelled() => Err(ApiError::unavailable("the leader changed")),
+    };
+    let outcome = if let Err(error) = outcome { job.roll_back(awaited.id, error).await } else { outcome };
+    let last = outcome.map(|()| pb::MoveVolumesResponse { is_done: true, ..Default::default() }).map_err(Status::from);
+    // The client may have disconnected.
+    let _ = job.tell.send(last).await;
+}
+
+/// A move of volumes to a node, and the channel to its client.
+struct MoveJob {
+    control: ControlService,
+    volumes: Vec<Arc<Named>>,
+    to: Arc<Node>,
+    tell: mpsc::Sender<Result<pb::MoveVolumesResponse, Status>>,
+    /// Whether the move was recorded in the state, and so may need a rollback.
+    began: AtomicBool,
+}
+
+impl MoveJob {
+    async fn execute(&self, id: RequestId) -> Result<(), ApiError> {
+        self.wait_for_stale_copies().await?;
+        let size = self.check_capacity().await?;
+        self.mark_moving(id).await?;
+        self.began.store(true, Ordering::Relaxed);
+        tokio::select! {
+            copied = self.copy(size) => copied?,
+            error = self.wait_for_node_loss() => return Err(error),
+        }
+        self.propose_step(VolumeStep::Arrive(id)).await
+    }
+
+    /// Marks the volumes as moving, which prevents new tasks from using them and prevents their
+    /// removal.
+    async fn mark_moving(&self, id: RequestId) -> Result<(), ApiError> {
+        let busy = |_| ApiError::unavailable("a volume is currently being removed").hint("try again");
+        let _alone = self.control.moves.removals.try_write().map_err(busy)?;
+        self.propose_step(VolumeStep::Leave(VolumeMove { id, to: self.to.id })).await
+    }
+
+    /// Applies a step to all volumes atomically.
+    async fn propose_step(&self, step: VolumeStep) -> Result<(), ApiError> {
+        let changes = self.volumes.iter().map(|named| Change::Named(named.id, NamedStep::Move(step.clone()))).collect();
+        self.control.core.propose(IdempotencyKey::random(), changes).await.map(drop)
+    }
+
+    /// Waits until the target node has deleted the stale copies from earlier moves.
+    async fn wait_for_stale_copies(&self) -> Result<(), ApiError> {
+        let (until, host) = (Instant::now() + STALE_COPY_TIMEOUT, &self.to.description.hostname);
+        let remains = |named: &Arc<Named>| {
+            let view = self.control.core.raft.view();
+            matches!(view.named(named.id).map(|named| &named.content), Some(NamedContent::Volume(volume)) if volume.remains.contains(&self.to.id))
+        };
+        while let Some(named) = self.volumes.iter().find(|named| remains(named)) {
+            if Instant::now() > until {
+                let why = format!("{host} has not yet deleted its stale copy of volume {}", named.name);
+                return Err(ApiError::unavailable(why).hint(format!("check the node: cluster node inspect {host}")));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the total size of the volumes. Fails if the target node lacks the space or already
+    /// has data under one of the names. A failed move deletes what it left on the target, and could
+    /// not distinguish that from existing data.
+    async fn check_capacity(&self) -> Result<u64, ApiError> {
+        let names = self.volumes.iter().map(|named| named.name.clone()).collect();
+        let mut wanted = BTreeMap::from([(self.to.id, pb::UsageWanted { volumes: names, ..Default::default() })]);
+        let homes = self.current_nodes();
+        for named in &self.volumes {
+            if let Some(node) = homes.get(&named.id).filter(|node| **node != self.to.id) {
+                wanted.entry(*node).or_default().volumes.push(named.name.clone());
+            }
+        }
+        let failed = |status: Status| ApiError::unavailable(status.message().to_owned());
+        let mut answers = usage::query(&self.control.core, wanted).map_err(failed)?;
+        let (mut size, mut free) = (0, 0);
+        while let Some(answer) = answers.next().await {
+            let answer = answer.map_err(failed)?;
+            if !answer.silent.is_empty() {
+                return Err(ApiError::unavailable(format!("{} {}", answer.node_hostname, answer.silent)).hint("try again in a moment"));
+            }
+            if answer.node == self.to.id.to_string() {
+                answer.volumes.first().map_or(Ok(()), |found| Err(self.existing_data_error(&found.name)))?;
+                free = answer.disk_size.saturating_sub(answer.disk_used);
+            } else {
+                size += answer.volumes.iter().map(|volume| volume.size).sum::<u64>();
+            }
+        }
+        if size <= free {
+            return Ok(size);
+        }
+        let (size, free, host) = (format_bytes(size), format_bytes(free), &self.to.description.hostname);
+        Err(ApiError::precondition(format!("not enough disk space on {host}: the data needs {size}, but only {free} is free")))
+    }
+
+    /// Returns the error for existing data on the target. Data that the managers do not track is
+    /// never replaced or deleted.
+    fn existing_data_error(&self, name: &str) -> ApiError {
+        let host = &self.to.description.hostname;
+        ApiError::precondition(format!("{host} still has data from an earlier volume named {name}"))
+            .hint(format!("if that data is not needed, delete volumes/{name} in the data directory of {host}"))
+    }
+
+    /// Waits for the tasks to stop, then copies the volumes one at a time.
+    async fn copy(&self, size: u64) -> Result<(), ApiError> {
+        self.wait_for_tasks_to_stop(size).await;
+        let mut copied = 0;
+        for named in &self.volumes {
+            copied = self.copy_volume(named, copied, size).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_tasks_to_stop(&self, size: u64) {
+        let (view, mut known) = (|| self.control.core.raft.view(), String::new());
+        while let Some(task) = self.volumes.iter().find_map(|named| view().volume_user(named.id).cloned()) {
+            let name = view().service(task.service).map(|service| task.name(&service.spec.name)).unwrap_or_default();
+            if known != name {
+                self.send_progress(&format!("stopping {name}"), 0, size).await;
+                known = name;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Copies one volume. Takes the number of bytes copied so far and returns the new total.
+    async fn copy_volume(&self, named: &Named, mut copied: u64, size: u64) -> Result<u64, ApiError> {
+        let (name, now) = (named.name.clone(), format!("copying {}", named.name));
+        self.send_progress(&now, copied, size).await;
+        let view = self.control.core.raft.view();
+        let from = self.current_nodes().get(&named.id).and_then(|node| view.node(*node));
+        let from = from.ok_or_else(|| ApiError::precondition(format!("the node that had volume {name} no longer exists")))?;
+        let call = async |node: &Node, what| {
+            let host = &node.description.hostname;
+            let called = connect_back::connect(&self.control, node, what).await;
+            called.map_err(|error| ApiError { message: format!("{host}: {}", error.message), ..error })
+        };
+        let to = call(&self.to, What::ImportVolume(pb::ImportVolume { name: name.clone(), replace: false })).await?;
+        let from = call(from, What::ExportVolume(pb::ExportVolume { name })).await?;
+        let mut told = copied;
+        let passed = |bytes| {
+            copied += bytes;
+            if copied - told >= PROGRESS_INTERVAL_BYTES {
+                told = copied;
+                // Drop progress messages if the client is slow.
+                let _ = self.tell.try_send(Ok(progress(&now, copied, size)));
+            }
+        };
+        relay::transfer(from, to, passed).await?;
+        Ok(copied)
+    }
+
+    async fn send_progress(&self, now: &str, copied: u64, size: u64) {
+        let _ = self.tell.send(Ok(progress(now, copied, size))).await;
+    }
+
+    /// Waits until one of the nodes is marked down. Its connections may hang for longer than that.
+    async fn wait_for_node_loss(&self) -> ApiError {
+        let nodes: BTreeSet<NodeId> = self.current_nodes().into_values().chain([self.to.id]).collect();
+        loop {
+            let view = self.control.core.raft.view();
+            let down = |id: &NodeId| view.node(*id).is_none_or(|node| node.status.state == NodeState::Down);
+            if let Some(node) = nodes.iter().find(|id| down(id)) {
+                let name = view.node(*node).map_or_else(|| node.short(), |node| node.description.hostname.clone());
+                return ApiError::unavailable(format!("{name} is down"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the current node of each volume. Another move may have finished after the request
+    /// was checked, and the old node would then still have a stale copy.
+    fn current_nodes(&self) -> BTreeMap<NamedId, NodeId> {
+        let view = self.control.core.raft.view();
+        self.volumes.iter().filter_map(|named| Some((named.id, volume_node(view.named(named.id)?)?))).collect()
+    }
+
+    /// Rolls the move back and returns `error` with context. Succeeds if the move had in fact
+    /// completed.
+    async fn roll_back(&self, id: RequestId, error: ApiError) -> Result<(), ApiError> {
+        // If this proposal fails, `cleanup` rolls the move back as soon as it can.
+        let taken = self.propose_step(VolumeStep::Stay(id)).await;
+        let homes = self.current_nodes();
+        if self.volumes.iter().all(|named| homes.get(&named.id) == Some(&self.to.id)) {
+            return Ok(());
+        }
+        if !self.began.load(Ordering::Relaxed) {
+            return Err(error);
+        }
+        let names: Vec<&str> = self.volumes.iter().map(|named| named.name.as_str()).collect();
+        tracing::warn!(volumes = ?names, error = %error.message, "a volume move was rolled back");
+        let when = if taken.is_ok() { "" } else { " (the rollback takes effect once the managers accept writes)" };
+        let message = format!("failed to move {}, so the move was rolled back{when}: {}", names.join(" and "), error.message);
+        Err(ApiError { message, ..error })
+    }
+}
+
+fn volume_node(named: &Named) -> Option<NodeId> {
+    named.content.volume()?.node
+}
+
+fn progress(now: &str, copied: u64, size: u64) -> pb::MoveVolumesResponse {
+    pb::MoveVolumesResponse { now: now.to_owned(), copied, size, is_done: false }
+}

@@ -1,0 +1,77 @@
+//! Counts the objects in a manager's state for metrics. The counts are computed on demand, and a
+//! follower counts its local state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::{NodeState, Service, ServiceMode, Task, TaskState, UpdateState};
+
+/// The object counts of the cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ClusterMetrics {
+    /// The number of nodes in each state.
+    pub nodes: BTreeMap<NodeState, u64>,
+    /// The number of tasks in each state, including terminated tasks that are still retained.
+    pub tasks: BTreeMap<TaskState, u64>,
+    /// The metrics of each service.
+    pub services: Vec<ServiceMetrics>,
+    /// The number of networks.
+    pub networks: u64,
+}
+
+/// The task counts of one service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServiceMetrics {
+    /// The service name.
+    pub name: String,
+    /// The service's state, which is one of [`ClusterMetrics::SERVICE_STATES`].
+    pub state: &'static str,
+    /// The desired number of tasks.
+    pub wanted: u64,
+    /// The number of running tasks, whether or not they are ready.
+    pub running: u64,
+    /// The number of running tasks that receive traffic.
+    pub serving: u64,
+}
+
+impl ClusterMetrics {
+    /// All values of a service's state.
+    pub const SERVICE_STATES: [&'static str; 4] = ["ok", "degraded", "updating", "paused"];
+
+    /// Counts the objects in a view.
+    #[must_use]
+    pub fn of(view: &View) -> Self {
+        let mut tally = Self { networks: view.networks().count() as u64, ..Self::default() };
+        view.nodes().for_each(|node| *tally.nodes.entry(node.status.state).or_default() += 1);
+        view.tasks().for_each(|task| *tally.tasks.entry(task.status.state).or_default() += 1);
+        tally.services = view.services().map(|service| ServiceMetrics::of(view, service)).collect();
+        tally
+    }
+}
+
+impl ServiceMetrics {
+    /// Counts the tasks of a service.
+    pub(crate) fn of(view: &View, service: &Service) -> Self {
+        let wanted: Vec<&Arc<Task>> = view.tasks_of_service(service.id).filter(|task| task.should_run()).collect();
+        // A task on a node that is down may still be running, but it serves no traffic.
+        let is_there = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state != NodeState::Down);
+        let there = || wanted.iter().filter(|task| task.status.state == TaskState::Running && is_there(task));
+        let serving = there().filter(|task| task.status.is_serving()).count() as u64;
+        let wanted = match service.spec.mode {
+            ServiceMode::Replicated { replicas } => replicas,
+            ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
+            ServiceMode::Global | ServiceMode::GlobalJob => {
+                wanted.iter().filter_map(|task| task.node).collect::<BTreeSet<_>>().len() as u64
+            }
+        };
+        let state = match service.update.as_ref().map(|update| update.state) {
+            Some(UpdateState::Updating | UpdateState::RollbackStarted | UpdateState::Canary) => "updating",
+            Some(UpdateState::Paused | UpdateState::RollbackPaused) => "paused",
+            // Jobs are never degraded, because their tasks are meant to exit.
+            _ if serving < wanted && !service.spec.mode.is_job() => "degraded",
+            Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => "ok",
+        };
+        Self { name: service.spec.name.clone(), state, wanted, running: there().count() as u64, serving }
+    }
+}

@@ -1,0 +1,194 @@
+//! The list of manager addresses, the order in which the agent tries them, and the backoff between
+//! failed attempts.
+
+use std::time::Duration;
+
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
+
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const INITIAL_OPEN_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// The number of redirects that are followed without delay. After that the normal backoff applies,
+/// because two managers may each redirect to the other.
+const MAX_IMMEDIATE_REDIRECTS: u32 = 3;
+
+/// The known manager addresses: the configured ones, those received from a manager, and the target
+/// of the last redirect.
+#[derive(Debug)]
+pub(crate) struct ManagerList {
+    given: Vec<String>,
+    told: Vec<String>,
+    /// The addresses left to try in this round, in reverse order.
+    order: Vec<String>,
+    leader: Option<String>,
+    /// The manager of the most recent session. It is tried after the other current managers,
+    /// because its host may be down and would only cause a timeout.
+    broken: Option<String>,
+    redirects: u32,
+    failures: u32,
+    /// The number of rounds started since the last session.
+    rounds: u32,
+}
+
+impl ManagerList {
+    pub(crate) fn new(given: Vec<String>, told: Vec<String>) -> Self {
+        Self { given, told, order: Vec::new(), leader: None, broken: None, redirects: 0, failures: 0, rounds: 0 }
+    }
+
+    /// Returns the next address to try: the target of the last redirect, or else each manager in
+    /// random order. Returns `None` if no address is known.
+    pub(crate) fn next(&mut self) -> Option<String> {
+        if let Some(leader) = self.leader.take() {
+            // One attempt per round is enough, because the other managers may not have noticed yet
+            // that the leader is down.
+            self.order.retain(|manager| *manager != leader);
+            return Some(leader);
+        }
+        if self.order.is_empty() {
+            self.rounds += 1;
+            self.order = [self.told.as_slice(), &self.given].concat();
+            self.order.sort_unstable();
+            self.order.dedup();
+            self.order.shuffle(&mut rand::rng());
+            // Addresses are taken from the end, so those that sort first are tried last. An address
+            // that is only in the configuration may be gone for good and cost a timeout in each
+            // round.
+            self.order.sort_by_key(|manager| (self.told.contains(manager), Some(manager) != self.broken.as_ref()));
+        }
+        self.order.pop()
+    }
+
+    /// Returns the most recently received manager addresses, or the configured ones if none were
+    /// received.
+    pub(crate) fn managers(&self) -> impl Iterator<Item = &String> {
+        if self.told.is_empty() { self.given.iter() } else { self.told.iter() }
+    }
+
+    /// Replaces the received addresses with a new list from a manager.
+    pub(crate) fn update(&mut self, managers: &[String]) {
+        if !managers.is_empty() {
+            self.told = managers.to_vec();
+            self.order.clear();
+        }
+    }
+
+    /// Records a redirect to the leader.
+    pub(crate) fn redirected(&mut self, leader: String) {
+        self.leader = Some(leader);
+    }
+
+    /// Records that a session with `manager` is open. When it ends, the other managers are tried
+    /// first, because they can redirect to the new leader.
+    pub(crate) fn succeeded(&mut self, manager: &str) {
+        (self.redirects, self.failures, self.rounds) = (0, 0, 0);
+        self.order.clear();
+        self.broken = Some(manager.to_owned());
+    }
+
+    /// Returns the timeout for opening a session with `manager`.
+    ///
+    /// It is short in the first round, because a partitioned host does not even refuse the
+    /// connection, and grows in later rounds to allow for overloaded managers. The manager of the
+    /// previous session gets a shorter timeout, because others may still redirect to it after it
+    /// has failed.
+    pub(crate) fn open_timeout(&self, manager: &str) -> Duration {
+        let first = if self.broken.as_deref() == Some(manager) { INITIAL_OPEN_TIMEOUT / 3 } else { INITIAL_OPEN_TIMEOUT };
+        first * (1 << self.rounds.saturating_sub(1).min(3))
+    }
+
+    /// Returns the delay before the next attempt. It doubles with each failure and has jitter, so
+    /// that many agents do not reconnect at the same moment.
+    pub(crate) fn next_backoff(&mut self) -> Duration {
+        if self.leader.is_some() && self.redirects < MAX_IMMEDIATE_REDIRECTS {
+            self.redirects += 1;
+            return Duration::ZERO;
+        }
+        let pause = INITIAL_BACKOFF.saturating_mul(1 << self.failures.min(10)).min(MAX_BACKOFF);
+        self.failures += 1;
+        self.redirects = 0;
+        pause.mul_f64(rand::rng().random_range(0.5..1.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn manager_list() -> ManagerList {
+        ManagerList::new(vec!["a".to_owned(), "b".to_owned()], vec!["b".to_owned(), "c".to_owned()])
+    }
+
+    #[test]
+    fn every_manager_is_asked_once_a_round() {
+        let mut book = manager_list();
+        for _ in 0..5 {
+            let mut round: Vec<String> = (0..3).filter_map(|_| book.next()).collect();
+            round.sort_unstable();
+            assert_eq!(round, ["a", "b", "c"]);
+        }
+        assert_eq!(ManagerList::new(Vec::new(), Vec::new()).next(), None);
+    }
+
+    #[test]
+    fn the_leader_is_asked_at_once_but_not_for_ever() {
+        let mut book = manager_list();
+        let mut waits = Vec::new();
+        for _ in 0..4 {
+            book.redirected("leader".to_owned());
+            waits.push(book.next_backoff());
+            assert_eq!(book.next().as_deref(), Some("leader"));
+        }
+        assert_eq!(waits[..3], [Duration::ZERO; 3]);
+        assert!(waits[3] > Duration::ZERO);
+    }
+
+    #[test]
+    fn pauses_grow_to_a_limit_and_begin_anew_after_a_session() {
+        let mut book = manager_list();
+        let pauses: Vec<Duration> = (0..20).map(|_| book.next_backoff()).collect();
+        assert!(pauses[0] <= INITIAL_BACKOFF && pauses.iter().all(|pause| *pause <= MAX_BACKOFF));
+        assert!(pauses[19] >= MAX_BACKOFF / 2);
+        book.succeeded("a");
+        assert!(book.open_timeout("a") < book.open_timeout("b"));
+        assert!(book.next_backoff() <= INITIAL_BACKOFF);
+    }
+
+    #[test]
+    fn the_open_timeout_grows_from_round_to_round_to_a_limit() {
+        let mut book = manager_list();
+        let mut round = || (0..3).map(|_| book.next().map(|manager| book.open_timeout(&manager)).unwrap()).max().unwrap();
+        let rounds: Vec<Duration> = (0..6).map(|_| round()).collect();
+        assert_eq!(rounds, [1, 2, 4, 8, 8, 8].map(|times| INITIAL_OPEN_TIMEOUT * times));
+    }
+
+    /// The other managers redirect to a failed leader until they elect a new one. The time lost
+    /// must be less than the timeout after which a node is marked down.
+    #[test]
+    fn a_leader_whose_host_is_gone_costs_a_moment_each_time_it_is_named() {
+        let mut book = manager_list();
+        book.next();
+        book.succeeded("b");
+        let mut lost = Duration::ZERO;
+        for _ in 0..3 {
+            if book.next().is_some_and(|manager| manager != "b") {
+                book.redirected("b".to_owned());
+                lost += book.next_backoff();
+                assert_eq!(book.next().as_deref(), Some("b"));
+            }
+            lost += book.open_timeout("b") + book.next_backoff();
+        }
+        assert!(lost < Duration::from_millis(2_500), "{lost:?}");
+    }
+
+    #[test]
+    fn the_last_manager_is_tried_after_the_others_and_before_unlisted_ones() {
+        for _ in 0..20 {
+            let mut book = manager_list();
+            book.next();
+            book.succeeded("b");
+            let round: Vec<String> = (0..3).filter_map(|_| book.next()).collect();
+            assert_eq!(round, ["c", "b", "a"]);
+        }
+    }
+}

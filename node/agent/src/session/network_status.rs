@@ -1,0 +1,67 @@
+//! The data path updates that a session sends to the manager: the applied view versions, the
+//! draining containers and the data path's status.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
+use cluster_api::pb;
+use cluster_api::pb::agent_message::Item as Say;
+use cluster_types::NodeNetwork;
+use tokio::sync::watch;
+
+use crate::applier::{ViewSender, ViewStamp};
+use crate::data_path::DataPath;
+
+pub(super) struct NetworkStatusUpdates {
+    session: u64,
+    applied: watch::Receiver<ViewStamp>,
+    report: watch::Receiver<NodeNetwork>,
+    answering: watch::Receiver<BTreeSet<Ipv4Addr>>,
+}
+
+impl NetworkStatusUpdates {
+    /// Creates the updates for one session. The current status of the data path is always sent at
+    /// the start.
+    pub(super) fn new(session: u64, views: &ViewSender, data_path: &dyn DataPath) -> Self {
+        let (mut report, mut answering) = (data_path.report(), data_path.draining());
+        // The manager starts a new session with an empty set of draining containers.
+        if answering.borrow().is_empty() {
+            answering.mark_unchanged();
+        } else {
+            answering.mark_changed();
+        }
+        report.mark_unchanged();
+        if report.has_changed().is_ok() {
+            report.mark_changed();
+        }
+        Self { session, applied: views.applied(), report, answering }
+    }
+
+    /// Waits for the next update. This method is cancel safe.
+    pub(super) async fn next(&mut self) -> Say {
+        loop {
+            tokio::select! {
+                // The containers that a view removed and that are still draining must be reported
+                // before the view is acknowledged.
+                biased;
+                Ok(()) = self.answering.changed() => {
+                    let addresses = self.answering.borrow_and_update().iter().map(ToString::to_string).collect();
+                    return Say::Answering(pb::Answering { addresses });
+                }
+                Ok(()) = self.report.changed() => return Say::Network((&*self.report.borrow_and_update()).into()),
+                Ok(()) = self.applied.changed() => {
+                    // The draining set may have changed after its branch was polled.
+                    if self.answering.has_changed().unwrap_or_default() {
+                        self.applied.mark_changed();
+                        continue;
+                    }
+                    let ViewStamp { session, version } = *self.applied.borrow_and_update();
+                    if session == self.session {
+                        return Say::NetworkApplied(pb::NetworkApplied { version: version.0 });
+                    }
+                }
+                else => std::future::pending().await,
+            }
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Parses a container create request without doing any I/O. An unsupported Docker option is
+//! rejected if ignoring it would change the container's behavior, and otherwise produces a warning.
+
+mod config;
+mod host;
+mod mounts;
+mod ports;
+mod resources;
+
+use cluster_standalone::{Image, StandaloneSpec};
+use cluster_types::TaskSpec;
+use serde_json::{Value, json};
+
+pub(crate) use config::CommandLine;
+pub(super) use host::{HostConfig, check_unsupported};
+pub(super) use mounts::add_anonymous;
+pub(super) use resources::Resources;
+
+use crate::wire::{ApiError, go};
+use config::Config;
+
+/// A parsed request. Networks and volumes from other containers are not included, because they must
+/// be looked up by name.
+pub(super) struct CreateRequest {
+    pub(super) wish: StandaloneSpec,
+    pub(super) host: HostConfig,
+    pub(super) warnings: Vec<String>,
+}
+
+/// Parses the request body and merges in the image's defaults.
+pub(super) fn parse(body: &Value, name: &str, image: &Image) -> Result<CreateRequest, ApiError> {
+    let given = go::field(body, "HostConfig");
+    let (config, host) = (go::read::<Config>(body)?.merge_image(&image.config)?, go::read::<HostConfig>(given)?);
+    let mut warnings = check_unsupported(given)?;
+    let mut wish = StandaloneSpec {
+        name: name.trim_start_matches('/').to_owned(),
+        image: config.image.clone(),
+        image_id: image.id.clone(),
+        spec: TaskSpec { container: config.spec(&image.digest)?, ..TaskSpec::default() },
+        ports: ports::read(&host, &config.exposed_ports, &mut warnings)?,
+        input_once: config.stdin_once,
+        ..StandaloneSpec::default()
+    };
+    host.apply(&mut wish, &mut warnings)?;
+    mounts::add(&host, &mut wish, &mut warnings)?;
+    go::read::<Resources>(given)?.apply(&mut wish)?;
+    wish.given = json!({ "Config": config, "HostConfig": given });
+    Ok(CreateRequest { wish, host, warnings })
+}
+
+#[cfg(test)]
+mod tests;

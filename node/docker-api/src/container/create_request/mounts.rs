@@ -1,0 +1,176 @@
+//! Parses a container's mounts, which Docker accepts in four forms: `Binds`, `Mounts`, `Tmpfs` and
+//! `Volumes`. Anonymous volumes get their names when they are created.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use cluster_standalone::StandaloneSpec;
+use cluster_types::bytes::parse_bytes;
+use cluster_types::{Mount, MountKind, VolumeMount};
+use serde::Deserialize;
+
+use super::HostConfig;
+use crate::wire::ApiError;
+
+/// Bind modes that either match the default behavior or request SELinux labels, which are not used.
+const NO_OP_MODES: [&str; 9] = ["", "rw", "z", "Z", "private", "rprivate", "consistent", "cached", "delegated"];
+/// Propagation modes that are ignored with a warning. Monitoring agents request them but work
+/// without them.
+const SLAVE_MODES: [&str; 2] = ["slave", "rslave"];
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct MountConfig {
+    r#type: String,
+    source: String,
+    target: String,
+    read_only: bool,
+    bind_options: Options,
+    volume_options: Options,
+    tmpfs_options: Options,
+}
+
+/// The union of the bind, volume and tmpfs options.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Options {
+    propagation: String,
+    no_copy: bool,
+    labels: BTreeMap<String, String>,
+    subpath: String,
+    driver_config: Driver,
+    size_bytes: u64,
+    mode: u32,
+    options: Vec<Vec<String>>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Driver {
+    name: String,
+    options: BTreeMap<String, String>,
+}
+
+/// Adds the mounts from `Binds`, `Mounts` and `Tmpfs`.
+pub(super) fn add(host: &HostConfig, wish: &mut StandaloneSpec, warnings: &mut Vec<String>) -> Result<(), ApiError> {
+    let modes = host.binds.iter().filter_map(|text| text.split(':').nth(2)).flat_map(|modes| modes.split(','));
+    let following =
+        modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| SLAVE_MODES.contains(mode));
+    warnings.extend(
+        following
+            .map(|mode| format!("{mode} propagation was ignored: the container does not see mounts that the host adds after it starts.")),
+    );
+    for text in &host.binds {
+        add_mount(wish, bind(text)?, false)?;
+    }
+    for given in &host.mounts {
+        add_mount(wish, given.mount()?, given.tmpfs_options.options.iter().any(|option| option == &["exec"]))?;
+    }
+    for (target, options) in &host.tmpfs {
+        add_mount(wish, tmpfs(target, options)?, options.split(',').any(|option| option == "exec"))?;
+    }
+    Ok(())
+}
+
+/// Adds anonymous volumes for the paths in the request's or image's `Volumes` that have no other
+/// mount.
+pub(in crate::container) fn add_anonymous(wish: &mut StandaloneSpec) -> Result<(), ApiError> {
+    let targets: Vec<String> =
+        wish.given["Config"]["Volumes"].as_object().into_iter().flatten().map(|(target, _)| target.clone()).collect();
+    for target in targets {
+        if !has_mount_at(wish, &target) {
+            add_mount(wish, Mount { kind: MountKind::Volume(VolumeMount::default()), target, read_only: false }, false)?;
+        }
+    }
+    Ok(())
+}
+
+fn has_mount_at(wish: &StandaloneSpec, target: &str) -> bool {
+    wish.spec.container.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(target))
+}
+
+fn add_mount(wish: &mut StandaloneSpec, mount: Mount, is_executable: bool) -> Result<(), ApiError> {
+    let target = mount.target.trim_end_matches('/').to_owned();
+    if !target.starts_with('/') || target.split('/').any(|part| part == "..") {
+        return Err(ApiError::bad_request(format!(
+            "invalid mount path: '{}' mount path must be absolute, and cannot be '/'",
+            mount.target
+        )));
+    }
+    if has_mount_at(wish, &target) {
+        return Err(ApiError::bad_request(format!("Duplicate mount point: {target}")));
+    }
+    wish.standalone.executable.extend(is_executable.then(|| target.clone()));
+    wish.spec.container.mounts.push(Mount { target, ..mount });
+    Ok(())
+}
+
+/// Parses `[SOURCE:]TARGET[:MODES]`.
+fn bind(text: &str) -> Result<Mount, ApiError> {
+    let (source, target, modes) = match *text.split(':').collect::<Vec<_>>() {
+        [target] => ("", target, ""),
+        [source, target] => (source, target, ""),
+        [source, target, modes] => (source, target, modes),
+        _ => return Err(ApiError::bad_request(format!("invalid volume specification: '{text}'"))),
+    };
+    let modes: Vec<&str> = modes.split(',').collect();
+    modes.iter().filter(|mode| !["ro", "nocopy"].contains(mode)).try_for_each(|mode| validate_mode(mode))?;
+    let kind = match source.starts_with('/') {
+        true => MountKind::Bind { source: source.to_owned() },
+        false => MountKind::Volume(VolumeMount { name: source.to_owned(), no_copy: modes.contains(&"nocopy"), ..VolumeMount::default() }),
+    };
+    Ok(Mount { kind, target: target.to_owned(), read_only: modes.contains(&"ro") })
+}
+
+fn validate_mode(mode: &str) -> Result<(), ApiError> {
+    match mode {
+        _ if NO_OP_MODES.contains(&mode) || SLAVE_MODES.contains(&mode) => Ok(()),
+        "shared" | "rshared" => {
+            Err(ApiError::not_implemented(format!("mount propagation between host and container is not supported; remove `{mode}`")))
+        }
+        _ => Err(ApiError::bad_request(format!("invalid mode: {mode}"))),
+    }
+}
+
+fn tmpfs(target: &str, options: &str) -> Result<Mount, ApiError> {
+    let (mut size, mut mode) = (None, None);
+    for option in options.split(',') {
+        let wrong = || ApiError::bad_request(format!("Invalid tmpfs option {option:?}: the supported options are size, mode, ro and exec"));
+        match option.split_once('=').unwrap_or((option, "")) {
+            ("size", value) => size = Some(parse_bytes(value).ok().ok_or_else(wrong)?),
+            ("mode", value) => mode = Some(u32::from_str_radix(value, 8).map_err(|_| wrong())?),
+            ("" | "rw" | "ro" | "exec" | "noexec" | "nosuid" | "nodev" | "noatime" | "relatime", "") => {}
+            _ => return Err(wrong()),
+        }
+    }
+    Ok(Mount {
+        kind: MountKind::Tmpfs { size, mode },
+        target: target.to_owned(),
+        read_only: options.split(',').any(|option| option == "ro"),
+    })
+}
+
+impl MountConfig {
+    fn mount(&self) -> Result<Mount, ApiError> {
+        let wrong = |why: &str| ApiError::bad_request(format!("invalid mount config for type {:?}: {why}", self.r#type));
+        let (Options { no_copy, labels, subpath, driver_config, .. }, Options { size_bytes, mode, .. }) =
+            (&self.volume_options, &self.tmpfs_options);
+        let kind = match self.r#type.as_str() {
+            "bind" if !self.source.starts_with('/') => return Err(wrong("the source must be an absolute path")),
+            "bind" => validate_mode(&self.bind_options.propagation).map(|()| MountKind::Bind { source: self.source.clone() })?,
+            "volume" if !subpath.is_empty() => return Err(wrong("volume subpaths are not supported; mount the whole volume")),
+            "volume" if !["", "local"].contains(&driver_config.name.as_str()) => {
+                return Err(wrong("only the `local` volume driver is supported"));
+            }
+            "volume" => MountKind::Volume(VolumeMount {
+                name: self.source.clone(),
+                no_copy: *no_copy,
+                options: driver_config.options.clone(),
+                labels: labels.clone(),
+            }),
+            "tmpfs" => MountKind::Tmpfs { size: Some(*size_bytes).filter(|size| *size > 0), mode: Some(*mode).filter(|mode| *mode > 0) },
+            _ => return Err(wrong("mount type unknown")),
+        };
+        Ok(Mount { kind, target: self.target.clone(), read_only: self.read_only })
+    }
+}

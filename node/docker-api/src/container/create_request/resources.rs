@@ -1,0 +1,96 @@
+//! The settings that can be updated on an existing container: resource limits and the restart
+//! policy. A zero value leaves a setting unchanged.
+
+use cluster_standalone::{RestartPolicy, StandaloneSpec};
+use cluster_types::limits::MAX_PIDS;
+use serde::Deserialize;
+
+use crate::wire::ApiError;
+
+/// The smallest memory limit with which a container can start.
+const MIN_MEMORY_BYTES: u64 = 6 << 20;
+/// The default CPU quota period in microseconds.
+const DEFAULT_CPU_PERIOD: u64 = 100_000;
+
+/// The resource and restart fields of `HostConfig`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(in crate::container) struct Resources {
+    memory: u64,
+    memory_swap: i64,
+    memory_reservation: u64,
+    nano_cpus: u64,
+    cpu_quota: i64,
+    cpu_period: u64,
+    cpu_shares: u64,
+    cpuset_cpus: String,
+    pids_limit: i64,
+    restart_policy: RestartPolicyRequest,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct RestartPolicyRequest {
+    name: String,
+    maximum_retry_count: u64,
+}
+
+impl Resources {
+    pub(in crate::container) fn apply(&self, wish: &mut StandaloneSpec) -> Result<(), ApiError> {
+        let set = |old: &mut u64, new: u64| *old = if new > 0 { new } else { *old };
+        let (limits, more) = (&mut wish.spec.limits, &mut wish.standalone);
+        set(&mut limits.memory, self.memory);
+        set(&mut limits.pids, u64::try_from(self.pids_limit).unwrap_or(MAX_PIDS));
+        set(&mut more.memory_reservation, self.memory_reservation);
+        set(&mut more.cpu_shares, self.cpu_shares);
+        match u64::try_from(self.cpu_quota) {
+            Ok(quota) => set(
+                &mut limits.nano_cpus,
+                quota.saturating_mul(1_000_000_000) / if self.cpu_period > 0 { self.cpu_period } else { DEFAULT_CPU_PERIOD },
+            ),
+            Err(_) => limits.nano_cpus = 0,
+        }
+        set(&mut limits.nano_cpus, self.nano_cpus);
+        if !self.cpuset_cpus.is_empty() {
+            more.cpus.clone_from(&self.cpuset_cpus);
+        }
+        if self.memory_swap != 0 {
+            more.memory_and_swap = self.memory_swap;
+        } else if self.memory > 0 && more.memory_and_swap >= 0 {
+            // Docker's default is as much swap as memory.
+            more.memory_and_swap = more.memory_and_swap.max(i64::try_from(self.memory.saturating_mul(2)).unwrap_or(i64::MAX));
+        }
+        wish.restart = self.restart_policy.read()?.unwrap_or(wish.restart);
+        validate(wish)
+    }
+}
+
+fn validate(wish: &StandaloneSpec) -> Result<(), ApiError> {
+    let (memory, both) = (wish.spec.limits.memory, u64::try_from(wish.standalone.memory_and_swap).unwrap_or_default());
+    let troubles = [
+        (memory > 0 && memory < MIN_MEMORY_BYTES, "Minimum memory limit allowed is 6MB"),
+        (both > 0 && both < memory, "Minimum memoryswap limit should be larger than memory limit, see usage"),
+        (both > 0 && memory == 0, "You should always set the Memory limit when using Memoryswap limit, see usage"),
+        (wish.auto_remove && wish.restart != RestartPolicy::No, "can't create 'AutoRemove' container with restart policy"),
+    ];
+    troubles.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, trouble)| Err(ApiError::bad_request(trouble)))
+}
+
+impl RestartPolicyRequest {
+    fn read(&self) -> Result<Option<RestartPolicy>, ApiError> {
+        Ok(Some(match (self.name.as_str(), self.maximum_retry_count) {
+            ("", _) => return Ok(None),
+            ("on-failure", most) => RestartPolicy::OnFailure(most),
+            ("no", 0) => RestartPolicy::No,
+            ("always", 0) => RestartPolicy::Always,
+            ("unless-stopped", 0) => RestartPolicy::UnlessStopped,
+            ("no" | "always" | "unless-stopped", _) => {
+                return Err(ApiError::bad_request("invalid restart policy: maximum retry count can only be used with 'on-failure'"));
+            }
+            (other, _) => {
+                let known = "use one of 'no', 'always', 'on-failure', or 'unless-stopped'";
+                return Err(ApiError::bad_request(format!("invalid restart policy: unknown policy '{other}'; {known}")));
+            }
+        }))
+    }
+}

@@ -1,0 +1,151 @@
+//! Converts a BuildKit solve request into a request for the cluster's builder. Unsupported options
+//! are rejected here, before the build starts.
+
+use std::collections::BTreeMap;
+
+use cluster_api::pb;
+
+use super::messages::{Exporter, GatewaySolveRequest, SolveRequest};
+use crate::image::build::{nano_cpus, unsupported};
+use crate::image::{check_platform, parse_reference};
+use crate::wire::ApiError;
+
+const OMIT_HINT: &str = "build without it";
+const CACHE_HINT: &str = "build without them; each host uses its own build cache";
+
+/// The prefixes of options that do not affect the image.
+const IGNORED_PREFIXES: [&str; 6] = ["cache-", "dockerfilekey", "frontend.caps", "vcs:", "sharedkey:", "cpu"];
+
+/// The prefixes of unsupported options, each with a description and an alternative.
+const UNSUPPORTED_PREFIXES: [(&str, &str, &str); 8] = [
+    (
+        "context:",
+        "additional build contexts",
+        "build that image first and reference it in FROM or COPY --from, or move the files into the context",
+    ),
+    ("attest:", "attestations", "build with --provenance=false --sbom=false"),
+    ("requestid", "--check and --call", "build the image instead"),
+    ("add-hosts", "--add-host", "pass the address as a --build-arg"),
+    ("shm-size", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
+    ("ulimit", "--ulimit", "call `ulimit` in the command"),
+    ("cpuset", "CPU sets", "use a CPU quota"),
+    ("cpushares", "CPU shares", "use a CPU quota"),
+];
+
+/// Exporter attributes that the client handles itself, or that match the default behavior.
+const ALLOWED_EXPORTER_ATTRIBUTES: [&str; 7] = ["name", "push", "load", "unpack", "context", "buildinfo-attrs", "prefer-image-digest"];
+
+/// The parsed options of a BuildKit build.
+#[derive(Debug, Default)]
+pub(super) struct BuildOptions {
+    /// The builder request, except for the Dockerfile and the secrets.
+    pub(super) built: pb::BuildOrder,
+    /// The name of the Dockerfile.
+    pub(super) file: String,
+    /// The URL of the build context, if it is not a directory on the client.
+    pub(super) upload: Option<String>,
+    /// The session ID for each directory that is served by a session other than the build's own.
+    pub(super) sessions: BTreeMap<String, String>,
+    /// Whether cache imports were requested. They are ignored, just as BuildKit ignores unavailable
+    /// caches.
+    pub(super) names_caches: bool,
+}
+
+impl BuildOptions {
+    pub(super) fn parse(solve: &SolveRequest, make: &GatewaySolveRequest) -> Result<Self, ApiError> {
+        check_supported(solve, make)?;
+        let mut order = Self { file: "Dockerfile".to_owned(), ..Self::default() };
+        make.options.iter().try_for_each(|(key, value)| order.apply_option(key, value.clone()))?;
+        let imports = solve.cache.as_ref().is_some_and(|cache| !cache.imports.is_empty());
+        order.names_caches = imports || !make.imports.is_empty() || make.options.keys().any(|key| key.starts_with("cache-"));
+        let number = |key: &str| make.options.get(key).and_then(|text| text.parse().ok());
+        order.built.nano_cpus = nano_cpus(number("cpuquota"), number("cpuperiod"));
+        let old = Exporter { kind: solve.old_exporter.clone(), attributes: solve.old_attributes.clone() };
+        for exporter in if solve.exporters.is_empty() { std::slice::from_ref(&old) } else { &solve.exporters } {
+            order.built.names.extend(names(exporter)?);
+        }
+        Ok(order)
+    }
+
+    fn apply_option(&mut self, key: &str, value: String) -> Result<(), ApiError> {
+        match key.split_once(':').unwrap_or((key, "")) {
+            ("build-arg", name) => drop(self.built.arguments.insert(name.to_owned(), value)),
+            ("label", name) => drop(self.built.labels.insert(name.to_owned(), value)),
+            ("local-sessionid", folder) => drop(self.sessions.insert(folder.to_owned(), value)),
+            ("filename", "") => self.file = value,
+            ("context", "") => self.upload = Some(value),
+            ("target", "") => self.built.target = value,
+            // A list of stages also disables the whole cache. That reruns more steps but builds the
+            // same image.
+            ("no-cache", "") => self.built.no_cache = true,
+            ("image-resolve-mode", "") => self.built.pull = value == "pull",
+            ("force-network-mode", "") => self.built.network = value,
+            ("memory", "") => {
+                self.built.memory = value.parse().map_err(|_| ApiError::bad_request(format!("invalid value for memory: {value}")))?
+            }
+            ("platform", "") => value.split(',').try_for_each(check_platform)?,
+            ("attest", _) if value.contains("disabled=true") => {}
+            _ => match UNSUPPORTED_PREFIXES.iter().find(|(front, ..)| key.starts_with(front)) {
+                Some((_, what, instead)) => return Err(unsupported(what, instead)),
+                None if IGNORED_PREFIXES.iter().any(|front| key.starts_with(front)) => {}
+                None => return Err(unsupported(&format!("the option {key}"), OMIT_HINT)),
+            },
+        }
+        Ok(())
+    }
+}
+
+fn check_supported(solve: &SolveRequest, make: &GatewaySolveRequest) -> Result<(), ApiError> {
+    let cache = solve.cache.clone().unwrap_or_default();
+    let is_graph = make.graph.as_ref().is_some_and(|graph| !graph.steps.is_empty());
+    let refusals = [
+        (is_graph || make.frontend != "dockerfile.v0", "other frontends or LLB graphs", "build from a Dockerfile, without BUILDKIT_SYNTAX"),
+        (
+            !make.inputs.is_empty(),
+            "using one build as the context of another",
+            "build that image first, and reference it in FROM or COPY --from",
+        ),
+        (!cache.exports.is_empty(), "--cache-to and BUILDKIT_INLINE_CACHE", CACHE_HINT),
+        (solve.policy.is_some(), "source policies", "build without them"),
+    ];
+    refusals.iter().find(|(is_asked, ..)| *is_asked).map_or(Ok(()), |(_, what, instead)| Err(unsupported(what, instead)))
+}
+
+/// Returns the image names that an exporter specifies.
+fn names(Exporter { kind, attributes }: &Exporter) -> Result<Vec<String>, ApiError> {
+    // The client only pushes the image itself for the `moby` exporter.
+    let is_pushed = attributes.get("push").is_some_and(|push| push != "false");
+    if !["", "moby", "image"].contains(&kind.as_str()) || (kind == "image" && is_pushed) {
+        let instead = "build an image with -t NAME, then use `docker push`, `docker save`, or `docker create` and `docker cp`";
+        return Err(unsupported(&format!("--output type={kind}"), instead));
+    }
+    if let Some(key) = attributes.keys().find(|key| !ALLOWED_EXPORTER_ATTRIBUTES.contains(&key.as_str())) {
+        return Err(unsupported(&format!("the output option {key}"), OMIT_HINT));
+    }
+    let names = attributes.get("name").into_iter().flat_map(|names| names.split(',')).filter(|name| !name.is_empty());
+    names.map(|name| Ok(parse_reference(name)?.to_string())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(kind: &str, options: &[(&str, &str)]) -> Result<BuildOptions, ApiError> {
+        let exporter = Exporter { kind: kind.to_owned(), attributes: [("name".to_owned(), "a,b:1".to_owned())].into() };
+        let options = options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        BuildOptions::parse(
+            &SolveRequest { exporters: vec![exporter], ..SolveRequest::default() },
+            &GatewaySolveRequest { frontend: "dockerfile.v0".into(), options, ..GatewaySolveRequest::default() },
+        )
+    }
+
+    #[test]
+    fn unsupported_options_are_rejected() {
+        let built = read("moby", &[("build-arg:A", "1"), ("label:a:b", "c"), ("no-cache", ""), ("vcs:source", "x")]).unwrap().built;
+        assert_eq!((built.names.len(), built.no_cache, built.arguments["A"].as_str(), built.labels["a:b"].as_str()), (2, true, "1", "c"));
+        assert!(read("local", &[]).unwrap_err().message.contains("docker cp"));
+        for option in [("context:base", "local:base"), ("platform", "linux/s390x"), ("cpusetcpus", "0"), ("novel", "")] {
+            assert!(read("moby", &[option]).is_err(), "{option:?}");
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Stores the values that a client spelled differently from the canonical form, or that have no
+//! effect, in a label, and returns them unchanged.
+//!
+//! Clients compare the response with what they sent, as `--constraint-rm` does. But anyone who can
+//! write a service can write the label, and another command may have changed the spec since. A
+//! value is therefore only returned if the result still parses to the same spec.
+
+use std::collections::BTreeMap;
+
+use cluster_types::ServiceSpec;
+use serde_json::{Map, Value};
+
+use super::{docker_json, translate};
+use crate::network::mode_of;
+use crate::swarm::fields::is_zero;
+
+/// The label's value is a JSON object that maps paths to the client's values.
+pub(super) const LABEL: &str = "cluster.docker.given";
+/// The maximum number of values, and the maximum depth of a path.
+const MAX_VALUES: usize = 256;
+const MAX_DEPTH: usize = 10;
+/// The maximum number of values that are checked individually if they are not valid together.
+const MAX_INDIVIDUAL_CHECKS: usize = 32;
+
+type Overrides = BTreeMap<String, Value>;
+
+/// Returns the label value for a spec that was parsed from `body`, or `None` if the body matches
+/// the canonical form.
+pub(super) fn label(body: &Value, spec: &ServiceSpec) -> Option<String> {
+    let (ours, mut kept) = (docker_json(spec), Overrides::new());
+    differences(body, &ours, "", &mut kept);
+    // Networks are returned by ID, as in Docker.
+    let is_network = |path: &str| path.starts_with("/TaskTemplate/Networks/") && path.ends_with("/Target");
+    kept.retain(|path, value| !is_network(path) || value.as_str().and_then(mode_of).is_some());
+    serde_json::to_string(&Some(retain_equivalent(&ours, kept)).filter(|kept| !kept.is_empty())?).ok()
+}
+
+/// Returns the Docker JSON of a spec, with the client's original values restored.
+pub(super) fn restore(spec: &ServiceSpec) -> Value {
+    let ours = docker_json(spec);
+    let Some(kept) = spec.labels.get(LABEL).and_then(|label| serde_json::from_str(label).ok()) else { return ours };
+    apply_overrides(&ours, &retain_equivalent(&ours, kept)).unwrap_or(ours)
+}
+
+fn differences(theirs: &Value, ours: &Value, path: &str, kept: &mut Overrides) {
+    match (theirs, ours) {
+        _ if is_zero(theirs) || theirs == ours || kept.len() >= MAX_VALUES => {}
+        (Value::Number(theirs), Value::Number(ours)) if theirs.as_f64() == ours.as_f64() => {}
+        (Value::Object(fields), Value::Object(_) | Value::Null) => {
+            for (key, theirs) in fields {
+                let key = ours.as_object().and_then(|ours| find_key(ours, key)).unwrap_or_else(|| key.clone());
+                differences(theirs, &ours[&key], &format!("{path}/{}", key.replace('~', "~0").replace('/', "~1")), kept);
+            }
+        }
+        (Value::Array(theirs), Value::Array(ours)) if theirs.len() == ours.len() => {
+            theirs.iter().zip(ours).enumerate().for_each(|(at, (theirs, ours))| differences(theirs, ours, &format!("{path}/{at}"), kept));
+        }
+        _ => drop(kept.insert(path.to_owned(), theirs.clone())),
+    }
+}
+
+/// Returns `key` as it is spelled in the object, ignoring case.
+fn find_key(fields: &Map<String, Value>, key: &str) -> Option<String> {
+    fields.get_key_value(key).map(|(key, _)| key).or_else(|| fields.keys().find(|has| has.eq_ignore_ascii_case(key))).cloned()
+}
+
+/// Keeps only the values that do not change the meaning of the canonical JSON.
+fn retain_equivalent(ours: &Value, mut kept: Overrides) -> Overrides {
+    let meaning = |json: &Value| translate(json, &[]).ok().filter(|read| read.unknown.is_empty()).map(|read| read.made);
+    // Go folds some non-ASCII letters to ASCII, so it could match a key that this parser does not.
+    kept.retain(|path, value| path.is_ascii() && value.to_string().is_ascii() && path.split('/').count() <= MAX_DEPTH);
+    let Some(meant) = Some(ours).filter(|_| (1..=MAX_VALUES).contains(&kept.len())).and_then(meaning) else { return Overrides::new() };
+    let fits = |kept: &Overrides| apply_overrides(ours, kept).as_ref().and_then(meaning).as_ref() == Some(&meant);
+    if fits(&kept) {
+        return kept;
+    }
+    let single: Overrides = kept.into_iter().take(MAX_INDIVIDUAL_CHECKS).filter(|value| fits(&Overrides::from([value.clone()]))).collect();
+    if fits(&single) { single } else { Overrides::new() }
+}
+
+/// Applies the values to the JSON. Returns `None` if a path cannot be resolved.
+fn apply_overrides(ours: &Value, kept: &Overrides) -> Option<Value> {
+    let mut json = ours.clone();
+    for (path, value) in kept {
+        *path.split('/').skip(1).try_fold(&mut json, step)? = value.clone();
+    }
+    Some(json)
+}
+
+fn step<'a>(json: &'a mut Value, key: &str) -> Option<&'a mut Value> {
+    match json {
+        Value::Array(items) => items.get_mut(key.parse::<usize>().ok()?),
+        Value::Object(_) | Value::Null => Some(&mut json[key.replace("~1", "/").replace("~0", "~")]),
+        _ => None,
+    }
+}

@@ -1,0 +1,186 @@
+//! Uninstalls `cluster` from this host, keeping only volumes. The host leaves its cluster; then the
+//! daemon, its kernel resources and its files are removed.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use cluster_api::pb;
+use cluster_api::status::code;
+use cluster_client::{Client, Exit, Failure, call_with_timeout, call_without_timeout, request_id};
+use cluster_host::socket::GROUP;
+use nix::unistd::Group;
+use tokio::time::sleep;
+
+use crate::{Reporter, service};
+use cluster_client::setup::{BINARY_PATH, ReportLine, STAGED_BINARY_PATH, StepStatus};
+
+/// The subdirectory of the data directory that is kept.
+const VOLUMES_DIR: &str = "volumes";
+/// This file exists if the binary was installed from the Debian package.
+const DPKG_FILE_LIST: &str = "/var/lib/dpkg/info/cluster.list";
+/// How long a manager may take to become a worker.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Uninstalls this host.
+pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
+    let config = service::config()?;
+    leave(force, tell).await?;
+    halt().await?;
+    if config.data_dir.exists() {
+        tell(ReportLine::new(StepStatus::Ok, "kernel", "removed all containers, interfaces, rules and cgroups"));
+    }
+    if Path::new(service::UNIT_PATH).exists() {
+        service::run("systemctl", &["disable", "--quiet", "cluster"]).await?;
+    }
+    if Path::new(DPKG_FILE_LIST).exists() {
+        service::run("dpkg", &["--purge", "cluster"]).await?;
+    }
+    let kept = clear_dir_except(&config.data_dir, VOLUMES_DIR)?;
+    for path in [
+        service::UNIT_PATH,
+        service::LOG_PATH,
+        "/etc/cluster",
+        "/run/cluster",
+        STAGED_BINARY_PATH,
+        BINARY_PATH,
+        "/usr/bin/cluster.old",
+        "/usr/bin/cluster.new",
+    ] {
+        remove_path(Path::new(path))?;
+    }
+    if service::has_systemd() {
+        service::run("systemctl", &["daemon-reload"]).await?;
+    }
+    // Keep the group if an administrator has added users to it.
+    if Group::from_name(GROUP).is_ok_and(|group| group.is_some_and(|group| group.mem.is_empty()))
+        && let Err(failure) = service::run("groupdel", &[GROUP]).await
+    {
+        tell(ReportLine::new(StepStatus::Warn, "group", format!("cannot remove the group {GROUP}: {}", failure.what)));
+    }
+    let kept = if kept { format!("; volumes were kept in {}", config.data_dir.join(VOLUMES_DIR).display()) } else { String::new() };
+    tell(ReportLine::new(StepStatus::Ok, "files", format!("removed{kept}")));
+    Ok(())
+}
+
+/// Stops the daemon and removes its containers, interfaces, rules and cgroups. Its files are kept.
+pub async fn halt() -> Result<(), Failure> {
+    service::stop().await?;
+    if service::has_systemd() {
+        // The unit does not exist if the daemon has not run since the boot.
+        let _ = service::run("systemctl", &["stop", cluster_daemon::shutdown_unit::UNIT]).await;
+    }
+    let config = service::config()?;
+    if !config.data_dir.exists() {
+        return Ok(());
+    }
+    cluster_daemon::clear(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
+}
+
+/// Leaves the cluster. The managers must agree, unless `force` is set.
+async fn leave(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
+    if service::daemon_pid().await.is_none() {
+        return check_leave_without_daemon(force);
+    }
+    let client = service::client().await?;
+    let status = match call_with_timeout(client.local()?.status(pb::StatusRequest {})).await {
+        // The daemon is locked and the key is unavailable, so the cluster cannot be notified.
+        Err(failure) if force && failure.code.as_deref() == Some(code::LOCKED) => return Ok(()),
+        status => status?,
+    };
+    if status.node_id.is_empty() {
+        return Ok(());
+    }
+    let anyway = |failure: Failure, note: &str| {
+        failure.fix("or uninstall regardless of the effect on the cluster: cluster uninstall --force").note(note)
+    };
+    let mut note = "Nothing was changed on that host.";
+    if status.role == i32::from(pb::Role::ManagerNode) && !force {
+        demote(&client, status.node_id).await.map_err(|failure| anyway(failure, note))?;
+        note = "That host was demoted to a worker, and is still installed.";
+        await_demotion(&client).await.map_err(|failure| anyway(failure, note))?;
+        tell(ReportLine::new(StepStatus::Ok, "manager", "demoted to a worker"));
+    }
+    call_without_timeout(client.local()?.leave(pb::LeaveRequest { force })).await.map_err(|failure| anyway(failure, note))?;
+    tell(ReportLine::new(StepStatus::Ok, "cluster", "left the cluster and removed its service containers"));
+    Ok(())
+}
+
+/// Fails if the host is a node and `force` is not set, because without a daemon it cannot notify
+/// the managers.
+fn check_leave_without_daemon(force: bool) -> Result<(), Failure> {
+    if force || !service::config()?.data_dir.join("identity.json").exists() {
+        return Ok(());
+    }
+    let failure = Failure::new("E0101", "this host is a node, but cannot leave the cluster because its daemon is not running");
+    let failure = failure.exit(Exit::Unavailable).fix("start it: systemctl start cluster     or: cluster daemon");
+    Err(failure
+        .fix("or uninstall without notifying the cluster: cluster uninstall --force, then on a manager: cluster node rm --force HOST")
+        .note("Nothing was changed on that host."))
+}
+
+/// Requests the node's demotion. The managers reject it if they would lose the quorum.
+async fn demote(client: &Client, node: String) -> Result<(), Failure> {
+    let request =
+        pb::UpdateNodeRequest { reference: node, role: Some(pb::Role::WorkerNode.into()), request_id: request_id(), ..Default::default() };
+    call_with_timeout(client.control().update_node(request)).await.map(drop)
+}
+
+async fn await_demotion(client: &Client) -> Result<(), Failure> {
+    let begun = Instant::now();
+    while call_with_timeout(client.local()?.status(pb::StatusRequest {})).await?.role == i32::from(pb::Role::ManagerNode) {
+        if begun.elapsed() > DEMOTION_TIMEOUT {
+            return Err(Failure::new("E0504", "timed out waiting for this host to be demoted")
+                .exit(Exit::Timeout)
+                .fix("check its status: cluster status"));
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    Ok(())
+}
+
+/// Empties a directory, except for the subdirectory `kept` if that has contents, and removes the
+/// directory if nothing is left. Returns whether something was kept.
+pub(crate) fn clear_dir_except(folder: &Path, kept: &str) -> Result<bool, Failure> {
+    let mut keeps = false;
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        let has_volumes = entry.file_name() == kept && fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.next().is_some());
+        if has_volumes {
+            keeps = true;
+        } else {
+            remove_path(&entry.path())?;
+        }
+    }
+    // This fails, harmlessly, if the directory is a mount point or not empty.
+    let _ = fs::remove_dir(folder);
+    Ok(keeps)
+}
+
+/// Removes a file or directory, if it exists.
+pub(crate) fn remove_path(path: &Path) -> Result<(), Failure> {
+    let removed = if path.is_dir() && !path.is_symlink() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Failure::new("E0206", format!("cannot remove {}: {error}", path.display())))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_volumes_that_hold_something_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        fs::create_dir_all(data.join("volumes/db")).unwrap();
+        fs::create_dir_all(data.join("raft/log")).unwrap();
+        fs::write(data.join("identity.json"), "{}").unwrap();
+        assert!(clear_dir_except(&data, VOLUMES_DIR).unwrap());
+        assert_eq!(fs::read_dir(&data).unwrap().count(), 1);
+        fs::remove_dir(data.join("volumes/db")).unwrap();
+        assert!(!clear_dir_except(&data, VOLUMES_DIR).unwrap() && !data.exists());
+    }
+}

@@ -1,0 +1,283 @@
+//! Client timeouts for sending request headers, reading a response and staying idle between
+//! requests. An active connection does not set a timer per operation. It counts its progress, which
+//! is polled periodically.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker, ready};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::sync::Notify;
+
+use super::{ClientStream, ConnectionPermit};
+use crate::limits::Limits;
+
+const CONTENT_LENGTH_PREFIX: &[u8] = b"content-length:";
+/// The size of the first read, before hyper allocates its buffers. It is enough for the headers of
+/// many requests.
+const INITIAL_READ_BYTES: usize = 512;
+
+/// Tracks the activity of one connection to enforce its timeouts.
+#[derive(Default)]
+pub(super) struct ActivityTracker {
+    state: Mutex<State>,
+    wake: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// Whether the connection carries HTTP/1.
+    is_text: bool,
+    /// The request headers that are being received.
+    head: Option<HeaderScanner>,
+    /// The number of requests in flight, and how many of them have response data that the client
+    /// has not read.
+    open: usize,
+    untaken: usize,
+    /// Whether the last request had a body, part of which may arrive after the response.
+    had_body: bool,
+    /// Whether writing to the client is blocked.
+    is_clogged: bool,
+    /// Incremented for each request and each chunk of a response.
+    moves: u64,
+    /// Whether the timeout task is asleep and must be woken on progress.
+    is_dozing: bool,
+    /// The reader to wake after the response, if the client has half-closed the connection.
+    ended: Option<Waker>,
+}
+
+/// Scans HTTP/1 request headers for `Content-Length`. hyper silently drops that header if
+/// `Transfer-Encoding` is present too, but a load balancer in front of the router may have used it.
+#[derive(Default)]
+struct HeaderScanner {
+    column: usize,
+    is_other_line: bool,
+    has_length: bool,
+    has_lines: bool,
+    is_whole: bool,
+}
+
+/// The reason why a connection is inactive.
+#[derive(PartialEq, Eq)]
+pub(super) enum IdleReason {
+    /// No request is in progress, so the connection needs no buffers.
+    Idle,
+    /// The client exceeded a timeout.
+    TimedOut,
+}
+
+/// A guard for a request whose headers have been received.
+pub(crate) struct ActiveRequest {
+    patience: Arc<ActivityTracker>,
+    is_untaken: bool,
+    pub(super) had_length: bool,
+    pub(super) place: Option<ConnectionPermit>,
+}
+
+/// A client stream that reports its reads and writes to an [`ActivityTracker`].
+pub(super) struct TrackedStream {
+    pub(super) stream: Box<dyn ClientStream>,
+    /// Bytes that were already read from the stream and must be returned first.
+    pub(super) unread: Bytes,
+    pub(super) patience: Arc<ActivityTracker>,
+    pub(super) place: ConnectionPermit,
+}
+
+impl ActivityTracker {
+    /// Creates a tracker. For HTTP/1, the header timeout starts immediately.
+    pub(super) fn new(is_h2: bool) -> Arc<Self> {
+        Arc::new(Self {
+            state: Mutex::new(State { is_text: !is_h2, head: (!is_h2).then(HeaderScanner::default), ..State::default() }),
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn begin(self: &Arc<Self>, has_body: bool) -> ActiveRequest {
+        let mut state = self.state.lock();
+        (state.open, state.had_body) = (state.open + 1, has_body);
+        self.record_progress(&mut state);
+        ActiveRequest {
+            patience: Arc::clone(self),
+            is_untaken: false,
+            place: None,
+            had_length: state.head.take().is_some_and(|head| head.has_length),
+        }
+    }
+
+    /// Stops scanning for HTTP after a protocol upgrade.
+    pub(super) fn mark_upgraded(&self) {
+        self.state.lock().is_text = false;
+    }
+
+    /// Returns whether every request that the client started has been read and answered.
+    pub(super) fn is_idle(&self) -> bool {
+        self.state.lock().is_idle()
+    }
+
+    /// Waits until the connection becomes idle or exceeds a timeout.
+    pub(super) async fn wait_for_inactivity(&self, limits: &Limits) -> IdleReason {
+        let (mut seen, mut since) = (0, Instant::now());
+        loop {
+            tokio::time::sleep(limits.head / 10).await;
+            let left = {
+                let mut state = self.state.lock();
+                if std::mem::replace(&mut seen, state.moves) != seen {
+                    since = Instant::now();
+                    continue;
+                }
+                if state.is_idle() {
+                    return IdleReason::Idle;
+                }
+                state.is_dozing = true;
+                state.limit(limits).saturating_sub(since.elapsed())
+            };
+            if tokio::time::timeout(left, self.wake.notified()).await.is_err() {
+                return IdleReason::TimedOut;
+            }
+        }
+    }
+
+    fn record_progress(&self, state: &mut State) {
+        state.moves += 1;
+        if std::mem::take(&mut state.is_dozing) {
+            self.wake.notify_one();
+        }
+    }
+
+    fn record_write<T>(&self, polled: Poll<T>) -> Poll<T> {
+        self.state.lock().is_clogged = polled.is_pending();
+        polled
+    }
+
+    /// Records a read. End of input is deferred while a request is in flight, because a client that
+    /// half-closed and is waiting for its response is indistinguishable from one that is gone.
+    fn record_read(&self, bytes: &[u8], waker: &Waker) -> Poll<()> {
+        let mut state = self.state.lock();
+        if state.is_text && state.open > 0 && bytes.is_empty() {
+            state.ended.replace(waker.clone()).is_none().then(|| self.record_progress(&mut state));
+            return Poll::Pending;
+        }
+        if state.is_text && state.open == 0 {
+            state.head.is_none().then(|| self.record_progress(&mut state));
+            state.head.get_or_insert_default().scan(bytes);
+        }
+        Poll::Ready(())
+    }
+}
+
+impl State {
+    fn is_idle(&self) -> bool {
+        matches!(self, Self { is_text: true, head: None, open: 0, had_body: false, is_clogged: false, .. })
+    }
+
+    fn limit(&self, limits: &Limits) -> Duration {
+        match self {
+            Self { untaken: 1.., .. } => limits.stall,
+            Self { head: Some(_), .. } | Self { ended: Some(_), .. } => limits.head,
+            Self { open: 0, .. } => limits.idle,
+            _ => Duration::MAX,
+        }
+    }
+}
+
+impl HeaderScanner {
+    fn scan(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            match byte {
+                _ if self.is_whole => return,
+                b'\r' => {}
+                b'\n' if self.column == 0 => self.is_whole = self.has_lines,
+                b'\n' => (self.column, self.is_other_line, self.has_lines) = (0, false, true),
+                _ if self.is_other_line => {}
+                _ => {
+                    self.is_other_line = CONTENT_LENGTH_PREFIX.get(self.column) != Some(&byte.to_ascii_lowercase());
+                    self.column += 1;
+                    self.has_length |= !self.is_other_line && self.column == CONTENT_LENGTH_PREFIX.len();
+                }
+            }
+        }
+    }
+}
+
+impl ActiveRequest {
+    /// Records that the response body was polled, and whether it had data.
+    pub(crate) fn record_body_poll(&mut self, has_some: bool) {
+        if has_some || self.is_untaken {
+            let mut state = self.patience.state.lock();
+            state.untaken = state.untaken + usize::from(has_some) - usize::from(std::mem::replace(&mut self.is_untaken, has_some));
+            self.patience.record_progress(&mut state);
+        }
+    }
+}
+
+impl Drop for ActiveRequest {
+    fn drop(&mut self) {
+        let mut state = self.patience.state.lock();
+        (state.open, state.untaken) = (state.open - 1, state.untaken - usize::from(self.is_untaken));
+        self.patience.record_progress(&mut state);
+        state.ended.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl TrackedStream {
+    /// Waits until the client sends data.
+    pub(super) async fn wait_for_data(&mut self) -> io::Result<()> {
+        if self.unread.is_empty() {
+            self.unread = first_bytes(&mut self.stream).await?;
+        }
+        Ok(())
+    }
+
+    /// Shuts down the write side, and discards input until the client closes its side.
+    pub(super) async fn linger(&mut self) -> io::Result<u64> {
+        self.stream.shutdown().await?;
+        tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await
+    }
+}
+
+/// Reads the first bytes from a client. The result is empty if the client has closed its side.
+pub(super) async fn first_bytes(stream: &mut impl ClientStream) -> io::Result<Bytes> {
+    let mut bytes = Vec::with_capacity(INITIAL_READ_BYTES);
+    stream.read_buf(&mut bytes).await.map(|_| bytes.into())
+}
+
+impl AsyncRead for TrackedStream {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        match self.unread.len().min(buffer.remaining()) {
+            0 => ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?,
+            count => buffer.put_slice(&self.unread.split_to(count)),
+        }
+        self.patience.record_read(&buffer.filled()[before..], context.waker()).map(Ok)
+    }
+}
+
+impl AsyncWrite for TrackedStream {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
+        self.patience.record_write(polled)
+    }
+
+    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        let polled = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
+        self.patience.record_write(polled)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_flush(context);
+        self.patience.record_write(polled)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let polled = Pin::new(&mut self.stream).poll_shutdown(context);
+        self.patience.record_write(polled)
+    }
+}

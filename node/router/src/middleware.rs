@@ -1,0 +1,175 @@
+//! Compiled middleware, which processes a request before it is forwarded and the response
+//! afterwards.
+
+mod basic_auth;
+mod gzip;
+
+use cluster_types::Scheme;
+use cluster_types::route::{Middleware, ServiceUrl};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use ipnet::IpNet;
+use regex::Regex;
+
+use self::basic_auth::BasicAuthUsers;
+pub(crate) use self::gzip::GzipCompressor;
+use crate::error_response::ErrorResponse;
+use crate::head::{self, RequestHead, header_value};
+use crate::request::RequestContext;
+use crate::response_body::ResponseBody;
+
+/// The compiled form of a [`Middleware`].
+pub(crate) enum CompiledMiddleware {
+    ToHttps {
+        is_permanent: bool,
+    },
+    Redirect {
+        pattern: Regex,
+        to: String,
+        is_permanent: bool,
+    },
+    Rewrite(Regex, String),
+    Strip(Vec<String>),
+    Prefix(String),
+    BasicAuth(BasicAuthUsers),
+    ForwardAuth(ServiceUrl, Vec<HeaderName>),
+    Addresses {
+        list: Vec<IpNet>,
+        get_in: bool,
+    },
+    RequestHeader(HeaderName, HeaderValue),
+    ResponseHeader(HeaderName, HeaderValue),
+    MaxBody(u64),
+    Compress,
+    ErrorPage(ServiceUrl, Vec<(u16, u16)>),
+    /// A middleware that could not be resolved. It rejects all requests, because it may have been
+    /// an access check.
+    Unresolved,
+}
+
+impl CompiledMiddleware {
+    pub(crate) fn compile(middleware: &Middleware) -> Option<Self> {
+        Some(match middleware.clone() {
+            Middleware::ToHttps { is_permanent } => Self::ToHttps { is_permanent },
+            Middleware::Redirect { pattern, to, is_permanent } => Self::Redirect { pattern: pattern.parse().ok()?, to, is_permanent },
+            Middleware::Rewrite(pattern, to) => Self::Rewrite(pattern.parse().ok()?, to),
+            Middleware::Strip(paths) => Self::Strip(paths),
+            Middleware::Prefix(path) => Self::Prefix(path),
+            Middleware::BasicAuth(lines) => Self::BasicAuth(BasicAuthUsers::of(&lines)),
+            Middleware::ForwardAuth(target, names) => {
+                Self::ForwardAuth(target, names.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?)
+            }
+            Middleware::Allow(list) => Self::Addresses { list, get_in: true },
+            Middleware::Deny(list) => Self::Addresses { list, get_in: false },
+            Middleware::RequestHeader(name, text) => Self::RequestHeader(name.parse().ok()?, text.parse().ok()?),
+            Middleware::ResponseHeader(name, text) => Self::ResponseHeader(name.parse().ok()?, text.parse().ok()?),
+            Middleware::MaxBody(bytes) => Self::MaxBody(bytes),
+            Middleware::Compress => Self::Compress,
+            Middleware::ErrorPage(target, statuses) => Self::ErrorPage(target, statuses),
+            Middleware::Use(_) => Self::Unresolved,
+        })
+    }
+
+    /// Processes a request. Returns a response if the request must not be forwarded.
+    pub(crate) async fn on_request(&self, visit: &mut RequestContext<'_>) -> Result<Option<Response<ResponseBody>>, ErrorResponse> {
+        let (path, head) = (visit.head.parts.uri.clone(), &mut visit.head);
+        let path = path.path();
+        match self {
+            Self::ToHttps { is_permanent } => {
+                return Ok((head.scheme == Scheme::Http).then(|| redirect(head, &head.url(Scheme::Https), *is_permanent)));
+            }
+            Self::Redirect { pattern, to, is_permanent } => {
+                let url = head.url(head.scheme);
+                return Ok(Some(pattern.replace(&url, to))
+                    .filter(|other| *other != url)
+                    .map(|other| redirect(head, &other, *is_permanent)));
+            }
+            Self::Rewrite(pattern, to) => head.set_path(&pattern.replace_all(path, to))?,
+            Self::Strip(fronts) => {
+                // Only whole segments are stripped. Otherwise `/apiadmin` would bypass a route for
+                // `/api/admin`.
+                let is_whole = |(front, rest): &(&String, &str)| front.ends_with('/') || rest.is_empty() || rest.starts_with('/');
+                if let Some((front, rest)) = fronts.iter().filter_map(|front| Some((front, path.strip_prefix(front)?))).find(is_whole) {
+                    head.set_path(rest)?;
+                    head.parts.headers.insert("x-forwarded-prefix", header_value(front));
+                }
+            }
+            Self::Prefix(front) => head.set_path(&format!("{front}{path}"))?,
+            Self::BasicAuth(users) => users.authenticate(&head.parts.headers).await.ok_or(ErrorResponse::UNAUTHORIZED)?,
+            Self::ForwardAuth(target, names) => return forward_auth(visit, target, names).await,
+            Self::Addresses { list, get_in } if list.iter().any(|range| range.contains(&head.client)) != *get_in => {
+                return Err(ErrorResponse::FORBIDDEN);
+            }
+            Self::RequestHeader(name, text) => set_header(&mut head.parts.headers, name, text),
+            Self::MaxBody(bytes) => visit.upload.limit(*bytes)?,
+            Self::Unresolved => return Err(ErrorResponse::MISSING_DEPENDENCY),
+            Self::Addresses { .. } | Self::ResponseHeader(..) | Self::Compress | Self::ErrorPage(..) => {}
+        }
+        Ok(None)
+    }
+
+    pub(crate) async fn on_response(&self, visit: &RequestContext<'_>, response: &mut Response<ResponseBody>) {
+        let status = response.status();
+        match self {
+            Self::ResponseHeader(name, text) => set_header(response.headers_mut(), name, text),
+            Self::Compress => GzipCompressor::apply(&visit.head, response),
+            Self::ErrorPage(target, statuses) if statuses.iter().any(|(from, to)| (*from..=*to).contains(&status.as_u16())) => {
+                let page = visit.send_subrequest(target, &target.path.replace("{status}", status.as_str())).await;
+                if let Some(page) = page.ok().filter(|page| page.status().is_success() || page.status() == status) {
+                    replace_body(response, page);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Builds a redirect. Unsafe methods get 307 or 308, so that the client repeats the method and
+/// body.
+pub(crate) fn redirect(head: &RequestHead, to: &str, is_permanent: bool) -> Response<ResponseBody> {
+    let mut response = Response::default();
+    *response.status_mut() = match (is_permanent, head.parts.method.is_safe()) {
+        (true, true) => StatusCode::MOVED_PERMANENTLY,
+        (true, false) => StatusCode::PERMANENT_REDIRECT,
+        (false, true) => StatusCode::FOUND,
+        (false, false) => StatusCode::TEMPORARY_REDIRECT,
+    };
+    response.headers_mut().insert(header::LOCATION, header_value(to));
+    response
+}
+
+fn set_header(headers: &mut HeaderMap, name: &HeaderName, text: &HeaderValue) {
+    head::remove(headers, name);
+    if !text.is_empty() {
+        headers.insert(name, text.clone());
+    }
+}
+
+/// Asks the authentication service whether to allow the request. The headers in `names` are taken
+/// from its response, and any that the client sent are removed.
+async fn forward_auth(
+    visit: &mut RequestContext<'_>,
+    target: &ServiceUrl,
+    names: &[HeaderName],
+) -> Result<Option<Response<ResponseBody>>, ErrorResponse> {
+    let said = visit.send_subrequest(target, &target.path).await?;
+    if !said.status().is_success() {
+        return Ok(Some(said));
+    }
+    for name in names {
+        head::remove(&mut visit.head.parts.headers, name);
+        visit.head.parts.headers.extend(said.headers().get_all(name).iter().map(|text| (name.clone(), text.clone())));
+    }
+    // The connection can be reused only after the response body has been read.
+    tokio::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
+    Ok(None)
+}
+
+/// Replaces the body of a response with an error page. The status and other headers, such as
+/// `WWW-Authenticate`, are kept.
+fn replace_body(response: &mut Response<ResponseBody>, page: Response<ResponseBody>) {
+    for name in [header::CONTENT_TYPE, header::CONTENT_LENGTH, header::CONTENT_ENCODING, header::ETAG] {
+        set_header(response.headers_mut(), &name, page.headers().get(&name).unwrap_or(&header_value("")));
+    }
+    *response.body_mut() = page.into_body();
+}

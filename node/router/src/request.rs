@@ -1,0 +1,172 @@
+//! Handles one request from its headers to the start of its response. The request passes through
+//! its route's middleware to a replica, and the response passes back through it in reverse order.
+
+use std::sync::Arc;
+
+use cluster_types::Scheme;
+use cluster_types::certificate::{CHALLENGE_PATH, SELF_CHECK_TOKEN};
+use cluster_types::route::ServiceUrl;
+use http::{Request, Response, StatusCode, header};
+use http_body::Body as _;
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+
+use crate::error_response::ErrorResponse;
+use crate::forward::Forwarder;
+use crate::head::{RequestHead, has_token, header_value};
+use crate::listener::Peer;
+use crate::middleware::redirect;
+use crate::response_body::ResponseBody;
+use crate::router::Router;
+use crate::service::ReplicaPreference;
+use crate::stats::{Attempts, RequestRecorder};
+use crate::table::{RouteEntry, RoutingTable};
+use crate::tunnel;
+use crate::upload::Upload;
+
+/// The cookie that keeps a client on the same side of a canary split.
+const CANARY_COOKIE: &str = "cluster-canary";
+
+/// A request with its matched route.
+pub(crate) struct RequestContext<'a> {
+    router: &'a Router,
+    entry: RouteEntry,
+    pub(crate) head: RequestHead,
+    pub(crate) upload: Upload,
+}
+
+/// Handles a client's request and returns the response.
+pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<Incoming>) -> Response<ResponseBody> {
+    let client = request.extensions_mut().remove::<OnUpgrade>();
+    let mut visit = match RequestContext::begin(router, peer, request) {
+        Ok(visit) => visit,
+        Err(own) => return *own,
+    };
+    let mut note = RequestRecorder::begin(&visit.entry, &visit.head);
+    let mut response = match visit.entry.way.steps.as_slice() {
+        [] => visit.forward(note.tries()).await,
+        _ => Box::pin(visit.run_middleware(note.tries())).await,
+    };
+    let client = client.filter(|_| visit.head.upgrades());
+    // A tunnel is opened only for a 101 response to an upgrade request.
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        if let Some((client, open)) = client.zip(response.body_mut().take_open()) {
+            note.record_response(response.status().as_u16());
+            let is_websocket = has_token(response.headers(), &header::UPGRADE, "websocket");
+            tokio::spawn(tunnel::run([client, hyper::upgrade::on(&mut response)], is_websocket, open, note));
+            return response;
+        }
+        response = ErrorResponse::NO_UPSTREAM_RESPONSE.response();
+    } else if client.is_some() {
+        response.headers_mut().insert(header::CONNECTION, header_value("close"));
+    }
+    // gRPC always responds with 200, so its status codes for server errors are counted as 500.
+    let has_failed = visit.head.is_grpc()
+        && response.headers().get("grpc-status").is_some_and(|it| ["2", "13", "14", "15"].iter().any(|code| it == code));
+    note.record_response(if has_failed { 500 } else { response.status().as_u16() });
+    response.body_mut().note = Some(note);
+    response
+}
+
+impl<'a> RequestContext<'a> {
+    /// Validates and routes a request. Returns a response as the error if the router answers the
+    /// request itself.
+    fn begin(router: &'a Router, peer: &Peer, request: Request<Incoming>) -> Result<Self, Box<Response<ResponseBody>>> {
+        let ((parts, body), table) = (request.into_parts(), router.table.load());
+        let head = RequestHead::parse(parts, !body.is_end_stream(), peer, &table.all.routing).map_err(ErrorResponse::response)?;
+        if let Some(proof) = acme_challenge_response(&table, &head) {
+            return Err(ResponseBody::text(StatusCode::OK, proof).into());
+        }
+        let found = table.find(head.scheme, &head);
+        let is_named = |entry: &RouteEntry| entry.way.route.host == head.host;
+        // A wildcard HTTP route does not match requests for a host that has an HTTPS route.
+        if head.scheme == Scheme::Http
+            && !found.is_some_and(is_named)
+            && table.find(Scheme::Https, &head).is_some_and(|it| found.is_none() || is_named(it))
+        {
+            let is_served = router.certificates.find(&head.host).is_some();
+            return Err(
+                if is_served { redirect(&head, &head.url(Scheme::Https), true) } else { ErrorResponse::NO_CERTIFICATE.response() }.into()
+            );
+        }
+        let entry = found.ok_or_else(|| ErrorResponse::NO_ROUTE.response())?.clone();
+        let is_barred = |loose: RequestHead| match table.find(head.scheme, &loose) {
+            Some(other) if Arc::ptr_eq(&other.way, &entry.way) => false,
+            other => {
+                other.is_some_and(|other| !other.way.steps.is_empty())
+                    || entry.way.route.rule.as_ref().is_some_and(|rule| rule.contains('!'))
+            }
+        };
+        if head.with_lenient_path().map_err(ErrorResponse::response)?.is_some_and(is_barred) {
+            return Err(ErrorResponse::bad_request("ambiguous request path: a server could interpret it as the path of another route")
+                .response()
+                .into());
+        }
+        Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })
+    }
+
+    async fn run_middleware(&mut self, tries: &mut Attempts) -> Response<ResponseBody> {
+        let way = Arc::clone(&self.entry.way);
+        let mut passed = 0;
+        let mut response = loop {
+            let Some(step) = way.steps.get(passed) else { break self.forward(tries).await };
+            match step.on_request(self).await {
+                Ok(None) => passed += 1,
+                Ok(Some(response)) => break response,
+                Err(refusal) => break refusal.response(),
+            }
+        };
+        for step in way.steps[..passed].iter().rev() {
+            step.on_response(self, &mut response).await;
+        }
+        response
+    }
+
+    async fn forward(&self, tries: &mut Attempts) -> Response<ResponseBody> {
+        let Self { router, entry, head, upload } = self;
+        let (route, canary) = (&entry.way.route, entry.service.routes.canary);
+        let sticky = route.sticky.as_ref().and_then(|name| head.cookie(name));
+        let drawn = canary.and_then(|_| head.cookie(CANARY_COOKIE)?.parse().ok());
+        let lot = canary.map(|_| drawn.unwrap_or_else(|| rand::random_range(0..1_000)));
+        let pass =
+            Forwarder { router, entry, port: route.port, head, upload, wish: ReplicaPreference { sticky, lot, tried: Vec::new() }, tries };
+        let mut response = pass.forward().await.unwrap_or_else(ErrorResponse::response);
+        let moved = route.sticky.as_ref().zip(tries.last.as_ref()).filter(|(_, replica)| sticky != Some(&replica.mark));
+        let cookies = [
+            moved.map(|(name, replica)| format!("{name}={}; Path={}", replica.mark, route.path)),
+            lot.filter(|_| drawn.is_none()).map(|lot| format!("{CANARY_COOKIE}={lot}; Path=/")),
+        ];
+        for cookie in cookies.into_iter().flatten() {
+            let secure = if head.scheme == Scheme::Https { "; Secure" } else { "" };
+            response.headers_mut().append(header::SET_COOKIE, header_value(&format!("{cookie}; HttpOnly; SameSite=Lax{secure}")));
+        }
+        response
+    }
+
+    /// Sends a subrequest for this client to another service. That service's middleware is skipped,
+    /// because it applies only to external requests.
+    pub(crate) async fn send_subrequest(&self, target: &ServiceUrl, path: &str) -> Result<Response<ResponseBody>, ErrorResponse> {
+        let entry = &self.router.table.load().target(&self.entry.service, target).ok_or(ErrorResponse::MISSING_DEPENDENCY)?;
+        let (head, port) = (&self.head.subrequest(&target.host, path)?, target.port.unwrap_or(entry.way.route.port));
+        Forwarder {
+            router: self.router,
+            entry,
+            port,
+            head,
+            upload: &Upload::default(),
+            wish: ReplicaPreference::default(),
+            tries: &mut Attempts::default(),
+        }
+        .forward()
+        .await
+    }
+}
+
+/// Returns the response to an HTTP-01 challenge from an ACME server, or to the leader's check that
+/// precedes it. Other tokens are forwarded to the service, which may order its own certificates.
+fn acme_challenge_response(table: &RoutingTable, head: &RequestHead) -> Option<String> {
+    match head.parts.uri.path().strip_prefix(CHALLENGE_PATH)? {
+        SELF_CHECK_TOKEN => table.node.map(|node| node.to_string()),
+        token => table.all.challenges.get(&head.host).filter(|answer| answer.split('.').next() == Some(token)).cloned(),
+    }
+}

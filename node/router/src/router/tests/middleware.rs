@@ -1,0 +1,87 @@
+//! Tests of a route's middleware options.
+
+use std::io::Read as _;
+
+use super::*;
+
+#[tokio::test]
+async fn each_option_does_what_it_says() {
+    let bed = TestRouter::new().await;
+    bed.echo(1).await;
+    bed.echo(2).await;
+    bed.serve("other", &["http://other.x,internal"], &[2]);
+    bed.set(RoutingConfig { chains: [("staff".to_owned(), "allow=10.0.0.0/8".parse().unwrap())].into(), ..RoutingConfig::default() });
+    let ann = "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=";
+    for (options, lines, code, has, has_not) in [
+        ("to-https", "", 302, "location: https://a/b/c?d", "x-replica"),
+        ("redirect-permanent=^http://a/b/(.*) http://z/$1", "", 301, "location: http://z/c?d", "x-replica"),
+        ("redirect=^http://y/ http://z/", "", 200, "", "location"),
+        ("strip=/b,prefix=/e", "", 200, "GET /e/c?d ", "/b/c"),
+        ("rewrite=^/b/(.*) /$1/$1", "", 200, "GET /c/c?d ", "/b/c"),
+        ("request-header=a-b: c,response-header=x-replica:", "a_b: lie\n", 200, "a-b: c", "lie"),
+        ("response-header=a: b,deny=127.0.0.1,response-header=c: d", "", 403, "a: b", "c: d"),
+        ("allow=127.0.0.0/8", "", 200, "", "not allowed"),
+        ("use=staff", "X-Forwarded-For: 10.0.0.1\n", 403, "", "x-replica"),
+        ("use=gone", "", 503, "cluster why", "x-replica"),
+        (ann, "Authorization: basic YW5uOnNlY3JldA==\n", 200, "", "www-authenticate"),
+        (ann, "Authorization: Basic YW5uOnNlY3JldQ==\n", 401, "www-authenticate", "x-replica"),
+        (ann, "Authorization: Basic Ym9iOnNlY3JldA==\n", 401, "", "x-replica"),
+        ("forward-auth=http://other/v x-replica x-user", "x_replica: lie\nx-user: lie\n", 200, "x-replica: 2", "lie"),
+        ("forward-auth=http://other.x/v", "x-status-2: 302\n", 302, "x-forwarded-uri: /b/c?d", "x-replica: 1"),
+        ("forward-auth=http://127.0.0.1:4750/", "", 503, "cluster why", "x-replica"),
+        ("error-page=http://other/{status}.html 500-599", "x-status-1: 501\n", 501, "GET /501.html ", "GET /b"),
+        ("error-page=http://gone/ 500-599", "x-status-1: 501\n", 501, "GET /b", "cluster why"),
+        ("max-body=1", "Content-Length: 2\n", 413, "", "x-replica"),
+        ("max-body=1", "Transfer-Encoding: chunked\n\n2\nab\n0\n", 413, "", "x-replica"),
+    ] {
+        bed.serve("web", &[&format!("http://a,{options}")], &[1]);
+        let answer = bed.get("a/b/c?d", lines).await;
+        assert!(status(&answer) == code && answer.contains(has) && !answer.contains(has_not), "{options}\n{answer}");
+    }
+}
+
+#[tokio::test]
+async fn no_path_encoding_bypasses_an_access_rule() {
+    let bed = TestRouter::new().await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a,strip=/api,rewrite=^/b /jail/", "http://a/api/@admin,deny=127.0.0.1"], &[1]);
+    for path in ["api%2f@admin", "api/%40admin", ";x/api/@admin", ".;/api/@admin", r"api\@admin", "x/..%3B/api", "b../c"] {
+        assert_eq!(status(&bed.get(&format!("a/{path}"), "").await), 400, "{path}");
+    }
+    for path in ["api@admin", "a%2Fb;c%20"] {
+        assert!(bed.get(&format!("a/{path}"), "").await.contains(&format!("GET /{path} ")), "{path}");
+    }
+    bed.serve("web", &["http://a,rule=!PathPrefix(`/api/admin`)"], &[1]);
+    for (place, wanted) in [("a/api/admin", 404), ("a/api%2Fadmin", 400), ("a/api%2Fother", 200)] {
+        assert_eq!(status(&bed.get(place, "").await), wanted, "{place}");
+    }
+}
+
+#[tokio::test]
+async fn responses_are_compressed_where_appropriate() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("compress").await;
+    let text = "words ".repeat(20_000);
+    for (takes, head, is_packed) in [
+        ("br, gzip", "200 OK", true),
+        ("gzip;q=0", "200 OK", false),
+        ("gzip", "206 OK\ncontent-range: bytes 0-119999/200000", false),
+        ("gzip", "200 OK\ncache-control: public, no-transform", false),
+        ("gzip", "200 OK\ncontent-encoding: br", false),
+        ("gzip", "200 OK\ncontent-type: application/grpc-web", false),
+    ] {
+        let mut client = bed.client(&format!("GET / HTTP/1.1\nHost: a\nAccept-Encoding: {takes}\n\n")).await;
+        let mut replica = RawConnection::accept(&listener).await;
+        replica.receive().await;
+        replica.respond(&format!("{head}\nconnection: close"), &text).await;
+        assert_eq!(header(&client.head().await.unwrap(), "content-encoding") == Some("gzip"), is_packed, "{takes} {head}");
+        if is_packed {
+            let (mut packed, mut plain) = (Vec::new(), String::new());
+            while let chunk @ [_, ..] = &client.chunk().await.unwrap()[..] {
+                packed.extend(chunk);
+            }
+            flate2::read::GzDecoder::new(&packed[..]).read_to_string(&mut plain).unwrap();
+            assert!(plain == text && packed.len() < 2_000);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The request statistics of one service: counters by route and revision, the access log of recent
+//! requests, and the retry budget. Everything is kept in memory, and a log line is formatted only
+//! when it is read.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use cluster_types::limits::REVISION_HISTORY;
+use cluster_types::route::RouteTraffic;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::control_socket::{AccessLogLine, AccessLogPage, AccessLogQuery};
+use crate::head::{REQUEST_ID, RequestHead};
+use crate::replica::Replica;
+use crate::table::{CompiledRoute, RouteEntry};
+
+/// The capacity of the access log: the total for all services, and the minimum and maximum per
+/// service.
+const ACCESS_LOG_CAPACITY: [usize; 3] = [100_000, 20, 5_000];
+/// The maximum logged length of each field that the client controls.
+const MAX_LOGGED_FIELD_BYTES: usize = 256;
+/// The retry budget allows one retry per five requests, in bursts of up to `MAX_RETRY_BURST`. More
+/// retries would overload the replicas that still work.
+const RETRY_COST: u32 = 5;
+const MAX_RETRY_BURST: u32 = 1_000;
+/// nginx's status code for a client that disconnected before the response.
+const CLIENT_CLOSED_REQUEST: u16 = 499;
+
+/// The counters, access log and retry budget of one service.
+#[derive(Default)]
+pub(crate) struct ServiceStats(Mutex<StatsState>);
+
+#[derive(Default)]
+struct StatsState {
+    counts: BTreeMap<(u64, Arc<str>), RouteTraffic>,
+    last: VecDeque<AccessLogEntry>,
+    room: usize,
+    /// The total number of entries ever written.
+    written: u64,
+    held: usize,
+    /// The used part of the retry budget. Each request repays one unit.
+    debt: u32,
+}
+
+#[derive(Clone)]
+struct AccessLogEntry {
+    route: Arc<str>,
+    client: IpAddr,
+    /// The method, host, path and request ID, separated by spaces. The query is omitted because it
+    /// often contains secrets.
+    words: String,
+    tries: Attempts,
+    status: u16,
+    bytes: usize,
+    began_after: Duration,
+    took: Duration,
+    ended: SystemTime,
+}
+
+/// The upstream attempts of one request.
+#[derive(Clone, Default)]
+pub(crate) struct Attempts {
+    count: u32,
+    pub(crate) last: Option<Arc<Replica>>,
+    pub(crate) was_held: bool,
+}
+
+/// Records a request in progress. It writes the access log entry when dropped.
+pub(crate) struct RequestRecorder(Box<(Arc<ServiceStats>, Instant, AccessLogEntry)>);
+
+/// A guard for a request that is waiting for a replica.
+pub(crate) struct QueuedRequest(Arc<ServiceStats>);
+
+impl ServiceStats {
+    /// Sets the log's capacity to this service's share, given the number of services.
+    pub(crate) fn resize_log(&self, services: usize) {
+        let [all, least, most] = ACCESS_LOG_CAPACITY;
+        self.0.lock().room = (all / services).clamp(least, most);
+    }
+
+    /// Drops the counters of removed routes and old revisions.
+    pub(crate) fn keep_only(&self, ways: &[Arc<CompiledRoute>], newest: u64) {
+        let names: BTreeSet<&str> = ways.iter().map(|way| &*way.name).collect();
+        self.0
+            .lock()
+            .counts
+            .retain(|(revision, route), _| names.contains(&**route) && (*revision == 0 || revision + REVISION_HISTORY as u64 > newest));
+    }
+
+    pub(crate) fn counts(&self) -> Vec<RouteTraffic> {
+        let pages = self.0.lock();
+        pages
+            .counts
+            .iter()
+            .map(|((revision, route), it)| RouteTraffic { route: route.to_string(), revision: *revision, ..it.clone() })
+            .collect()
+    }
+
+    pub(crate) fn try_queue(self: &Arc<Self>, most: usize) -> Option<QueuedRequest> {
+        let mut pages = self.0.lock();
+        (pages.held < most).then(|| pages.held += 1).map(|()| QueuedRequest(Arc::clone(self)))
+    }
+
+    pub(crate) fn try_spend_retry(&self) -> bool {
+        let mut pages = self.0.lock();
+        (pages.debt < MAX_RETRY_BURST * RETRY_COST).then(|| pages.debt += RETRY_COST).is_some()
+    }
+
+    /// Records that a replica failed a request that is then retried. The client sees no error, so
+    /// this counter is the only signal for canary analysis.
+    pub(crate) fn record_retry(&self, way: &CompiledRoute, replica: &Replica) {
+        self.0.lock().counts.entry((replica.revision(), Arc::clone(&way.name))).or_default().retries += 1;
+    }
+
+    /// Returns a page of the access log. A reader that has fallen behind gets a line with the
+    /// number of missed entries.
+    pub(crate) fn page(&self, wanted: &AccessLogQuery, from: Option<u64>) -> AccessLogPage {
+        let pages = self.0.lock();
+        let (next, due) = (pages.written, from.map(|from| pages.written.saturating_sub(from)));
+        let count = due.or(wanted.tail).and_then(|count| count.try_into().ok()).unwrap_or(usize::MAX).min(pages.last.len());
+        let records: Vec<AccessLogEntry> = pages.last.range(pages.last.len() - count..).cloned().collect();
+        drop(pages);
+        let mut lines: Vec<AccessLogLine> =
+            records.iter().map(AccessLogEntry::line).filter(|line| Some(line.at_ns) >= wanted.since_ns).collect();
+        if let Some((due, first)) = due.filter(|due| *due > count as u64).zip(lines.first()) {
+            lines.insert(0, AccessLogLine { at_ns: first.at_ns, text: json!({ "missed": due - count as u64 }).to_string() });
+        }
+        AccessLogPage { lines, next }
+    }
+}
+
+impl Attempts {
+    pub(crate) fn record(&mut self, replica: &Arc<Replica>) {
+        (self.count, self.last) = (self.count + 1, Some(Arc::clone(replica)));
+    }
+
+    fn revision(&self) -> u64 {
+        self.last.as_ref().map_or(0, |replica| replica.revision())
+    }
+}
+
+impl RequestRecorder {
+    pub(crate) fn begin(entry: &RouteEntry, head: &RequestHead) -> Self {
+        let id = head.parts.headers.get(&REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default();
+        let words = [head.parts.method.as_str(), &head.host, head.parts.uri.path(), id]
+            .map(|it| &it[..it.floor_char_boundary(MAX_LOGGED_FIELD_BYTES)])
+            .join(" ");
+        let (route, (tries, bytes, began_after, took)) = (Arc::clone(&entry.way.name), Default::default());
+        let record =
+            AccessLogEntry { route, client: head.client, words, tries, status: 0, bytes, began_after, took, ended: SystemTime::UNIX_EPOCH };
+        Self(Box::new((Arc::clone(&entry.service.book), Instant::now(), record)))
+    }
+
+    pub(crate) fn tries(&mut self) -> &mut Attempts {
+        &mut self.0.2.tries
+    }
+
+    /// Counts the request when its response starts, because a stream may last for days.
+    pub(crate) fn record_response(&mut self, status: u16) {
+        let (book, begun, record) = &mut *self.0;
+        (record.status, record.began_after) = (status, begun.elapsed());
+        let mut pages = book.0.lock();
+        pages.debt = pages.debt.saturating_sub(1);
+        let counts = pages.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
+        counts.answers.record(status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
+        counts.held += u64::from(record.tries.was_held);
+    }
+
+    pub(crate) fn add_sent_bytes(&mut self, bytes: usize) {
+        self.0.2.bytes += bytes;
+    }
+}
+
+impl Drop for RequestRecorder {
+    fn drop(&mut self) {
+        if self.0.2.status == 0 {
+            self.record_response(CLIENT_CLOSED_REQUEST);
+        }
+        let (book, begun, record) = &mut *self.0;
+        let (words, mut pages) = (std::mem::take(&mut record.words), book.0.lock());
+        let over = (pages.last.len() + 1).saturating_sub(pages.room.max(1));
+        pages.last.drain(..over);
+        pages.last.push_back(AccessLogEntry { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });
+        pages.written += 1;
+    }
+}
+
+impl Drop for QueuedRequest {
+    fn drop(&mut self) {
+        self.0.0.lock().held -= 1;
+    }
+}
+
+impl AccessLogEntry {
+    fn line(&self) -> AccessLogLine {
+        let (mut words, ms) = (self.words.splitn(4, ' '), |time: Duration| time.as_micros() as f64 / 1e3);
+        let text = json!({
+            "client": self.client, "method": words.next(), "host": words.next(), "path": words.next(), "id": words.next(), "route": self.route,
+            "status": self.status, "bytes": self.bytes, "first_byte_ms": ms(self.began_after), "ms": ms(self.took), "tries": self.tries.count,
+            "replica": self.tries.last.as_ref().map(|replica| &replica.view.hostname), "revision": self.tries.revision(),
+        });
+        let at_ns = self.ended.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().try_into().unwrap_or(u64::MAX);
+        AccessLogLine { at_ns, text: text.to_string() }
+    }
+}

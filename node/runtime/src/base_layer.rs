@@ -1,0 +1,28 @@
+//! The base layer, which lies below every image and has the files that serve as mount points in
+//! each container. Without it, an image that lacks one of them would need it created, and its
+//! parent directory copied up, at every start. The image's own files take precedence.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+/// The name of the layer's directory in the data directory.
+pub(crate) const DIR_NAME: &str = "floor";
+
+const DIRECTORIES: [&str; 2] = ["", "etc"];
+const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
+
+/// Creates any missing parts of the layer. Called when a runtime is opened.
+pub(crate) fn create(data_dir: &Path) -> io::Result<()> {
+    let floor = data_dir.join(DIR_NAME);
+    let make = |name: &str, mode, make: fn(&Path) -> io::Result<()>| {
+        let path = floor.join(name);
+        if !path.exists() {
+            make(&path)?;
+        }
+        fs::set_permissions(path, fs::Permissions::from_mode(mode))
+    };
+    DIRECTORIES.into_iter().try_for_each(|name| make(name, 0o755, |path| fs::create_dir(path)))?;
+    FILES.into_iter().try_for_each(|name| make(name, 0o644, |path| fs::write(path, "")))
+}

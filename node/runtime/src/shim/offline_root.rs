@@ -1,0 +1,54 @@
+//! Enters the file system of a stopped container for copying files: its root, with its volumes and
+//! bind mounts at their usual targets.
+
+use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::path::{Path, PathBuf};
+
+use cluster_types::{Mount, MountKind};
+use rustix::fs::OFlags;
+use rustix::mount::{MountFlags, mount_bind_recursive, mount_remount};
+
+use super::versioned_files::Contents;
+use super::{resolve_path, root, staging, volumes};
+use crate::record::{self, ContainerDir, Record};
+use crate::spec;
+
+/// Mounts the file system and makes it the root of the calling process. The mounts disappear when
+/// the process exits.
+pub(super) fn enter(folder: &ContainerDir) -> io::Result<()> {
+    let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("the container has been removed"))?;
+    staging::enter(folder)?;
+    let root = root::mount_in_staging(folder, &record)?;
+    volumes::stage(folder, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
+    let mut volumes = (0..).map(|place| folder.volume(place));
+    for mount in spec::wanted_mounts(&record) {
+        let source = match &mount.kind {
+            MountKind::Bind { source } => Some(PathBuf::from(source)),
+            MountKind::Volume(_) => volumes.next(),
+            MountKind::Tmpfs { .. } => None,
+        };
+        source.map_or(Ok(()), |source| bind(root.as_fd(), &source, &mount))?;
+    }
+    if record.config.spec.container.read_only {
+        mount_remount(folder.root(), MountFlags::BIND | MountFlags::RDONLY, "")?;
+    }
+    rustix::process::fchdir(&root)?;
+    Ok(rustix::process::chroot(".")?)
+}
+
+/// Bind-mounts `source` at its target. A single file is mounted only if an earlier run of the
+/// container created its mount point.
+fn bind(root: BorrowedFd<'_>, source: &Path, mount: &Mount) -> io::Result<()> {
+    if source.is_dir() {
+        resolve_path::ensure_dir(root, &mount.target)?;
+    }
+    let open = || root::open_in(root, &mount.target, OFlags::PATH | OFlags::CLOEXEC);
+    let (Ok(target), true) = (open(), source.is_dir() || source.is_file()) else { return Ok(()) };
+    mount_bind_recursive(source, format!("/proc/self/fd/{}", target.as_raw_fd()))?;
+    if mount.read_only {
+        let mounted = open()?;
+        mount_remount(format!("/proc/self/fd/{}", mounted.as_raw_fd()), MountFlags::BIND | MountFlags::RDONLY, "")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,28 @@
+//! The staging directory: a tmpfs in a copy of the host's mount namespace, where the launcher
+//! assembles volumes, secrets and configs, which need paths. Most containers have none of these and
+//! skip the cost of copying the namespace.
+
+use std::io;
+
+use cluster_types::MountKind;
+use nix::sched::{CloneFlags, unshare};
+use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_change};
+
+use crate::record::{ContainerDir, Record, private_dir};
+use crate::spec;
+
+/// Returns whether a container needs the staging directory.
+pub(super) fn is_needed(record: &Record) -> bool {
+    let has_volumes = || spec::wanted_mounts(record).iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
+    !record.config.spec.container.values.is_empty() || record.docker_socket.is_some() || has_volumes()
+}
+
+/// Enters a new mount namespace and mounts the staging tmpfs. Both disappear when the calling
+/// process leaves the namespace or exits.
+pub(super) fn enter(folder: &ContainerDir) -> io::Result<()> {
+    unshare(CloneFlags::CLONE_NEWNS)?;
+    // Mounts made here must not propagate to the host.
+    mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM)?;
+    private_dir(&folder.staging())?;
+    Ok(mount("tmpfs", folder.staging(), "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700,size=4m")?)
+}

@@ -1,0 +1,117 @@
+//! Reads the resource usage of the whole host.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use cluster_network::naming::{LINK_PREFIX, OVERLAY_PREFIX};
+use rustix::fs::statvfs;
+
+use super::Counters;
+use super::group::CgroupReader;
+use super::kernel_files::{ReadBuffer, field};
+use crate::cgroup::{Layout, ROOT};
+
+/// The sector size in the kernel's statistics, regardless of the disk's real one.
+const SECTOR_BYTES: u64 = 512;
+/// Interfaces whose traffic stays on the host or also passes another interface, and would be
+/// counted twice.
+const INTERNAL_INTERFACE_PREFIXES: [&str; 8] = [LINK_PREFIX, OVERLAY_PREFIX, "lo", "veth", "docker", "br-", "virbr", "tap"];
+/// Block devices that are backed by another disk or by memory.
+const VIRTUAL_DISK_PREFIXES: [&str; 6] = ["loop", "ram", "zram", "dm-", "md", "sr"];
+
+/// The bytes received and sent, by interface name.
+pub(super) type InterfaceCounters = BTreeMap<String, (u64, u64)>;
+
+/// Reads the host's counters. CPU time comes from the root cgroup, which is more precise than
+/// `/proc/stat`.
+pub(super) fn read(layout: &Layout, links: &InterfaceCounters, texts: &mut ReadBuffer) -> Counters {
+    let root = CgroupReader { root: Path::new(ROOT), layout, name: "", texts }.read();
+    let memory = texts.read("/proc/meminfo");
+    let memory = field(memory, "MemTotal").saturating_sub(field(memory, "MemAvailable")).saturating_mul(1024);
+    let (received, sent) = traffic(links);
+    let (read, written) = disks(texts.read("/proc/diskstats"));
+    Counters { memory, processes: thread_count(texts.read("/proc/loadavg")), received, sent, read, written, ..root }
+}
+
+/// Returns the used and total bytes of the file system that contains a directory.
+pub(super) fn disk_space(folder: &Path) -> (u64, u64) {
+    statvfs(folder).map(|disk| ((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_blocks * disk.f_frsize)).unwrap_or_default()
+}
+
+/// Parses the bytes received and sent per interface from `/proc/net/dev`.
+pub(super) fn parse_net_dev(table: &str) -> InterfaceCounters {
+    let link = |line: &str| {
+        let (name, numbers) = line.split_once(':')?;
+        let mut numbers = numbers.split_ascii_whitespace().map(|number| number.parse().unwrap_or_default());
+        Some((name.trim().to_owned(), (numbers.next()?, numbers.nth(7)?)))
+    };
+    table.lines().filter_map(link).collect()
+}
+
+/// Sums the bytes received and sent on external interfaces.
+fn traffic(links: &InterfaceCounters) -> (u64, u64) {
+    let outer = links.iter().filter(|(name, _)| !INTERNAL_INTERFACE_PREFIXES.iter().any(|inner| name.starts_with(inner)));
+    outer.fold((0, 0), |(received, sent), (_, (more, out))| (received + more, sent + out))
+}
+
+/// Sums the bytes read and written from `/proc/diskstats`. Partitions are listed after their disk
+/// and are already included in it.
+fn disks(table: &str) -> (u64, u64) {
+    let (mut disk, mut sum) = ("", (0, 0));
+    for line in table.lines() {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let [_, _, name, _, _, read, _, _, _, written, ..] = words.as_slice() else { continue };
+        if is_partition(name, disk) || VIRTUAL_DISK_PREFIXES.iter().any(|layered| name.starts_with(layered)) {
+            continue;
+        }
+        disk = name;
+        let bytes = |sectors: &str| sectors.parse::<u64>().unwrap_or_default().saturating_mul(SECTOR_BYTES);
+        sum = (sum.0 + bytes(read), sum.1 + bytes(written));
+    }
+    sum
+}
+
+/// Returns whether `name` is a partition of `disk`, as `sda1` is of `sda` and `nvme0n1p1` of
+/// `nvme0n1`.
+fn is_partition(name: &str, disk: &str) -> bool {
+    let rest = name.strip_prefix(disk).filter(|rest| !disk.is_empty() && !rest.is_empty());
+    rest.is_some_and(|rest| rest.strip_prefix('p').unwrap_or(rest).chars().all(|character| character.is_ascii_digit()))
+}
+
+/// Parses the number of processes and threads from `/proc/loadavg`, such as
+/// `0.20 0.18 0.12 1/234 5678`.
+fn thread_count(line: &str) -> u64 {
+    line.split(['/', ' ']).nth(4).and_then(|count| count.parse().ok()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_stays_on_the_machine_is_no_traffic() {
+        let table = "Inter-|   Receive                                                |  Transmit\n \
+                     face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed\n    \
+                     lo:     999       9    0    0    0     0          0         0      999       9    0    0    0     0       0          0\n  \
+                     eth0:     100       2    0    0    0     0          0         0       30       1    0    0    0     0       0          0\n\
+                     clua1b2c7:   70       2    0    0    0     0          0         0       80       1    0    0    0     0       0          0\n  \
+                     eth1:5       2    0    0    0     0          0         0        6       1    0    0    0     0       0          0\n";
+        let links = parse_net_dev(table);
+        assert_eq!((traffic(&links), links["clua1b2c7"]), ((105, 36), (70, 80)));
+    }
+
+    #[test]
+    fn partitions_and_layers_are_parts_of_their_disks() {
+        let table = "   7       0 loop0 9 0 90 0 9 0 90 0 0 0 0\n   8       0 sda 4 0 10 0 5 0 20 0 0 0 0\n   8       1 sda1 4 0 10 0 5 0 20 0 0 0 0\n \
+                       65     160 sdaa 1 0 1 0 1 0 1 0 0 0 0\n 259       0 nvme0n1 1 0 2 0 1 0 3 0 0 0 0\n 259       1 nvme0n1p1 1 0 2 0 1 0 3 0 0 0 0\n \
+                     253       0 dm-0 1 0 10 0 1 0 10 0 0 0 0\n";
+        assert_eq!(disks(table), (13 * SECTOR_BYTES, 24 * SECTOR_BYTES));
+    }
+
+    #[test]
+    fn a_machine_has_processes_and_a_disk() {
+        assert_eq!(thread_count("0.20 0.18 0.12 1/234 5678\n"), 234);
+        let (used, size) = disk_space(Path::new("/"));
+        assert!(used <= size && size > 0);
+    }
+}

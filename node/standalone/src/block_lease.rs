@@ -1,0 +1,20 @@
+//! The interface for leasing address blocks of cluster networks. The host's network view shows
+//! which blocks it holds.
+
+use cluster_types::{LeasedNames, NetworkId};
+use futures::future::BoxFuture;
+
+use crate::StandaloneError;
+
+/// Leases address blocks from the managers for this host's standalone containers.
+pub trait BlockLeaseClient: Send + Sync {
+    /// Requests one block of a network, given by name or ID. `loan` is a unique ID for the lease.
+    fn acquire<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), StandaloneError>>;
+
+    /// Releases leases. After an error they may still have been released, or be released later. An
+    /// empty list checks whether releasing is currently possible.
+    fn release<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), StandaloneError>>;
+
+    /// Publishes all DNS names in this host's blocks of a network to the other hosts.
+    fn publish_names<'a>(&'a self, network: NetworkId, names: &'a LeasedNames) -> BoxFuture<'a, Result<(), StandaloneError>>;
+}

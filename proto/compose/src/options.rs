@@ -1,0 +1,118 @@
+//! Determines a project's files, directory, variables and profiles before any Compose file is read.
+
+use crate::diagnostic::{Diagnostic, Location};
+use crate::env_file;
+use crate::file_loader::FileLoader;
+use crate::model::StringMap;
+use crate::path::{PathBase, parent};
+use crate::report::Report;
+use crate::request::LoadRequest;
+
+const DEFAULT_FILE_NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
+const OVERRIDE_FILE_NAMES: [&str; 4] =
+    ["compose.override.yml", "compose.override.yaml", "docker-compose.override.yml", "docker-compose.override.yaml"];
+
+/// The resolved options of a project.
+pub(crate) struct ProjectOptions {
+    /// The absolute paths of the Compose files.
+    pub(crate) files: Vec<String>,
+    /// The project directory, against which relative paths are resolved.
+    pub(crate) base: PathBase,
+    pub(crate) variables: StringMap,
+    pub(crate) profiles: Vec<String>,
+}
+
+impl ProjectOptions {
+    /// Resolves a request. Variables are read both before and after file discovery, because they
+    /// can name the files and can also come from a `.env` next to them.
+    pub(crate) fn find(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report) -> Self {
+        let here = PathBase { folder: request.folder.clone(), home: request.home.clone() };
+        let mut setting =
+            Self { files: Vec::new(), variables: request.variables.clone(), profiles: request.profiles.clone(), base: here.clone() };
+        setting.variables.entry("PWD".to_owned()).or_insert_with(|| request.folder.clone());
+        setting.files = request.files.iter().map(|file| absolute_or_stdin(&here, file)).collect();
+        setting.base.folder = setting.directory(request, &here);
+        setting.read_variables(request, &here, disk, report);
+        if setting.files.is_empty() {
+            setting.find_files(&here, disk, report);
+            setting.base.folder = setting.directory(request, &here);
+            setting.read_variables(request, &here, disk, report);
+        }
+        if setting.profiles.is_empty() {
+            let profiles = setting.variables.get("COMPOSE_PROFILES").map(String::as_str).unwrap_or_default();
+            setting.profiles = profiles.split(',').map(|profile| profile.trim().to_owned()).collect();
+        }
+        setting
+    }
+
+    fn directory(&self, request: &LoadRequest, here: &PathBase) -> String {
+        let first = || self.files.iter().find(|file| *file != "-").map(|file| parent(file));
+        request.project_directory.as_ref().map(|folder| here.absolute(folder)).or_else(first).unwrap_or_else(|| here.folder.clone())
+    }
+
+    /// Reads the environment files. Variables that are already set take precedence.
+    fn read_variables(&mut self, request: &LoadRequest, here: &PathBase, disk: &FileLoader<'_>, report: &mut Report) {
+        let beside = self.base.absolute(".env");
+        let is_off =
+            self.variables.get("COMPOSE_DISABLE_ENV_FILE").is_some_and(|off| ["1", "t", "true"].contains(&off.to_lowercase().as_str()));
+        let files = match request.env_files.as_slice() {
+            [] if is_off || !disk.exists(&beside) => return,
+            [] => vec![beside],
+            files => files.iter().map(|file| here.absolute(file)).collect(),
+        };
+        self.variables = with_env_files(&self.variables, &files, None, disk, report);
+    }
+
+    fn find_files(&mut self, here: &PathBase, disk: &FileLoader<'_>, report: &mut Report) {
+        let separator = self.variables.get("COMPOSE_PATH_SEPARATOR").filter(|text| !text.is_empty()).map_or(":", String::as_str);
+        if let Some(files) = self.variables.get("COMPOSE_FILE") {
+            self.files = files.split(separator).map(|file| absolute_or_stdin(here, file)).collect();
+            return;
+        }
+        let mut folder = self.base.folder.clone();
+        while self.files.is_empty() {
+            for names in [DEFAULT_FILE_NAMES, OVERRIDE_FILE_NAMES] {
+                let found: Vec<String> =
+                    names.iter().map(|name| here.with_dir(folder.clone()).absolute(name)).filter(|path| disk.exists(path)).collect();
+                if let [first, _, ..] = found.as_slice() {
+                    report.warning(Diagnostic::new(format!("found several Compose files: {}; using {first}", found.join(", "))));
+                }
+                let counts = names == DEFAULT_FILE_NAMES || !self.files.is_empty();
+                self.files.extend(found.into_iter().next().filter(|_| counts));
+            }
+            if folder == "/" {
+                break;
+            }
+            folder = parent(&folder);
+        }
+        if self.files.is_empty() {
+            report.error(
+                Diagnostic::new(format!("no Compose file found in {} or its parent directories", self.base.folder))
+                    .help(format!("supported file names: {}", DEFAULT_FILE_NAMES.join(", "))),
+            );
+        }
+    }
+}
+
+/// Returns `variables` plus those from `files` that are not already set.
+pub(crate) fn with_env_files(
+    variables: &StringMap,
+    files: &[String],
+    asked: Option<&Location>,
+    disk: &FileLoader<'_>,
+    report: &mut Report,
+) -> StringMap {
+    let mut found = StringMap::new();
+    for file in files {
+        match disk.open(file) {
+            Ok(source) => env_file::read(&source, &mut found, &|name| variables.get(name).cloned(), report),
+            Err(problem) => report.error(problem.at(asked.cloned())),
+        }
+    }
+    found.extend(variables.clone());
+    found
+}
+
+fn absolute_or_stdin(here: &PathBase, file: &str) -> String {
+    if file == "-" { file.to_owned() } else { here.absolute(file) }
+}

@@ -1,0 +1,88 @@
+//! Resolves `extends`: a service inherits the configuration of another service, from the same file
+//! or another one.
+
+use super::{Resolver, Scope};
+use crate::diagnostic::{Diagnostic, Location};
+use crate::merge::merge;
+use crate::node::{Map, Node, Value};
+use crate::path::parent;
+use crate::schema::SERVICE;
+use crate::suggest;
+
+/// The maximum length of a chain of `extends`.
+const MAX_EXTENDS_DEPTH: usize = 100;
+
+/// A file's services, as candidates for `extends`.
+struct ServiceSource {
+    file: String,
+    services: Map,
+    scope: Scope,
+    /// Whether the services are already normalized. In another file, only the extended services are
+    /// normalized.
+    read: bool,
+}
+
+impl Resolver<'_> {
+    /// Resolves `extends` in all services of a normalized file.
+    pub(super) fn extend(&mut self, file: &mut Map, path: &str, scope: &Scope) {
+        let Some(Value::Map(services)) = file.get("services").map(|node| &node.value) else { return };
+        let extending: Vec<String> =
+            services.iter().filter(|(_, service)| service.get("extends").is_some()).map(|(name, _)| name.clone()).collect();
+        let origin = ServiceSource { file: path.to_owned(), services: services.clone(), scope: scope.clone(), read: true };
+        for name in extending {
+            let whole = self.resolve_service(&name, &origin, &mut Vec::new());
+            let Some(Value::Map(services)) = file.get_mut("services").map(|node| &mut node.value) else { return };
+            services.extend(whole.map(|service| (name, service)));
+        }
+    }
+
+    /// Returns a service merged over everything that it extends.
+    fn resolve_service(&mut self, name: &str, origin: &ServiceSource, chain: &mut Vec<(String, String)>) -> Option<Node> {
+        let raw = origin.services.get(name)?.clone();
+        let mut service = if origin.read { raw } else { self.reader(&origin.scope).read(raw, &SERVICE, &format!("services.{name}")) };
+        let extends = service.map_mut().and_then(|service| service.remove("extends"));
+        let Some((extends, base)) = extends.and_then(|extends| extends.get("service").cloned().map(|base| (extends, base))) else {
+            return Some(service);
+        };
+        let base = base.text()?.to_owned();
+        let other = extends.get("file").and_then(Node::text).and_then(|file| self.load_source(file, &origin.scope, &extends.location()));
+        if extends.get("file").is_some() && other.is_none() {
+            return Some(service);
+        }
+        let other = other.as_ref().unwrap_or(origin);
+        chain.push((origin.file.clone(), name.to_owned()));
+        if let Some(what) = detect_cycle(chain, &other.file, &base) {
+            self.report.error(Diagnostic::new(what).at(extends.location()).with_path(&format!("services.{name}.extends")));
+            return Some(service);
+        }
+        let Some(earlier) = self.resolve_service(&base, other, chain) else {
+            let help = suggest::did_you_mean(&base, other.services.keys().map(String::as_str));
+            let what =
+                format!("services.{name} extends the service \"{base}\", which is not defined in {}", self.disk.display_name(&other.file));
+            self.report.error(Diagnostic::new(what).at(extends.location()).help(help).with_path(&format!("services.{name}.extends")));
+            return Some(service);
+        };
+        let fits = self.report.charge_values(earlier.size(), &extends);
+        Some(if fits { merge(earlier, service, &SERVICE) } else { service })
+    }
+
+    /// Loads the services of another file. Their relative paths are resolved against that file's
+    /// directory.
+    fn load_source(&mut self, file: &str, scope: &Scope, asked: &Location) -> Option<ServiceSource> {
+        let documents = self.open(file, Some(asked))?;
+        let services = documents.iter().filter_map(|document| document.get("services")?.map()).flatten();
+        let services = services.map(|(name, service)| (name.clone(), service.clone())).collect();
+        let scope = Scope { base: scope.base.with_dir(parent(file)), ..scope.clone() };
+        Some(ServiceSource { file: file.to_owned(), services, scope, read: false })
+    }
+}
+
+/// Returns an error message if adding `service` to the chain makes it cyclic or too long.
+fn detect_cycle(chain: &[(String, String)], file: &str, service: &str) -> Option<String> {
+    let known = chain.iter().position(|(other, name)| other == file && name == service);
+    if let Some(begin) = known {
+        let names: Vec<&str> = chain.iter().skip(begin).map(|(_, name)| name.as_str()).chain([service]).collect();
+        return Some(format!("extends cycle detected: {}", names.join(" -> ")));
+    }
+    (chain.len() > MAX_EXTENDS_DEPTH).then(|| format!("the chain of extends is longer than {MAX_EXTENDS_DEPTH} services"))
+}

@@ -1,0 +1,116 @@
+//! The migration of a volume's data to another node.
+//!
+//! Each move has an id, so only the current move can be completed or aborted. The process that
+//! copies the data is not part of the state. See docs/decisions/0026.
+
+use serde::{Deserialize, Serialize};
+
+use super::Volume;
+use crate::{NodeId, RequestId};
+
+/// A volume move in progress.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VolumeMove {
+    /// The id of the move. Volumes that move together share it.
+    pub id: RequestId,
+    /// The destination node.
+    pub to: NodeId,
+}
+
+/// A step of a volume move.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeStep {
+    /// Starts the move. Tasks that use the volume are stopped, and no new task can use it.
+    Leave(VolumeMove),
+    /// Completes the move after all data has been copied to the destination.
+    Arrive(RequestId),
+    /// Aborts the move. The volume stays on its node.
+    Stay(RequestId),
+    /// Records that a node has deleted its stale copy.
+    Clear(NodeId),
+}
+
+impl Volume {
+    /// Returns whether the volume has any state related to a move.
+    pub(crate) fn has_moved(&self) -> bool {
+        self.moving.is_some() || !self.remains.is_empty() || self.returned
+    }
+
+    /// Records that `node` now stores the data, and returns the previous node.
+    pub fn set_node(&mut self, node: NodeId) -> Option<NodeId> {
+        self.returned = false;
+        self.remains.remove(&node);
+        self.node.replace(node)
+    }
+
+    /// Applies a step of a move.
+    ///
+    /// # Errors
+    /// Returns the reason that the step is invalid, and leaves the volume unchanged.
+    pub fn step(&mut self, step: &VolumeStep) -> Result<(), String> {
+        match step {
+            VolumeStep::Leave(next) => self.begin_move(next)?,
+            VolumeStep::Arrive(id) => {
+                let to = self.end_move(*id)?;
+                let left = self.set_node(to);
+                self.remains.extend(left.filter(|_| !crate::bug!(OldCopyStays)));
+            }
+            VolumeStep::Stay(id) => {
+                let to = self.end_move(*id)?;
+                self.remains.insert(to);
+                self.returned = true;
+            }
+            VolumeStep::Clear(node) => drop(self.remains.remove(node)),
+        }
+        Ok(())
+    }
+
+    fn begin_move(&mut self, next: &VolumeMove) -> Result<(), String> {
+        if self.moving.as_ref().is_some_and(|moving| moving != next) {
+            return Err("it is already being moved".to_owned());
+        }
+        if self.each_node || !self.options.is_empty() {
+            return Err("per-node volumes and volumes with mount options cannot be moved".to_owned());
+        }
+        if self.node.is_none_or(|node| node == next.to) {
+            return Err(format!("there is no data to move to node {}", next.to));
+        }
+        if self.remains.contains(&next.to) {
+            return Err(format!("node {} still has a stale copy of it, which is being deleted", next.to));
+        }
+        self.moving = Some(next.clone());
+        Ok(())
+    }
+
+    /// Ends the move with the given id and returns its destination.
+    fn end_move(&mut self, id: RequestId) -> Result<NodeId, String> {
+        let ended = self.moving.take_if(|moving| moving.id == id);
+        ended.map(|moving| moving.to).ok_or_else(|| "that move has already ended".to_owned())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_move_that_runs_can_end_and_old_copies_are_remembered() {
+        let [one, two, three] = [1, 2, 3].map(NodeId::from_bits);
+        let [first, second] = [1, 2].map(RequestId::from_bits);
+        let leave = |id, to| VolumeStep::Leave(VolumeMove { id, to });
+        let mut volume = Volume { node: Some(one), ..Volume::default() };
+        assert!(volume.step(&leave(first, one)).is_err(), "the volume is already on that node");
+        volume.step(&leave(first, two)).unwrap();
+        assert!(volume.step(&leave(second, three)).is_err(), "two moves at once");
+        assert!(volume.step(&VolumeStep::Arrive(second)).is_err());
+        volume.step(&VolumeStep::Stay(first)).unwrap();
+        assert_eq!((volume.node, &volume.moving, volume.remains.contains(&two)), (Some(one), &None, true));
+        assert!(volume.step(&VolumeStep::Arrive(first)).is_err(), "the move was aborted");
+        assert!(volume.step(&leave(second, two)).is_err(), "the stale copy must be deleted first");
+        volume.step(&VolumeStep::Clear(two)).unwrap();
+        volume.step(&leave(second, two)).unwrap();
+        volume.step(&VolumeStep::Arrive(second)).unwrap();
+        assert_eq!((volume.node, volume.remains.into_iter().collect::<Vec<_>>()), (Some(two), vec![one]));
+    }
+}

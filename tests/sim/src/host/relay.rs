@@ -1,0 +1,133 @@
+//! Models how the agent and the runtime handle relay requests for volumes.
+
+use super::Host;
+use crate::context::Context;
+use crate::event::Event;
+use crate::fault::Class;
+use crate::relay::{RelayId, RelayMessage, VolumeAction};
+
+/// A volume transfer in progress.
+pub(super) enum Transfer {
+    /// The directory is being read.
+    Exporting(String, u64),
+    /// The import is waiting for data.
+    AwaitingData(String),
+    /// The data is being written to a temporary directory.
+    Importing(String, u64),
+}
+
+impl Host {
+    /// Handles a connect-back request by connecting to the leader.
+    pub(super) fn connect_back(&mut self, errand: RelayId, context: &mut Context) {
+        context.errands.connected(errand, self.life);
+        context.send_relay(errand, false, RelayMessage::Connected);
+    }
+
+    /// Handles a message from the manager.
+    pub(crate) fn on_relay_message(&mut self, errand: RelayId, word: RelayMessage, context: &mut Context) {
+        match word {
+            RelayMessage::Start => {
+                let begun = context.errands.ends(errand).map(|ends| ends.deed.clone()).map(|deed| self.begin(errand, deed, context));
+                if let Some(Err(reason)) = begun {
+                    context.send_relay(errand, false, RelayMessage::Failed(reason));
+                }
+            }
+            RelayMessage::Data(data) => {
+                let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.get_mut(&errand)) else { return };
+                if let Transfer::AwaitingData(name) = job {
+                    *job = Transfer::Importing(std::mem::take(name), data);
+                    self.schedule_copy(errand, 1..=4_000, context);
+                }
+            }
+            RelayMessage::Disconnected => self.close_relay(errand, context),
+            RelayMessage::Connected | RelayMessage::Done | RelayMessage::Failed(_) => {}
+        }
+    }
+
+    /// Closes a relay connection whose caller has gone.
+    pub(crate) fn close_relay(&mut self, errand: RelayId, context: &mut Context) {
+        context.errands.close(errand);
+        if let Some(agent) = &mut self.agent {
+            agent.jobs.remove(&errand);
+        }
+    }
+
+    fn begin(&mut self, errand: RelayId, deed: VolumeAction, context: &mut Context) -> Result<(), String> {
+        let job = match deed {
+            VolumeAction::CheckAbsent(name) => {
+                self.volumes.get(&name).map_or(Ok(()), |_| Err("it has data of an earlier volume"))?;
+                context.send_relay(errand, false, RelayMessage::Done);
+                return Ok(());
+            }
+            VolumeAction::Delete(name) => {
+                self.delete_volume(&name, errand, context)?;
+                self.cancel_imports(&name, context);
+                context.send_relay(errand, false, RelayMessage::Done);
+                return Ok(());
+            }
+            VolumeAction::Export(name) => {
+                let data = self.volumes.get(&name).ok_or("it has no data of the volume")?;
+                self.schedule_copy(errand, 5..=4_000, context);
+                Transfer::Exporting(name, data)
+            }
+            VolumeAction::Import(name) => {
+                self.check_importable(&name)?;
+                Transfer::AwaitingData(name)
+            }
+        };
+        if let Some(agent) = &mut self.agent {
+            agent.jobs.insert(errand, job);
+        }
+        Ok(())
+    }
+
+    /// Fails the imports into a volume that is being deleted.
+    fn cancel_imports(&mut self, name: &str, context: &mut Context) {
+        let Some(agent) = &mut self.agent else { return };
+        let comes = |job: &mut Transfer| matches!(job, Transfer::AwaitingData(of) | Transfer::Importing(of, _) if of == name);
+        for (errand, _) in agent.jobs.extract_if(.., |_, job| comes(job)) {
+            context.send_relay(errand, false, RelayMessage::Failed("the volume was removed meanwhile".to_owned()));
+        }
+    }
+
+    fn schedule_copy(&mut self, errand: RelayId, usual: std::ops::RangeInclusive<u64>, context: &mut Context) {
+        let much = if context.chance.percent(15) { context.chance.within(2_000..=15_000) } else { 0 };
+        let millis = self.operation_delay(usual, context) + much;
+        context.after(millis, Event::Copied { host: self.index, life: self.life, errand });
+    }
+
+    /// Completes an export or import. An imported directory is renamed into place.
+    pub(crate) fn copied(&mut self, errand: RelayId, context: &mut Context) {
+        let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.remove(&errand)) else { return };
+        let word = match job {
+            Transfer::Exporting(name, data) if self.volumes.is_same_directory(&name, data) => RelayMessage::Data(data),
+            Transfer::Exporting(..) => RelayMessage::Failed("its data was removed or replaced meanwhile".to_owned()),
+            Transfer::AwaitingData(_) => return,
+            Transfer::Importing(name, data) => match self.finish_import(&name, data, context) {
+                Ok(()) => RelayMessage::Done,
+                Err(reason) => RelayMessage::Failed(reason),
+            },
+        };
+        context.send_relay(errand, false, word);
+    }
+
+    fn finish_import(&mut self, name: &str, data: u64, context: &mut Context) -> Result<(), String> {
+        if !context.weather.is_fair && context.chance.percent(8) {
+            context.fired(Class::DiskFull);
+            return Err("there is no space left".to_owned());
+        }
+        self.check_importable(name)?;
+        self.volumes.put(name, data);
+        context.log(&format!("host {} has all of volume {name}", self.index));
+        context.watch.copied(self.index, self.node, name, data);
+        Ok(())
+    }
+
+    /// Checks that data may be imported into a volume's directory.
+    fn check_importable(&self, name: &str) -> Result<(), String> {
+        if self.uses(name) {
+            return Err("a container uses the volume".to_owned());
+        }
+        self.volumes.get(name).map_or(Ok(()), |_| Err("it has data of such a volume already".to_owned()))
+    }
+}

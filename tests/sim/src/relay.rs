@@ -1,0 +1,121 @@
+//! Simulated relay requests, with which a leader makes a node act on a volume.
+//!
+//! The node receives a connect-back request over its session and opens a separate connection, which
+//! outlives the session and the term. Messages sent during a partition arrive once it heals. A peer
+//! that disappears silently is detected only after a timeout.
+
+use std::collections::BTreeMap;
+
+use crate::context::Context;
+use crate::event::Event;
+
+/// The id of a relay request, unique within a simulation.
+pub(crate) type RelayId = u64;
+
+/// How long one side waits for an unresponsive peer before it closes the connection.
+const PEER_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
+/// The delay before the kernel retransmits a lost message.
+const RETRANSMIT_DELAY_MS: std::ops::RangeInclusive<u64> = 200..=1_500;
+
+/// An action on a volume's directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum VolumeAction {
+    /// Checks that the directory does not exist.
+    CheckAbsent(String),
+    Delete(String),
+    Export(String),
+    Import(String),
+}
+
+/// A message on a relay connection.
+#[derive(Debug, Clone)]
+pub(crate) enum RelayMessage {
+    /// The node has connected.
+    Connected,
+    /// The manager is still waiting, so the node may start.
+    Start,
+    /// The complete contents of a directory.
+    Data(u64),
+    Done,
+    Failed(String),
+    /// The peer has disconnected.
+    Disconnected,
+}
+
+/// The two ends of a relay connection, each with the generation of the process that holds it.
+#[derive(Debug, Clone)]
+pub(crate) struct RelayEnds {
+    pub(crate) host: (usize, u64),
+    pub(crate) manager: (usize, u64),
+    pub(crate) deed: VolumeAction,
+}
+
+/// The open relay connections.
+#[derive(Default)]
+pub(crate) struct Relays {
+    count: RelayId,
+    open: BTreeMap<RelayId, RelayEnds>,
+}
+
+impl Relays {
+    /// Registers a leader's request to a host.
+    pub(crate) fn open(&mut self, ends: RelayEnds) -> RelayId {
+        self.count += 1;
+        self.open.insert(self.count, ends);
+        self.count
+    }
+
+    pub(crate) fn ends(&self, errand: RelayId) -> Option<&RelayEnds> {
+        self.open.get(&errand)
+    }
+
+    /// Closes a connection. Messages in flight are dropped.
+    pub(crate) fn close(&mut self, errand: RelayId) {
+        self.open.remove(&errand);
+    }
+
+    /// Records which agent process connected.
+    pub(crate) fn connected(&mut self, errand: RelayId, life: u64) {
+        if let Some(ends) = self.open.get_mut(&errand) {
+            ends.host.1 = life;
+        }
+    }
+}
+
+impl Context {
+    /// Sends a message from the node to the manager, or in the other direction if `to_node` is set.
+    pub(crate) fn send_relay(&mut self, errand: RelayId, to_node: bool, word: RelayMessage) {
+        let millis = self.chance.within(0..=3);
+        self.after(millis, Event::Relay { errand, to_node, word, since: self.now });
+    }
+
+    /// Returns whether a message can be delivered now. Otherwise it is retransmitted until the
+    /// connection times out.
+    pub(crate) fn deliver_relay(&mut self, errand: RelayId, to_node: bool, word: &RelayMessage, since: u64) -> bool {
+        let Some(ends) = self.errands.ends(errand) else { return false };
+        let (host, manager) = (ends.host.0, ends.manager.0);
+        let (from, to) = if to_node { (manager, host) } else { (host, manager) };
+        if self.links.is_reachable(from, to) {
+            return true;
+        }
+        if self.now > since + PEER_TIMEOUT_MS.start() {
+            self.after(0, Event::RelayTimeout { errand });
+        } else {
+            self.after_random(RETRANSMIT_DELAY_MS, Event::Relay { errand, to_node, word: word.clone(), since });
+        }
+        false
+    }
+
+    /// Ends the connections of a process that exited. The peers are notified by its kernel, or time
+    /// out if the machine is down too.
+    pub(crate) fn end_relays(&mut self, is_end: impl Fn(&RelayEnds) -> bool, of_node: bool, is_silent: bool) {
+        let ended: Vec<RelayId> = self.errands.open.iter().filter(|(_, ends)| is_end(ends)).map(|(errand, _)| *errand).collect();
+        for errand in ended {
+            if is_silent {
+                self.after_random(PEER_TIMEOUT_MS, Event::RelayTimeout { errand });
+            } else {
+                self.send_relay(errand, !of_node, RelayMessage::Disconnected);
+            }
+        }
+    }
+}
