@@ -1,4 +1,5 @@
-//! Under which address other nodes reach this one: what the user said, else what the machine suggests, with the reason.
+//! Selects the advertise address, at which other nodes reach this node. An address given by the
+//! user takes precedence over one detected from the host's interfaces and routes.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
@@ -6,16 +7,17 @@ use cluster_network::rules::{LINK_PREFIX, OVERLAY_PREFIX};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 
-/// An address and why it was taken.
+/// An advertise address and the reason it was selected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Advertise {
-    /// Address and port of a manager's gRPC port on this node.
+    /// The IP address of this node, with the port that it listens on as a manager.
     pub address: SocketAddr,
-    /// For people.
+    /// A human-readable explanation of the choice.
     pub reason: String,
 }
 
-/// Where the overlay's packets to a node go: its address, when that is of IPv4.
+/// Returns the node's underlay address, to which overlay packets are sent, or `None` if the
+/// advertise address is not IPv4.
 #[must_use]
 pub fn underlay(advertise: SocketAddr) -> Option<Ipv4Addr> {
     match advertise.ip() {
@@ -24,35 +26,37 @@ pub fn underlay(advertise: SocketAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// Why there is no address.
+/// An error in selecting or resolving an address.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    /// What was given is none.
-    #[error("`{0}` is no address: write HOST or HOST:PORT")]
+    /// The input is not a valid address.
+    #[error("invalid address `{0}`: expected HOST or HOST:PORT")]
     Invalid(String),
-    /// A name that nobody knows here.
-    #[error("the name `{0}` has no address here: neither /etc/hosts nor the name servers know it")]
+    /// The host name does not resolve.
+    #[error("failed to resolve `{0}`: not found in /etc/hosts or DNS")]
     Unknown(String),
-    /// This machine has no address but its loopback.
-    #[error("this machine has no network address: give one with --advertise-addr")]
+    /// The host has only a loopback address.
+    #[error("this host has no network address: specify one with --advertise-addr")]
     None,
-    /// It has several, and only the user knows which one is meant.
-    #[error("this machine has several addresses ({0}): choose one with --advertise-addr")]
+    /// The host has several addresses, so the user must choose one.
+    #[error("this host has multiple addresses ({0}): choose one with --advertise-addr")]
     Several(String),
 }
 
-/// The address that was asked for, or the one the machine suggests. `towards` is a manager that it must be reachable from.
+/// Returns the requested address, or detects one if none was requested. `towards` is the address of
+/// a manager that must be able to reach this node.
 ///
 /// # Errors
-/// When nothing was asked for and the machine has none, or several that could be meant.
+/// The requested address is invalid, or none was requested and the host does not have exactly one
+/// candidate.
 pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Result<Advertise, AddressError> {
     if let Some(asked) = asked {
-        // Docker's users name a link, such as eth0.
+        // Like Docker, accept an interface name such as eth0.
         let of_link = addresses_of(|_| true).into_iter().find(|(link, _)| link == asked).map(|(_, address)| SocketAddr::new(address, port));
-        return Ok(Advertise { address: of_link.map_or_else(|| resolve(asked, port), Ok)?, reason: "as given".to_owned() });
+        return Ok(Advertise { address: of_link.map_or_else(|| resolve(asked, port), Ok)?, reason: "as specified".to_owned() });
     }
     if let Some(source) = towards.and_then(source_towards) {
-        let reason = format!("the address from which this machine reaches {}", towards.map_or_else(String::new, |to| to.to_string()));
+        let reason = format!("the source address for connections to {}", towards.map_or_else(String::new, |to| to.to_string()));
         return Ok(Advertise { address: SocketAddr::new(source, port), reason });
     }
     let found = addresses_of(|name| !is_container_bridge(name));
@@ -66,10 +70,10 @@ pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Re
     }
 }
 
-/// `HOST` or `HOST:PORT` as an address.
+/// Resolves `HOST` or `HOST:PORT` to a socket address.
 ///
 /// # Errors
-/// When it is neither, or its name has no address.
+/// The text is malformed, or the host name does not resolve.
 pub fn resolve(text: &str, port: u16) -> Result<SocketAddr, AddressError> {
     if let Ok(ip) = text.parse::<IpAddr>() {
         return Ok(SocketAddr::new(ip, port));
@@ -82,7 +86,8 @@ pub fn resolve(text: &str, port: u16) -> Result<SocketAddr, AddressError> {
     found.ok_or_else(|| if is_name { AddressError::Unknown(host.to_owned()) } else { AddressError::Invalid(text.to_owned()) })
 }
 
-/// The address to advertise when the user reached this host as `ssh_host`, if that is a sensible default. `manager` is absent for the first node.
+/// The address to advertise when the user reached this host as `ssh_host`, if that is a sensible
+/// default. `manager` is absent for the first node.
 #[must_use]
 pub fn from_ssh(ssh_host: &str, is_default_port: bool, manager: Option<&str>) -> Option<IpAddr> {
     let address = resolve(ssh_host, 0).ok()?.ip();
@@ -92,7 +97,8 @@ pub fn from_ssh(ssh_host: &str, is_default_port: bool, manager: Option<&str>) ->
     is_ssh_default(address, is_local(address) || is_translated, manager).then_some(address)
 }
 
-/// A cluster on a private network stays on it when its hosts are set up through their public addresses, and the other way round.
+/// Returns whether the SSH address is a suitable default. A cluster on a private network must stay
+/// on it when its hosts are set up through their public addresses, and vice versa.
 fn is_ssh_default(address: IpAddr, leads_here: bool, manager: Option<IpAddr>) -> bool {
     let is_private = |address: IpAddr| match address {
         // 100.64.0.0/10 is used by carriers and by VPNs.
@@ -102,13 +108,13 @@ fn is_ssh_default(address: IpAddr, leads_here: bool, manager: Option<IpAddr>) ->
     leads_here && address.is_ipv4() && !address.is_loopback() && manager.is_none_or(|manager| is_private(manager) == is_private(address))
 }
 
-/// Whether an interface of this host has the address.
+/// Returns whether the address is assigned to an interface of this host.
 pub fn is_local(address: IpAddr) -> bool {
     source_towards(SocketAddr::new(address, cluster_api::DEFAULT_PORT)) == Some(address)
         || addresses_of(|_| true).iter().any(|(_, own)| *own == address)
 }
 
-/// The address that packets to `target` leave from. Nothing is sent.
+/// Returns the source address of packets to `target`, without sending any.
 pub fn source_towards(target: SocketAddr) -> Option<IpAddr> {
     let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = UdpSocket::bind(any).ok()?;
@@ -116,18 +122,20 @@ pub fn source_towards(target: SocketAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-/// Whether a link was made by a daemon of this machine.
+/// Returns whether an interface was created by a cluster daemon on this host.
 pub(crate) fn is_own_link(name: &str) -> bool {
     [LINK_PREFIX, OVERLAY_PREFIX].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Whether an interface leads only to containers or virtual machines of this host: Docker's, Podman's, libvirt's, LXC's or a CNI plugin's.
+/// Whether an interface leads only to containers or virtual machines of this host: Docker's,
+/// Podman's, libvirt's, LXC's or a CNI plugin's.
 fn is_container_bridge(name: &str) -> bool {
     let is_dockers = name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
     is_dockers || ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr", "flannel"].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// The IPv4 addresses of the chosen interfaces that are up, without loopbacks and the daemons' own interfaces.
+/// The IPv4 addresses of the chosen interfaces that are up, without loopbacks and the daemons' own
+/// interfaces.
 fn addresses_of(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)> {
     let links = getifaddrs().into_iter().flatten();
     let usable = links.filter(|link| {

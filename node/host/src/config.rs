@@ -1,4 +1,5 @@
-//! How a daemon is set up. A flag or its environment variable wins over the file, the file over the default.
+//! The daemon's configuration. Flags and environment variables override the configuration file,
+//! which overrides the defaults.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,36 +11,36 @@ use serde::{Deserialize, Serialize};
 
 use crate::generic_resources;
 
-/// Where the file is when nobody says otherwise; it may be missing there.
+/// The default path of the configuration file. The file is optional.
 pub const DEFAULT_FILE: &str = "/etc/cluster/config.toml";
 /// The directories with a subdirectory of certificates for each registry. Docker's is read too.
 pub const CERTIFICATE_DIRS: [&str; 2] = ["/etc/cluster/certs.d", "/etc/docker/certs.d"];
-/// Where state is kept.
+/// The default data directory.
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/cluster";
 
-/// What runs containers.
+/// The container runtime to use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RuntimeKind {
-    /// Real containers.
+    /// The built-in runtime, which runs real containers.
     #[default]
     Embedded,
     /// Containers that exist in memory only, for tests and benchmarks.
     Fake,
 }
 
-/// How the daemon's own log looks.
+/// The format of the daemon's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What may be set in the file, with the same names as the flags.
+/// The settings of the configuration file. The keys have the same names as the flags.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub struct Settings {
@@ -49,17 +50,18 @@ pub struct Settings {
     pub socket: Option<PathBuf>,
     /// Address and port that a manager listens on.
     pub listen_addr: Option<SocketAddr>,
-    /// `HOST[:PORT]` under which other nodes reach this one.
+    /// The `HOST[:PORT]` at which other nodes reach this node.
     pub advertise_addr: Option<String>,
-    /// What runs containers.
+    /// The container runtime.
     pub runtime: Option<RuntimeKind>,
-    /// Address and port where monitors find `/metrics` and `/healthz`.
+    /// Address and port on which to serve `/metrics` and `/healthz`.
     pub metrics_addr: Option<SocketAddr>,
-    /// Address and port where docker's clients come over TLS.
+    /// Address and port on which to serve the Docker API over TLS.
     pub docker_addr: Option<SocketAddr>,
-    /// How the log looks.
+    /// The log format.
     pub log_format: Option<LogFormat>,
-    /// Registries, as `host[:port]` or subnets, whose certificates are not verified and that may use plain HTTP.
+    /// Registries, as `host[:port]` or subnets, whose certificates are not verified and that may
+    /// use plain HTTP.
     #[serde(alias = "insecure-registry")]
     pub insecure_registries: Option<Vec<String>>,
     /// Mirrors, each as `URL` for Docker Hub or as `REGISTRY=URL`.
@@ -71,11 +73,12 @@ pub struct Settings {
     /// Generic resources of the machine, each as `KIND=NAME` or `KIND=NUMBER`.
     #[serde(alias = "generic-resource")]
     pub generic_resources: Option<Vec<String>>,
-    /// How long a node certificate is valid, in seconds. 90 days unless set; tests set seconds.
+    /// The lifetime of node certificates, in seconds. Defaults to 90 days; tests use short
+    /// lifetimes.
     pub certificate_seconds: Option<u64>,
 }
 
-/// How a daemon is set up, complete.
+/// The validated configuration of a daemon, with defaults applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DaemonConfig {
     /// Directory of the daemon's state.
@@ -84,15 +87,15 @@ pub struct DaemonConfig {
     pub socket: PathBuf,
     /// Address and port that a manager listens on.
     pub listen: SocketAddr,
-    /// `HOST[:PORT]` under which other nodes reach this one; found when absent.
+    /// The `HOST[:PORT]` at which other nodes reach this node. Detected automatically if `None`.
     pub advertise: Option<String>,
-    /// What runs containers.
+    /// The container runtime.
     pub runtime: RuntimeKind,
-    /// Where monitors ask; nowhere when absent.
+    /// The address of the metrics endpoint, or `None` to disable it.
     pub metrics: Option<SocketAddr>,
-    /// Where docker's clients come over TLS; nowhere when absent.
+    /// The address of the Docker API's TLS listener, or `None` to disable it.
     pub docker: Option<SocketAddr>,
-    /// How the log looks.
+    /// The log format.
     pub log_format: LogFormat,
     /// Registries whose certificates are not verified and that may use plain HTTP.
     pub insecure_registries: Vec<String>,
@@ -102,44 +105,44 @@ pub struct DaemonConfig {
     pub registry_token_servers: Vec<(String, String)>,
     /// Generic resources of the machine.
     pub generic: GenericPools,
-    /// How long a node certificate is valid.
+    /// The lifetime of node certificates.
     pub certificate_life: std::time::Duration,
 }
 
-/// Why the configuration cannot be used.
+/// An error in loading the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// The file is there, or was asked for, but cannot be read.
+    /// The file cannot be read. A missing default file is not an error.
     #[error("cannot read the configuration file {path}: {source}")]
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The file is not what it should be; the text has line and column.
-    #[error("the configuration file {path} is wrong: {reason}")]
+    /// The file cannot be parsed.
+    #[error("invalid configuration file {path}: {reason}")]
     Parse {
         /// The file.
         path: PathBuf,
-        /// What is wrong, and where.
+        /// The parse error, with its line and column.
         reason: String,
     },
-    /// A value is out of range.
+    /// A setting has an invalid value.
     #[error("{setting}: {reason}")]
     Value {
-        /// Which setting.
+        /// The name of the setting.
         setting: &'static str,
-        /// Why.
+        /// The reason the value is invalid.
         reason: String,
     },
 }
 
 impl Settings {
-    /// Reads a file. A missing default file is an empty one.
+    /// Reads a configuration file. A missing default file is treated as empty.
     ///
     /// # Errors
-    /// When it cannot be read or parsed.
+    /// The file cannot be read or parsed.
     pub fn read(path: Option<&Path>) -> Result<Self, ConfigError> {
         let (file, asked) = path.map_or((Path::new(DEFAULT_FILE), false), |path| (path, true));
         match std::fs::read_to_string(file) {
@@ -149,7 +152,7 @@ impl Settings {
         }
     }
 
-    /// These settings where they are set, else those of `file`.
+    /// Merges these settings with those of `file`. Values set in `self` take precedence.
     #[must_use]
     pub fn over(self, file: Self) -> Self {
         Self {
@@ -169,29 +172,30 @@ impl Settings {
         }
     }
 
-    /// The complete configuration, defaults filled in.
+    /// Validates the settings and applies the defaults.
     ///
     /// # Errors
-    /// When a value is out of range.
+    /// A setting has an invalid value.
     pub fn complete(self) -> Result<DaemonConfig, ConfigError> {
-        /// Shorter ones would be renewed all the time.
-        const SHORTEST_CERTIFICATE: u64 = 10;
+        /// Certificates with a shorter lifetime would be renewed constantly.
+        const MIN_CERTIFICATE_SECONDS: u64 = 10;
         const NINETY_DAYS: u64 = 90 * 24 * 3600;
         let longest = limits::MAX_CERTIFICATE_LIFETIME.as_secs();
         let seconds = self.certificate_seconds.unwrap_or(NINETY_DAYS);
         if seconds > longest {
-            // Removed nodes are remembered for as long.
-            let reason = format!("{seconds} s is more than {longest} s, a year");
+            // Removed nodes are remembered only for this long, so no certificate may last longer.
+            let reason = format!("{seconds} s exceeds the maximum of {longest} s (a year)");
             return Err(ConfigError::Value { setting: "certificate-seconds", reason });
         }
-        if seconds < SHORTEST_CERTIFICATE {
-            let reason = format!("{seconds} s is less than {SHORTEST_CERTIFICATE} s");
+        if seconds < MIN_CERTIFICATE_SECONDS {
+            let reason = format!("{seconds} s is below the minimum of {MIN_CERTIFICATE_SECONDS} s");
             return Err(ConfigError::Value { setting: "certificate-seconds", reason });
         }
         for (setting, path) in [("data-dir", &self.data_dir), ("socket", &self.socket)] {
             if let Some(path) = path.as_ref().filter(|path| !path.is_absolute()) {
-                // Where the daemon is started is nobody's choice: a service manager's, or a shell's.
-                let reason = format!("`{}` is not an absolute path: begin it with /", path.display());
+                // A relative path would depend on the working directory of the service manager or
+                // shell that starts the daemon.
+                let reason = format!("`{}` must be an absolute path", path.display());
                 return Err(ConfigError::Value { setting, reason });
             }
         }
@@ -226,7 +230,7 @@ fn token_server(text: &str) -> Result<(String, String), ConfigError> {
     let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '=', ' ']);
     match text.split_once('=') {
         Some((registry, server)) if is_host(registry) && is_host(server) => Ok((registry.to_owned(), server.to_owned())),
-        _ => Err(ConfigError::Value { setting: "registry-token-servers", reason: format!("`{text}` is not REGISTRY=HOST[:PORT]") }),
+        _ => Err(ConfigError::Value { setting: "registry-token-servers", reason: format!("invalid value `{text}`: expected REGISTRY=HOST[:PORT]") }),
     }
 }
 

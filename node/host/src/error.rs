@@ -1,44 +1,44 @@
-//! Why a daemon could not do what it was asked, in words for the user; each becomes a status with a code and a hint.
+//! The daemon's error type and its conversion to an API error with an error code.
 
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind};
 use tonic::Status;
 
-/// Why a step of a node's life did not work.
+/// An error in an operation of the daemon.
 #[derive(Debug, thiserror::Error)]
 pub enum DaemonError {
-    /// The node is in a cluster already.
-    #[error("this node is in a cluster already: `cluster leave` first")]
+    /// The node is already in a cluster.
+    #[error("this node is already in a cluster: run `cluster leave` first")]
     AlreadyMember,
-    /// The node is in no cluster.
-    #[error("this node is not in a cluster: `cluster init` makes one, `cluster join` enters one")]
+    /// The node is not in a cluster.
+    #[error("this node is not in a cluster: run `cluster init` to create one or `cluster join` to join one")]
     NoMember,
-    /// It runs no real containers.
-    #[error("this daemon runs no real containers and keeps no images (--runtime fake)")]
+    /// The daemon uses the fake runtime, which has no image store.
+    #[error("this daemon uses the fake runtime (--runtime fake), which does not support images")]
     NoImages,
-    /// The host lacks something that containers take.
+    /// The host does not meet a requirement for running containers.
     #[error("this host lacks {what}")]
     Lacks {
-        /// What.
+        /// The missing requirement.
         what: String,
-        /// A command that mends it.
+        /// A command that fixes the problem.
         fix: &'static str,
     },
-    /// What a manager answered.
+    /// An API error, usually returned by a manager.
     #[error(transparent)]
     Manager(#[from] ApiError),
-    /// Something on this host.
+    /// An operation on this host failed.
     #[error("{step}: {reason}")]
     Host {
-        /// What was tried.
+        /// A description of the failed operation.
         step: &'static str,
-        /// Why it failed.
+        /// The underlying error.
         reason: String,
     },
 }
 
 impl DaemonError {
-    /// Puts the step in front of a reason.
+    /// Returns a function for `map_err` that prefixes an error with `step`.
     pub fn host<E: std::fmt::Display>(step: &'static str) -> impl FnOnce(E) -> Self {
         move |reason| Self::Host { step, reason: format!("{reason:#}") }
     }

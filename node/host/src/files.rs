@@ -8,10 +8,11 @@ use std::path::Path;
 use crate::config::DaemonConfig;
 use crate::error::DaemonError;
 
-/// Replaces a file as a whole, for this user alone. It is durable when this returns.
+/// Atomically replaces a file with one that only the current user can access. The new content is
+/// durable when this function returns.
 ///
 /// # Errors
-/// When the disk refuses; the old one stays then.
+/// An I/O operation fails. The file is never left partially written.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("new");
     let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&fresh)?;
@@ -25,25 +26,26 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     fs::File::open(path.parent().unwrap_or(Path::new("/")))?.sync_all()
 }
 
-/// Makes a directory for state, 0700, or refuses one that others may look into (failures H25).
+/// Creates a state directory with mode 0700, or checks that an existing one is private.
 ///
 /// # Errors
-/// When it cannot be made, or is open to others.
+/// The directory cannot be created, or it is not empty and other users can access it.
 pub fn private_directory(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     let mode = fs::metadata(path)?.permissions().mode();
     if mode & 0o077 == 0 {
         return Ok(());
     }
-    // An empty one was only made in advance, say by a package: it is ours to close.
+    // An empty directory was created in advance, for example by a package, so it is safe to
+    // restrict its permissions.
     if fs::read_dir(path)?.next().is_none() {
         return fs::set_permissions(path, fs::Permissions::from_mode(0o700));
     }
-    let text = format!("{} is open to others (mode {:o}): chmod 700 it", path.display(), mode & 0o777);
+    let text = format!("{} is accessible to other users (mode {:o}): restrict it with chmod 700", path.display(), mode & 0o777);
     Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
 }
 
-/// Removes a directory with all that is in it; nothing when it is not there.
+/// Removes a directory recursively. Does nothing if it does not exist.
 pub fn remove_directory(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -51,16 +53,16 @@ pub fn remove_directory(path: &Path) -> io::Result<()> {
     }
 }
 
-/// One daemon for each data directory.
+/// Locks the data directory, so that only one daemon uses it at a time.
 pub fn lock(config: &DaemonConfig) -> Result<File, DaemonError> {
-    let step = "locking the data directory";
+    let step = "failed to lock the data directory";
     let file = File::create(config.data_dir.join("lock")).map_err(DaemonError::host(step))?;
     let held = rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive);
-    held.map_err(|_| DaemonError::Host { step, reason: format!("another daemon uses {}", config.data_dir.display()) })?;
+    held.map_err(|_| DaemonError::Host { step, reason: format!("another daemon is using {}", config.data_dir.display()) })?;
     Ok(file)
 }
 
-/// Has this thread end, as far as its files can tell, between two writes.
+/// Fault injection that simulates a crash of the current thread between two file writes.
 #[cfg(feature = "crash-points")]
 pub mod fuse {
     use std::cell::Cell;
@@ -70,15 +72,15 @@ pub mod fuse {
         static LEFT: Cell<Option<u32>> = const { Cell::new(None) };
     }
 
-    /// So many steps from now; never without a number.
+    /// Makes all crash points fail after `steps` of them have passed. `None` disables the failures.
     pub fn light(steps: Option<u32>) {
         LEFT.set(steps);
     }
 
-    /// One step.
+    /// Counts one step, and returns an error if the simulated crash is due.
     pub fn burn() -> io::Result<()> {
         match LEFT.get() {
-            Some(0) => Err(io::Error::other("the process ends here")),
+            Some(0) => Err(io::Error::other("simulated crash")),
             left => {
                 LEFT.set(left.map(|left| left - 1));
                 Ok(())

@@ -1,16 +1,18 @@
-//! Generic resources as an administrator configures them: `KIND=NAME` for each instance, or `KIND=NUMBER` for so many that are all alike.
+//! Parses generic resource settings: `KIND=NAME` for each named instance, or `KIND=NUMBER` for a
+//! count of interchangeable ones.
 //!
-//! Read once at the start; the agent tells the managers. What an instance is for a container, the runtime knows.
+//! The settings are read once at startup, and the agent reports them to the managers. The runtime
+//! decides how an instance is exposed to a container.
 
 use std::collections::BTreeSet;
 
 use cluster_types::{GenericPool, GenericPools};
 
-/// The pools of all settings together, or what is wrong with one.
+/// Parses the settings into one pool per kind, or returns the error of the first invalid setting.
 pub(crate) fn pools(settings: &[String]) -> Result<GenericPools, String> {
     let mut pools = GenericPools::new();
     for setting in settings {
-        let (kind, value) = setting.split_once('=').ok_or_else(|| format!("`{setting}` is not KIND=NAME or KIND=NUMBER"))?;
+        let (kind, value) = setting.split_once('=').ok_or_else(|| format!("invalid value `{setting}`: expected KIND=NAME or KIND=NUMBER"))?;
         let is_word = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=:".contains(c));
         if !is_word(kind) || !is_word(value) {
             return Err(format!("`{setting}`: use letters, digits and - _ . / : in the kind and the name"));
@@ -24,12 +26,12 @@ fn add(pools: &mut GenericPools, kind: &str, value: &str) -> Result<(), &'static
     if let Ok(count) = value.parse() {
         return match pools.insert(kind.to_owned(), GenericPool::Count(count)) {
             None => Ok(()),
-            Some(_) => Err("a kind has one number, or names"),
+            Some(_) => Err("a kind must have either a single count or a list of names"),
         };
     }
     match pools.entry(kind.to_owned()).or_insert_with(|| GenericPool::Named(BTreeSet::new())) {
-        GenericPool::Count(_) => Err("a kind has one number, or names"),
-        GenericPool::Named(names) => names.insert(value.to_owned()).then_some(()).ok_or("the name is there twice"),
+        GenericPool::Count(_) => Err("a kind must have either a single count or a list of names"),
+        GenericPool::Named(names) => names.insert(value.to_owned()).then_some(()).ok_or("duplicate name"),
     }
 }
 

@@ -1,5 +1,5 @@
-//! The machine that a daemon runs on: its configuration, addresses, requirements, data directory and
-//! socket. The other parts of the daemon build on this crate and share its error type.
+//! The machine that a daemon runs on: its configuration, addresses, requirements, data directory
+//! and socket. The other parts of the daemon build on this crate and share its error type.
 
 pub mod address;
 pub mod config;

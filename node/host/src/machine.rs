@@ -1,4 +1,5 @@
-//! What this machine is: name, platform, capacity and boot. Read from the kernel at each call.
+//! Information about the host: its name, platform, capacity and boot ID. Values are read from the
+//! kernel on every call.
 
 use std::fmt::Display;
 use std::net::Ipv4Addr;
@@ -9,11 +10,11 @@ use std::{fs, io};
 use cluster_types::{FormatVersion, GenericPools, NodeDescription, Platform, Reservation};
 use tokio::process::Command;
 
-/// How long systemd may take to say how the machine is.
+/// The timeout for querying the system state from systemd.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the agent tells the managers about the machine, but for what its administrator configured. Other nodes send their containers'
-/// traffic to `data_address`.
+/// Returns the node description that the agent reports to the managers, without the parts that come
+/// from the configuration. Other nodes send their containers' traffic to `data_address`.
 #[must_use]
 pub fn describe(data_address: Option<Ipv4Addr>) -> NodeDescription {
     NodeDescription {
@@ -28,19 +29,20 @@ pub fn describe(data_address: Option<Ipv4Addr>) -> NodeDescription {
     }
 }
 
-/// The host name.
+/// Returns the host name.
 #[must_use]
 pub fn hostname() -> String {
     nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_else(|| "localhost".to_owned())
 }
 
-/// Names this boot: another one after each start of the machine.
+/// Returns the kernel's boot ID, which changes on every boot.
 #[must_use]
 pub fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
 }
 
-/// Whether the whole machine is being shut down or restarted, as systemd says; without systemd nobody knows.
+/// Returns whether systemd reports that the host is shutting down or rebooting. Always false
+/// without systemd.
 pub async fn is_going_down() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
     tokio::time::timeout(TIMEOUT, asked).await.is_ok_and(|answer| answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping"))
@@ -64,7 +66,7 @@ fn cpus() -> u64 {
     std::thread::available_parallelism().map_or(1, |cpus| u64::try_from(cpus.get()).unwrap_or(1))
 }
 
-/// Bytes of memory; zero when the kernel does not say.
+/// Returns the total memory in bytes, or zero if it cannot be read.
 fn memory() -> u64 {
     let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));

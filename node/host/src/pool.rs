@@ -1,5 +1,5 @@
-//! The addresses that a cluster gives: those of a new one are what the user asked for, or the standard ones; and no host takes part that
-//! uses some of them already, neither the first nor one that joins.
+//! Selects and validates the cluster's address pool. A host that already uses addresses of the pool
+//! can neither create nor join the cluster.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -9,55 +9,57 @@ use nix::ifaddrs::getifaddrs;
 
 use crate::address::is_own_link;
 
-/// Prefixes of pools: smaller ones have no room for nodes and networks, larger ones are not to be had.
+/// The allowed prefix lengths of a pool. Smaller pools cannot hold enough nodes and networks, and
+/// no larger private range exists.
 const POOLS: std::ops::RangeInclusive<u8> = 8..=20;
-/// A network is at least this many bits smaller than the pool …
+/// A network's prefix must be at least this many bits longer than the pool's.
 const LARGEST: u8 = 5;
-/// … and has at least eight addresses.
+/// The longest prefix of a network, which leaves eight addresses.
 const SMALLEST: u8 = 29;
-/// In a pool that the user chose, a network is this many bits smaller unless its size is given too.
+/// In a custom pool, a network's prefix is by default this many bits longer than the pool's.
 const USUAL: u8 = 8;
 
-/// Addresses that something else has.
+/// A subnet that is already in use on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Taken {
     pub(crate) subnet: Subnet,
-    /// What has them, for people.
+    /// A human-readable description of the interface or route that uses the subnet.
     pub(crate) by: String,
 }
 
-/// The pool of a new cluster. Whatever is empty or zero is filled in.
+/// Returns the pool of a new cluster. Empty and zero fields get their defaults.
 ///
 /// # Errors
-/// When a value is out of range, or the host has some of the addresses.
+/// A value is out of range, or the pool overlaps a subnet that the host uses.
 pub fn choose(asked: pb::NetworkPool, taken: &[Taken]) -> Result<NetworkPool, ApiError> {
     let pool = complete(asked).and_then(sound).map_err(|wrong| ApiError::invalid(vec![wrong]))?;
     match overlap(&pool, taken) {
         None => Ok(pool),
         Some(what) => {
             Err(ApiError::precondition(what)
-                .hint("give the cluster other addresses with --addr-pool, such as a free /16; nothing was changed"))
+                .hint("choose another address pool with --addr-pool, such as an unused /16; nothing was changed"))
         }
     }
 }
 
-/// Whether a host with these addresses can join a cluster with this pool.
+/// Checks that a host that uses the subnets in `taken` can join a cluster with this pool.
 ///
 /// # Errors
-/// When it has some of the pool's.
+/// The pool overlaps one of the subnets.
 pub fn check(pool: &NetworkPool, taken: &[Taken]) -> Result<(), ApiError> {
     let hint =
-        "take that address or route away, or make the cluster with other addresses (`cluster init --addr-pool`); nothing was changed";
+        "remove that address or route, or create the cluster with another address \
+         pool (`cluster init --addr-pool`); nothing was changed";
     match overlap(pool, taken) {
         None => Ok(()),
         Some(what) => Err(ApiError::precondition(format!("the check `pool` failed: {what}")).hint(hint)),
     }
 }
 
-/// What of the pool is taken already, for people.
+/// Describes the first used subnet that overlaps the pool, if any.
 fn overlap(pool: &NetworkPool, taken: &[Taken]) -> Option<String> {
     let Taken { subnet, by } = taken.iter().find(|taken| taken.subnet.overlaps(pool.pool))?;
-    Some(format!("the cluster's addresses {} overlap {subnet}, which this host has: {by}", pool.pool))
+    Some(format!("the cluster's address pool {} overlaps {subnet}, which is in use on this host ({by})", pool.pool))
 }
 
 fn complete(asked: pb::NetworkPool) -> Result<NetworkPool, FieldError> {
@@ -82,24 +84,25 @@ fn complete(asked: pb::NetworkPool) -> Result<NetworkPool, FieldError> {
 fn sound(pool: NetworkPool) -> Result<NetworkPool, FieldError> {
     let prefix = pool.pool.prefix();
     if !POOLS.contains(&prefix) {
-        let reason = format!("its prefix /{prefix} is out of range: use /{} to /{}", POOLS.start(), POOLS.end());
+        let reason = format!("prefix /{prefix} is out of range: use /{} to /{}", POOLS.start(), POOLS.end());
         return Err(FieldError::new("network.pool", reason));
     }
     let networks = prefix + LARGEST..=SMALLEST;
     if !networks.contains(&pool.network_prefix) {
         let reason =
-            format!("/{} is out of range: networks of {} are /{} to /{}", pool.network_prefix, pool.pool, networks.start(), networks.end());
+            format!("/{} is out of range: networks in {} must be /{} to /{}", pool.network_prefix, pool.pool, networks.start(), networks.end());
         return Err(FieldError::new("network.network_prefix", reason));
     }
     Ok(pool)
 }
 
-/// What this host has: its addresses, the subnets that it has routes to, and the address that other nodes know it by.
+/// Returns the subnets in use on this host: its routes, its interface addresses and its advertise
+/// address.
 pub fn taken(advertise: SocketAddr) -> Vec<Taken> {
     let links = getifaddrs().into_iter().flatten().filter(|link| !is_own_link(&link.interface_name));
     let addresses = links.filter_map(|link| Some((link.address?.as_sockaddr_in()?.ip(), format!("an address of {}", link.interface_name))));
     let known = match advertise.ip() {
-        IpAddr::V4(address) => Some((address, "the address that other nodes reach it at".to_owned())),
+        IpAddr::V4(address) => Some((address, "the advertise address".to_owned())),
         IpAddr::V6(_) => None,
     };
     let single = |(address, by)| Some(Taken { subnet: Subnet::containing(address, 32)?, by });
@@ -108,19 +111,20 @@ pub fn taken(advertise: SocketAddr) -> Vec<Taken> {
     taken
 }
 
-/// The same for who needs no words.
+/// Returns the subnets of this host's routes and interface addresses, without descriptions.
 pub fn subnets_of_host() -> Vec<Subnet> {
     taken((std::net::Ipv6Addr::UNSPECIFIED, 0).into()).into_iter().map(|taken| taken.subnet).collect()
 }
 
-/// The routes of a table such as `/proc/net/route`. The default route leads everywhere, and one that refuses leads nowhere: neither has an
-/// address. Those of daemons of this machine end with what made them.
+/// Parses a routing table in the format of `/proc/net/route`. Skips the default route and reject
+/// routes, which occupy no addresses, and the routes of this host's daemons, which are removed with
+/// their interfaces.
 fn routes(table: &str) -> Vec<Taken> {
     table.lines().skip(1).filter_map(route).filter(|taken| taken.subnet.prefix() > 0).collect()
 }
 
 fn route(line: &str) -> Option<Taken> {
-    /// The flag of a route that refuses.
+    /// The `RTF_REJECT` route flag.
     const REJECT: u32 = 0x200;
     let fields: Vec<&str> = line.split_whitespace().collect();
     let [link, destination, _, flags, _, _, _, mask, ..] = fields.as_slice() else { return None };
@@ -128,10 +132,10 @@ fn route(line: &str) -> Option<Taken> {
     if is_own_link(link) || number(flags)? & REJECT != 0 {
         return None;
     }
-    // In the order of the wire, printed as the machine reads it.
+    // The kernel prints addresses in network byte order as native-endian integers.
     let address = |text: &str| Some(Ipv4Addr::from(number(text)?.to_ne_bytes()));
     let prefix = u8::try_from(u32::from(address(mask)?).leading_ones()).ok()?;
-    Some(Taken { subnet: Subnet::containing(address(destination)?, prefix)?, by: format!("a route over {link}") })
+    Some(Taken { subnet: Subnet::containing(address(destination)?, prefix)?, by: format!("a route on {link}") })
 }
 
 #[cfg(test)]
@@ -177,7 +181,7 @@ clua1\t0500C40A\t00000000\t0005\t0\t0\t0\tFFFFFFFF\t0\t0\t0
     #[test]
     fn routes_are_read_and_those_of_nobody_left_out() {
         let routes: Vec<String> = routes(TABLE).into_iter().map(|taken| format!("{} {}", taken.subnet, taken.by)).collect();
-        assert_eq!(routes, ["192.0.2.0/24 a route over eth0", "10.85.0.0/16 a route over tun0"]);
+        assert_eq!(routes, ["192.0.2.0/24 a route on eth0", "10.85.0.0/16 a route on tun0"]);
     }
 
     #[test]

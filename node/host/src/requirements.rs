@@ -1,4 +1,5 @@
-//! Checks that this host can run containers, before anything is started. The error names what is missing and how to fix it.
+//! Checks that this host can run containers, before anything is started. The error names what is
+//! missing and how to fix it.
 
 use crate::error::DaemonError;
 
@@ -11,10 +12,10 @@ pub async fn check() -> Result<(), DaemonError> {
     cluster_network::requirements::check().await.map_err(|lack| DaemonError::Lacks { what: lack.what, fix: lack.fix })
 }
 
-/// The requirements that can be checked without the program `nft`.
+/// Checks only the requirements that do not need `nft` to be installed.
 pub fn check_runtime() -> Result<(), DaemonError> {
     if !rustix::process::geteuid().is_root() {
-        return Err(DaemonError::Lacks { what: "the rights of root for this daemon".to_owned(), fix: "sudo cluster daemon" });
+        return Err(DaemonError::Lacks { what: "root privileges for the daemon".to_owned(), fix: "sudo cluster daemon" });
     }
     cluster_runtime::requirements::check().map_err(|missing| DaemonError::Lacks { what: missing.what, fix: missing.fix })
 }

@@ -1,4 +1,5 @@
-//! The unix socket of the daemon: mode 0660, group `cluster` where the group exists. Who may open it may do everything.
+//! The daemon's Unix socket. It has mode 0660 and belongs to the group `cluster` if that group
+//! exists. Any user who can connect to it has full access.
 
 use std::fs;
 use std::io;
@@ -18,16 +19,16 @@ pub const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The group whose members may use the socket.
 pub const GROUP: &str = "cluster";
 
-/// Opens the socket, in place of one that a dead daemon left.
+/// Binds the socket, replacing a stale one left by a previous daemon.
 ///
 /// # Errors
-/// When another daemon answers on it, or the file system refuses.
+/// Another daemon is listening on the path, or the socket cannot be created.
 pub fn listen(path: &Path) -> io::Result<UnixListener> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent)?;
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        let text = format!("another daemon answers on {}: stop it, or choose another --socket", path.display());
+        let text = format!("another daemon is listening on {}: stop it, or choose another --socket", path.display());
         return Err(io::Error::new(io::ErrorKind::AddrInUse, text));
     }
     match fs::remove_file(path) {
@@ -42,15 +43,15 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// The same socket once more.
+/// Returns a second listener for the same socket.
 ///
 /// # Errors
-/// When this process may open nothing more.
+/// The file descriptor cannot be duplicated.
 pub fn again(listener: &UnixListener) -> io::Result<UnixListener> {
     UnixListener::from_std(listener.as_fd().try_clone_to_owned()?.into())
 }
 
-/// Its connections.
+/// Returns the stream of incoming connections.
 pub fn connections(listener: UnixListener) -> impl futures::Stream<Item = io::Result<SocketConnection>> {
     UnixListenerStream::new(listener).map(|stream| stream.map(SocketConnection))
 }
