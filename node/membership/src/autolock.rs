@@ -1,6 +1,8 @@
-//! A locked manager (autolock): its keyring opens with a key that only people have, so after a start it can neither read its log nor speak as itself.
+//! Autolock: a locked manager's keyring is encrypted with an unlock key that only operators have.
+//! After a restart, the manager cannot read its Raft log or its private key until it is unlocked.
 //!
-//! It answers on its socket alone, and there only to who unlocks it, or gives it up. All others are told why, and what to do. Containers run on.
+//! Until then it serves only its Unix socket, and accepts only requests to unlock or abandon it.
+//! Other requests fail with an error that explains how to unlock it. Containers keep running.
 
 use std::sync::Arc;
 
@@ -26,30 +28,30 @@ use crate::service_switch::Gate;
 use cluster_host::error::DaemonError;
 use cluster_host::socket;
 
-/// What every other call is told.
+/// Returns the error for all other requests to a locked manager.
 fn locked() -> Status {
-    let what = "this manager is locked: since its daemon was started, nobody has given it the cluster's unlock key (autolock)";
+    let what = "this manager is locked: autolock is enabled, and the daemon needs the cluster's unlock key after a restart";
     let error = ApiError::new(ApiErrorKind::Precondition, code::LOCKED, what);
-    error.hint("cluster unlock     (another manager shows the key: cluster unlock-key). Containers run on").into()
+    error.hint("cluster unlock     (to get the key, run `cluster unlock-key` on another manager). Containers keep running").into()
 }
 
-/// How the wait ended.
+/// The outcome of waiting for an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Freed {
-    /// The keyring is open.
+    /// The keyring was unlocked.
     Unlocked,
-    /// This host is to be in no cluster.
+    /// The operator chose to discard the host's cluster state.
     Abandoned,
 }
 
-/// The service. Beside a manager that is not locked, it says so.
+/// The `Lock` gRPC service. It rejects requests if the manager is not locked.
 struct Door {
     keyring: Keyring,
     freed: watch::Sender<Option<Freed>>,
 }
 
 impl Door {
-    /// The service as a server takes it, and who hears what came of it.
+    /// Returns the gRPC server and a receiver for the outcome.
     fn new(keyring: Keyring) -> (LockServer<Self>, watch::Receiver<Option<Freed>>) {
         let (freed, heard) = watch::channel(None);
         (LockServer::new(Self { keyring, freed }), heard)
@@ -68,7 +70,8 @@ impl Lock for Door {
         let key: UnlockKey = request.get_ref().key.parse().map_err(|error: InvalidToken| wrong(error.to_string()))?;
         self.keyring.unlock(key).map_err(|error| {
             wrong(error.to_string())
-                .hint("take the key that held when this manager was up last; another manager shows the one of now: cluster unlock-key")
+                .hint("use the key that was current when this manager last ran; `cluster \
+                 unlock-key` on another manager shows the current key")
         })?;
         tracing::info!("this manager was unlocked");
         self.freed.send_replace(Some(Freed::Unlocked));
@@ -100,34 +103,35 @@ pub async fn unlock<T>(
     key: Option<UnlockKey>,
     interrupt: impl Future<Output = T>,
 ) -> Result<Option<T>, DaemonError> {
-    let has_seat = host.identities.has_seat().map_err(DaemonError::host("reading this node's identity"))?;
+    let has_seat = host.identities.has_seat().map_err(DaemonError::host("failed to read this node's identity"))?;
     if !has_seat {
         // The daemon may have been killed while the node became a manager, or stopped being one.
-        host.keyring.forget().map_err(DaemonError::host("removing an old keyring"))?;
+        host.keyring.forget().map_err(DaemonError::host("failed to remove an old keyring"))?;
     }
     if !host.keyring.is_locked() || key.is_some_and(|key| host.keyring.unlock(key).is_ok()) {
         return Ok(None);
     }
-    let listener = socket::again(listener).map_err(DaemonError::host("opening the socket"))?;
+    let listener = socket::again(listener).map_err(DaemonError::host("failed to open the socket"))?;
     let freed = tokio::select! {
         freed = wait(&host.keyring, listener) => freed?,
         output = interrupt => return Ok(Some(output)),
     };
     if freed == Freed::Abandoned {
-        tracing::warn!("this manager is given up without its key: this host is in no cluster now");
+        tracing::warn!("the locked manager was abandoned: this host is no longer in a cluster");
         leave::vanish(host).await;
     }
     Ok(None)
 }
 
-/// Waits until somebody frees this manager.
+/// Serves the lock service until an operator unlocks or abandons this manager.
 ///
 /// # Errors
-/// When the socket cannot be served.
+/// The socket cannot be served.
 async fn wait(keyring: &Keyring, listener: UnixListener) -> Result<Freed, DaemonError> {
-    tracing::warn!("this manager is locked: `cluster unlock` lets it go on");
-    // It has started, as far as it can alone. Without systemd there is nobody to tell.
-    let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("locked: cluster unlock")]);
+    tracing::warn!("this manager is locked: run `cluster unlock` to continue");
+    // Report readiness, because startup cannot proceed without an operator. This does nothing
+    // without systemd.
+    let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("locked: run `cluster unlock`")]);
     let (door, mut heard) = Door::new(keyring.clone());
     let routes = Gate::closed(locked).routes(Routes::new(door));
     let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
@@ -135,8 +139,8 @@ async fn wait(keyring: &Keyring, listener: UnixListener) -> Result<Freed, Daemon
     let serving = server.serve_with_incoming_shutdown(socket::connections(listener), stop.clone().cancelled_owned());
     let serving = AbortOnDropHandle::new(tokio::spawn(serving));
     let freed = heard.wait_for(Option::is_some).await.ok().and_then(|freed| *freed);
-    // Who is answered now may keep his connection: he is given a moment.
+    // The client may keep its connection open after the response, so the wait is limited.
     stop.cancel();
     drop(timeout(socket::DRAIN_TIMEOUT, serving).await);
-    freed.ok_or_else(|| DaemonError::Host { step: "serving the socket", reason: "it has closed".to_owned() })
+    freed.ok_or_else(|| DaemonError::Host { step: "failed to serve the socket", reason: "the listener was closed".to_owned() })
 }

@@ -1,4 +1,5 @@
-//! Tells the data path when this node has had no session with a manager for a while: nobody then tells it which hosts are lost.
+//! Notifies the data path when this node has had no session with a manager for a while, because the
+//! node then no longer learns which hosts are down.
 
 use std::time::Duration;
 
@@ -7,10 +8,10 @@ use cluster_network::HostNetwork;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// A change of leader takes less.
+/// How long the session may be closed. A leader change takes less time.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// Follows the agent until it ends.
+/// Watches the agent's session until the agent stops.
 pub(crate) async fn follow(mut status: watch::Receiver<AgentStatus>, network: HostNetwork) {
     let is_open = |status: &AgentStatus| matches!(status.presence, SessionState::Open { .. });
     loop {

@@ -1,7 +1,8 @@
-//! Keeps this manager's disk as the cluster wants it: sealed or not yet, its keys under a lock or open.
+//! Reconciles a manager's encryption at rest with the cluster's settings: whether its data is
+//! encrypted, and whether an unlock key protects its keyring.
 //!
-//! It looks at what there is and does what is missing, at each start and whenever the cluster's state says something new. So a manager that was
-//! away meanwhile, or was killed in the middle, comes to the same.
+//! Reconciliation runs at startup and whenever the cluster object changes, and performs only the
+//! missing steps. A manager that was offline or crashed partway therefore reaches the same state.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,20 +15,20 @@ use crate::identity_store::IdentityStore;
 use crate::keyring::Keyring;
 use cluster_host::files::remove_directory;
 
-/// After the disk has refused.
+/// The delay before retrying after an I/O error.
 const PAUSE: Duration = Duration::from_secs(30);
 
-/// What is sealed on a manager's disk beside its log.
+/// The files that encryption at rest affects, other than the current Raft log.
 #[derive(Clone)]
 pub(crate) struct Sealed {
     pub(crate) keyring: Keyring,
     pub(crate) identities: IdentityStore,
-    /// The log from before the last recovery.
+    /// The directory of the Raft log from before the last recovery.
     pub(crate) replaced: PathBuf,
 }
 
 impl Sealed {
-    /// Follows the cluster's state until Raft ends.
+    /// Applies the cluster's encryption settings until Raft stops.
     pub(crate) async fn follow(self, raft: Raft) {
         let (_, mut changes) = raft.subscribe();
         loop {
@@ -39,7 +40,7 @@ impl Sealed {
                 match turned {
                     Ok(()) => changed(&mut changes).await,
                     Err(error) => {
-                        tracing::warn!(%error, "this manager's disk could not be sealed as the cluster wants it; trying again");
+                        tracing::warn!(%error, "failed to apply the cluster's encryption settings to this manager's data; retrying");
                         tokio::time::sleep(PAUSE).await;
                     }
                 }
@@ -52,7 +53,8 @@ impl Sealed {
         }
     }
 
-    /// Brings the disk there. Whatever is sealed anew can be read at any moment, with the lock from before or the one that is wanted.
+    /// Protects the keyring with `lock` and re-encrypts the data if necessary. At every point the
+    /// data can be read with either the previous unlock key or the new one.
     async fn turn(&self, lock: Option<UnlockKey>, renew_log: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let before = self.keyring.unlock_key();
         if self.keyring.turn(lock)? {
@@ -60,21 +62,21 @@ impl Sealed {
             renew_log.await?;
             remove_directory(&self.replaced)?;
             self.keyring.settle()?;
-            tracing::info!("all that this manager has on its disk is sealed now");
+            tracing::info!("all of this manager's data is now encrypted at rest");
         }
         if before != lock {
-            tracing::info!(is_locked = lock.is_some(), "this manager's keys have another lock, or none");
+            tracing::info!(is_locked = lock.is_some(), "this manager's unlock key was set, changed or removed");
         }
         Ok(())
     }
 }
 
-/// What the managers' keys are to be under; none when they are not to seal yet.
+/// Returns the cluster's optional unlock key, or `None` if encryption at rest is not enabled yet.
 fn wanted(raft: &Raft) -> Option<Option<UnlockKey>> {
     Some(raft.view().cluster()?.sealing.as_ref()?.unlock)
 }
 
-/// Waits until the cluster itself has changed.
+/// Waits until the cluster object changes.
 async fn changed(changes: &mut Subscription) {
     while let Some(StateUpdate::Applied(applied)) = changes.next().await {
         if applied.events.iter().any(|event| matches!(event.object, Object::Cluster(_))) {

@@ -53,20 +53,21 @@ impl Host {
     /// # Errors
     /// The keyring cannot be read.
     pub fn open(config: DaemonConfig, engine: Engine) -> Result<Self, DaemonError> {
-        let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("reading this manager's keyring"))?;
+        let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("failed to read this manager's keyring"))?;
         let identities = IdentityStore::new(&config.data_dir, &keyring);
         Ok(Self { config, engine, identities, keyring, control: Gate::closed(no_manager) })
     }
 
-    /// What is sealed on the disk while this node is a manager.
+    /// Returns the files that are encrypted at rest while this node is a manager.
     pub(crate) fn sealed(&self) -> Sealed {
         let replaced = raft_directory::replaced(&self.config.data_dir);
         Sealed { keyring: self.keyring.clone(), identities: self.identities.clone(), replaced }
     }
 }
 
-/// What the socket answers for the managers' part while this node is none.
+/// Returns the error for control API requests while this node is not a manager.
 fn no_manager() -> Status {
     let error = ApiError::new(ApiErrorKind::Precondition, code::NO_CLUSTER, "this node is not a manager");
-    error.hint("ask a manager, with -H HOST:PORT or on its own host; `cluster init` makes a cluster, `cluster join` enters one").into()
+    error.hint("run the command on a manager or connect to one with -H HOST:PORT; use \
+     `cluster init` to create a cluster or `cluster join` to join one").into()
 }

@@ -1,7 +1,10 @@
-//! The node's identity on disk: certificate, key, root and what it was told when it joined. Below the data directory, 0700, files 0600.
+//! Stores the node's identity: its certificate, private key, root certificate and the addresses
+//! that it received when it joined. The file has mode 0600 and is in the data directory, which has
+//! mode 0700.
 //!
-//! A whole identity is there or none: it is written to a file beside and renamed. The key of a manager is sealed as its log is ([`Keyring`]): who
-//! has the disk but not what opens that, cannot speak as the manager.
+//! The file is replaced atomically. A manager's private key is encrypted like its Raft log (see
+//! [`Keyring`]), so an attacker who has the disk but cannot open the keyring cannot impersonate the
+//! manager.
 
 use std::fs;
 use std::io;
@@ -18,59 +21,62 @@ use serde_json::{Value, json};
 
 use crate::keyring::Keyring;
 
-/// What the key is sealed for.
+/// The associated data that binds the encrypted key to this use.
 const PLACE: &[u8] = b"identity";
 
-/// What a node knows of itself and its cluster.
+/// The persistent identity of a node in its cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredIdentity {
-    /// Its certificate, PEM.
+    /// The node's certificate, as PEM.
     pub certificate: String,
-    /// Its key, PKCS #8 PEM.
+    /// The node's private key, as PKCS #8 PEM.
     pub key: String,
-    /// The cluster's root certificate, PEM.
+    /// The cluster's root certificate, as PEM.
     pub root: String,
-    /// Under which address others reach it.
+    /// The address at which other nodes reach this node.
     pub advertise: SocketAddr,
-    /// Its seat in the Raft group, when it has one.
+    /// The node's Raft ID, if it is a Raft member.
     pub raft_id: Option<u64>,
-    /// Managers to talk to, the newest known set.
+    /// The most recently known manager addresses.
     pub managers: Vec<String>,
-    /// Of the recovery that this node was the heir of; 0 for none. Managers of an older one have no say here.
+    /// The incarnation of the recovery that this node performed, or 0 if it performed none.
+    /// Managers of an older incarnation are ignored.
     #[serde(default)]
     pub incarnation: u64,
-    /// The first advertised address that was seen on an interface of this host. A worker advertises another one only while this one is gone.
+    /// The first advertised address that was seen on an interface of this host. A worker advertises
+    /// another one only while this one is gone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_address: Option<IpAddr>,
 }
 
-/// Hides the key.
+/// Omits the private key.
 impl std::fmt::Debug for StoredIdentity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "StoredIdentity({})", self.advertise)
     }
 }
 
-/// Where it is kept.
+/// The file that stores the node's identity.
 #[derive(Debug, Clone)]
 pub struct IdentityStore {
     path: PathBuf,
     seals: KeySet,
-    /// Held by who writes.
+    /// Serializes writes.
     writing: Arc<Mutex<()>>,
 }
 
 impl IdentityStore {
-    /// The store below a data directory, with the keyring of the same.
+    /// Creates the store for a data directory. `keyring` must belong to the same directory.
     #[must_use]
     pub fn new(data_dir: &Path, keyring: &Keyring) -> Self {
         Self { path: data_dir.join("identity.json"), seals: keyring.seals().clone(), writing: Arc::default() }
     }
 
-    /// The identity, if the node is in a cluster.
+    /// Loads the identity, or returns `None` if the node is not in a cluster.
     ///
     /// # Errors
-    /// When the file is there but cannot be read, is not an identity, is open to others, or its key is sealed and the manager locked.
+    /// The file is unreadable, malformed or accessible to other users, or its key is encrypted and
+    /// the manager is locked.
     pub fn load(&self) -> io::Result<Option<StoredIdentity>> {
         let Some(mut stored) = self.read()? else { return Ok(None) };
         if stored["key"].is_array() {
@@ -82,14 +88,14 @@ impl IdentityStore {
     }
 
     fn unreadable(&self, error: DecryptError) -> io::Error {
-        let why = if self.seals.newest().is_none() { "this manager is locked: cluster unlock".to_owned() } else { error.to_string() };
-        io::Error::new(io::ErrorKind::PermissionDenied, format!("the node's key cannot be read: {why}"))
+        let why = if self.seals.newest().is_none() { "this manager is locked; run `cluster unlock`".to_owned() } else { error.to_string() };
+        io::Error::new(io::ErrorKind::PermissionDenied, format!("failed to decrypt the node's key: {why}"))
     }
 
-    /// Whether the node has a seat among the managers. No key is needed for that.
+    /// Returns whether the node is a Raft member. This works while the manager is locked.
     ///
     /// # Errors
-    /// As [`IdentityStore::load`].
+    /// The file is unreadable, malformed or accessible to other users.
     pub fn has_seat(&self) -> io::Result<bool> {
         Ok(self.read()?.is_some_and(|stored| stored["raft_id"].is_u64()))
     }
@@ -100,32 +106,33 @@ impl IdentityStore {
             metadata => metadata?,
         };
         if metadata.permissions().mode() & 0o077 != 0 {
-            let text = format!("{} holds the node's key but is open to others: chmod 600 it", self.path.display());
+            let text = format!("{} contains the node's private key but is accessible to other users: restrict it with chmod 600", self.path.display());
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
         let text = fs::read_to_string(&self.path)?;
         serde_json::from_str(&text).map(Some).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    /// Writes the identity, all or nothing.
+    /// Saves the identity atomically.
     ///
     /// # Errors
-    /// When the disk refuses; the old one stays then.
+    /// The file cannot be written.
     pub fn save(&self, identity: &StoredIdentity) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.write(identity)
     }
 
-    /// Seals the key anew, with the newest of the keyring.
+    /// Re-encrypts the private key with the newest key of the keyring.
     ///
     /// # Errors
-    /// When the disk refuses; the old one stays then.
+    /// The file cannot be read or written.
     pub(crate) fn renew_seal(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.load()?.map_or(Ok(()), |identity| self.write(&identity))
     }
 
-    /// A node without a seat keeps its key open: its keyring goes with its log.
+    /// Writes the file. Only a Raft member's key is encrypted, because the keyring is removed
+    /// together with the Raft log.
     fn write(&self, identity: &StoredIdentity) -> io::Result<()> {
         let mut stored = serde_json::to_value(identity)?;
         if let Some(key) = self.seals.newest().filter(|_| identity.raft_id.is_some()) {
@@ -134,10 +141,10 @@ impl IdentityStore {
         replace(&self.path, &serde_json::to_vec(&stored)?)
     }
 
-    /// Forgets it: the node is in no cluster.
+    /// Removes the identity, after which the node is no longer in a cluster.
     ///
     /// # Errors
-    /// When the file is there and stays.
+    /// The file exists and cannot be removed.
     pub fn forget(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         match fs::remove_file(&self.path) {

@@ -1,4 +1,4 @@
-//! `cluster init`: this node becomes the first manager of a new cluster.
+//! Implements `cluster init`, which makes this node the first manager of a new cluster.
 
 use cluster_api::pb;
 use cluster_manager::{FirstNode, NewCluster, SystemClock, ca};
@@ -14,27 +14,28 @@ use cluster_host::address::{self, Advertise};
 use cluster_host::error::DaemonError;
 use cluster_host::{machine, pool};
 
-/// Raft's id of the first manager.
+/// The Raft ID of the first manager.
 const FIRST: u64 = 1;
 
-/// Makes the cluster: certificate authority, log, first entry, identity, in this order. A failure in between leaves nothing that a second
-/// try would trip over.
+/// Creates the cluster: the CA, the Raft log, its first entry and the node's identity, in that
+/// order. It is safe to retry after a failure at any step.
 ///
 /// # Errors
-/// When there is no address, the pool of addresses is no good here, or the port or disk cannot be used.
+/// No advertise address is found, the address pool is invalid on this host, or the port or disk
+/// cannot be used.
 pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Member, pb::InitResponse), DaemonError> {
     let asked = Some(request.advertise_address).filter(|asked| !asked.is_empty()).or_else(|| host.config.advertise.clone());
     let advertise =
-        address::choose(asked.as_deref(), host.config.listen.port(), None).map_err(DaemonError::host("finding this node's address"))?;
+        address::choose(asked.as_deref(), host.config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
     let network = pool::choose(request.network.unwrap_or_default(), &pool::taken(advertise.address))?;
     if host.engine.network.is_some() {
         prober::require_free_port(network.data_port).await?;
     }
     remove_raft(host)?;
     let unlock = request.autolock.then(|| UnlockKey::new(rand::random()));
-    host.keyring.begin(unlock).map_err(DaemonError::host("making this manager's keyring"))?;
+    host.keyring.begin(unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
     let new = make(host, request.name, &advertise, (network, unlock))?;
-    let credentials = new.credentials().map_err(DaemonError::host("making this node's certificate"))?;
+    let credentials = new.credentials().map_err(DaemonError::host("failed to create this node's certificate"))?;
     let identity = StoredIdentity {
         certificate: new.certificate_pem.clone(),
         key: new.key_pem.clone(),
@@ -47,9 +48,9 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
     };
     let port = Port::open(&host.config, &credentials).await?;
     let config = raft_config(host, &identity, &credentials, FIRST);
-    let raft = Raft::bootstrap(config).await.map_err(DaemonError::host("starting Raft"))?;
+    let raft = Raft::bootstrap(config).await.map_err(DaemonError::host("failed to start Raft"))?;
     new.initialize(&raft, &SystemClock::default()).await?;
-    host.identities.save(&identity).map_err(DaemonError::host("keeping this node's identity"))?;
+    host.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;
     let mut response = response(&raft, &advertise, &credentials.identity().node.to_string())?;
     response.unlock_key = unlock.map(|key| key.to_string()).unwrap_or_default();
     Ok((Member::first(host, identity, credentials, raft, port).await?, response))
@@ -70,13 +71,13 @@ fn make(
         network,
         sealing: Some(EncryptionConfig { unlock }),
     };
-    NewCluster::generate(birth, &SystemClock::default()).map_err(DaemonError::host("making the certificate authority"))
+    NewCluster::generate(birth, &SystemClock::default()).map_err(DaemonError::host("failed to create the cluster CA"))
 }
 
 fn response(raft: &Raft, advertise: &Advertise, node: &str) -> Result<pb::InitResponse, DaemonError> {
     let view = raft.view();
     let cluster = view.cluster().ok_or(DaemonError::NoMember)?;
-    let token = ca::join_token(cluster, Role::Worker).map_err(DaemonError::host("making the join token"))?;
+    let token = ca::join_token(cluster, Role::Worker).map_err(DaemonError::host("failed to create the join token"))?;
     Ok(pb::InitResponse {
         cluster_name: cluster.name.clone(),
         node_id: node.to_owned(),
@@ -88,7 +89,7 @@ fn response(raft: &Raft, advertise: &Advertise, node: &str) -> Result<pb::InitRe
     })
 }
 
-/// A name for people: two words.
+/// Generates a random two-word cluster name.
 fn generated_name() -> String {
     const FIRST: [&str; 8] = ["quiet", "brisk", "amber", "early", "bold", "clear", "warm", "steady"];
     const SECOND: [&str; 8] = ["otter", "heron", "maple", "harbour", "meadow", "falcon", "river", "lantern"];

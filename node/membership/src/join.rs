@@ -1,4 +1,5 @@
-//! `cluster join`: this node enters a cluster. Each check is told before anything is kept; a failure leaves the node outside.
+//! Implements `cluster join`. The checks run, and their results are reported, before anything is
+//! stored. After a failure the node is not a member.
 
 mod overlay;
 mod verdict;
@@ -22,27 +23,30 @@ use cluster_host::error::DaemonError;
 use cluster_host::files::remove_directory;
 use cluster_host::machine;
 
-/// How long a manager's port may take to accept a connection. The kernel does that, however busy the host is.
+/// How long a manager's port may take to accept a connection. The kernel does that, however busy
+/// the host is.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long a manager whose port is open may take to respond, at each attempt.
 const RESPONSE_TIMEOUTS: [Duration; 3] = [Duration::from_secs(10), Duration::from_secs(30), Duration::from_secs(60)];
-/// How long a manager may take for each later step. Those are not repeated, because one of them creates the node.
+/// The timeout of each later step. These steps are not retried, because one of them creates the
+/// node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// Certificates are backdated by an hour: a clock that is further off would refuse them.
+/// The maximum clock difference to the manager. Certificates are backdated by an hour, so a clock
+/// that is further behind would reject them.
 const CLOCK_LIMIT: Duration = Duration::from_secs(50 * 60);
-/// A clock that is off by more is worth a word.
+/// The clock difference above which a warning is shown.
 const CLOCK_WARNING: Duration = Duration::from_secs(5);
 
-/// What came of a check that did not fail.
+/// The result of a check that did not fail.
 pub(crate) enum Checked {
-    /// It passed, in words.
+    /// The check passed. Contains a description of the result.
     Passed(String),
-    /// It was not made: why.
+    /// The check was skipped. Contains the reason.
     Skipped(String),
 }
 
 impl Checked {
-    /// As the user is told of it.
+    /// Converts the result to a progress message for the client.
     pub(crate) fn told(self, check: &str) -> pb::JoinResponse {
         let (result, skipped) = match self {
             Self::Passed(result) => (result, false),
@@ -52,20 +56,20 @@ impl Checked {
     }
 }
 
-/// Tells the user of a check: its name and what came out.
+/// A callback that reports the name and result of a check to the user.
 pub(crate) type Tell<'a> = &'a (dyn Fn(&str, Checked) + Send + Sync);
 
-/// The manager that is to let this node in, and the node's own address. All checks have passed.
+/// The manager to join through and this node's advertise address, after all checks have passed.
 pub(crate) struct Entrance {
     channel: Channel,
     manager: String,
     advertise: Advertise,
 }
 
-/// Enters the cluster that the token names, through the manager at the address.
+/// Joins the cluster that issued the token, through the manager at the requested address.
 ///
 /// # Errors
-/// As [`check`]; also when the managers refuse.
+/// A [`check`] fails, or the managers reject the node.
 pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<Member, DaemonError> {
     let entrance = check(&host.config, request, tell).await?;
     let identity = admit(entrance, request).await?;
@@ -73,19 +77,19 @@ pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Tell<'_>)
     enter(host, identity).await
 }
 
-/// Whether this host can enter the cluster that the token names. Nothing is changed.
+/// Checks that this host can join the cluster, without changing anything.
 ///
 /// # Errors
-/// When the token is none or not this cluster's, the manager cannot be reached, the clock is off, the cluster's addresses are not free here, or
-/// the overlay's packets do not pass.
+/// The token is invalid or belongs to another cluster, the manager is unreachable, the clocks
+/// differ too much, the address pool is in use on this host, or overlay traffic is blocked.
 pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<Entrance, DaemonError> {
     let token = token(request)?;
-    let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("the manager's address"))?;
-    let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("the manager's address"))?;
+    let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("invalid manager address"))?;
+    let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
     check_manager(&channel, &manager.to_string(), &token, tell).await?;
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
     let advertise =
-        address::choose(asked, config.listen.port(), Some(manager)).map_err(DaemonError::host("finding this node's address"))?;
+        address::choose(asked, config.listen.port(), Some(manager)).map_err(DaemonError::host("failed to determine the advertise address"))?;
     tell("address", Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)));
     let manager = manager.to_string();
     let overlay = overlay::Asked { channel: &channel, manager: &manager, token: &request.token, advertise: &advertise };
@@ -99,49 +103,50 @@ fn token(request: &pb::JoinRequest) -> Result<JoinToken, DaemonError> {
     })
 }
 
-/// A worker of the token's own cluster goes over to another manager: those that it knew are gone, with their addresses. It stays the node that
-/// it is, and its containers run on.
+/// Points a worker at another manager of its own cluster, for when none of the manager addresses
+/// that it has stored work anymore. The node keeps its identity, and its containers keep running.
 ///
 /// # Errors
-/// As [`join`]; also for a manager, and a node of another cluster.
+/// As for [`join`]. Also fails if the node is a manager or belongs to another cluster.
 pub(crate) async fn follow(host: &Host, slot: &mut Option<Member>, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<(), DaemonError> {
     let same = |member: &&Member, token: &JoinToken| member.role() == Role::Worker && member.credentials.root_digest() == token.ca_digest;
     let token = request.token.parse().ok();
     let found = slot.as_ref().zip(token.as_ref()).filter(|(member, token)| same(member, token));
     let (member, token) = found.ok_or(DaemonError::AlreadyMember)?;
-    let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("the manager's address"))?;
-    let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("the manager's address"))?;
+    let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("invalid manager address"))?;
+    let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
     check_manager(&channel, &manager.to_string(), token, tell).await?;
     let identity = StoredIdentity { managers: vec![manager.to_string()], ..member.identity.clone() };
-    host.identities.save(&identity).map_err(DaemonError::host("keeping the manager's address"))?;
+    host.identities.save(&identity).map_err(DaemonError::host("failed to save the manager's address"))?;
     if let Some(member) = slot.take() {
         member.stop(host).await;
     }
     *slot = Some(Member::start(host, identity).await?);
-    tell("node", Checked::Passed("of this cluster already: it goes to that manager now, and its containers run on".to_owned()));
+    tell("node", Checked::Passed("already in this cluster: switched to this manager, and containers keep running".to_owned()));
     Ok(())
 }
 
-/// Keeps the identity and starts; on a failure the node leaves again.
+/// Saves the identity and starts the node. If it fails to start, the node leaves the cluster again.
 async fn enter(host: &Host, identity: StoredIdentity) -> Result<Member, DaemonError> {
-    remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("removing an old ledger"))?;
-    host.identities.save(&identity).map_err(DaemonError::host("keeping this node's identity"))?;
+    remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("failed to remove an old task store"))?;
+    host.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;
     match Member::start(host, identity.clone()).await {
         Ok(member) => Ok(member),
         Err(error) => {
             if let Err(left) = managers::leave(&identity.managers, &credentials(&identity)?, true).await {
-                tracing::warn!(error = %left, "the managers may still list this node: `cluster node rm --force` it");
+                tracing::warn!(error = %left, "the managers may still list this node: remove it with `cluster node rm --force`");
             }
-            host.identities.forget().map_err(DaemonError::host("forgetting this node's identity"))?;
+            host.identities.forget().map_err(DaemonError::host("failed to remove this node's identity"))?;
             Err(error)
         }
     }
 }
 
-/// Reaches the manager, whose certificate must match the token, and compares the clocks.
+/// Connects to the manager, verifies its root certificate against the token, and compares the
+/// clocks.
 async fn check_manager(channel: &Channel, address: &str, token: &JoinToken, tell: Tell<'_>) -> Result<(), DaemonError> {
     let root = root(channel, address).await?;
-    let presented = identity::certificate_der(&root.certificate_pem).map_err(DaemonError::host("the cluster's root certificate"))?;
+    let presented = identity::certificate_der(&root.certificate_pem).map_err(DaemonError::host("invalid cluster root certificate"))?;
     if identity::digest(&presented) != token.ca_digest {
         return Err(foreign(address));
     }
@@ -149,7 +154,8 @@ async fn check_manager(channel: &Channel, address: &str, token: &JoinToken, tell
     check_clock(root.now_ms, tell)
 }
 
-/// The cluster's root certificate and the manager's time. A port that is closed fails at once; a slow manager is asked again.
+/// Fetches the cluster's root certificate and the manager's time. Fails immediately if the port is
+/// closed, but retries if the manager is slow.
 async fn root(channel: &Channel, address: &str) -> Result<pb::GetRootResponse, DaemonError> {
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
     let connected = connected.map_err(|_| unreachable(address, &format!("no connection within {} s", CONNECT_TIMEOUT.as_secs())))?;
@@ -170,7 +176,8 @@ fn check_clock(manager_ms: u64, tell: Tell<'_>) -> Result<(), DaemonError> {
     let apart = here.abs_diff(Duration::from_millis(manager_ms));
     if apart > CLOCK_LIMIT {
         let reason = format!(
-            "this host's clock is {} min {} the manager's (here {} s, there {} s since 1970): set it, then join again",
+            "this host's clock is {} min {} the manager's (Unix time {} here, {} on \
+             the manager): synchronize the clocks, then join again",
             apart.as_secs() / 60,
             if here.as_millis() > u128::from(manager_ms) { "ahead of" } else { "behind" },
             here.as_secs(),
@@ -178,15 +185,15 @@ fn check_clock(manager_ms: u64, tell: Tell<'_>) -> Result<(), DaemonError> {
         );
         return Err(DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, reason)));
     }
-    let warning = if apart > CLOCK_WARNING { "; certificates and logs will disagree, consider NTP" } else { "" };
+    let warning = if apart > CLOCK_WARNING { "; timestamps in certificates and logs will differ, consider enabling NTP" } else { "" };
     tell("clock", Checked::Passed(format!("{} ms apart{warning}", apart.as_millis())));
     Ok(())
 }
 
-/// Gets a certificate for a new key.
+/// Generates a key and requests a certificate for it.
 async fn admit(entrance: Entrance, request: &pb::JoinRequest) -> Result<StoredIdentity, DaemonError> {
     let Entrance { channel, manager, advertise } = entrance;
-    let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(DaemonError::host("making this node's key"))?;
+    let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(DaemonError::host("failed to generate this node's key"))?;
     let issue = pb::IssueRequest {
         token: request.token.clone(),
         csr_pem,
@@ -220,29 +227,31 @@ fn role_word(role: Role) -> &'static str {
 fn unreachable(address: &str, reason: &str) -> DaemonError {
     let what = format!("the manager at {address} cannot be reached: {reason}");
     let error = ApiError::new(ApiErrorKind::Unavailable, code::MANAGER_UNREACHABLE, what);
-    DaemonError::Manager(error.hint("check the address and that its port is open from here; nothing was changed"))
+    DaemonError::Manager(error.hint("check the address and that the port is reachable from this host; nothing was changed"))
 }
 
 fn unresponsive(address: &str, reason: &str) -> DaemonError {
-    let what = format!("the port {address} is open, but no manager responds there: {reason}");
+    let what = format!("{address} accepts connections, but no manager responds: {reason}");
     let error = ApiError::new(ApiErrorKind::Unavailable, code::MANAGER_UNREACHABLE, what);
     DaemonError::Manager(error.hint("check that it is a manager's port and that neither host is overloaded, then run the command again"))
 }
 
 fn foreign(address: &str) -> DaemonError {
-    let what = format!("the manager at {address} belongs to another cluster than the token");
+    let what = format!("the manager at {address} belongs to another cluster: its certificate does not match the token");
     let error = ApiError::new(ApiErrorKind::Denied, code::TOKEN, what);
-    DaemonError::Manager(error.hint("`cluster join-token worker` on a manager of the cluster prints its token; nothing was changed"))
+    DaemonError::Manager(error.hint("run `cluster join-token worker` on one of the cluster's managers to get its token; nothing was changed"))
 }
 
-/// The error for a manager's certificate that is of another cluster or not valid at this host's time. TLS hides both below "transport error".
+/// Returns a specific error if the manager's certificate belongs to another cluster or is not valid
+/// at this host's time. Both cases otherwise appear only as "transport error".
 fn certificate_error(address: &str, status: &Status) -> Option<DaemonError> {
     let deepest = cluster_api::status::root_cause(status);
     if deepest.contains("UnknownIssuer") {
         return Some(foreign(address));
     }
     ["NotValidYet", "Expired", "not valid yet", "expired"].iter().any(|word| deepest.contains(word)).then(|| {
-        let what = format!("the certificate of {address} does not hold at this host's time: set the clocks, then join again ({deepest})");
+        let what = format!("the certificate of {address} is expired or not yet valid according to this \
+         host's clock: synchronize the clocks, then join again ({deepest})");
         DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, what))
     })
 }

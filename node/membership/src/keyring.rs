@@ -1,8 +1,10 @@
-//! The keys that seal a manager's disk: its log, its snapshots and its identity's private key. They are in one file beside that identity, open, or
-//! under a lock that only the cluster's unlock key opens (autolock). So a lock, another one or none is one file that is replaced as a whole.
+//! The keys that encrypt a manager's Raft log, snapshots and private key. They are stored in one
+//! file next to the identity, either in plaintext or encrypted with the cluster's unlock key
+//! (autolock). Setting, rotating or removing the unlock key is therefore a single atomic file
+//! replacement.
 //!
-//! Keys are never thrown away while the manager has its seat: whatever a crash leaves can be read. Who wants the disk to be how is said by the
-//! cluster's state ([`crate::encryption`]).
+//! Keys are never deleted while the manager is a Raft member, so all data remains readable after a
+//! crash. The cluster state determines the encryption settings (see [`crate::encryption`]).
 
 use std::fs;
 use std::io;
@@ -15,10 +17,11 @@ use serde::{Deserialize, Serialize};
 
 use cluster_host::files::replace;
 
-/// What the keys are locked for: what else the same key may ever seal does not pass for them.
+/// The associated data of the encrypted keyring. It prevents other data encrypted with the same key
+/// from being accepted as a keyring.
 const PLACE: &[u8] = b"keyring";
 
-/// The keyring of one data directory. A clone is the same one.
+/// The keyring of one data directory. Clones share the same keys.
 #[derive(Clone)]
 pub struct Keyring {
     path: PathBuf,
@@ -31,14 +34,14 @@ enum State {
     Locked(Locked),
 }
 
-/// The keys; as they are in the file while they are open.
+/// The decrypted keys. This is also the file format when there is no unlock key.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Ring {
-    /// The last one seals.
+    /// The data keys. New data is encrypted with the last one.
     keys: Vec<DataKey>,
-    /// Whether nothing on the disk is open, or sealed with another key than the last.
+    /// Whether all data on disk is encrypted with the last key.
     settled: bool,
-    /// What they are under.
+    /// The unlock key that protects the keyring on disk, if any.
     #[serde(skip)]
     lock: Option<UnlockKey>,
 }
@@ -49,15 +52,15 @@ struct DataKey {
     secret: [u8; 32],
 }
 
-/// The same under a lock.
+/// The keys, encrypted with an unlock key.
 #[derive(Clone, Serialize, Deserialize)]
 struct Locked {
-    /// Which unlock key it was: its checksum.
+    /// The checksum of the unlock key.
     locked_with: String,
     ring: Vec<u8>,
 }
 
-/// The file.
+/// The content of the keyring file.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Stored {
@@ -65,31 +68,31 @@ enum Stored {
     Open(Ring),
 }
 
-/// Why a key does not open the lock.
+/// An error in unlocking the keyring.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WrongKey {
-    /// It is another one.
-    #[error("this manager was locked with another key: that one ends in -{wanted}, and this one in -{given}")]
+    /// The keyring was locked with a different key.
+    #[error("this manager was locked with another key: the correct key ends in -{wanted}, but the given key ends in -{given}")]
     Other {
-        /// The checksum of the right key.
+        /// The checksum of the correct key.
         wanted: String,
-        /// The checksum of this one.
+        /// The checksum of the given key.
         given: String,
     },
-    /// The file does not open.
-    #[error("the keyring is damaged: it does not open with its own key")]
+    /// The checksum matches, but the file cannot be decrypted.
+    #[error("the keyring is corrupt: it cannot be decrypted with the correct unlock key")]
     Damaged,
 }
 
 impl Keyring {
-    /// The keyring below a data directory; an empty one when there is none.
+    /// Opens the keyring in a data directory, or returns an empty one if the file does not exist.
     ///
     /// # Errors
-    /// When it is there and cannot be read.
+    /// The file cannot be read or parsed.
     pub fn open(data_dir: &Path) -> io::Result<Self> {
         let path = data_dir.join("keyring.json");
         let state = match fs::read(&path) {
-            Ok(bytes) => match serde_json::from_slice(&bytes).map_err(|_| io::Error::other("keyring.json is damaged"))? {
+            Ok(bytes) => match serde_json::from_slice(&bytes).map_err(|_| io::Error::other("keyring.json is corrupt"))? {
                 Stored::Locked(locked) => State::Locked(locked),
                 Stored::Open(ring) => State::Open(ring),
             },
@@ -101,22 +104,22 @@ impl Keyring {
         Ok(keyring)
     }
 
-    /// What seals and opens with its keys, as they are from now on.
+    /// Returns the key set for encryption and decryption. It reflects later changes to the keyring.
     #[must_use]
     pub fn seals(&self) -> &KeySet {
         &self.seals
     }
 
-    /// Whether nothing can be opened before [`Keyring::unlock`].
+    /// Returns whether the keys are unavailable until [`Keyring::unlock`] is called.
     #[must_use]
     pub fn is_locked(&self) -> bool {
         matches!(&*self.state(), State::Locked(_))
     }
 
-    /// Opens the lock, in memory: on the disk it stays.
+    /// Decrypts the keys in memory. The file stays encrypted.
     ///
     /// # Errors
-    /// When it is another one's key.
+    /// The key is wrong, or the file is corrupt.
     pub fn unlock(&self, key: UnlockKey) -> Result<(), WrongKey> {
         let mut state = self.state();
         let State::Locked(locked) = &*state else { return Ok(()) };
@@ -131,18 +134,20 @@ impl Keyring {
         Ok(())
     }
 
-    /// What it is locked with, while it is open all the same.
+    /// Returns the unlock key, if the keyring has one and is currently unlocked.
     pub fn unlock_key(&self) -> Option<UnlockKey> {
         self.ring().ok()?.lock
     }
 
-    /// The first key of a manager whose disk is empty: all that it will write is sealed.
+    /// Creates the first key of a manager that has no data yet, so that everything it writes is
+    /// encrypted.
     pub(crate) fn begin(&self, lock: Option<UnlockKey>) -> io::Result<()> {
         self.keep(Ring { keys: vec![DataKey::after(&[])], settled: true, lock })
     }
 
-    /// Puts the keys under a lock, another one or none. The first lock brings a new key: the one before lay open on the disk, and may be in copies of
-    /// it. Gives whether there is something to be sealed anew.
+    /// Sets, changes or removes the unlock key. Enabling autolock also adds a new data key, because
+    /// the previous one was stored in plaintext and may exist in copies of the disk. Returns
+    /// whether data must be re-encrypted.
     pub(crate) fn turn(&self, lock: Option<UnlockKey>) -> io::Result<bool> {
         let mut ring = self.ring()?;
         let is_new = ring.keys.is_empty() || (ring.lock.is_none() && lock.is_some());
@@ -157,15 +162,15 @@ impl Keyring {
         Ok(is_unsettled)
     }
 
-    /// All is sealed with the last key.
+    /// Records that all data is encrypted with the last key.
     pub(crate) fn settle(&self) -> io::Result<()> {
         self.keep(Ring { settled: true, ..self.ring()? })
     }
 
-    /// Throws the keys away: what they sealed is gone, or open again.
+    /// Deletes the keys. The data that they encrypted must already be deleted or decrypted.
     ///
     /// # Errors
-    /// When the file is there and stays.
+    /// The file exists and cannot be removed.
     pub(crate) fn forget(&self) -> io::Result<()> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -183,11 +188,12 @@ impl Keyring {
     fn ring(&self) -> io::Result<Ring> {
         match &*self.state() {
             State::Open(ring) => Ok(ring.clone()),
-            State::Locked(_) => Err(io::Error::new(io::ErrorKind::PermissionDenied, "this manager is locked: cluster unlock")),
+            State::Locked(_) => Err(io::Error::new(io::ErrorKind::PermissionDenied, "this manager is locked: run `cluster unlock`")),
         }
     }
 
-    /// On the disk first: nothing may be sealed with a key that a crash takes away.
+    /// Saves the keys and then starts using them, so that no data is encrypted with a key that a
+    /// crash could lose.
     fn keep(&self, ring: Ring) -> io::Result<()> {
         let stored = match ring.lock {
             Some(key) => {
@@ -201,7 +207,7 @@ impl Keyring {
         Ok(())
     }
 
-    /// Gives the keys to all who seal.
+    /// Copies the current keys to the shared key set.
     fn show(&self) {
         let ring = self.ring().unwrap_or_default();
         self.seals.replace(ring.keys.iter().map(|key| EncryptionKey::new(key.number, &key.secret)), ring.settled);
@@ -251,11 +257,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let keyring = Keyring::open(dir.path()).unwrap();
         let newest = || keyring.seals().newest().map(|key| format!("{key:?}"));
-        assert!(keyring.turn(None).unwrap(), "what there is, is open");
+        assert!(keyring.turn(None).unwrap(), "existing data is not encrypted yet");
         assert_eq!(newest().as_deref(), Some("Key(1)"));
         keyring.settle().unwrap();
         assert!(!keyring.turn(None).unwrap());
-        assert!(keyring.turn(Some(key(1))).unwrap(), "the old key lay open");
+        assert!(keyring.turn(Some(key(1))).unwrap(), "the old key was stored in plaintext");
         keyring.settle().unwrap();
         for lock in [Some(key(2)), None] {
             assert!(!keyring.turn(lock).unwrap());

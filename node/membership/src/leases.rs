@@ -1,4 +1,5 @@
-//! Asks the managers for the blocks that this host's plain containers need in the cluster's networks.
+//! Requests address block leases from the managers, for this host's standalone containers in
+//! cluster networks.
 
 use std::sync::{Arc, Weak};
 
@@ -15,13 +16,14 @@ use crate::membership::Membership;
 
 struct Managers(Weak<Membership>);
 
-/// Serves the plain containers, if there can be any, until the result is dropped.
+/// Maintains the leases of the standalone containers until the returned handle is dropped.
 pub fn start(membership: &Arc<Membership>, plain: Arc<StandaloneEngine>) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(plain.maintain_leases(Arc::new(Managers(Arc::downgrade(membership))))))
 }
 
 impl Managers {
-    /// Whom to ask, and as who; none in no cluster.
+    /// Returns the manager addresses and this node's credentials, or `None` if the host is not in a
+    /// cluster.
     async fn now(&self) -> Option<(Vec<String>, Credentials)> {
         let membership = self.0.upgrade()?;
         let member = membership.member.lock().await;
@@ -72,6 +74,6 @@ fn refused(network: &str, error: ApiError) -> StandaloneError {
     } else if error.kind == ApiErrorKind::Precondition {
         StandaloneError::Forbidden(words)
     } else {
-        StandaloneError::Failed(format!("Could not attach to network {network}, which is none of this host's own: {words}"))
+        StandaloneError::Failed(format!("Could not attach to network {network}, which is not a local network of this host: {words}"))
     }
 }

@@ -1,5 +1,5 @@
-//! `cluster leave`: this node goes for good. Its containers are removed, then the ways to other nodes, then everything that it knew of the
-//! cluster.
+//! Implements `cluster leave`, which permanently removes this node from its cluster. It removes the
+//! node's containers, then its network configuration, then its stored cluster state.
 
 use std::sync::Arc;
 
@@ -13,51 +13,56 @@ use cluster_host::error::DaemonError;
 use cluster_host::files::remove_directory;
 use cluster_runtime::Runtime;
 
-/// Leaves. A manager must be demoted first, unless forced; with force it goes even when nobody answers.
+/// Leaves the cluster. With `force`, a manager does not have to be demoted first, and the node
+/// leaves even if no manager responds.
 ///
 /// # Errors
-/// When the managers refuse or, without force, do not answer; the node is then still a member and `member` is given back.
+/// Without `force`, the managers reject the request or do not respond. The node then remains a
+/// member, and `member` is returned with the error.
 pub(crate) async fn leave(host: &Host, member: Member, force: bool) -> Result<(), (Box<Member>, DaemonError)> {
     if let Err(error) = managers::leave(&member.managers(), &member.credentials, force).await {
         if !force {
             return Err((Box::new(member), error.into()));
         }
-        tracing::warn!(%error, "leaving without the managers' word: they may still list this node");
+        tracing::warn!(%error, "leaving without confirmation from the managers: they may still list this node");
     }
     member.stop(host).await;
     vanish(host).await;
     Ok(())
 }
 
-/// Removes all that there is of the cluster on this host. What stays is logged.
+/// Removes the cluster's containers, network configuration and state from this host. Failures are
+/// logged.
 pub(crate) async fn vanish(host: &Host) {
     remove_containers(host.engine.runtime.as_ref()).await;
     close_ways(host.engine.data_path.as_ref()).await;
     if let Err(error) = forget(host) {
-        tracing::error!(%error, "not everything of the old cluster could be removed");
+        tracing::error!(%error, "failed to remove some of the old cluster's state");
     }
 }
 
-/// Removes all of them; one that stays is logged.
+/// Removes all containers of the runtime. Failures are logged.
 pub async fn remove_containers(runtime: &dyn Runtime) {
     for task in runtime.list().await.unwrap_or_default() {
         if let Err(error) = runtime.remove(task).await {
-            tracing::warn!(%task, %error, "a container could not be removed");
+            tracing::warn!(%task, %error, "failed to remove a container");
         }
     }
 }
 
-/// A node of no cluster has an empty view: no overlay, no published ports, no routes to other nodes, no router.
+/// Applies an empty network view, which removes the overlay, the published ports, the routes to
+/// other nodes and the router.
 pub async fn close_ways(data_path: &dyn DataPath) {
     data_path.update_certificates(&SyncUpdate { full: true, ..SyncUpdate::default() });
     if let Err(error) = data_path.apply(&Arc::default(), Version::default()).await {
-        tracing::warn!(%error, "not everything of the old cluster's network could be removed");
+        tracing::warn!(%error, "failed to remove some of the old cluster's network configuration");
     }
 }
 
-/// Removes what this node knew of its cluster. The identity goes first: without it the rest means nothing.
+/// Removes the stored cluster state. The identity is removed first, because the other files are
+/// ignored without it.
 fn forget(host: &Host) -> Result<(), DaemonError> {
-    host.identities.forget().map_err(DaemonError::host("forgetting this node's identity"))?;
-    remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("removing the ledger"))?;
+    host.identities.forget().map_err(DaemonError::host("failed to remove this node's identity"))?;
+    remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("failed to remove the task store"))?;
     remove_raft(host)
 }

@@ -1,5 +1,5 @@
-//! A node's manager side: its TLS port, its part of Raft, and the manager over both. Started when the node's certificate says manager and
-//! stopped when it no longer does.
+//! The manager components of a node: the TLS listener, the Raft instance and the manager itself.
+//! They run while the node's certificate has the manager role.
 
 use std::io;
 use std::net::SocketAddr;
@@ -24,15 +24,16 @@ use crate::service_switch::Gate;
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
 
-/// How long a port that was closed may take to be free.
+/// How long to wait for a recently closed port to become free.
 const RELEASE: Duration = Duration::from_secs(1);
 
-/// What the port of a manager that has no seat yet answers: there is somebody, but no service.
+/// Returns the error for requests that arrive after the port is open but before the manager has
+/// started.
 fn not_yet() -> Status {
     Status::failed_precondition("this manager is not ready yet")
 }
 
-/// The port for other nodes.
+/// The TLS listener to which other nodes connect.
 pub(crate) struct Port {
     gate: Gate,
     stop: CancellationToken,
@@ -47,20 +48,20 @@ pub(crate) struct ManagerSide {
 }
 
 impl Port {
-    /// Opens it: until a manager is behind it, every call is told to wait.
+    /// Starts listening. Requests fail with a "not ready" error until a manager is started.
     pub(crate) async fn open(config: &DaemonConfig, credentials: &Credentials) -> Result<Self, DaemonError> {
         let listener = bind(config.listen).await.map_err(|error| DaemonError::Host {
-            step: "opening the managers' port",
-            reason: format!("{} cannot be used: {error}; choose another --listen-addr", config.listen),
+            step: "failed to open the manager port",
+            reason: format!("cannot listen on {}: {error}; choose another --listen-addr", config.listen),
         })?;
-        let tls = tls::server_config(credentials).map_err(DaemonError::host("setting TLS up"))?;
+        let tls = tls::server_config(credentials).map_err(DaemonError::host("failed to set up TLS"))?;
         let (gate, stop) = (Gate::closed(not_yet), CancellationToken::new());
         let routes = gate.routes(Routes::default());
         let (connections, stopped) = (incoming::tls(listener, tls), stop.clone());
         let server = tokio::spawn(async move {
             let server = incoming::server().add_routes(routes);
             if let Err(error) = server.serve_with_incoming_shutdown(connections, stopped.cancelled_owned()).await {
-                tracing::error!(%error, "the managers' port has closed");
+                tracing::error!(%error, "the manager's listener failed");
             }
         });
         Ok(Self { gate, stop, server })
@@ -69,13 +70,15 @@ impl Port {
     pub(crate) async fn close(self) {
         self.gate.close();
         self.stop.cancel();
-        // Streams may stay open for as long as their other end likes: they end with the task.
+        // Clients can keep streams open indefinitely, so abort the task instead of waiting for
+        // them.
         self.server.abort();
         let _ = self.server.await;
     }
 }
 
-/// The port may be another's for a moment: that of this very node, which has just stopped.
+/// Binds the port. Retries briefly if it is in use, because this node's previous listener may still
+/// hold it.
 async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let until = Instant::now() + RELEASE;
     loop {
@@ -87,11 +90,12 @@ async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 impl ManagerSide {
-    /// Starts the manager over its part of Raft and puts it behind the port, and behind this host's socket. `advertise` is its
-    /// node's address.
+    /// Starts the manager on top of `raft`, and serves it on `port` and on the host's Unix socket.
+    /// `advertise` is the node's address.
     pub(crate) fn start(host: &Host, raft: Raft, credentials: &Credentials, port: Port, advertise: SocketAddr) -> Self {
         let (certificate_lifetime, prober) = (host.config.certificate_life, prober::of(host, advertise));
-        // Agents look for a manager that comes back; the first one of a new cluster is found by those that join.
+        // Agents need time to find a restarted manager. The first manager of a new cluster has no
+        // other agents to wait for.
         let search = if raft.view().node_count() > 1 { cluster_manager::MAX_LEADER_SEARCH_TIME } else { Duration::ZERO };
         let settings = ManagerConfig { certificate_lifetime, search, prober, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
         let sealing = tokio::spawn(host.sealed().follow(raft.clone()));
@@ -101,24 +105,25 @@ impl ManagerSide {
         Self { manager, port, sealing }
     }
 
-    /// Stops it: the port first, then leading, then Raft.
+    /// Stops the listener, the manager and Raft, in that order.
     pub(crate) async fn stop(self, local: &Gate) {
         local.close();
         self.port.close().await;
         let raft = self.manager.raft().clone();
         self.manager.stop().await;
         raft.shutdown().await;
-        // It writes: what comes next may be that its files go.
+        // Wait for the encryption task, because it writes files that the caller may remove next.
         let _ = self.sealing.await;
     }
 }
 
-/// The guard is part of what is behind the door: it knows the nodes only when there is a manager.
+/// Adds the authorization layer to `routes`. It wraps the manager's services rather than the
+/// listener, because it needs the manager to look up nodes.
 fn guarded(routes: Routes, manager: &Manager) -> Routes {
     Routes::from(routes.into_axum_router().layer(AuthzLayer::new(manager.identity_lookup())))
 }
 
-/// How this node's Raft is started.
+/// Returns the Raft configuration of this node.
 pub(crate) fn raft_config(host: &Host, identity: &StoredIdentity, credentials: &Credentials, raft_id: u64) -> RaftConfig {
     RaftConfig {
         dir: host.config.data_dir.join("raft"),

@@ -1,4 +1,5 @@
-//! Asks the managers on the node's behalf: one after the other until one answers, the leader before all others once one has named it.
+//! Sends the node's requests to the managers, trying each in turn until one responds. If a manager
+//! redirects to the leader, the leader is tried next.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,16 +14,19 @@ use futures::future::BoxFuture;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-/// How long one manager may take.
+/// The timeout of a request to one manager.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Leaders that are asked because another manager named them: two may each take the other for the leader.
+/// The maximum number of redirects to a leader. Two managers may each consider the other the
+/// leader.
 const REDIRECTS: u32 = 3;
 
-/// The answer of the first manager that gives one. A refusal is an answer; silence is not.
+/// Calls the managers in turn and returns the first response. Skips managers that are unavailable,
+/// time out or are not the leader.
 ///
 /// # Errors
-/// The refusal, or that nobody answered, with each address and why.
+/// A manager rejects the request, or none responds. The latter error lists the failure of each
+/// address.
 pub(crate) async fn ask<T>(
     managers: &[String],
     credentials: &Credentials,
@@ -33,7 +37,7 @@ pub(crate) async fn ask<T>(
     while let Some(address) = left.pop_front() {
         let channel = cluster_api::tls::connect(&address, credentials).map_err(|error| ApiError::internal(error.to_string()))?;
         let answer = tokio::time::timeout(PATIENCE, call(channel)).await;
-        match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no answer within {} s", PATIENCE.as_secs())))) {
+        match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {} s", PATIENCE.as_secs())))) {
             Ok(response) => return Ok(response.into_inner()),
             Err(status) => {
                 if let Some(leader) = status::leader(&status).filter(|_| leaders > 0) {
@@ -48,16 +52,17 @@ pub(crate) async fn ask<T>(
             }
         }
     }
-    Err(ApiError::unavailable(format!("no manager answers ({})", silent.join("; "))))
+    Err(ApiError::unavailable(format!("no manager is reachable ({})", silent.join("; "))))
 }
 
-/// A certificate, and its key.
+/// A certificate and its private key.
 pub(crate) type Issued = (pb::IssueResponse, String);
 
-/// A certificate in the role that the node has now, for a new key. The key is returned with it and leaves this host never.
+/// Generates a key and requests a certificate for the node's current role. The key is returned with
+/// the certificate and never leaves this host.
 ///
 /// # Errors
-/// As [`ask`].
+/// As for [`call_any`].
 pub(crate) async fn renew(managers: &[String], credentials: &Credentials) -> Result<Issued, ApiError> {
     let (key_pem, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(|error| ApiError::internal(error.to_string()))?;
     let renewed = ask(managers, credentials, |channel| {
@@ -67,10 +72,10 @@ pub(crate) async fn renew(managers: &[String], credentials: &Credentials) -> Res
     Ok((renewed.await?, key_pem))
 }
 
-/// A seat in the Raft group.
+/// Requests membership in the Raft group.
 ///
 /// # Errors
-/// As [`ask`].
+/// As for [`call_any`].
 pub(crate) async fn seat(managers: &[String], credentials: &Credentials, address: String) -> Result<pb::SeatResponse, ApiError> {
     ask(managers, credentials, |channel| {
         let request = pb::SeatRequest { address: address.clone() };
@@ -79,10 +84,10 @@ pub(crate) async fn seat(managers: &[String], credentials: &Credentials, address
     .await
 }
 
-/// Leaves the cluster for good.
+/// Removes this node from the cluster permanently.
 ///
 /// # Errors
-/// As [`ask`].
+/// As for [`call_any`].
 pub(crate) async fn leave(managers: &[String], credentials: &Credentials, force: bool) -> Result<(), ApiError> {
     let left = ask(managers, credentials, |channel| {
         async move { DispatcherClient::new(channel).leave(pb::LeaveClusterRequest { force }).await }.boxed()

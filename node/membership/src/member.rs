@@ -1,7 +1,9 @@
-//! A node that is in a cluster: its credentials, its agent, and its manager side when its certificate says manager.
+//! A running cluster member: its credentials, its agent and, if its certificate has the manager
+//! role, its manager.
 //!
-//! Its role follows its certificate and nothing else. The managers say when the role changed, or its seat among them; a new certificate then
-//! starts or stops the manager side. Roles may change faster than a node can follow: whatever it missed, the newest certificate counts.
+//! The certificate alone determines the role. When the node's role or Raft membership changes, the
+//! managers request a renewal, and the new certificate starts or stops the manager. The role may
+//! change faster than the node renews, in which case only the newest certificate matters.
 
 use std::sync::Arc;
 
@@ -26,15 +28,16 @@ pub(crate) struct Member {
     pub(crate) credentials: Credentials,
     pub(crate) agent: Agent,
     pub(crate) manager: Option<ManagerSide>,
-    /// How often the managers had asked for a renewal when the last successful one began.
+    /// The number of renewals that the managers had requested when the last successful renewal
+    /// began.
     renewals_seen: u64,
 }
 
 impl Member {
-    /// Starts what the stored identity says, at the end of a join.
+    /// Starts the node with the given identity, for example at the end of a join.
     ///
     /// # Errors
-    /// When the identity, the port, the log or the ledger cannot be used.
+    /// The identity, the port, the Raft log or the task store cannot be used.
     pub(crate) async fn start(host: &Host, identity: StoredIdentity) -> Result<Self, DaemonError> {
         let credentials = credentials(&identity)?;
         let agent = start_agent(host, &identity, &credentials).await?;
@@ -46,26 +49,28 @@ impl Member {
         Ok(member)
     }
 
-    /// Starts what the stored identity says, after a restart of the daemon. A manager that has no seat yet takes it when it can: it may be
-    /// one no longer.
+    /// Starts the node with its stored identity after a daemon restart. A manager that is not a
+    /// Raft member yet joins Raft only after a renewal, because it may have been demoted in the
+    /// meantime.
     ///
     /// # Errors
-    /// When the identity, the port, the log or the ledger cannot be used.
+    /// The identity, the port, the Raft log or the task store cannot be used.
     pub(crate) async fn resume(host: &Host, identity: StoredIdentity) -> Result<Self, DaemonError> {
         if identity.raft_id.is_some() {
             return Self::start(host, identity).await;
         }
-        // A seat that was given up when the daemon was killed may have left something.
+        // Raft files may remain if the daemon was killed while it was leaving the Raft group.
         remove_raft(host)?;
         let credentials = credentials(&identity)?;
         let agent = start_agent(host, &identity, &credentials).await?;
         Ok(Self { identity, credentials, agent, manager: None, renewals_seen: 0 })
     }
 
-    /// Starts the first member of a new cluster, whose Raft runs already behind `port`.
+    /// Starts the first member of a new cluster. `raft` is already running, and `port` is already
+    /// open.
     ///
     /// # Errors
-    /// When the ledger cannot be used.
+    /// The task store cannot be used.
     pub(crate) async fn first(
         host: &Host,
         identity: StoredIdentity,
@@ -78,12 +83,14 @@ impl Member {
         Ok(Self { identity, credentials, agent, manager: Some(manager), renewals_seen: 0 })
     }
 
-    /// Whether this node is a manager by its certificate.
+    /// Returns the role in the node's certificate.
     pub(crate) fn role(&self) -> Role {
         self.credentials.identity().role
     }
 
-    /// Managers that may be asked: first the one that the agent obeys. A manager that is out after a recovery would else ask itself, and stay one.
+    /// Returns the manager addresses to try, starting with the one that the agent has a session
+    /// with. Otherwise a manager that was removed by a recovery would send requests to itself and
+    /// never be demoted.
     pub(crate) fn managers(&self) -> Vec<String> {
         let mut managers = self.known_managers();
         if let SessionState::Open { manager, .. } = self.agent.status().presence {
@@ -93,8 +100,9 @@ impl Member {
         managers
     }
 
-    /// Those that the leader told last, else those of this node's own state, else those it joined by. This node comes last: it may not be able to
-    /// answer itself, and a manager that is new, or none any more, knows nobody.
+    /// Returns the first non-empty list of other managers from the leader's last update, this
+    /// node's Raft state, or the stored identity. A new or demoted manager has no usable Raft
+    /// state. This node comes last, because it may be unable to serve its own request.
     fn known_managers(&self) -> Vec<String> {
         let own = self.identity.advertise.to_string();
         let view = self.raft().map(|raft| raft.view());
@@ -105,12 +113,14 @@ impl Member {
         others.into_iter().chain(self.manager.is_some().then_some(own)).collect()
     }
 
-    /// Takes a new certificate, and the role that it gives.
+    /// Renews the certificate and applies the role in it.
     ///
     /// # Errors
-    /// When no manager gives one, or the new role cannot be taken up; the old certificate stays in the first case.
+    /// No manager issues a certificate, in which case the old one is kept, or the new role cannot
+    /// be applied.
     pub(crate) async fn renew(&mut self, host: &Host) -> Result<(), DaemonError> {
-        // Read first: a role that changes while this renewal runs asks for another one.
+        // Read the counter first, so that a role change during this renewal triggers another
+        // renewal.
         let wanted = self.agent.status().renewals_wanted;
         let (issued, key) = match managers::renew(&self.managers(), &self.credentials).await {
             Err(error) if matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) => {
@@ -121,7 +131,7 @@ impl Member {
         let seat = issued.seat.map(|seat| Some(seat.raft_id).filter(|raft_id| *raft_id != 0));
         self.take_certificate(host, issued, key)?;
         if seat.is_some_and(|seat| seat != self.identity.raft_id) {
-            // It was demoted, and maybe promoted again: what it had of the old seat is worth nothing.
+            // The node was demoted, and possibly promoted again, so its old Raft state is obsolete.
             self.give_seat_up(host).await?;
         }
         self.follow_role(host).await?;
@@ -129,20 +139,21 @@ impl Member {
         Ok(())
     }
 
-    /// A manager whose certificate has ended is reached by nobody: it signs another one itself, from the state that it has (failures C11).
+    /// Issues a certificate from the local Raft state if this manager's certificate has expired,
+    /// because no other node accepts an expired one.
     fn certify_own(&self, host: &Host, raft: Option<Raft>) -> Result<Option<managers::Issued>, DaemonError> {
         let own = self.credentials.identity();
         let Some(raft) = raft.filter(|_| own.expires_at() <= SystemClock::default().wall()) else { return Ok(None) };
         let issued = ca::issue_own_certificate(&raft.view(), own.node, host.config.certificate_life)?;
         if issued.is_some() {
-            tracing::warn!("this manager's certificate had ended: it signs another one from its own state");
+            tracing::warn!("this manager's certificate has expired: issued a new one from its local state");
         }
         Ok(issued)
     }
 
-    /// Takes a new certificate and keeps it.
+    /// Starts using a new certificate and saves it.
     fn take_certificate(&mut self, host: &Host, issued: pb::IssueResponse, key: String) -> Result<(), DaemonError> {
-        let step = "keeping the new certificate";
+        let step = "failed to save the new certificate";
         self.credentials.replace(&issued.certificate_pem, &key, &issued.root_pem).map_err(DaemonError::host(step))?;
         self.identity.certificate = issued.certificate_pem;
         self.identity.key = key;
@@ -155,7 +166,7 @@ impl Member {
         Ok(())
     }
 
-    /// Starts or stops the manager side, as the certificate says.
+    /// Starts or stops the manager according to the role in the certificate.
     async fn follow_role(&mut self, host: &Host) -> Result<(), DaemonError> {
         match (self.role(), self.manager.is_some()) {
             (Role::Manager, false) => self.become_manager(host).await,
@@ -181,42 +192,45 @@ impl Member {
             Some(raft_id) => raft_id,
             None => self.take_seat(host).await?,
         };
-        raft_directory::take_up(&host.config.data_dir, raft_id).map_err(DaemonError::host("taking the recovered log up"))?;
+        raft_directory::take_up(&host.config.data_dir, raft_id).map_err(DaemonError::host("failed to switch to the recovered Raft log"))?;
         let config = raft_config(host, &self.identity, &self.credentials, raft_id);
-        let raft = Raft::start(config).await.map_err(DaemonError::host("starting Raft"))?;
+        let raft = Raft::start(config).await.map_err(DaemonError::host("failed to start Raft"))?;
         if let Some((issued, key)) = self.certify_own(host, Some(raft.clone()))? {
             self.take_certificate(host, issued, key)?;
         }
         Ok(raft)
     }
 
-    /// A new seat begins with an empty log: what an earlier seat left is not this one's.
+    /// Joins the Raft group with an empty log, discarding the log of any earlier membership.
+    /// Returns the new Raft ID.
     async fn take_seat(&mut self, host: &Host) -> Result<u64, DaemonError> {
         remove_raft(host)?;
         let seat = managers::seat(&self.identity.managers, &self.credentials, self.identity.advertise.to_string()).await?;
         if seat.seals {
-            host.keyring.begin(None).map_err(DaemonError::host("making this manager's keyring"))?;
+            host.keyring.begin(None).map_err(DaemonError::host("failed to create this manager's keyring"))?;
         }
         self.identity.raft_id = Some(seat.raft_id);
         self.identity.managers = seat.manager_addresses;
-        host.identities.save(&self.identity).map_err(DaemonError::host("keeping this manager's seat"))?;
+        host.identities.save(&self.identity).map_err(DaemonError::host("failed to save this manager's Raft membership"))?;
         Ok(seat.raft_id)
     }
 
     async fn give_seat_up(&mut self, host: &Host) -> Result<(), DaemonError> {
         self.identity.managers.retain(|address| *address != self.identity.advertise.to_string());
         self.identity.raft_id = None;
-        host.identities.save(&self.identity).map_err(DaemonError::host("giving this manager's seat up"))?;
+        host.identities.save(&self.identity).map_err(DaemonError::host("failed to clear this manager's Raft membership"))?;
         if let Some(side) = self.manager.take() {
             side.stop(&host.control).await;
         }
         remove_raft(host)
     }
 
-    /// Restarts the agent with another identity. The managers are told that it will be back, so its tasks are not replaced.
+    /// Restarts the agent with another identity. The managers are notified of the restart, so the
+    /// node's tasks are not replaced.
     ///
     /// # Errors
-    /// When the new agent cannot start. The daemon then ends, as it does whenever its agent has ended, and is restarted.
+    /// The new agent cannot start. The daemon then exits, as it does whenever its agent stops, and
+    /// is restarted.
     pub(crate) async fn restart_agent(&mut self, host: &Host, identity: StoredIdentity) -> Result<(), DaemonError> {
         self.agent.shutdown_for_restart().await;
         self.agent = start_agent(host, &identity, &self.credentials).await?;
@@ -224,7 +238,7 @@ impl Member {
         Ok(())
     }
 
-    /// Ends what runs; containers go on.
+    /// Stops the agent and the manager. Containers keep running.
     pub(crate) async fn stop(self, host: &Host) {
         self.agent.shutdown().await;
         if let Some(side) = self.manager {
@@ -232,7 +246,7 @@ impl Member {
         }
     }
 
-    /// As [`Member::stop`], but the cluster is told that this node will be back soon.
+    /// Like [`Member::stop`], but notifies the managers that this node will be back soon.
     pub(crate) async fn part(self, host: &Host) {
         self.agent.shutdown_for_restart().await;
         if let Some(side) = self.manager {
@@ -240,12 +254,12 @@ impl Member {
         }
     }
 
-    /// Raft, while this node is a manager.
+    /// Returns the Raft instance, if this node is a manager.
     pub(crate) fn raft(&self) -> Option<Raft> {
         self.manager.as_ref().map(|side| side.manager.raft().clone())
     }
 
-    /// Ends when a part has stopped, on purpose or not.
+    /// Returns a future that completes when the agent or Raft stops, for any reason.
     pub(crate) fn stopped(&self) -> BoxFuture<'static, ()> {
         let (agent, raft) = (self.agent.ended(), self.raft());
         Box::pin(async move {
@@ -261,13 +275,14 @@ impl Member {
         })
     }
 
-    /// Why a part that should run does not.
+    /// Returns the reason that the agent or Raft has stopped, or `None` if neither has.
     pub(crate) fn broken(&self) -> Option<String> {
         let raft = self.raft().and_then(|raft| raft.progress().stopped).map(|reason| format!("raft: {reason}"));
-        raft.or_else(|| self.agent.has_ended().then(|| "the agent broke off: its log says why".to_owned()))
+        raft.or_else(|| self.agent.has_ended().then(|| "the agent stopped unexpectedly: see the daemon's log".to_owned()))
     }
 
-    /// Ends when the managers want a renewal that has not begun, or this node is a manager without a seat.
+    /// Returns a future that completes when the managers request a new renewal, or immediately if
+    /// the node has the manager role but no running manager.
     pub(crate) fn renewal_wanted(&self) -> impl Future<Output = ()> + use<> {
         let (mut status, seen) = (self.agent.watch(), self.renewals_seen);
         let lacks_seat = self.role() == Role::Manager && self.manager.is_none();
@@ -282,12 +297,12 @@ impl Member {
     }
 }
 
-/// The credentials of a stored identity.
+/// Parses the credentials of a stored identity.
 ///
 /// # Errors
-/// When they cannot be used.
+/// A certificate or the key is invalid.
 pub(crate) fn credentials(identity: &StoredIdentity) -> Result<Credentials, DaemonError> {
-    Credentials::from_pem(&identity.certificate, &identity.key, &identity.root).map_err(DaemonError::host("reading this node's identity"))
+    Credentials::from_pem(&identity.certificate, &identity.key, &identity.root).map_err(DaemonError::host("failed to read this node's identity"))
 }
 
 async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Credentials) -> Result<Agent, DaemonError> {
@@ -305,20 +320,20 @@ async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Crede
     config.store = Arc::clone(&host.engine.store);
     config.incarnation = identity.incarnation;
     config.boot_id = machine::boot_id();
-    let agent = Agent::start(config, Arc::clone(&host.engine.runtime)).await.map_err(DaemonError::host("starting the agent"))?;
+    let agent = Agent::start(config, Arc::clone(&host.engine.runtime)).await.map_err(DaemonError::host("failed to start the agent"))?;
     if let Some(network) = &host.engine.network {
         tokio::spawn(disconnected::follow(agent.watch(), network.clone()));
     }
     Ok(agent)
 }
 
-/// Removes the log of a seat that this node no longer has, and the keys that sealed it.
+/// Removes the Raft log of a previous membership and the keys that encrypted it.
 ///
 /// # Errors
-/// When the disk refuses.
+/// The files cannot be removed.
 pub(crate) fn remove_raft(host: &Host) -> Result<(), DaemonError> {
     let data_dir = &host.config.data_dir;
     let removed = remove_directory(&data_dir.join("raft")).and_then(|()| remove_directory(&raft_directory::replaced(data_dir)));
     let removed = removed.and_then(|()| host.keyring.forget());
-    removed.map_err(DaemonError::host("removing an old Raft log"))
+    removed.map_err(DaemonError::host("failed to remove an old Raft log"))
 }

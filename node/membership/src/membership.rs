@@ -30,7 +30,7 @@ impl Membership {
     /// # Errors
     /// The stored identity cannot be read, or the node cannot be started.
     pub async fn resume(host: Host, on_enter: impl Fn() + Send + Sync + 'static) -> Result<Self, DaemonError> {
-        let member = match host.identities.load().map_err(DaemonError::host("reading this node's identity"))? {
+        let member = match host.identities.load().map_err(DaemonError::host("failed to read this node's identity"))? {
             Some(identity) => Some(Member::resume(&host, identity).await?),
             None => None,
         };

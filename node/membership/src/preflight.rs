@@ -1,5 +1,5 @@
-//! What must hold before a host is made one of a cluster: the checks of the daemon and of its join, made without a daemon. Nothing is changed.
-//! `cluster node add` and `cluster init HOST` have them made on the host itself.
+//! Preflight checks: the checks of daemon startup, init and join, run without a daemon and without
+//! changing anything. `cluster node add` and `cluster init HOST` run them on the target host.
 
 use cluster_api::pb;
 pub use cluster_network::firewall::{PortCommands, port_commands};
@@ -11,15 +11,15 @@ use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
 use cluster_host::{address, pool, requirements};
 
-/// Whether the host has what real containers take.
+/// Checks that the host meets the requirements for running containers.
 ///
 /// # Errors
-/// What it lacks first.
+/// The first requirement that is not met.
 pub async fn host() -> Result<(), DaemonError> {
     requirements::check().await
 }
 
-/// The part of [`host`] that works before nftables is installed.
+/// Runs the checks of [`host`] that work before nftables is installed.
 ///
 /// # Errors
 /// The first requirement that is not met.
@@ -27,17 +27,17 @@ pub fn runtime() -> Result<(), DaemonError> {
     requirements::check_runtime()
 }
 
-/// Whether the port that a manager listens on is free.
+/// Checks that the manager port is free.
 ///
 /// # Errors
-/// When it is not.
+/// The port cannot be bound.
 pub async fn port(config: &DaemonConfig) -> Result<String, DaemonError> {
-    let taken = |error| DaemonError::Host { step: "the managers' port", reason: format!("{}/tcp: {error}", config.listen) };
+    let taken = |error| DaemonError::Host { step: "the manager port is not available", reason: format!("{}/tcp: {error}", config.listen) };
     TcpListener::bind(config.listen).await.map_err(taken)?;
     Ok(format!("{}/tcp is free", config.listen.port()))
 }
 
-/// Whether the host can enter a cluster; each check that passes is told.
+/// Checks that the host can join a cluster, and reports each result to `tell`.
 ///
 /// # Errors
 /// The first check that fails.
@@ -49,7 +49,7 @@ pub async fn join(
     join::check(config, request, &|check: &str, checked: Checked| tell(checked.told(check))).await.map(drop)
 }
 
-/// Whether the host can be the first of a cluster; each check that passes is told.
+/// Checks that the host can create a cluster, and reports each result to `tell`.
 ///
 /// # Errors
 /// The first check that fails.
@@ -59,11 +59,11 @@ pub async fn init(
     tell: &(dyn Fn(pb::JoinResponse) + Send + Sync),
 ) -> Result<(), DaemonError> {
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
-    let advertise = address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("finding this node's address"))?;
+    let advertise = address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
     tell(Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)).told("address"));
     let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::taken(advertise.address))?;
     tell(
-        Checked::Passed(format!("{} is free here; the hosts will not reach other machines in that range (--addr-pool)", network.pool))
+        Checked::Passed(format!("{} is not in use on this host; cluster hosts will be unable to reach other machines in that range (see --addr-pool)", network.pool))
             .told("pool"),
     );
     let port = network.data_port;

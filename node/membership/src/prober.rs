@@ -1,5 +1,5 @@
-//! What a manager of this host probes joining nodes with: the probes of the network, from this node's own address.
-//! Also the check that the overlay's port is free.
+//! The prober that a manager uses to test the overlay path to a joining node, and the check that
+//! the overlay port is free.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -12,27 +12,28 @@ use crate::host::Host;
 use cluster_host::address;
 use cluster_host::error::DaemonError;
 
-/// How long a manager listens. The joining node waits a little longer.
+/// How long a manager listens for probes. The joining node listens slightly longer.
 const PATIENCE: Duration = Duration::from_millis(2_200);
 
-/// Probes from one address of this host.
+/// Sends probes from one address of this host.
 struct HostProber {
     own: Ipv4Addr,
 }
 
-/// The prober of a host that is in the overlay: it runs real containers, and its address is of IPv4.
+/// Returns the host's prober, or `None` if the host has no overlay because it uses the fake runtime
+/// or has no IPv4 address.
 pub(crate) fn of(host: &Host, advertise: SocketAddr) -> Option<Arc<dyn Prober>> {
     host.engine.network.as_ref()?;
     Some(Arc::new(HostProber { own: address::underlay(advertise)? }))
 }
 
-/// Refuses a host on which another program, such as Docker's swarm mode, uses the overlay's port.
+/// Checks that no other program, such as Docker's swarm mode, uses the overlay port.
 ///
 /// # Errors
-/// When the port is taken.
+/// The port cannot be bound.
 pub(crate) async fn require_free_port(port: u16) -> Result<(), DaemonError> {
     let taken = |how| DaemonError::Host {
-        step: "the overlay's port",
+        step: "the overlay port is not available",
         reason: format!(
             "{port}/udp is {how}. Docker's swarm mode uses 4789 by default. Stop that program, or create the cluster with another port: \
              cluster init --data-port PORT"
@@ -44,7 +45,7 @@ pub(crate) async fn require_free_port(port: u16) -> Result<(), DaemonError> {
 impl HostProber {
     async fn interface(&self, peer: Option<Ipv4Addr>) -> Result<Interface, String> {
         let found = overlay_interface(self.own, peer).await.map_err(|error| error.to_string())?;
-        found.ok_or_else(|| format!("its address {} is on none of its interfaces, and it has no route there", self.own))
+        found.ok_or_else(|| format!("its address {} is not assigned to any of its interfaces, and no route was found", self.own))
     }
 }
 

@@ -1,4 +1,5 @@
-//! The directories of the Raft log, and the switch from the old log to the new one after a recovery.
+//! The directories of the Raft log, and the switch from the old log to the new one after a
+//! recovery.
 
 use std::fs::{self, File};
 use std::io;
@@ -6,21 +7,21 @@ use std::path::{Path, PathBuf};
 
 use cluster_host::files::remove_directory;
 
-/// Where the log of a new group is until it takes the place of the old one.
+/// Returns the directory in which a recovery stages the new log until it replaces the old one.
 pub(crate) fn fresh(data_dir: &Path, raft_id: u64) -> PathBuf {
     data_dir.join(format!("raft.{raft_id}"))
 }
 
-/// Where the log from before the last recovery is kept.
+/// Returns the directory that keeps the log from before the last recovery.
 pub(crate) fn replaced(data_dir: &Path) -> PathBuf {
     data_dir.join("raft.before")
 }
 
-/// Puts the log that a recovery wrote for this seat in the place of the old one, which is kept. Nothing when there is none, or when it was
-/// done before. To be called before Raft starts.
+/// Replaces the current log with the one that a recovery staged for `raft_id`, and keeps the old
+/// one. Does nothing if no log is staged. Must be called before Raft starts.
 ///
 /// # Errors
-/// When the disk refuses.
+/// A file system operation fails.
 pub(crate) fn take_up(data_dir: &Path, raft_id: u64) -> io::Result<()> {
     let (fresh, current) = (fresh(data_dir, raft_id), data_dir.join("raft"));
     if !fresh.exists() {

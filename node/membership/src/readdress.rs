@@ -1,4 +1,5 @@
-//! Lets a worker follow a change of its host's address, such as a new DHCP lease. A manager's address is part of the Raft membership and stays.
+//! Lets a worker follow a change of its host's address, such as a new DHCP lease. A manager's
+//! address is part of the Raft membership and stays.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use cluster_host::error::DaemonError;
 /// How often the address is checked. A check sends no packet.
 const PERIOD: Duration = Duration::from_secs(3);
 
-/// Checks the address until the daemon ends.
+/// Checks the address periodically until the daemon exits.
 pub async fn follow(membership: Arc<Membership>) {
     loop {
         match check(&membership.host, &mut *membership.member.lock().await).await {
@@ -39,7 +40,7 @@ async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonErr
     }
     let advertise = SocketAddr::new(wanted, member.identity.advertise.port());
     let identity = StoredIdentity { advertise, preferred_address: preferred, ..member.identity.clone() };
-    host.identities.save(&identity).map_err(DaemonError::host("keeping this node's address"))?;
+    host.identities.save(&identity).map_err(DaemonError::host("failed to save this node's address"))?;
     if wanted == current {
         member.identity = identity;
         return Ok(false);
@@ -48,10 +49,11 @@ async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonErr
     member.restart_agent(host, identity).await.map(|()| true)
 }
 
-/// The address to prefer and the address to advertise.
+/// Returns the preferred address and the address to advertise.
 ///
-/// An address that was never on an interface of this host is translated by a router, and is kept. Otherwise the node returns to its first
-/// address whenever the host has it, so that an interface that comes up late does not move the node to another network for good.
+/// An address that was never on an interface of this host is assumed to be behind NAT, and is kept.
+/// Otherwise the node returns to its first address whenever the host has it, so that an interface
+/// that comes up late does not permanently move the node to another network.
 fn choose(
     current: IpAddr,
     preferred: Option<IpAddr>,
@@ -70,7 +72,8 @@ mod tests {
     #[test]
     fn a_lost_address_is_replaced_and_a_translated_one_is_kept() {
         let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
-        // The advertised and the preferred address, the host's addresses with the one towards the managers first, and the result.
+        // The advertised and the preferred address, the host's addresses with the one towards the
+        // managers first, and the result.
         for (current, preferred, local, expected) in [
             (3, None, &[9, 3][..], (Some(3), 3)),
             (3, None, &[9], (None, 3)),

@@ -1,8 +1,9 @@
-//! `cluster recover`: this host goes on as the only manager of its cluster, from what it has or from a backup. Containers run on, here and
-//! everywhere: the agents find the new manager, whose incarnation is higher than all that they have heard.
+//! Implements `cluster recover`, which makes this host the only manager of its cluster, using its
+//! own state or a backup. Containers keep running on all nodes. The agents switch to the new
+//! manager because its incarnation is higher than any they have seen.
 //!
-//! The new log is written beside the old one, and counts from the moment that the node's identity names it. So a crash leaves either the old
-//! manager or the new one.
+//! The new Raft log is written next to the old one and takes effect when the node's identity refers
+//! to it. A crash therefore leaves either the old manager or the new one.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -24,20 +25,21 @@ use crate::raft_directory::fresh;
 use cluster_host::error::DaemonError;
 use cluster_host::{address, machine};
 
-/// How long another manager may take to answer.
+/// The timeout for a response from another manager.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What was asked for.
+/// The parameters of a recovery.
 pub(crate) struct Asked {
     pub(crate) first: pb::RecoverRequest,
-    /// None for what this manager has.
+    /// The backup to restore, or `None` to use this manager's own state.
     pub(crate) backup: Option<Vec<u8>>,
 }
 
-/// Recovers, or says only what that would mean.
+/// Recovers the cluster, or only reports the effects if the request is not confirmed.
 ///
 /// # Errors
-/// When there is nothing to recover from, the other managers can go on by themselves, or the disk refuses: then all is as before.
+/// There is no state to recover from, the other managers still have a quorum, or the disk fails.
+/// The previous state is kept in these cases.
 pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked) -> Result<pb::RecoverResponse, DaemonError> {
     let pb::RecoverRequest { confirmed, force, advertise_address, .. } = asked.first;
     let backup = asked.backup.map(|bytes| recovery::read_backup(&bytes)).transpose()?;
@@ -47,7 +49,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked
         return Ok(report);
     }
     if !report.objection.is_empty() && !force {
-        return Err(ApiError::precondition(report.objection).hint("`--force` recovers all the same").into());
+        return Err(ApiError::precondition(report.objection).hint("use `--force` to recover anyway").into());
     }
     let before = match slot.take() {
         Some(member) => {
@@ -60,7 +62,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked
     let founding =
         Founding { data_dir: host.config.data_dir.clone(), sealed: host.sealed(), life: host.config.certificate_life, heir, backup };
     let founded =
-        tokio::task::spawn_blocking(move || founding.found()).await.map_err(DaemonError::host("founding the managers' group anew"));
+        tokio::task::spawn_blocking(move || founding.found()).await.map_err(DaemonError::host("failed to create the new Raft group"));
     match founded.and_then(|founded| founded) {
         Ok(identity) => *slot = Some(Member::start(host, identity).await?),
         Err(error) => {
@@ -78,26 +80,27 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked
     Ok(report)
 }
 
-/// This node, or a new one when it is of no cluster.
+/// Describes the surviving manager: this node, or a new node if the host is not in a cluster.
 fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, DaemonError> {
     let asked = Some(asked).filter(|asked| !asked.is_empty());
     let address = match (asked, member) {
         (None, Some(member)) => member.identity.advertise,
         (asked, _) => {
             let asked = asked.or(host.config.advertise.as_deref());
-            address::choose(asked, host.config.listen.port(), None).map_err(DaemonError::host("finding this node's address"))?.address
+            address::choose(asked, host.config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?.address
         }
     };
     let node = member.map_or_else(|| NodeId::from_bits(rand::random()), |member| member.credentials.identity().node);
     Ok(Survivor { node, address, description: machine::describe(address::underlay(address)) })
 }
 
-/// What is kept, who is given up, and what speaks against it.
+/// Reports the state that a recovery would keep, the managers that it would remove, and any reason
+/// not to proceed.
 async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: &Survivor) -> Result<pb::RecoverResponse, DaemonError> {
     let raft = member.and_then(Member::raft);
     let nothing = || {
-        let error = ApiError::precondition("this host is no manager: it has no state of a cluster to go on from");
-        error.hint("run it on the manager that was up last, or give a backup: cluster recover --from FILE")
+        let error = ApiError::precondition("this host is not a manager, so it has no cluster state to recover from");
+        error.hint("run this command on the manager that was running most recently, or restore a backup: cluster recover --from FILE")
     };
     let view = match (backup, &raft) {
         (Some(backup), _) => Arc::new(backup.state.view()),
@@ -106,10 +109,10 @@ async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: 
     };
     let cluster = view.cluster().ok_or_else(nothing)?;
     if member.is_some_and(|member| member.credentials.identity().cluster != cluster.id) {
-        let error = ApiError::precondition(format!("this host is in another cluster than {}, of which the backup is", cluster.name));
-        return Err(error.hint("take it out of that one first: cluster leave").into());
+        let error = ApiError::precondition(format!("the backup is from cluster {}, but this host is in another cluster", cluster.name));
+        return Err(error.hint("leave the current cluster first: cluster leave").into());
     }
-    let digest = ca::digest(&cluster.ca.certificate).map_err(DaemonError::host("the cluster's root certificate"))?;
+    let digest = ca::digest(&cluster.ca.certificate).map_err(DaemonError::host("invalid cluster root certificate"))?;
     let others = view.nodes().filter(|node| node.id != heir.node).filter_map(|node| Some((node, node.manager.as_ref()?.address)));
     let asked = others.map(async |(node, address)| (node, address, incarnation(address, digest).await));
     let asked = futures::future::join_all(asked).await;
@@ -117,8 +120,8 @@ async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: 
     let answering = own + asked.iter().filter(|(.., incarnation)| incarnation.is_some()).count();
     let later = asked.iter().find(|(.., incarnation)| incarnation.is_some_and(|incarnation| incarnation > cluster.incarnation));
     let objection = match later {
-        Some((_, address, _)) => format!("this cluster was recovered already, by the manager at {address}: this host goes there by itself"),
-        None if answering > total / 2 => format!("{answering} of {total} managers answer: that is a majority, which goes on by itself"),
+        Some((_, address, _)) => format!("this cluster was already recovered by the manager at {address}: this host will connect to it automatically"),
+        None if answering > total / 2 => format!("{answering} of {total} managers are reachable: the cluster has a quorum and does not need recovery"),
         None => String::new(),
     };
     let given_up = asked.iter().map(|(node, address, incarnation)| pb::GivenUpManager {
@@ -140,11 +143,11 @@ async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: 
     })
 }
 
-/// Which recovery of the cluster a manager is of; none when it does not answer.
+/// Returns the incarnation of the manager at `address`, or `None` if it does not respond.
 async fn incarnation(address: SocketAddr, digest: [u8; 32]) -> Option<u64> {
     let mut client = CaClient::new(tls::connect_pinned(&address.to_string(), digest).ok()?);
     let root = tokio::time::timeout(PATIENCE, client.get_root(pb::GetRootRequest {})).await.ok()?;
-    // One that answers with an error is there all the same.
+    // A manager that responds with an error still counts as reachable.
     root.map(|root| root.into_inner().incarnation).or_else(|status| if is_there(&status) { Ok(0) } else { Err(status) }).ok()
 }
 
@@ -152,7 +155,7 @@ fn is_there(status: &tonic::Status) -> bool {
     status.code() == tonic::Code::Unimplemented || matches!(ApiError::from(status).kind, ApiErrorKind::Precondition)
 }
 
-/// All that the new log is made from.
+/// The inputs for writing the new Raft log.
 struct Founding {
     data_dir: PathBuf,
     sealed: Sealed,
@@ -162,24 +165,25 @@ struct Founding {
 }
 
 impl Founding {
-    /// Writes the log, then the identity that names it. Blocks on the disk.
+    /// Writes the new log and then the identity that refers to it. Performs blocking I/O.
     fn found(self) -> Result<StoredIdentity, DaemonError> {
         let Self { data_dir, sealed, life, heir, backup } = self;
         let remains = match backup {
             Some(backup) => backup,
             None => RecoveredState::read(&data_dir.join("raft"), sealed.keyring.seals())
-                .map_err(DaemonError::host("reading this manager's log"))?,
+                .map_err(DaemonError::host("failed to read this manager's Raft log"))?,
         };
         let RecoveredCluster { state, raft_id } = recovery::recover(remains.state, &heir, SystemClock::default().wall())?;
         let view = state.view();
         let certified =
             ca::issue_own_certificate(&view, heir.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));
         let Some(((issued, key), (cluster_id, incarnation))) = certified else {
-            return Err(ApiError::internal("the recovered state does not know this manager").into());
+            return Err(ApiError::internal("the recovered state does not contain this manager").into());
         };
-        // A backup may be of a cluster that seals, and this host new to it.
+        // The backup may come from a cluster with encryption at rest, for which this host has no
+        // keyring yet.
         if let Some(sealing) = view.cluster().and_then(|cluster| cluster.sealing.as_ref()) {
-            sealed.keyring.turn(sealing.unlock).map_err(DaemonError::host("making this manager's keyring"))?;
+            sealed.keyring.turn(sealing.unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
         }
         let config = RaftConfig {
             dir: fresh(&data_dir, raft_id),
@@ -190,7 +194,7 @@ impl Founding {
             timing: Timing::default(),
             seals: sealed.keyring.seals().clone(),
         };
-        force_new_cluster(&config, &state, remains.term).map_err(DaemonError::host("writing the new log"))?;
+        force_new_cluster(&config, &state, remains.term).map_err(DaemonError::host("failed to write the new Raft log"))?;
         let identity = StoredIdentity {
             preferred_address: None,
             certificate: issued.certificate_pem,
@@ -201,7 +205,7 @@ impl Founding {
             managers: vec![heir.address.to_string()],
             incarnation,
         };
-        sealed.identities.save(&identity).map_err(DaemonError::host("keeping this node's identity"))?;
+        sealed.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;
         Ok(identity)
     }
 }

@@ -1,5 +1,5 @@
-//! When a certificate is renewed: at a random moment between half and four fifths of its life, so that the nodes of a cluster do not all
-//! come at once; swarm does the same.
+//! Renews the node's certificate. As in Docker Swarm, renewal happens at a random point between 50%
+//! and 80% of the lifetime, so that nodes do not all renew at once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,28 +8,32 @@ use cluster_api::Identity;
 
 use crate::membership::Membership;
 
-/// After the first try that failed …
+/// The delay after the first failed attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// … and after many.
+/// The maximum delay between attempts.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-/// How long to wait after so many failures and one more. The first ones are short: a role that changed twice needs two tries.
+/// Returns the retry delay, given the number of earlier failures. The first delays are short,
+/// because a role that changed twice needs two attempts.
 #[must_use]
 pub(crate) fn pause(failures: u32) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << failures.min(10)).min(LONGEST_PAUSE)
 }
 
-/// How long to wait from `now` (seconds since the epoch). `share` is random, from 0 to 1.
+/// Returns the time from `now`, in Unix seconds, until the next renewal. `share` is a random number
+/// from 0 to 1.
 #[must_use]
 pub(crate) fn wait(identity: &Identity, now: i64, share: f64) -> Duration {
-    // Certificates are backdated: their life as a whole counts, as in swarm, but what is left of a short one counts more.
+    // Use the remaining lifetime. Certificates are backdated, so most of a short certificate's
+    // total lifetime is already over when it is issued.
     let life = (identity.not_after - identity.not_before.max(now.min(identity.not_after))).max(0);
-    #[expect(clippy::cast_precision_loss, reason = "seconds of some months are exact")]
+    #[expect(clippy::cast_precision_loss, reason = "a certificate lifetime in seconds is exact in an f64")]
     let life = life as f64;
     Duration::try_from_secs_f64(life * (0.5 + 0.3 * share.clamp(0.0, 1.0))).unwrap_or_default()
 }
 
-/// Renews the certificate in time, and at once when the managers say that the role changed.
+/// Renews the certificate before it expires, and immediately when the managers report a role
+/// change.
 pub async fn keep_certificate(membership: Arc<Membership>) {
     let mut changed = membership.changes();
     let mut failures = 0;
@@ -54,7 +58,7 @@ pub async fn keep_certificate(membership: Arc<Membership>) {
                 membership.notify_changed();
             }
             Err(error) => {
-                tracing::warn!(%error, "the certificate could not be renewed, or its role not be taken up; trying again");
+                tracing::warn!(%error, "failed to renew the certificate or to apply its role; retrying");
                 tokio::time::sleep(pause(failures)).await;
                 failures += 1;
             }

@@ -1,4 +1,5 @@
-//! A door that services come and go behind: a daemon's ports stay open while its node becomes a manager, or is one no longer.
+//! Enables and disables gRPC services on a running server, so that the daemon's listeners stay open
+//! while its node is promoted or demoted.
 
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -11,7 +12,7 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tower::{Service, ServiceExt as _};
 
-/// The door. Clones lead to the same services.
+/// A set of gRPC services that can be replaced at run time. Clones share the same services.
 #[derive(Clone)]
 pub struct Gate {
     behind: Arc<RwLock<Option<Routes>>>,
@@ -19,23 +20,24 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// A closed door, which answers with `closed`.
+    /// Creates a switch without services. Requests fail with the status that `closed` returns.
     #[must_use]
     pub(crate) fn closed(closed: fn() -> Status) -> Self {
         Self { behind: Arc::default(), closed }
     }
 
-    /// Puts services behind it.
+    /// Starts forwarding requests to `routes`.
     pub(crate) fn open(&self, routes: Routes) {
         *self.behind.write().unwrap_or_else(PoisonError::into_inner) = Some(routes);
     }
 
-    /// Takes them away. Calls that are under way go on.
+    /// Removes the services. Requests in progress continue.
     pub(crate) fn close(&self) {
         *self.behind.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// The door as a server takes it; `first` are services that are always there.
+    /// Returns routes that serve `first` at all times and forward all other requests to this
+    /// switch.
     #[must_use]
     pub fn routes(&self, first: Routes) -> Routes {
         Routes::from(first.into_axum_router().fallback_service(self.clone()))

@@ -1,4 +1,5 @@
-//! A manager of an earlier version is taken over, locked, locked anew and opened, and killed between any two writes of that.
+//! Encrypts the data of a manager from an earlier version, then sets, rotates and removes the
+//! unlock key, with a simulated crash between every two writes.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +14,7 @@ use super::*;
 use crate::identity_store::StoredIdentity;
 use cluster_host::files::fuse;
 
-/// What the earlier version has on its disk: the name of a service, and the node's key.
+/// Plaintext that the earlier version stored on disk: a service name and the node's key.
 const SERVICE: &[u8] = b"shop";
 const KEY: &[u8] = b"what only this node has";
 
@@ -45,11 +46,12 @@ fn earlier_version(dir: &Path) {
     open(dir, &[]).identities.save(&identity()).unwrap();
 }
 
-/// Starts a manager, which must find all that it had; if it is locked, one of these keys must open it.
+/// Opens a manager's storage and checks that its data is intact. If it is locked, one of `keys`
+/// must unlock it.
 fn open(dir: &Path, keys: &[Option<UnlockKey>]) -> Sealed {
     let keyring = Keyring::open(dir).unwrap();
     if keyring.is_locked() {
-        assert!(keys.iter().flatten().any(|key| keyring.unlock(*key).is_ok()), "no key opens it");
+        assert!(keys.iter().flatten().any(|key| keyring.unlock(*key).is_ok()), "none of the keys unlocks the keyring");
     }
     let identities = IdentityStore::new(dir, &keyring);
     if let Some(stored) = identities.load().unwrap() {
@@ -86,7 +88,7 @@ async fn a_manager_that_is_killed_in_any_write_starts_again_and_comes_to_the_sam
     for steps in 0.. {
         let dir = tempfile::tempdir().unwrap();
         earlier_version(dir.path());
-        assert!(holds(dir.path(), SERVICE) && holds(dir.path(), KEY), "it was open");
+        assert!(holds(dir.path(), SERVICE) && holds(dir.path(), KEY), "the data must start out as plaintext");
         let (mut before, mut was_killed) = (None, false);
         fuse::light(Some(steps));
         for lock in [None, key(1), key(2), None, key(3)] {
@@ -96,14 +98,14 @@ async fn a_manager_that_is_killed_in_any_write_starts_again_and_comes_to_the_sam
                 was_killed = true;
                 turn(dir.path(), &open(dir.path(), &[before, lock]), lock).await.unwrap();
             }
-            assert!(!holds(dir.path(), SERVICE) && !holds(dir.path(), KEY), "after {steps} steps something is open");
+            assert!(!holds(dir.path(), SERVICE) && !holds(dir.path(), KEY), "plaintext remains after a crash at step {steps}");
             assert_eq!(Keyring::open(dir.path()).unwrap().is_locked(), lock.is_some());
             before = lock;
         }
         fuse::light(None);
         open(dir.path(), &[before]);
         if !was_killed {
-            assert!(steps > 12, "it had only {steps} steps");
+            assert!(steps > 12, "only {steps} crash points were reached");
             return;
         }
     }

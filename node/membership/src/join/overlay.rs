@@ -1,7 +1,8 @@
-//! The joining checks of the network: the cluster's addresses are free on this host, and the overlay's packets pass between it and the
-//! manager, small ones and full ones, both ways. Nothing is changed here; `verdict` says what the outcome means.
+//! The network checks before a join: the cluster's address pool must be unused on this host, and
+//! both small and MTU-sized overlay packets must pass in both directions between this host and the
+//! manager. The checks change nothing, and `verdict` interprets the results.
 //!
-//! What cannot be checked does not keep a node out: the line says so.
+//! A check that cannot be run is reported as skipped and does not prevent the join.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -21,40 +22,41 @@ use cluster_host::config::RuntimeKind;
 use cluster_host::error::DaemonError;
 use cluster_host::pool;
 
-/// How long this host listens for probes: longer than the manager, whose answer counts too.
+/// How long this host listens for probes. It is longer than the manager's duration, to allow for
+/// the time of the request.
 const LISTEN: Duration = Duration::from_millis(2_800);
 /// The names of the checks.
 const POOL: &str = "pool";
 const DATA_PORT: &str = "data port";
 const MTU: &str = "mtu";
 
-/// The manager that is asked, and with what.
+/// The inputs of the network checks against one manager.
 pub(super) struct Asked<'a> {
     pub(super) channel: &'a Channel,
-    /// For people.
+    /// The manager's address, for messages.
     pub(super) manager: &'a str,
     pub(super) token: &'a str,
     pub(super) advertise: &'a Advertise,
 }
 
 impl Asked<'_> {
-    /// Checks all, and tells of each.
+    /// Runs all checks and reports each result.
     ///
     /// # Errors
-    /// When one fails, or the token does not let this node in.
+    /// A check fails, or the manager rejects the token.
     pub(super) async fn check(&self, runtime: RuntimeKind, tell: Tell<'_>) -> Result<(), DaemonError> {
         if runtime == RuntimeKind::Fake {
-            tell(DATA_PORT, not_checked("this daemon runs no real containers"));
+            tell(DATA_PORT, not_checked("this daemon uses the fake runtime"));
             return Ok(());
         }
         let Some(terms) = self.ask(Vec::new()).await? else {
-            tell(DATA_PORT, not_checked("the manager is of an older version and cannot probe"));
+            tell(DATA_PORT, not_checked("the manager runs an older version that does not support probes"));
             return Ok(());
         };
         let pool = terms.pool.clone().unwrap_or_default();
-        let pool = NetworkPool::try_from(pool).map_err(DaemonError::host("reading the cluster's addresses"))?;
+        let pool = NetworkPool::try_from(pool).map_err(DaemonError::host("failed to read the cluster's address pool"))?;
         pool::check(&pool, &pool::taken(self.advertise.address))?;
-        tell(POOL, Checked::Passed(format!("{} is free here", pool.pool)));
+        tell(POOL, Checked::Passed(format!("{} is not in use on this host", pool.pool)));
         match self.probe(&pool, &terms).await? {
             Ok(outcome) => {
                 let [data_port, mtu] = judge(&outcome)?;
@@ -66,12 +68,14 @@ impl Asked<'_> {
         Ok(())
     }
 
-    /// Sends and hears probes, as the manager does; or says why that cannot be.
+    /// Exchanges probes with the manager. The inner error is the reason that probing is not
+    /// possible.
     async fn probe(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<Result<Outcome, String>, DaemonError> {
         let (ends, local) = match self.ends(pool, terms).await {
             Ok(found) => found,
             Err(reason) => {
-                // A port that is taken keeps the overlay from starting, whether or not the path can be probed.
+                // A port in use keeps the overlay from starting, whether or not the path can be
+                // probed.
                 if !self.is_manager_local(terms).await {
                     require_free_port(pool.data_port).await?;
                 }
@@ -95,13 +99,14 @@ impl Asked<'_> {
         Ok(Ok(Outcome { ends, here, there, here_trouble: trouble, there_trouble }))
     }
 
-    /// Between which two addresses probes go; or why there are no two. Also returns this host's source address, which differs behind NAT.
+    /// Returns the two endpoints of the probes and this host's source address, which differs from
+    /// its advertise address behind NAT. The error is the reason that probing is not possible.
     async fn ends(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<(Ends, Ipv4Addr), String> {
         if !terms.not_checked.is_empty() {
             return Err(terms.not_checked.clone());
         }
-        let own = address::underlay(self.advertise.address).ok_or("the address of this host is not of IPv4, which the overlay needs")?;
-        let there: Ipv4Addr = terms.address.parse().map_err(|_| "the manager has no IPv4 address, which the overlay needs")?;
+        let own = address::underlay(self.advertise.address).ok_or("the overlay network requires IPv4, but this host's address is not IPv4")?;
+        let there: Ipv4Addr = terms.address.parse().map_err(|_| "the overlay network requires IPv4, but the manager has no IPv4 address")?;
         if self.is_manager_local(terms).await {
             return Err("the manager is on this host".to_owned());
         }
@@ -111,7 +116,8 @@ impl Asked<'_> {
         Ok((Ends { here, there, interface: name, port: pool.data_port }, local))
     }
 
-    /// Whether the manager runs in this host's network namespace, where its overlay has the port already.
+    /// Returns whether the manager runs in this host's network namespace, in which case its overlay
+    /// already uses the port.
     async fn is_manager_local(&self, terms: &pb::ProbeResponse) -> bool {
         let dialed = || self.manager.rsplit_once(':').map_or(self.manager, |(host, _)| host).parse();
         match terms.address.parse().or_else(|_| dialed()) {
@@ -120,7 +126,8 @@ impl Asked<'_> {
         }
     }
 
-    /// Asks the manager to probe, or for the terms alone when there is no nonce; none when it cannot be asked that.
+    /// Requests probes from the manager, or only the probe parameters if `nonce` is empty. Returns
+    /// `None` if the manager does not implement the request.
     async fn ask(&self, nonce: Vec<u8>) -> Result<Option<pb::ProbeResponse>, DaemonError> {
         let address = self.advertise.address.ip().to_string();
         let request = pb::ProbeRequest { token: self.token.to_owned(), address, nonce };

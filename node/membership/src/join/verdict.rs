@@ -1,45 +1,46 @@
-//! What the probes between this host and a manager mean: the lines of the checks, or the failure with its cause and what to do. Pure.
+//! Converts the probe results between this host and a manager into check results, or into an error
+//! with the cause and a fix. This module performs no I/O.
 
 use std::net::Ipv4Addr;
 
 use cluster_api::ApiError;
 use cluster_network::probe::ReceivedProbes;
 
-/// One end of the way.
+/// One endpoint of the probed path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct End {
     pub(super) address: Ipv4Addr,
-    /// The largest packet of its interface: the size of its full probes.
+    /// The MTU of the endpoint's interface, which is the size of its large probes.
     pub(super) mtu: u32,
 }
 
-/// The way between this host and the manager.
+/// The probed path between this host and the manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Ends {
     pub(super) here: End,
     pub(super) there: End,
     /// This host's interface.
     pub(super) interface: String,
-    /// The overlay's UDP port, on both.
+    /// The overlay's UDP port on both hosts.
     pub(super) port: u16,
 }
 
-/// What came of the probes.
+/// The result of a probe exchange.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Outcome {
     pub(super) ends: Ends,
-    /// What of the manager's arrived here.
+    /// The probes that this host received from the manager.
     pub(super) here: ReceivedProbes,
-    /// What of this host's arrived at the manager.
+    /// The probes that the manager received from this host.
     pub(super) there: ReceivedProbes,
-    /// What kept this host from sending.
+    /// The error that this host got while sending, if any.
     pub(super) here_trouble: Option<String>,
-    /// What kept the manager from sending.
+    /// The error that the manager got while sending, if any.
     pub(super) there_trouble: Option<String>,
 }
 
 impl Ends {
-    /// Another program of this host has the port.
+    /// Returns the error for an overlay port that another program on this host uses.
     pub(super) fn taken(&self, how: &str) -> ApiError {
         let port = self.port;
         failed(
@@ -47,18 +48,18 @@ impl Ends {
                 "the check `data port` failed: UDP port {port} of this host ({}) is {how}; the cluster's overlay needs it",
                 self.here.address
             ),
-            "end what has the port, or make the cluster with another one (`cluster init --data-port`)".to_owned(),
+            "stop the program that uses the port, or create the cluster with another port (`cluster init --data-port`)".to_owned(),
         )
     }
 }
 
-/// The lines of the checks `data port` and `mtu`.
+/// Returns the result messages of the `data port` and `mtu` checks.
 ///
 /// # Errors
-/// When a packet did not pass that must.
+/// The port is blocked, or MTU-sized packets are dropped, in either direction.
 pub(super) fn judge(outcome: &Outcome) -> Result<[String; 2], ApiError> {
     let Ends { here, there, port, .. } = &outcome.ends;
-    // What is full and arrived shows that the port is open as well as a small one does.
+    // A probe of either size proves that the port is open.
     let passes = |arrived: ReceivedProbes| arrived.small || arrived.full;
     if !passes(outcome.here) || !passes(outcome.there) {
         return Err(closed(outcome, passes(outcome.here), passes(outcome.there)));
@@ -73,28 +74,28 @@ pub(super) fn judge(outcome: &Outcome) -> Result<[String; 2], ApiError> {
     ])
 }
 
-/// The port is closed in a direction, or in both.
+/// Returns the error for a port that is blocked in one or both directions.
 fn closed(outcome: &Outcome, arrives_here: bool, arrives_there: bool) -> ApiError {
     let (here, there, port) = (outcome.ends.here.address, outcome.ends.there.address, outcome.ends.port);
     let (this, manager) = (format!("this host ({here})"), format!("the manager's host ({there})"));
     let way = match (arrives_here, arrives_there) {
-        (false, true) => format!("no packet from {manager} arrives at UDP port {port} of {this}; the other way they pass"),
-        (true, _) => format!("no packet from {this} arrives at UDP port {port} of {manager}; the other way they pass"),
-        (false, false) => format!("no packet passes between {this} and {manager} at UDP port {port}, either way"),
+        (false, true) => format!("no packet from {manager} arrives at UDP port {port} of {this}; the opposite direction works"),
+        (true, _) => format!("no packet from {this} arrives at UDP port {port} of {manager}; the opposite direction works"),
+        (false, false) => format!("UDP port {port} is blocked in both directions between {this} and {manager}"),
     };
     let refused = [(arrives_there, &outcome.here_trouble, &this), (arrives_here, &outcome.there_trouble, &manager)];
     let refused = refused.into_iter().filter(|(arrives, ..)| !arrives);
     let causes: String =
         refused.filter_map(|(_, trouble, host)| Some(format!(" ({host} could not send: {})", trouble.as_ref()?))).collect();
     let open = match (arrives_here, arrives_there) {
-        (false, true) => format!("open UDP {port} from {there} in the firewall of this host, and in those on the way"),
-        (true, _) => format!("open UDP {port} from {here} in the firewall of the manager's host {there}, and in those on the way"),
-        (false, false) => format!("open UDP {port} between {here} and {there} in the firewalls of both hosts, and in those on the way"),
+        (false, true) => format!("allow UDP {port} from {there} in the firewall of this host and in any firewall between the hosts"),
+        (true, _) => format!("allow UDP {port} from {here} in the firewall of the manager's host {there} and in any firewall between the hosts"),
+        (false, false) => format!("allow UDP {port} between {here} and {there} in the firewalls of both hosts and in any firewall between them"),
     };
     failed(format!("the check `data port` failed: {way}{causes}"), open)
 }
 
-/// Small packets pass, but full ones do not.
+/// Returns the error for a path that carries small packets but drops MTU-sized ones.
 fn narrow(outcome: &Outcome) -> ApiError {
     let Ends { here, there, interface, .. } = &outcome.ends;
     let lost = |from: &End, to: &End| format!("of {} bytes from {} to {}", from.mtu, from.address, to.address);
@@ -103,8 +104,8 @@ fn narrow(outcome: &Outcome) -> ApiError {
         .filter_map(|(passes, way)| (!passes).then_some(way))
         .collect();
     let what = format!(
-        "the check `mtu` failed: packets {} do not pass, though small ones do: the MTU is {} on {interface} of this host ({}), {} on the \
-         manager's host ({})",
+        "the check `mtu` failed: packets {} are dropped, but small packets arrive: the MTU is {} \
+         on {interface} of this host ({}) and {} on the manager's host ({})",
         ways.join(" and "),
         here.mtu,
         here.address,
@@ -112,11 +113,11 @@ fn narrow(outcome: &Outcome) -> ApiError {
         there.address
     );
     let fix = if here.mtu == there.mtu {
-        "set the MTU of both hosts' interfaces to what the network between them carries, or raise that one's"
+        "lower the MTU of both hosts' interfaces to the MTU of the network between them, or raise the network's MTU"
     } else {
-        "set the same MTU on both hosts' interfaces, one that the network between them carries"
+        "set the same MTU on both hosts' interfaces, no larger than the MTU of the network between them"
     };
-    failed(what, format!("{fix} (here: `ip link set dev {interface} mtu BYTES`)"))
+    failed(what, format!("{fix} (on this host: `ip link set dev {interface} mtu BYTES`)"))
 }
 
 fn failed(what: String, fix: String) -> ApiError {
@@ -159,11 +160,11 @@ mod tests {
     fn each_direction_has_its_words() {
         let (what, fix) = words(&outcome(NONE, ALL));
         assert!(what.contains("no packet from the manager's host (10.0.0.1) arrives at UDP port 4789 of this host (10.0.0.2)"), "{what}");
-        assert_eq!(fix, "open UDP 4789 from 10.0.0.1 in the firewall of this host, and in those on the way; nothing was changed");
+        assert_eq!(fix, "allow UDP 4789 from 10.0.0.1 in the firewall of this host and in any firewall between the hosts; nothing was changed");
         let (what, fix) = words(&outcome(ALL, NONE));
         assert!(what.contains("no packet from this host (10.0.0.2) arrives at UDP port 4789 of the manager's host (10.0.0.1)"), "{what}");
         assert!(fix.contains("from 10.0.0.2 in the firewall of the manager's host 10.0.0.1"), "{fix}");
-        assert!(words(&outcome(NONE, NONE)).0.contains("either way"));
+        assert!(words(&outcome(NONE, NONE)).0.contains("in both directions"));
     }
 
     #[test]
@@ -182,14 +183,14 @@ mod tests {
     #[test]
     fn a_narrow_way_names_the_sizes_and_the_interface() {
         let (what, fix) = words(&outcome(SMALL, ALL));
-        assert!(what.contains("packets of 9000 bytes from 10.0.0.1 to 10.0.0.2 do not pass"), "{what}");
+        assert!(what.contains("packets of 9000 bytes from 10.0.0.1 to 10.0.0.2 are dropped"), "{what}");
         assert!(what.contains("1500 on eth0 of this host") && !what.contains("from 10.0.0.2"), "{what}");
         assert!(fix.contains("the same MTU") && fix.contains("dev eth0"), "{fix}");
         let mut same = outcome(SMALL, SMALL);
         same.ends.there.mtu = 1500;
         let (what, fix) = words(&same);
         assert!(what.contains("from 10.0.0.1 to 10.0.0.2 and of 1500 bytes from 10.0.0.2 to 10.0.0.1"), "{what}");
-        assert!(fix.contains("what the network between them carries"), "{fix}");
+        assert!(fix.contains("to the MTU of the network between them"), "{fix}");
     }
 
     #[test]
