@@ -1,4 +1,5 @@
-//! Builds images for the user of this host: takes the files that he sends, and tells him what happens.
+//! Handles build requests: receives the build context from the client, runs the build and streams
+//! the progress.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,35 +18,35 @@ use tonic::{Status, Streaming};
 use crate::images;
 use crate::registry::OwnRegistry;
 
-/// Lines that may wait for a slow reader.
+/// The number of progress messages buffered for a slow client.
 const WAITING: usize = 64;
-/// Bytes of one message.
+/// The maximum payload of one message.
 const PIECE: usize = 512 << 10;
-/// Bytes of a list of files: some 500,000 of them.
+/// The maximum size of a file listing, enough for about 500,000 files.
 const LISTING: usize = 64 << 20;
 
-/// Who tells the user.
+/// Sends responses to the client.
 type Tell = mpsc::Sender<Result<pb::BuildImageResponse, Status>>;
 
-/// What the user hears.
+/// The stream of responses to the client.
 type Heard = ReceiverStream<Result<pb::BuildImageResponse, Status>>;
 
-/// What the user sends.
+/// The stream of requests from the client.
 type Incoming = Streaming<pb::BuildImageRequest>;
 
-/// Where the user's files are.
+/// The location of the build context on the client.
 struct Place {
     folder: PathBuf,
     mark: String,
     ignored: String,
-    /// Whether only what changed is sent.
+    /// Whether the client supports sending only the changed files.
     compares: bool,
 }
 
-/// Takes the order, then builds in the background.
+/// Reads the build parameters from the first message and starts the build in the background.
 pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut incoming: Incoming) -> Result<Heard, Status> {
-    let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("nothing is to be built"))?;
-    let asked = first.order.ok_or_else(|| Status::invalid_argument("the order is missing"))?;
+    let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("the build request is empty"))?;
+    let asked = first.order.ok_or_else(|| Status::invalid_argument("the first message has no build parameters"))?;
     let (names, offered) = (named(&asked.names)?, named(&asked.offered)?);
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let options = Options {
@@ -73,7 +74,7 @@ pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut inco
     let (tell, told) = mpsc::channel(WAITING);
     tokio::spawn(async move {
         let image = match carry_out(&builder, order, (place, incoming), &tell).await {
-            // An image that was here before has other names too, which nobody has asked to give to the cluster.
+            // An existing image may have other names. Publish only the requested ones.
             Ok(image) if offered.is_empty() => registry.take_in(&[Image { names, ..image.clone() }]).await.map(|()| image),
             Ok(image) => registry.offer(&image, &offered).await.map(|()| image),
             Err(status) => Err(status),
@@ -112,7 +113,8 @@ async fn carry_out(builder: &Builder, order: BuildRequest, (place, incoming): (P
         };
         tokio::select! {
             () = all => {}
-            // Who is gone does not want it any more: that ends the build, also in a step that says nothing.
+            // Cancel the build when the client disconnects, even during a step that produces no
+            // output.
             () = tell.closed() => said.close(),
         }
     };
@@ -120,13 +122,16 @@ async fn carry_out(builder: &Builder, order: BuildRequest, (place, incoming): (P
 }
 
 impl Place {
-    /// What tells the folder from others, when its files stay for the next build. The last two parts of the mark change with what is in it.
+    /// Returns the key under which the context is cached for the next build, if the client supports
+    /// that. The last two parts of the fingerprint are omitted because they change with the
+    /// directory's content.
     fn whence(&self) -> Option<String> {
         let disk = self.mark.rsplitn(3, '.').last().filter(|disk| self.compares && !disk.is_empty())?;
         Some(format!("{} {disk}", self.folder.display()))
     }
 
-    /// The folder as it is on this host. None when it is another one here, or the kernel cannot stack it.
+    /// Returns a view of the context directory on this host. Returns `None` if the path is a
+    /// different directory here, or if the kernel cannot use it as an overlay layer.
     async fn view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
         let Self { folder, mark, ignored, .. } = self;
         let look = move || {
@@ -137,10 +142,10 @@ impl Place {
     }
 }
 
-/// Asks for the files, and tells which of them are here.
+/// Sends the listing of the cached context, if any, and then requests the files.
 async fn ask(sent: Option<&RemoteContext>, tell: &Tell) {
     let listing = sent.map(RemoteContext::listing);
-    // The first part also says that a list is wanted, when it is empty.
+    // Send one chunk even for an empty listing, because it also requests the client's listing.
     let first = listing.iter().filter(|listing| listing.is_empty()).map(|_| Vec::new());
     let parts = first.chain(listing.iter().flat_map(|listing| listing.chunks(PIECE)).map(<[u8]>::to_vec));
     let kept = parts.map(|kept| pb::BuildImageResponse { event: pb::BuildEvent::Kept.into(), kept, ..Default::default() });
@@ -150,17 +155,17 @@ async fn ask(sent: Option<&RemoteContext>, tell: &Tell) {
     }
 }
 
-/// Unpacks the files that are sent, or those that are others than before.
+/// Unpacks the uploaded context, or applies the uploaded changes to the cached one.
 async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<RemoteContext>>) -> Result<PathBuf, Status> {
     let refuse =
-        |error: String| Status::from(ApiError::new(ApiErrorKind::Invalid, code::IMAGE, format!("the files to build from: {error}")));
+        |error: String| Status::from(ApiError::new(ApiErrorKind::Invalid, code::IMAGE, format!("failed to receive the build context: {error}")));
     let (mut listing, mut first) = (Vec::new(), Vec::new());
     while sent.is_some() && first.is_empty() {
         let Some(message) = incoming.message().await? else { break };
         listing.extend(message.listing);
         first = message.piece;
         if listing.len() > LISTING {
-            return Err(refuse(format!("their names have more than {} MB: leave some out with a .dockerignore", LISTING >> 20)));
+            return Err(refuse(format!("the file listing exceeds {} MB: exclude some files with a .dockerignore", LISTING >> 20)));
         }
     }
     let (pieces, feeding) = images::receive(first, incoming, |message: pb::BuildImageRequest| message.piece);

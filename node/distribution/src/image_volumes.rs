@@ -7,9 +7,9 @@ use cluster_image::{ImageError, ImageStore};
 use cluster_types::ImageRef;
 use serde_json::Value;
 
-/// The most images whose volumes are cached.
+/// The maximum number of images whose volumes are cached.
 const CACHED: usize = 1_024;
-/// The most manifests that are read on the way from an index to an image.
+/// The maximum number of manifests to read when resolving an index to an image.
 const DEPTH: usize = 4;
 
 /// The declared volumes of images, cached by digest.
@@ -17,7 +17,8 @@ const DEPTH: usize = 4;
 pub(crate) struct ImageVolumes(Mutex<BTreeMap<String, Vec<String>>>);
 
 impl ImageVolumes {
-    /// The paths that `image` declares. An image without a digest is only looked for on this host, because its registry did not resolve it.
+    /// Returns the volume paths that `image` declares. An image without a digest is looked up only
+    /// on this host, because its registry did not resolve it.
     pub(crate) async fn of(&self, store: &ImageStore, image: &ImageRef) -> Result<Vec<String>, ImageError> {
         if let Some(local) = store.resolve(&image.to_string()) {
             return Ok(local.config.volumes);
@@ -52,13 +53,14 @@ async fn fetch(store: &ImageStore, mut image: ImageRef) -> Result<Vec<String>, I
     Err(ImageError::Manifest { what: "index", reason: "it lists no image for Linux".to_owned() })
 }
 
-/// The keys of `config.Volumes` in an image configuration.
+/// Returns the keys of `config.Volumes` in an image configuration.
 fn declared(config: &[u8]) -> Vec<String> {
     let config: Value = serde_json::from_slice(config).unwrap_or_default();
     config["config"]["Volumes"].as_object().into_iter().flat_map(|volumes| volumes.keys().cloned()).collect()
 }
 
-/// The entry of an index that stands for all: the one for this host's architecture, which is likely to be fetched anyway, or else any for Linux.
+/// Selects the index entry to inspect: the one for this host's architecture, which is likely to be
+/// fetched anyway, or else any Linux entry.
 fn representative(index: &[u8]) -> Option<String> {
     let index: Value = serde_json::from_slice(index).ok()?;
     let own = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };

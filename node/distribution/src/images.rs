@@ -1,4 +1,5 @@
-//! The host's images for the command line: an archive that arrives in pieces, and images as the wire has them.
+//! Adapts the image store to gRPC: reads chunked uploads, and converts images, progress and errors
+//! to their API types.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -11,25 +12,26 @@ use cluster_image::{Image, ImageError, PullProgress, PushProgress, PushStage, Pu
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-/// Pieces that may wait for a slow disk.
+/// The number of chunks buffered for a slow disk.
 const WAITING: usize = 16;
-/// Progress reports of a push that may wait for a slow client. Further ones are dropped.
+/// The number of push progress reports buffered for a slow client. Further reports are dropped.
 pub(crate) const PUSH_REPORTS: usize = 256;
 
-/// A stream of pieces as something to read from, on a thread that may block.
+/// A blocking reader over a channel of chunks.
 pub(crate) struct Pieces {
     incoming: mpsc::Receiver<io::Result<Bytes>>,
     current: Bytes,
 }
 
 impl Pieces {
-    /// Reads what is sent into the other end of the channel.
+    /// Creates a reader for the chunks that arrive on `incoming`.
     pub(crate) fn new(incoming: mpsc::Receiver<io::Result<Bytes>>) -> Self {
         Self { incoming, current: Bytes::new() }
     }
 }
 
-/// The pieces of a call, and what passes them on: that has to run while they are read.
+/// Returns a reader for the chunks of a streaming request, and a future that feeds it. The future
+/// must be polled while the reader is in use.
 pub(crate) fn receive<M: Send + 'static>(
     first: Vec<u8>,
     mut incoming: Streaming<M>,
@@ -63,7 +65,7 @@ impl Read for Pieces {
     }
 }
 
-/// An image for the wire.
+/// Converts an image to its protobuf message.
 pub(crate) fn image(image: &Image) -> pb::Image {
     let created = image.created.as_deref().and_then(|text| {
         let time = time::OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok()?;
@@ -78,19 +80,19 @@ pub(crate) fn image(image: &Image) -> pb::Image {
     }
 }
 
-/// `user:password` as two; none when it is empty.
+/// Splits `user:password`. Returns `None` if there is no colon, as in an empty string.
 pub(crate) fn credentials(text: &str) -> Option<(String, String)> {
     text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
 }
 
-/// How far a pull is, over all its parts.
+/// The download progress of a pull, across all of its blobs.
 #[derive(Debug, Default)]
 pub(crate) struct Downloads {
     parts: BTreeMap<String, (u64, u64)>,
 }
 
 impl Downloads {
-    /// Takes a step in; gives the bytes so far and in all, as far as they are known.
+    /// Records a progress event, and returns the received bytes and the total bytes known so far.
     pub(crate) fn take(&mut self, step: PullProgress) -> (u64, u64) {
         match step {
             PullProgress::Downloading { digest, received, total } => {
@@ -102,7 +104,7 @@ impl Downloads {
     }
 }
 
-/// The progress of a push, for the wire.
+/// Converts the progress of a push to its protobuf message.
 pub(crate) fn push_progress(step: PushProgress) -> pb::PushImageProgress {
     let stage = match step.stage {
         PushStage::Compressing => Stage::Compressing,
@@ -113,12 +115,13 @@ pub(crate) fn push_progress(step: PushProgress) -> pb::PushImageProgress {
     pb::PushImageProgress { stage: stage.into(), digest: step.digest, done: step.done, total: step.total }
 }
 
-/// The last message of a push.
+/// Returns the final message of a push.
 pub(crate) fn push_result(pushed: PushedContent) -> pb::PushImageProgress {
     pb::PushImageProgress { stage: Stage::Done.into(), digest: pushed.digest, done: pushed.size, total: pushed.size }
 }
 
-/// A refusal of the store, with its kind: what the user did wrong is told apart from what the registry or the disk did.
+/// Converts an image store error to an API error whose kind distinguishes user errors from registry
+/// and disk failures.
 pub(crate) fn refusal(error: &ImageError) -> ApiError {
     let kind = match error {
         ImageError::Io { .. } => ApiErrorKind::Internal,

@@ -1,7 +1,9 @@
-//! This node's part of the cluster's registry: it answers docker and others on loopback, and over TLS on the address of the node; keeps the
-//! content that falls to this node; and gives the cluster what is built here.
+//! This node's part of the cluster registry. It serves registry clients on loopback and, over TLS,
+//! on the node's address. It also stores the blobs assigned to this node and publishes the images
+//! built here.
 //!
-//! `cluster-registry` speaks the protocol and keeps the content. The managers know the names. Here the two meet.
+//! `cluster-registry` implements the protocol and the blob store, and the managers store the names.
+//! This module connects the two.
 
 mod backend;
 mod catalog;
@@ -25,7 +27,7 @@ use managers::Link;
 pub use managers::Place;
 use replication::Copies;
 
-/// See the module.
+/// This node's instance of the cluster registry.
 pub struct OwnRegistry {
     link: Arc<Link>,
     copies: Arc<Copies>,
@@ -36,9 +38,9 @@ impl OwnRegistry {
     /// Opens the registry of a host that runs real containers.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// The blob store cannot be opened.
     pub fn open(folder: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
-        let depot = Arc::new(BlobStore::open(folder).map_err(DaemonError::host("opening the registry"))?);
+        let depot = Arc::new(BlobStore::open(folder).map_err(DaemonError::host("failed to open the registry"))?);
         images.set_layer_sink(heir(Arc::clone(&depot)));
         let link = Arc::new(Link::default());
         images.set_logins(pull_through::logins(Arc::clone(&link)));
@@ -46,24 +48,24 @@ impl OwnRegistry {
         Ok(Self { link, copies, images })
     }
 
-    /// What of the cluster's images lies on this host.
+    /// Returns the disk usage of the registry's blobs on this host.
     ///
     /// # Errors
-    /// When the disk fails.
+    /// The blobs cannot be listed.
     pub(crate) async fn holdings(&self) -> Result<DiskUsage, String> {
         let content = self.copies.depot.list_blobs().await.map_err(|error| error.to_string())?;
-        // What nobody needs goes by itself.
+        // All blobs count as used, because unneeded ones are garbage collected automatically.
         let thing =
             |(digest, size): (Digest, u64)| DiskUsageItem { id: digest.to_string(), size, is_used: true, ..DiskUsageItem::default() };
         Ok(DiskUsage::from_items(content.into_iter().map(thing).collect()))
     }
 
-    /// Sets the node that this host is, or `None` if the host is not in a cluster.
+    /// Sets this host's node, or `None` if the host is not in a cluster.
     pub fn set_node(&self, node: Option<Place>) {
         self.link.set(node);
     }
 
-    /// Serves for as long as the daemon runs.
+    /// Starts the listeners and the garbage collector, which run until the daemon exits.
     pub fn start(self: &Arc<Self>) {
         tokio::spawn(listeners::serve_here(Arc::clone(self)));
         tokio::spawn(listeners::serve_others(Arc::clone(self)));
@@ -71,18 +73,19 @@ impl OwnRegistry {
     }
 }
 
-/// Keeps packed layers for a while that the image store has unpacked: somebody may build on them, or want them on another node.
+/// Returns a sink that keeps compressed layers for a while after the image store has unpacked them,
+/// because a build or another node may need them.
 fn heir(depot: Arc<BlobStore>) -> LayerSink {
     Box::new(move |digest, file| {
         let kept = digest
             .parse()
-            .map_err(|_| "no digest".to_owned())
+            .map_err(|_| "invalid digest".to_owned())
             .and_then(|digest| depot.adopt(file, &digest, now()).map_err(|e| e.to_string()));
-        kept.unwrap_or_else(|error| tracing::warn!(%error, digest, "a compressed layer could not be kept for other nodes"));
+        kept.unwrap_or_else(|error| tracing::warn!(%error, digest, "failed to keep a compressed layer for other nodes"));
     })
 }
 
-/// The time, for what is promised for a while.
+/// Returns the clock for blob leases.
 fn clock() -> Clock {
     Arc::new(now)
 }

@@ -1,4 +1,4 @@
-//! The image requests of the daemon's socket.
+//! Handles the image requests that arrive on the daemon's socket.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,7 +15,7 @@ use crate::build;
 use crate::images::{self, Downloads};
 use crate::registry::OwnRegistry;
 
-/// Messages that may wait for a slow reader.
+/// The number of messages buffered for a slow client.
 const WAITING: usize = 16;
 
 /// The messages of a streaming response.
@@ -70,7 +70,7 @@ impl ImageService {
             let (progress, downloads) = (tell.clone(), Mutex::new(Downloads::default()));
             let pulled = images.pull(&reference, credentials, move |step| {
                 let (done, total) = downloads.lock().unwrap_or_else(PoisonError::into_inner).take(step);
-                // A step that a slow reader misses is made up by the next one.
+                // Progress is cumulative, so an update can be dropped for a slow client.
                 let _ = progress.try_send(Ok(pb::PullImageResponse { done, total, image: None }));
             });
             let last = pulled.await.map_err(refusal).map(|image| {
@@ -165,12 +165,13 @@ impl ImageService {
     pub async fn remove_image(&self, request: Request<pb::RemoveImageRequest>) -> Result<Response<pb::RemoveImageResponse>, Status> {
         let reference = &request.get_ref().reference;
         let removed = match self.builder.images.remove(reference).await {
-            // The cluster may have what this host has not.
+            // The cluster may have an image that this host does not.
             Err(ImageError::Missing(_)) if self.registry.withdraw(reference).await? => vec![reference.clone()],
             Err(error) => return Err(refusal(error)),
             Ok(removed) => {
                 match self.registry.withdraw(reference).await {
-                    // The name is a user's, and this host no manager: only its own copy goes.
+                    // A worker may not delete a user's tag from the cluster, so only the local copy
+                    // is removed.
                     Err(error) if error.kind != ApiErrorKind::Denied => return Err(error.into()),
                     _ => {}
                 }

@@ -1,4 +1,4 @@
-//! What callers from afar want of this host's images and disk.
+//! Handles remote requests for this host's images and disk usage.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tonic::async_trait;
 use crate::build;
 use crate::registry::OwnRegistry;
 
-/// See the module.
+/// The [`cluster_agent::HostStore`] of a host that runs real containers.
 pub struct Store {
     /// Builds and commits images.
     pub builder: Builder,

@@ -1,4 +1,4 @@
-//! What a manager of this host asks registries outside, through the host's image store.
+//! Queries external registries for this host's manager, through the host's image store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use cluster_types::{ImageRef, Manifest, Platform, RegistryCredentials};
 use crate::image_volumes::ImageVolumes;
 use crate::registry::OwnRegistry;
 
-/// How long a registry may take. The user waits for it.
+/// The timeout of a registry request. It is short because a user is waiting for the result.
 const TIMEOUT: Duration = Duration::from_secs(8);
 /// The timeout for finding an image's platforms. A service can do without them.
 const PLATFORMS: Duration = Duration::from_secs(5);
@@ -53,7 +53,7 @@ impl TagResolver for HostTags {
 
     async fn platforms(&self, image: &ImageRef) -> Vec<Platform> {
         let platforms = within(PLATFORMS, &image.registry, self.images.platforms(image)).await;
-        platforms.inspect_err(|error| tracing::info!(%image, %error, "the image's platforms are not known")).unwrap_or_default()
+        platforms.inspect_err(|error| tracing::info!(%image, %error, "failed to determine the image's platforms")).unwrap_or_default()
     }
 
     async fn verify_login(&self, registry: &str, login: &RegistryCredentials) -> Result<Option<String>, String> {
@@ -67,6 +67,6 @@ impl TagResolver for HostTags {
 
 async fn within<T>(limit: Duration, registry: &str, response: impl Future<Output = Result<T, ImageError>>) -> Result<T, ImageError> {
     let slow =
-        |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("it does not answer within {} s", limit.as_secs()) };
+        |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("no response within {} s", limit.as_secs()) };
     tokio::time::timeout(limit, response).await.map_err(slow)?
 }

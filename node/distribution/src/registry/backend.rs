@@ -1,7 +1,9 @@
-//! What the registry asks the cluster, answered by the managers' state and the other nodes' content.
+//! The registry's cluster backend, which serves lookups from the managers' state and blobs from
+//! other nodes.
 //!
-//! Whoever reaches the port on loopback counts as this host: he may push, and change what was pushed from here. A token makes him a user of the
-//! cluster. From elsewhere nobody comes in without one.
+//! An anonymous client on loopback acts as this host: it may push, and may change images that were
+//! pushed from this host. A client with an access token acts as a cluster user. Remote clients must
+//! present a token.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,16 +18,16 @@ use cluster_types::{AccessLevel, AccessToken, ImageRef};
 use super::managers::{Link, ask};
 use super::replication::{Copies, CopyError};
 
-/// How long a token that was good is not asked about again.
+/// How long a successfully verified token is cached.
 const BELIEVED: Duration = Duration::from_secs(10);
-/// How long a manager may take to ask a registry outside.
+/// The timeout for a manager to fetch a manifest from an external registry.
 const ADOPTED: Duration = Duration::from_secs(15);
 
-/// See the module.
+/// Implements [`Cluster`] for one listener of the registry.
 pub(super) struct Own {
     pub(super) link: Arc<Link>,
     pub(super) copies: Arc<Copies>,
-    /// Whether only this host reaches it.
+    /// Whether the listener is on loopback.
     pub(super) is_here: bool,
     pub(super) believed: Mutex<HashMap<(String, AccessLevel), Instant>>,
 }
@@ -36,7 +38,8 @@ impl Cluster for Own {
         match (token(caller)?, act) {
             (Some(token), Action::Login | Action::Pull) => self.believe(&token, AccessLevel::Read).await,
             (Some(token), Action::Push | Action::Delete) => self.believe(&token, AccessLevel::Deploy).await,
-            // A client that is let in here never sends the password that it may need later.
+            // Always challenge an anonymous login. A client that succeeds here never sends the
+            // password that it may need later.
             (None, Action::Login) => Err(ClusterError::Unauthenticated),
             (None, _) if self.is_here => Ok(()),
             (None, _) => Err(ClusterError::Unauthenticated),
@@ -119,7 +122,7 @@ impl Cluster for Own {
 }
 
 impl Own {
-    /// An image of a registry outside that a service runs becomes the cluster's.
+    /// Mirrors an external image that a service uses into the cluster, and returns its manifest.
     async fn adopt(&self, registry: &str, repository: &str, digest: &Digest) -> Result<Option<pb::Named>, ClusterError> {
         let (registry, repository, digest) = (registry.to_owned(), repository.to_owned(), digest.to_string());
         let request = pb::AdoptImageRequest { registry, repository, digest };
@@ -127,7 +130,7 @@ impl Own {
         Ok(answer.manifest)
     }
 
-    /// Whether the managers know this token, and it reaches so far.
+    /// Checks with the managers that the token is valid and grants `access`.
     async fn believe(&self, token: &AccessToken, access: AccessLevel) -> Result<(), ClusterError> {
         let key = (token.to_string(), access);
         if self.believed().get(&key).is_some_and(|then| then.elapsed() < BELIEVED) {
@@ -135,7 +138,7 @@ impl Own {
         }
         if access == AccessLevel::Read {
             let one = pb::ListOwnImagesRequest { most: 1, ..of(What::Repositories) };
-            // A token that the managers do not know is as good as none.
+            // Treat an unknown token like a missing one.
             let answer = ask!(self.link, Some(token), list_own_images(one)).map_err(refused);
             answer.map_err(|refusal| if matches!(refusal, ClusterError::Denied(_)) { ClusterError::Unauthenticated } else { refusal })?;
         } else {
@@ -151,7 +154,8 @@ impl Own {
         self.believed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The size of content that a manifest of the repository is or needs.
+    /// Returns the size of a blob that is one of the repository's manifests or is referenced by
+    /// one.
     async fn size(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         let (repository, content) = (own(repository), digest.to_string());
         let answer = self.list(pb::ListOwnImagesRequest { repository, content, most: 1, ..of(What::Manifests) }).await?;
@@ -166,7 +170,7 @@ impl Own {
     }
 }
 
-/// The token that somebody shows as his password.
+/// Parses the caller's password as an access token.
 fn token(caller: &Caller) -> Result<Option<AccessToken>, ClusterError> {
     match caller {
         Caller::Anonymous => Ok(None),
@@ -174,7 +178,7 @@ fn token(caller: &Caller) -> Result<Option<AccessToken>, ClusterError> {
     }
 }
 
-/// The cluster's repository for this one, which may be one of a registry outside.
+/// Returns the cluster's name for a repository, which may mirror an external one.
 fn own(repository: &Repository) -> String {
     match &repository.mirrored {
         None => repository.name.clone(),
@@ -196,7 +200,8 @@ fn of(what: What) -> pb::ListOwnImagesRequest {
     pb::ListOwnImagesRequest { what: what.into(), ..Default::default() }
 }
 
-/// A manifest as the registry knows it. Nothing when it is of no form that this program knows.
+/// Converts a manifest from its protobuf message. Returns `None` if the message is not a manifest
+/// that this version can parse.
 fn manifest(named: &pb::Named) -> Option<Manifest> {
     let Some(pb::named::Content::Manifest(manifest)) = named.content.clone() else { return None };
     let parts = manifest.blobs.iter().map(|blob| Some((blob.digest.parse().ok()?, blob.size)));
@@ -216,7 +221,7 @@ pub(super) fn publication(repository: String, tags: Vec<String>, manifest: &Mani
     pb::PublishImageRequest { repository, tags, digest: manifest.digest.to_string(), manifest: kept, by_operator: false }
 }
 
-/// A manifest as the managers know it.
+/// Converts a manifest to its protobuf message.
 pub(super) fn described(manifest: &Manifest) -> pb::Manifest {
     let blobs = manifest.parts.iter().map(|(digest, size)| pb::Blob { digest: digest.to_string(), size: *size });
     pb::Manifest {
@@ -230,7 +235,8 @@ pub(super) fn described(manifest: &Manifest) -> pb::Manifest {
     }
 }
 
-/// The same for a change. Clients show their password only when they are asked for it: nobody without one is simply denied.
+/// Returns the error conversion for write requests. Anonymous callers get an authentication
+/// challenge instead of a denial, because clients send their password only when challenged.
 fn kept_from(caller: &Caller) -> impl Fn(ApiError) -> ClusterError {
     let is_known = *caller != Caller::Anonymous;
     move |error| match refused(error) {

@@ -1,4 +1,4 @@
-//! The cluster's images for the user of this host: what they are called, and what a name means there.
+//! Lists, resolves, deletes and prunes cluster images for clients of this host's daemon.
 
 use cluster_api::{ApiError, pb};
 use cluster_image::{Image, Lease};
@@ -10,10 +10,10 @@ use super::managers::ask;
 use crate::images::refusal;
 
 impl OwnRegistry {
-    /// Every tag of the cluster; none without one.
+    /// Returns all tags of the cluster, or an empty list if the host is not in a cluster.
     ///
     /// # Errors
-    /// When no manager answers.
+    /// No manager responds.
     pub(crate) async fn kept(&self) -> Result<Vec<pb::KeptImage>, ApiError> {
         if self.link.place().is_none() {
             return Ok(Vec::new());
@@ -21,11 +21,12 @@ impl OwnRegistry {
         Ok(ask!(self.link, None, show_images(pb::ShowImagesRequest {}))?.images)
     }
 
-    /// The image that a name means to the cluster, or else to this host, brought here, with the promise that it stays. No registry outside is
-    /// asked.
+    /// Resolves a reference in the cluster, or else on this host, and makes the image available
+    /// locally. Returns it with a lease that prevents its removal. Tags are not resolved at
+    /// external registries.
     ///
     /// # Errors
-    /// When neither has it, or it cannot be brought here.
+    /// The image is not found or cannot be fetched.
     pub(crate) async fn current(&self, reference: &str) -> Result<(Image, Lease), Status> {
         let named = reference.parse::<ImageRef>().ok();
         let digest = match &named {
@@ -35,7 +36,7 @@ impl OwnRegistry {
         let found = match (digest, named) {
             (Some(digest), Some(named)) => {
                 let found = self.images.ensure(&ImageRef { digest: Some(digest), ..named.clone() }.to_string()).await;
-                // It may have come here under its digest alone.
+                // The image may have been fetched by digest only, without the name.
                 found.map(|(mut image, hold)| {
                     let name = named.to_string();
                     if !image.names.contains(&name) {
@@ -44,7 +45,7 @@ impl OwnRegistry {
                     (image, hold)
                 })
             }
-            // What is here is not fetched.
+            // A local image is not fetched again.
             _ => match self.images.resolve(reference) {
                 Some(image) => self.images.ensure(&image.digest).await,
                 None => Err(cluster_image::ImageError::Missing(reference.to_owned())),
@@ -60,10 +61,10 @@ impl OwnRegistry {
         Ok(found.and_then(|manifest| Some(manifest.name.split_once('@')?.1.to_owned())))
     }
 
-    /// Takes a name away from the cluster; whether it had it.
+    /// Deletes a reference from the cluster, and returns whether it existed.
     ///
     /// # Errors
-    /// When another host or a user has set it, or no manager answers.
+    /// The reference belongs to another host or to a user, or no manager responds.
     pub(crate) async fn withdraw(&self, reference: &str) -> Result<bool, ApiError> {
         let (Some(place), Ok(named)) = (self.link.place(), reference.parse::<ImageRef>()) else { return Ok(false) };
         let (repository, by_operator) = (named.cluster_repository(), place.is_manager());
@@ -72,10 +73,11 @@ impl OwnRegistry {
         Ok(ask!(self.link, None, withdraw_image(request))?.found)
     }
 
-    /// Has the cluster forget the images that have no name and no user. On a manager's host alone: others have no say in that.
+    /// Removes the cluster images that are untagged and unused. Does nothing on a worker, which is
+    /// not authorized to prune.
     ///
     /// # Errors
-    /// When no manager answers.
+    /// No manager responds.
     pub(crate) async fn prune(&self) -> Result<Vec<String>, ApiError> {
         let mut gone = Vec::new();
         while self.link.place().is_some_and(|place| place.is_manager()) {

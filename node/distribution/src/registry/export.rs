@@ -1,4 +1,5 @@
-//! Images that leave the cluster: to a registry outside, or into an archive.
+//! Exports images from the cluster, by pushing them to an external registry or saving them to an
+//! archive.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,21 +21,22 @@ use super::OwnRegistry;
 use super::publish::internal;
 use crate::images::refusal;
 
-/// The note that has an image's tag.
+/// The OCI annotation that holds an image's tag.
 const REFERENCE: &str = "org.opencontainers.image.ref.name";
-/// A block of a tar.
+/// The block size of a tar archive.
 const BLOCK: u64 = 512;
-/// Zeros at the end of one.
+/// The number of zero bytes that end a tar archive.
 const END: usize = 1024;
 
-/// Who gets the pieces of an archive.
+/// Sends the chunks of an archive to the client.
 type Sender = mpsc::Sender<Result<pb::SaveImagesResponse, Status>>;
 
 impl OwnRegistry {
-    /// Sends an image to the registry in its name. `to` is `reference`, parsed. Returns the manifest's digest and size there.
+    /// Pushes an image to the registry in its name. `to` is the parsed form of `reference`. Returns
+    /// the digest and size of the pushed manifest.
     ///
     /// # Errors
-    /// When the image or a part of it cannot be had, or the registry does not take it.
+    /// The image or one of its blobs is unavailable, or the registry rejects it.
     pub(crate) async fn push(
         &self,
         reference: &str,
@@ -44,7 +46,8 @@ impl OwnRegistry {
     ) -> Result<PushedContent, Status> {
         let (image, _hold) = self.current(reference).await?;
         let manifest = self.images.manifest(&image.digest).map_err(|error| refusal(&error))?;
-        // A name of the form of an official image cannot be pushed to Docker Hub, so it stays in the cluster.
+        // A name of the form of an official image cannot be pushed to Docker Hub, so it stays in
+        // the cluster.
         if to.is_cluster_registry() || (to.registry == DEFAULT_REGISTRY && to.repository.starts_with("library/")) {
             let pushed = PushedContent { digest: image.digest.clone(), size: manifest.len() as u64 };
             return self.take_in(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);
@@ -62,10 +65,10 @@ impl OwnRegistry {
         self.images.push(to, credentials, outgoing).await.map_err(|error| refusal(&error).into())
     }
 
-    /// Writes images as an archive in both forms, that of OCI and that of docker.
+    /// Writes images to an archive that is valid in both the OCI and the Docker format.
     ///
     /// # Errors
-    /// When a part cannot be had, or who reads has gone away.
+    /// A blob is unavailable, or the client has disconnected.
     pub(crate) async fn save(&self, images: &[(Image, String)], to: &Sender) -> Result<(), Status> {
         let (mut listed, mut named, mut written) = (Vec::new(), Vec::new(), Vec::new());
         for (image, name) in images {
@@ -74,7 +77,7 @@ impl OwnRegistry {
             let config = image.id.trim_start_matches("sha256:");
             let layers: Vec<String> = layers(&bytes).iter().map(|digest| path(digest)).collect();
             let tag = name.parse::<ImageRef>().ok().filter(|name| name.digest.is_none()).map(|name| name.familiar());
-            // A note that is null makes the archive one that nobody can load.
+            // Omit missing annotations, because an archive with a null annotation cannot be loaded.
             let notes = [("io.containerd.image.name", Some(name).filter(|name| !name.is_empty())), (REFERENCE, tag.as_ref())];
             let notes: BTreeMap<_, _> = notes.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
             listed.push(json!({ "mediaType": manifest.media_type, "digest": image.digest, "size": bytes.len(), "annotations": notes }));
@@ -101,12 +104,12 @@ impl OwnRegistry {
 
 async fn read(depot: &BlobStore, digest: &Digest) -> Result<impl Stream<Item = Result<Bytes, BlobStoreError>> + Send + use<>, ApiError> {
     let blob = depot.read(digest).await.map_err(internal)?;
-    let blob = blob.ok_or_else(|| internal(format!("{digest} is gone")))?;
+    let blob = blob.ok_or_else(|| internal(format!("blob {digest} no longer exists")))?;
     let size = blob.size();
     Ok(blob.read(0..size))
 }
 
-/// The layers that a manifest names, in their order.
+/// Returns the layer digests of a manifest, in order.
 fn layers(manifest: &[u8]) -> Vec<String> {
     let manifest: serde_json::Value = serde_json::from_slice(manifest).unwrap_or_default();
     let layers = manifest["layers"].as_array().cloned().unwrap_or_default();
@@ -117,7 +120,7 @@ fn path(digest: &str) -> String {
     format!("blobs/{}", digest.replace(':', "/"))
 }
 
-/// One file of the archive.
+/// Writes one file to the archive.
 async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Result<Bytes, BlobStoreError>> + Send) -> Result<(), Status> {
     let mut header = Header::new_ustar();
     header.set_entry_type(EntryType::Regular);
@@ -136,6 +139,6 @@ async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Res
 }
 
 async fn tell(to: &Sender, piece: Bytes) -> Result<(), Status> {
-    let gone = |_| Status::cancelled("nobody reads the archive any more");
+    let gone = |_| Status::cancelled("the client stopped reading the archive");
     to.send(Ok(pb::SaveImagesResponse { piece: piece.into() })).await.map_err(gone)
 }

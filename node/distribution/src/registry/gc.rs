@@ -1,4 +1,5 @@
-//! Keeps on this node what belongs here, by the managers' word: fetches what it lacks, and deletes what nobody needs, or what is at home elsewhere.
+//! Reconciles this node's blobs with the managers' assignment. Fetches missing blobs, and deletes
+//! those that are unreferenced or fully replicated on the other nodes that they are assigned to.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,20 +12,20 @@ use super::managers::{Link, ask};
 use super::now;
 use super::replication::{Copies, CopyError};
 
-/// How often it is looked.
+/// The average interval between reconciliations.
 const AGAIN: Duration = Duration::from_secs(20);
-/// Between two contents that are copied after a loss: who uses the network comes first.
+/// The delay between two blob copies, which leaves bandwidth for other traffic.
 const BREATH: Duration = Duration::from_millis(200);
 
-/// Looks again and again for as long as the daemon runs.
+/// Reconciles periodically until the daemon exits.
 pub(super) async fn run(link: Arc<Link>, copies: Arc<Copies>) {
     loop {
-        // Nodes that started together do not all ask at once.
+        // Jitter keeps nodes that started together from sending their requests at the same time.
         tokio::time::sleep(AGAIN.mul_f64(rand::random_range(0.5..1.5))).await;
         if link.place().is_some()
             && let Err(error) = look(&link, &copies).await
         {
-            tracing::debug!(%error, "images that belong here could not all be brought here; trying again");
+            tracing::debug!(%error, "failed to reconcile this node's image blobs; retrying");
         }
     }
 }
@@ -45,14 +46,14 @@ async fn look(link: &Link, copies: &Arc<Copies>) -> Result<(), CopyError> {
     let missing = review.missing.into_iter().filter_map(|blob| Some((blob.digest.parse::<Digest>().ok()?, blob.size)));
     for (digest, size) in missing {
         if !copies.copy(&digest, size).await? {
-            tracing::warn!(%digest, "no node that answers has this part of an image");
+            tracing::warn!(%digest, "no reachable node has this image blob");
         }
         tokio::time::sleep(BREATH).await;
     }
     if let Ok(collected) = collecting.await {
         let collected = collected?;
         if collected.blobs > 0 {
-            tracing::info!(contents = collected.blobs, bytes = collected.bytes, "deleted parts of images that are not needed here");
+            tracing::info!(contents = collected.blobs, bytes = collected.bytes, "deleted image blobs that this node no longer needs");
         }
     }
     Ok(())

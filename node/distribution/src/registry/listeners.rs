@@ -1,5 +1,5 @@
-//! The ports of this node's registry: on loopback in plain, which docker accepts there unasked, and on the node's address over TLS, for users with
-//! a token and for other nodes.
+//! The listeners of this node's registry: plain HTTP on loopback, which Docker allows by default,
+//! and TLS on the node's address for other nodes and for users with an access token.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -20,19 +20,20 @@ use tokio_rustls::server::TlsStream;
 use super::backend::Own;
 use super::{OwnRegistry, clock, now};
 
-/// Before a port that is taken is tried again.
+/// The delay before retrying to bind a port.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Serves whoever is on this host.
+/// Serves clients on this host.
 pub(super) async fn serve_here(registry: Arc<OwnRegistry>) {
     let routes = registry.routes(true);
     let listener = listen(Ipv4Addr::LOCALHOST.into()).await;
-    // Not before: another program could have the port, and would be believed.
+    // Do this only after binding. Otherwise the image store could trust another program that has
+    // the port.
     registry.images.set_cluster_registry(format!("{}:{REGISTRY_PORT}", Ipv4Addr::LOCALHOST));
     listener::serve(listener, move |stream| std::future::ready(Ok((stream, routes.clone())))).await;
 }
 
-/// Serves others for as long as this node has an address in a cluster.
+/// Serves remote clients while this node is in a cluster, and rebinds when its address changes.
 pub(super) async fn serve_others(registry: Arc<OwnRegistry>) {
     let mut places = registry.link.watch();
     loop {
@@ -65,7 +66,7 @@ async fn serve_at(registry: &Arc<OwnRegistry>, address: IpAddr) {
         let copies = Arc::clone(&copies);
         async move {
             let is_coming = copies.fetch(&digest, size).await.map_err(|error| error.to_string())?;
-            is_coming.then_some(()).ok_or_else(|| format!("nobody has {digest}"))
+            is_coming.then_some(()).ok_or_else(|| format!("no node has blob {digest}"))
         }
         .boxed()
     });
@@ -83,7 +84,8 @@ async fn serve_at(registry: &Arc<OwnRegistry>, address: IpAddr) {
     serve(listener).await;
 }
 
-/// Behind 1:1 NAT, connections to the advertised address arrive at another one. Waits until this host is in that situation.
+/// Behind 1:1 NAT, connections to the advertised address arrive at another one. Waits until this
+/// host is in that situation.
 async fn private_address(advertised: IpAddr) -> IpAddr {
     loop {
         if let IpAddr::V4(advertised) = advertised
@@ -96,16 +98,17 @@ async fn private_address(advertised: IpAddr) -> IpAddr {
     }
 }
 
-/// A handshake, and what there is for who comes: for a node of the cluster also the content as it lies here.
+/// Performs the TLS handshake and selects the routes for the client. Cluster nodes also get the
+/// peer routes, which give direct access to the blob store.
 async fn greet(greeting: Arc<(Arc<OwnRegistry>, Router, Router)>, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Router)> {
     let (registry, routes, with_peers) = &*greeting;
-    let place = registry.link.place().ok_or_else(|| io::Error::other("this host has left its cluster"))?;
+    let place = registry.link.place().ok_or_else(|| io::Error::other("this host is no longer in a cluster"))?;
     stream.set_nodelay(true)?;
     let acceptor = TlsAcceptor::from(tls::registry_config(&place.credentials).map_err(io::Error::other)?);
     let stream = acceptor.accept(stream).await?;
     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let node = shown.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
-    // The managers know who is a node now.
+    // A valid certificate is not enough: the managers must still list the node.
     let is_node = match node.filter(|node| node.expires_at() > now()) {
         Some(node) => registry.copies.is_node(node.node).await,
         None => false,
@@ -119,10 +122,11 @@ async fn listen(address: IpAddr) -> TcpListener {
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => return listener,
-            // The interface is not up yet, or the host is behind NAT. The node's network report covers a lost address.
+            // The interface is not up yet, or the host is behind NAT. The node's network report
+            // covers a lost address.
             Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
             Err(error) if !is_told => {
-                tracing::warn!(%address, %error, "the registry cannot listen: images of the cluster do not come to this node until it can");
+                tracing::warn!(%address, %error, "the registry failed to listen: this node cannot receive cluster images until the port is available");
                 is_told = true;
             }
             Err(_) => {}

@@ -1,4 +1,5 @@
-//! The managers, as this node's registry asks them: in the node's name, or in that of a user who has shown a token.
+//! The registry's connections to the managers. Requests are authenticated as this node, or as a
+//! user who presented an access token.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -18,13 +19,13 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-/// How long one manager may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+/// The default timeout of a request to one manager.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A client of the managers' service for images.
+/// A client of the managers' `Images` service.
 pub(super) type Client = ImagesClient<InterceptedService<Channel, Shown>>;
 
-/// What this node is in its cluster.
+/// This node's credentials and addresses in its cluster.
 #[derive(Clone)]
 pub struct Place {
     /// The node's certificate and key.
@@ -37,15 +38,15 @@ pub struct Place {
     pub agent: watch::Receiver<AgentStatus>,
 }
 
-/// See the module.
+/// The current node and its cached connections to the managers.
 #[derive(Default)]
 pub(super) struct Link {
     place: watch::Sender<Option<Place>>,
-    /// By address, and whether a user's token is shown there.
+    /// The channels, keyed by address and by whether they are for requests with a user's token.
     channels: Mutex<HashMap<(String, bool), Channel>>,
 }
 
-/// Shows a user's token with each request.
+/// Adds a user's access token to each request.
 #[derive(Clone)]
 pub(super) struct Shown(Option<MetadataValue<Ascii>>);
 
@@ -63,7 +64,8 @@ impl Place {
         self.credentials.identity().role == Role::Manager
     }
 
-    /// Those that the leader told last, then those that were known when this node became what it is.
+    /// Returns the managers from the leader's last update, followed by those known at the last
+    /// membership change.
     fn managers(&self) -> Vec<String> {
         let mut managers = self.agent.borrow().managers.clone();
         managers.extend(self.managers.iter().filter(|known| !managers.contains(known)).cloned().collect::<Vec<_>>());
@@ -78,34 +80,35 @@ impl Link {
         self.place.send_replace(place);
     }
 
-    /// What this node is now; none when it is in no cluster.
+    /// Returns the current node, or `None` if the host is not in a cluster.
     pub(super) fn place(&self) -> Option<Place> {
         self.place.borrow().clone()
     }
 
-    /// Hears of every change of that.
+    /// Subscribes to changes of the current node.
     pub(super) fn watch(&self) -> watch::Receiver<Option<Place>> {
         self.place.subscribe()
     }
 
-    /// The answer of the first manager that gives one. A refusal is an answer.
+    /// Calls the managers in turn and returns the first response. Skips managers that are
+    /// unavailable or time out.
     ///
     /// # Errors
-    /// The refusal, or that nobody answered.
+    /// A manager rejects the request, or none responds.
     pub(super) async fn ask<T>(
         &self,
         token: Option<&AccessToken>,
         patience: Duration,
         call: impl Fn(Client) -> BoxFuture<'static, Result<Response<T>, Status>> + Send + Sync,
     ) -> Result<T, ApiError> {
-        let place = self.place().ok_or_else(|| ApiError::unavailable("this host is in no cluster yet: cluster init"))?;
+        let place = self.place().ok_or_else(|| ApiError::unavailable("this host is not in a cluster: run `cluster init` or `cluster join`"))?;
         let shown = token.map(|token| MetadataValue::try_from(token.to_string())).transpose();
-        let shown = Shown(shown.map_err(|_| ApiError::denied("the token is none"))?);
+        let shown = Shown(shown.map_err(|_| ApiError::denied("invalid access token"))?);
         let mut silent = Vec::new();
         for address in place.managers() {
             let client = ImagesClient::with_interceptor(self.channel(&place, &address, token.is_some())?, shown.clone());
             let answer = tokio::time::timeout(patience, call(client)).await;
-            match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no answer within {} s", patience.as_secs())))) {
+            match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {} s", patience.as_secs())))) {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => {
                     let error = ApiError::from(&status);
@@ -116,10 +119,11 @@ impl Link {
                 }
             }
         }
-        Err(ApiError::unavailable(format!("no manager answers ({})", silent.join("; "))))
+        Err(ApiError::unavailable(format!("no manager is reachable ({})", silent.join("; "))))
     }
 
-    /// The same channel for the same manager. A user's token counts only where no certificate is shown.
+    /// Returns the cached channel to a manager, creating it if necessary. Channels for users have
+    /// no client certificate, because managers accept a token only without one.
     fn channel(&self, place: &Place, address: &str, is_user: bool) -> Result<Channel, ApiError> {
         let mut channels = self.channels();
         let key = (address.to_owned(), is_user);
@@ -140,10 +144,10 @@ impl Link {
     }
 }
 
-/// `ask!(link, token, method(request))`: one call, put to each manager until one answers.
+/// `ask!(link, token, method(request))` sends a request to each manager in turn until one responds.
 macro_rules! ask {
     ($link:expr, $token:expr, $method:ident($request:expr)) => {
-        $crate::registry::managers::ask!($link, $token, $method($request), within $crate::registry::managers::PATIENCE)
+        $crate::registry::managers::ask!($link, $token, $method($request), within $crate::registry::managers::REQUEST_TIMEOUT)
     };
     ($link:expr, $token:expr, $method:ident($request:expr), within $patience:expr) => {{
         let request = $request;

@@ -1,4 +1,5 @@
-//! Gives the cluster an image that was built or imported on this host: its parts go to the nodes that are to keep them, then its names are told.
+//! Publishes an image that was built or imported on this host: replicates its blobs to their
+//! holders, and then registers its names with the managers.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -18,43 +19,45 @@ use super::backend::publication;
 use super::managers::ask;
 use super::{OwnRegistry, now};
 
-/// Pieces of a layer that may wait for the disk, and bytes of one.
+/// The number of layer chunks buffered for a slow disk.
 const WAITING: usize = 8;
 const PIECE: usize = 256 << 10;
-/// How often an image that a host brings is offered to its new cluster, and how long after each other.
+/// The number of attempts to publish an existing image after the host has joined a cluster.
 const TRIES: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(3);
 
 impl OwnRegistry {
-    /// Gives images that were made or imported here to the cluster, if there is one. They stay on this host in any case.
+    /// Publishes local images to the cluster, if the host is in one. The images remain on this host
+    /// in either case.
     ///
     /// # Errors
-    /// Why the cluster does not have them.
+    /// An image cannot be published.
     pub(crate) async fn take_in(&self, images: &[Image]) -> Result<(), Status> {
         if self.link.place().is_none() {
             return Ok(());
         }
         for image in images {
             if let Err(ApiError { kind, code, message, hint, .. }) = self.share(image).await {
-                let why = format!("{} is on this host, but the cluster does not have it yet: {message}", image.names.join(", "));
+                let why = format!("{} is stored on this host but could not be published to the cluster: {message}", image.names.join(", "));
                 let error = ApiError::new(kind, &code, why);
-                return Err(error.hint(hint.unwrap_or_else(|| "the same command again: what is done is not done twice".to_owned())).into());
+                return Err(error.hint(hint.unwrap_or_else(|| "run the command again; completed steps are not repeated".to_owned())).into());
             }
         }
         Ok(())
     }
 
-    /// Gives the cluster the content of an image that a caller from afar has had made. That names mean it is for him to say: this host is believed in
-    /// nothing.
+    /// Publishes an image that was created for a remote caller, by digest only. The caller must set
+    /// the tags, because this host is not trusted to do so.
     ///
     /// # Errors
-    /// As [`OwnRegistry::take_in`].
+    /// As for [`NodeRegistry::publish`].
     pub(crate) async fn offer(&self, image: &Image, names: &[ImageRef]) -> Result<(), Status> {
         let content = |name: &ImageRef| ImageRef { tag: None, digest: Some(image.digest.clone()), ..name.clone() }.to_string();
         self.take_in(&[Image { names: names.iter().map(content).collect(), ..image.clone() }]).await
     }
 
-    /// Gives a cluster that this host has just entered the images that it brings.
+    /// Publishes the host's existing images in the background, after it has created or joined a
+    /// cluster.
     pub fn bring_all(self: &Arc<Self>) {
         let registry = Arc::clone(self);
         tokio::spawn(async move {
@@ -72,19 +75,19 @@ impl OwnRegistry {
         let name = image.names.join(", ");
         for left in (0..TRIES).rev() {
             match self.share(image).await {
-                Ok(()) => return tracing::info!(image = name, "the cluster has an image that this host brought"),
-                // Others may not know this node yet.
+                Ok(()) => return tracing::info!(image = name, "published a local image to the cluster"),
+                // Other nodes may not have learned about this node yet.
                 Err(_) if left > 0 => tokio::time::sleep(PAUSE).await,
-                Err(error) => tracing::warn!(image = name, %error, "an image that this host brings is not in the cluster: import it again"),
+                Err(error) => tracing::warn!(image = name, %error, "failed to publish a local image to the cluster: import it again"),
             }
         }
     }
 
-    /// Returns when the image is on enough nodes and its names are known. The names of a host that is no manager count as that host's
-    /// (`localhost:4750/NAME`): nobody vouches for them.
+    /// Replicates an image to enough nodes and registers its names. Names published by a worker are
+    /// unverified and count as that host's own (`localhost:4750/NAME`).
     ///
     /// # Errors
-    /// What of it cannot be had, stored or told.
+    /// A blob cannot be fetched or replicated, or a name cannot be registered.
     async fn share(&self, image: &Image) -> Result<(), ApiError> {
         let manifest = self.gather(image).await?;
         let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();
@@ -99,7 +102,8 @@ impl OwnRegistry {
         Ok(())
     }
 
-    /// All parts of an image in the depot, packed.
+    /// Ensures that all compressed blobs of an image are in the blob store, and returns its
+    /// manifest.
     pub(super) async fn gather(&self, image: &Image) -> Result<Manifest, ApiError> {
         let bytes = self.images.manifest(&image.digest).map_err(internal)?;
         let manifest = Manifest::from_bytes(&bytes).map_err(internal)?;
@@ -109,7 +113,8 @@ impl OwnRegistry {
         Ok(manifest)
     }
 
-    /// Sees to it that a part of an image is in the depot, from wherever it can be had.
+    /// Ensures that a blob is in the blob store, taking it from the image store, another node or
+    /// its original registry.
     async fn take(&self, image: &Image, digest: &Digest, size: u64) -> Result<(), ApiError> {
         let depot = &self.copies.depot;
         if depot.lease(digest, "", now()).await.map_err(internal)? {
@@ -123,9 +128,9 @@ impl OwnRegistry {
         }
         let again = self.images.fetch_again(&digest.to_string()).await;
         let again = again.map_err(|error| {
-            let why = format!("a layer of what {} was built from is packed nowhere any more ({error})", image.names.join(", "));
+            let why = format!("a compressed base layer of {} is no longer available ({error})", image.names.join(", "));
             ApiError::new(ApiErrorKind::Precondition, cluster_api::status::code::IMAGE, why)
-                .hint("import or pull the image that it was built from again")
+                .hint("import or pull the base image again")
         })?;
         depot.receive(digest, size, again, now()).await.map_err(internal)
     }
@@ -135,13 +140,13 @@ pub(super) fn internal(error: impl ToString) -> ApiError {
     ApiError::internal(error.to_string())
 }
 
-/// What a thread writes, as a stream.
+/// Streams a local blob, which is written on a blocking thread.
 fn pieces(part: LocalBlob) -> impl Stream<Item = io::Result<Bytes>> + Send {
     let (send, receive) = mpsc::channel(WAITING);
     tokio::task::spawn_blocking(move || {
         let mut writer = io::BufWriter::with_capacity(PIECE, Pieces(send.clone()));
         if let Err(error) = part.write(&mut writer).and_then(|()| writer.flush()) {
-            // Who has gone away does not want to know.
+            // The receiver may already have been dropped.
             let _ = send.blocking_send(Err(error));
         }
     });

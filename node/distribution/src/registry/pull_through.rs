@@ -1,5 +1,7 @@
-//! Content of registries outside. One manager fetches it, with the login that the managers keep; the nodes where it belongs take it from him, and
-//! all others from these. So the registry is asked once, however many hosts want it.
+//! A pull-through cache for external registries. One manager fetches a blob with the credentials
+//! that the managers store. The blob's holders fetch it from that manager, and all other nodes
+//! fetch it from the holders. The external registry thus gets one request, however many hosts need
+//! the blob.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +23,8 @@ use super::{OwnRegistry, now};
 /// The timeout for passing a fetched manifest on to other nodes.
 const SPREAD: Duration = Duration::from_secs(3);
 
-/// What the image store asks when a registry wants a login: a manager's host knows it, and no other.
+/// Returns the provider of stored registry credentials for the image store. Only managers have
+/// access to the credentials.
 pub(super) fn logins(link: Arc<Link>) -> LoginProvider {
     Arc::new(move |registry| {
         let link = Arc::clone(&link);
@@ -42,10 +45,12 @@ pub(super) fn logins(link: Arc<Link>) -> LoginProvider {
 }
 
 impl OwnRegistry {
-    /// Parses a manifest that the leader fetched, and stores it where nodes look for it, so that no other manager fetches it again.
+    /// Parses a manifest that the leader fetched and replicates it, so that no other manager
+    /// fetches it again.
     ///
     /// # Errors
-    /// When it is not a valid manifest. A failure to store it only costs another request to its registry.
+    /// The manifest is invalid. A failure to store it is ignored, because it only costs another
+    /// request to its registry.
     pub(crate) async fn keep_manifest(&self, bytes: Vec<u8>) -> Result<pb::Manifest, String> {
         let manifest = Manifest::from_bytes(&bytes)?;
         let content = futures::stream::iter([Ok::<_, String>(Bytes::from(bytes))]);
@@ -61,7 +66,8 @@ impl OwnRegistry {
 }
 
 impl Copies {
-    /// Content that came from outside, by way of whoever is to fetch it.
+    /// Fetches a blob of an external image through the responsible node, or directly if that is
+    /// this node.
     pub(super) async fn seek_outside(&self, others: &Others, digest: &Digest, size: u64) -> Result<Option<Incoming>, CopyError> {
         let Some((image, is_manifest)) = self.origin(digest).await? else { return Ok(None) };
         for node in others.bringers(digest) {
@@ -75,12 +81,12 @@ impl Copies {
         if !others.managers.contains(&others.own) {
             return Ok(None);
         }
-        tracing::info!(%image, %digest, "fetching for the cluster");
+        tracing::info!(%image, %digest, "fetching a blob from an external registry for the cluster");
         let content = self.images.fetch_content(image, &digest.to_string(), is_manifest).await?;
         Ok(Some(content.map_err(|error| error.to_string()).boxed()))
     }
 
-    /// The image outside that content belongs to, and whether it is a manifest.
+    /// Returns the external image that a blob belongs to, and whether the blob is a manifest.
     async fn origin(&self, digest: &Digest) -> Result<Option<(ImageRef, bool)>, CopyError> {
         let digest = digest.to_string();
         let request = pb::ListOwnImagesRequest { what: What::Manifests.into(), content: digest.clone(), ..Default::default() };
@@ -95,8 +101,9 @@ impl Copies {
 }
 
 impl Others {
-    /// Who is asked to fetch content, one after the other: for most nodes one of those where it belongs, for these a manager, and for a manager
-    /// those before him. So nobody waits for himself.
+    /// Returns the nodes to request a fetch from, in order. Most nodes start with one of the blob's
+    /// holders, holders use the managers, and a manager uses only the managers ranked before it.
+    /// This order prevents circular waits.
     fn bringers(&self, digest: &Digest) -> Vec<NodeId> {
         let (order, own) = self.order(digest);
         let is_before = |(place, node): &(usize, &NodeId)| !self.managers.contains(&self.own) || (*place < own && **node != self.own);

@@ -1,4 +1,4 @@
-//! Content that the cluster keeps, wherever it lies: brings it here from other nodes, and sees to it that enough of them have it.
+//! Blob replication: fetches blobs from other nodes, and ensures that enough nodes hold each blob.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -19,31 +19,32 @@ use tokio::sync::Mutex;
 use super::managers::{Link, ask};
 use super::now;
 
-/// How long it is believed who keeps content.
+/// How long the list of blob holders is cached.
 const FRESH: Duration = Duration::from_secs(5);
-/// The same when a node comes that is not known.
+/// How long the list is cached when a node that is not in it connects.
 const NEW: Duration = Duration::from_millis(500);
-/// Nodes that are asked for content: those where it belongs, and where it may still be.
+/// The maximum number of nodes queried for a blob: its holders, and nodes that may still have it.
 const ASKED: usize = 16;
-/// Pieces of an image that are sent to others at the same time.
+/// The number of blobs that are uploaded to other nodes concurrently.
 const PARALLEL: usize = 4;
-/// How long it may take to reach a node.
+/// The timeout for connecting to a node.
 const CONNECT: Duration = Duration::from_secs(3);
 
-/// See the module.
+/// Transfers blobs between this node's blob store and other nodes.
 pub(super) struct Copies {
     pub(super) depot: Arc<BlobStore>,
     pub(super) link: Arc<Link>,
     pub(super) images: ImageStore,
     others: Mutex<Option<Arc<Others>>>,
-    /// Content that is being looked for: whoever wants the same waits for his turn, and finds it then.
+    /// One lock for each blob that is being fetched. Concurrent requests wait for the lock and then
+    /// find the blob in the store.
     sought: std::sync::Mutex<HashMap<Digest, Weak<Mutex<()>>>>,
 }
 
-/// Content on its way here.
+/// The content of a blob that is being downloaded.
 pub(super) type Incoming = BoxStream<'static, Result<Bytes, String>>;
 
-/// The nodes that keep content.
+/// The nodes that store blobs.
 pub(super) struct Others {
     pub(super) own: NodeId,
     addresses: BTreeMap<NodeId, SocketAddr>,
@@ -52,23 +53,23 @@ pub(super) struct Others {
     heard: Instant,
 }
 
-/// Why content is not where it should be.
+/// An error in fetching or replicating a blob.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CopyError {
-    /// Nobody says who keeps it.
+    /// A request to the managers failed.
     #[error(transparent)]
     Managers(#[from] ApiError),
-    /// This node's disk, or who sent it.
+    /// The local blob store failed, or the transfer into it did.
     #[error(transparent)]
     Depot(#[from] BlobStoreError),
-    /// The registry outside that has it does not give it.
+    /// The external registry did not provide the blob.
     #[error(transparent)]
     Outside(#[from] ImageError),
-    /// No node gets it.
+    /// A request to another node failed.
     #[error(transparent)]
     Peer(#[from] PeerError),
-    /// Too few nodes took it.
-    #[error("{digest} is on {found} nodes and has to be on {wanted}: {reason}")]
+    /// Too few nodes accepted the blob.
+    #[error("blob {digest} is stored on only {found} of the required {wanted} nodes: {reason}")]
     Few { digest: String, found: usize, wanted: usize, reason: String },
 }
 
@@ -77,21 +78,22 @@ impl Copies {
         Self { depot, link, images, others: Mutex::default(), sought: std::sync::Mutex::default() }
     }
 
-    /// Whether this is a node of the cluster that keeps content, as the managers said last.
+    /// Returns whether the managers list `node` as a cluster node that stores blobs.
     pub(super) async fn is_node(&self, node: NodeId) -> bool {
         let knows = async |age| self.others_since(age).await.is_ok_and(|others| others.addresses.contains_key(&node));
-        // It may have come just now.
+        // The node may have joined since the list was cached.
         knows(FRESH).await || knows(NEW).await
     }
 
-    /// Brings content here; whether anybody has it. Returns as soon as it can be read, which may be before it is whole.
+    /// Starts fetching a blob, and returns whether any source has it. Returns as soon as the blob
+    /// can be read, which may be before it is complete.
     pub(super) async fn fetch(&self, digest: &Digest, size: u64) -> Result<bool, CopyError> {
         let turn = self.turn(digest);
         let _turn = turn.lock().await;
         if self.depot.read(digest).await?.is_some() {
             return Ok(true);
         }
-        // Others would follow what arrives here, and lose it each time before its end.
+        // Fail early. Other nodes would stream this download and see it fail every time.
         if !self.depot.has_space(size) {
             return Err(BlobStoreError::Full.into());
         }
@@ -100,11 +102,11 @@ impl Copies {
         Ok(true)
     }
 
-    /// The same for who has time: returns when it is safely here.
+    /// Like [`Self::fetch`], but waits until the blob is completely stored.
     pub(super) async fn copy(&self, digest: &Digest, size: u64) -> Result<bool, CopyError> {
         let is_coming = self.fetch(digest, size).await?;
         if is_coming {
-            // What comes already is waited for.
+            // This waits for the download in progress.
             self.depot.receive(digest, size, stream::empty::<Result<Bytes, String>>(), now()).await?;
         }
         Ok(is_coming)
@@ -118,17 +120,20 @@ impl Copies {
         turn
     }
 
-    /// Content as other nodes have it, or else a registry outside; none when nobody has.
+    /// Opens a blob on other nodes, or else at an external registry. Returns `None` if no source
+    /// has it.
     async fn seek(&self, digest: &Digest, size: u64) -> Result<Option<Incoming>, CopyError> {
         let others = self.others().await?;
         let sources = others.sources(digest);
-        // Whoever has it may be any of them, and must keep it until it is here.
+        // Any of these nodes may have the blob. The lease keeps it there until the download is
+        // complete.
         let answers = join_all(sources.iter().map(|source| client::lease(&others.client, &source.peer, digest, None))).await;
         let having: Vec<Source> = sources.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok()).map(|(source, _)| source).collect();
         if having.is_empty() { self.seek_outside(&others, digest, size).await } else { Ok(Some(others.read(having, digest, size))) }
     }
 
-    /// How large content is that another node has for a repository: a client may send parts of an image to several nodes.
+    /// Leases a blob that another node holds for a repository, and returns its size. A client may
+    /// upload the blobs of one image to different nodes.
     pub(super) async fn promised(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, CopyError> {
         let others = self.others().await?;
         let asked = others.sources(digest);
@@ -136,17 +141,18 @@ impl Copies {
         Ok(answers.into_iter().find_map(Result::ok))
     }
 
-    /// Returns when each of these, which are here, is on as many nodes as it should be.
+    /// Uploads local blobs until each is stored on the required number of nodes.
     pub(super) async fn spread(&self, contents: &[Digest]) -> Result<(), CopyError> {
         let others = self.others().await?;
         let each = contents.iter().map(|digest| self.spread_one(&others, digest).boxed());
         stream::iter(each.collect::<Vec<_>>()).buffer_unordered(PARALLEL).try_collect().await
     }
 
-    /// This node counts, whether it is to keep the content or not: it does until the others have it.
+    /// Replicates one blob. This node counts as a replica even if it is not a holder, because it
+    /// keeps the blob until the holders have it.
     async fn spread_one(&self, others: &Others, digest: &Digest) -> Result<(), CopyError> {
         let wanted = replication_factor(others.addresses.len());
-        let (mut found, mut reason) = (1, "there are no more".to_owned());
+        let (mut found, mut reason) = (1, "no other nodes are available".to_owned());
         for source in others.sources(digest) {
             if found >= wanted {
                 break;
@@ -159,17 +165,17 @@ impl Copies {
         if found < wanted { Err(CopyError::Few { digest: digest.to_string(), found, wanted, reason }) } else { Ok(()) }
     }
 
-    /// Sees to it that another node has what this one has.
+    /// Uploads a blob to a node, unless the node already has it.
     async fn give(&self, others: &Others, peer: &str, digest: &Digest) -> Result<(), String> {
         if client::has_complete_blob(&others.client, peer, digest).await {
             return Ok(());
         }
         let blob = self.depot.read(digest).await.map_err(|error| error.to_string())?;
-        let blob = blob.ok_or_else(|| format!("{digest} is gone"))?;
+        let blob = blob.ok_or_else(|| format!("blob {digest} no longer exists"))?;
         client::write(&others.client, peer, digest, blob).await.map_err(|error| error.to_string())
     }
 
-    /// Whether all nodes where content belongs have it.
+    /// Returns whether all holders of a blob have a complete copy.
     pub(super) async fn is_home(&self, digest: &Digest) -> bool {
         let Ok(others) = self.others().await else { return false };
         let homes: Vec<Source> = others.sources(digest).into_iter().take(replication_factor(others.addresses.len())).collect();
@@ -177,14 +183,15 @@ impl Copies {
         !answers.is_empty() && answers.into_iter().all(|keeps| keeps)
     }
 
-    /// The other nodes. Without managers those that were known last.
+    /// Returns the nodes that store blobs. Falls back to the last known list if no manager
+    /// responds.
     async fn others(&self) -> Result<Arc<Others>, ApiError> {
         self.others_since(FRESH).await
     }
 
     async fn others_since(&self, age: Duration) -> Result<Arc<Others>, ApiError> {
         let mut known = self.others.lock().await;
-        let place = self.link.place().ok_or_else(|| ApiError::unavailable("this host is in no cluster"))?;
+        let place = self.link.place().ok_or_else(|| ApiError::unavailable("this host is not in a cluster"))?;
         let own = place.credentials.identity().node;
         let before = known.take().filter(|known| known.own == own);
         if let Some(before) = before.as_ref().filter(|before| before.heard.elapsed() < age) {
@@ -216,20 +223,22 @@ impl Others {
         client::read_any(self.client.clone(), from, digest.clone(), size).map_err(|error| error.to_string()).boxed()
     }
 
-    /// All nodes in the order in which they keep a content, and this one's place there.
+    /// Returns all nodes ranked as holders of a blob, and this node's index in the ranking.
     pub(super) fn order(&self, digest: &Digest) -> (Vec<NodeId>, usize) {
         let order = rank_blob_holders(&digest.to_string(), self.addresses.keys().copied());
         let own = order.iter().position(|node| *node == self.own).unwrap_or(order.len());
         (order, own)
     }
 
-    /// Where a node's registry answers.
+    /// Returns the base URL of a node's registry.
     pub(super) fn address(&self, node: NodeId) -> String {
         let port = self.addresses.get(&node).map_or(0, SocketAddr::port);
         format!("https://{node}:{port}")
     }
 
-    /// Where content is looked for, and where it goes: each node follows only those before it, so that none waits for itself.
+    /// Returns the other nodes to download a blob from or upload it to, in ranked order. A node
+    /// follows an incomplete download only on nodes ranked before it, which prevents circular
+    /// waits.
     fn sources(&self, digest: &Digest) -> Vec<Source> {
         let (order, own) = self.order(digest);
         let others = order.into_iter().enumerate().filter(|(place, _)| *place != own);
@@ -241,7 +250,8 @@ fn addresses(answer: &pb::ListKeepersResponse) -> BTreeMap<NodeId, SocketAddr> {
     answer.keepers.iter().filter_map(|keeper| Some((keeper.node.parse().ok()?, keeper.address.parse().ok()?))).collect()
 }
 
-/// A client that knows every node by its id, which is in its certificate.
+/// Creates an HTTP client that addresses each node by its ID, which is the name in the node's
+/// certificate.
 fn between(addresses: &BTreeMap<NodeId, SocketAddr>, credentials: &cluster_api::Credentials) -> anyhow::Result<Client> {
     let builder = Client::builder().no_proxy().connect_timeout(CONNECT).tls_backend_preconfigured(tls::node_client_config(credentials)?);
     Ok(addresses.iter().fold(builder, |builder, (node, address)| builder.resolve(&node.to_string(), *address)).build()?)
