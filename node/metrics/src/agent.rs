@@ -1,4 +1,4 @@
-//! The node's side: its session, its containers, what the machine uses, its images and its network.
+//! Node metrics: the agent's session, containers, host resource usage, images and the network.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,27 +11,27 @@ use crate::page::Page;
 use crate::{Sources, swarm};
 use cluster_membership::NodeHandle;
 
-/// The states that a container can be in here, as the label has them.
+/// The container states and their label values.
 const PHASES: [(ContainerPhase, &str); 3] =
     [(ContainerPhase::Prepared, "prepared"), (ContainerPhase::Running, "running"), (ContainerPhase::Exited, "exited")];
 
-/// Writes them. A host in no cluster has a machine and perhaps images.
+/// Writes the node metrics. Session metrics are omitted if the host is not in a cluster.
 pub(crate) async fn write(page: &mut Page, sources: &Sources, part: Option<&NodeHandle>) {
     if let Some(part) = part {
         session(page, part);
     }
     let phases = phases(sources.runtime.as_ref()).await;
     let count = |phase: ContainerPhase| phases.get(&phase).copied().unwrap_or_default();
-    let mut containers = page.gauge("cluster_agent_containers", "Containers of this node by their state.");
+    let mut containers = page.gauge("cluster_agent_containers", "Number of containers on this node, by state.");
     PHASES.iter().for_each(|(phase, word)| containers.sample(&[("state", word)], count(*phase)));
     machine(page, sources.runtime.as_ref()).await;
     let images = sources.images.as_ref();
-    page.gauge("cluster_agent_images", "Images on this node.").is(images.map_or(0, |images| images.list().len()));
-    page.gauge("cluster_agent_image_store_bytes", "Unpacked layers of images, each once.").is(images.map_or(0, ImageStore::bytes));
+    page.gauge("cluster_agent_images", "Number of images on this node.").is(images.map_or(0, |images| images.list().len()));
+    page.gauge("cluster_agent_image_store_bytes", "Total size of unpacked image layers, counting shared layers once.").is(images.map_or(0, ImageStore::bytes));
     let network = sources.data_path.report().borrow().clone();
-    page.counter("cluster_agent_network_repairs_total", "How often rules, routes or links that something else had changed were put right.")
+    page.counter("cluster_agent_network_repairs_total", "Total number of repairs of externally modified firewall rules, routes or interfaces.")
         .is(network.repairs);
-    page.gauge("cluster_agent_network_healthy", "Whether the network of the containers is as it should be.")
+    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.")
         .is(u8::from(network.trouble.is_none()));
     swarm::engine(page, part, count(ContainerPhase::Running), count(ContainerPhase::Exited) + count(ContainerPhase::Prepared));
 }
@@ -40,10 +40,10 @@ fn session(page: &mut Page, part: &NodeHandle) {
     let agent = part.agent.borrow().clone();
     let is_open = matches!(agent.presence, SessionState::Open { .. });
     page.gauge("cluster_agent_session_open", "Whether this node has a session with the leader.").is(u8::from(is_open));
-    page.counter("cluster_agent_sessions_total", "Sessions that were opened.").is(agent.sessions);
-    page.counter("cluster_agent_tasks_started_total", "Tasks that came to run here: grows where containers end and are replaced.")
+    page.counter("cluster_agent_sessions_total", "Total number of sessions opened.").is(agent.sessions);
+    page.counter("cluster_agent_tasks_started_total", "Total number of tasks started on this node, including replacements of exited containers.")
         .is((part.started)());
-    page.gauge("cluster_agent_certificate_expiry_timestamp_seconds", "When this node's certificate ends, since 1970.")
+    page.gauge("cluster_agent_certificate_expiry_timestamp_seconds", "Expiry time of this node's certificate, in seconds since the Unix epoch.")
         .is(part.credentials.identity().not_after);
 }
 
@@ -57,16 +57,16 @@ async fn phases(runtime: &dyn Runtime) -> BTreeMap<ContainerPhase, u64> {
     phases
 }
 
-/// What the machine uses, for those who run no exporter of their own for that.
+/// Writes the host's resource usage, for users who do not run a separate node exporter.
 async fn machine(page: &mut Page, runtime: &dyn Runtime) {
     let usage = runtime.usage(Some(&BTreeSet::new())).await;
     let (host, (used, size)) = (usage.host, usage.disk);
-    page.counter("cluster_node_cpu_seconds_total", "Time of processors that all of this machine used.").is(host.cpu_ns as f64 / 1e9);
-    page.gauge("cluster_node_memory_used_bytes", "Memory that cannot simply be given back.").is(host.memory);
-    page.counter("cluster_node_network_received_bytes_total", "Bytes that came over the links to elsewhere.").is(host.received);
-    page.counter("cluster_node_network_sent_bytes_total", "Bytes that went over the links to elsewhere.").is(host.sent);
+    page.counter("cluster_node_cpu_seconds_total", "Total CPU time used by the host, in seconds.").is(host.cpu_ns as f64 / 1e9);
+    page.gauge("cluster_node_memory_used_bytes", "Host memory in use, excluding reclaimable memory.").is(host.memory);
+    page.counter("cluster_node_network_received_bytes_total", "Total bytes received on external network interfaces.").is(host.received);
+    page.counter("cluster_node_network_sent_bytes_total", "Total bytes sent on external network interfaces.").is(host.sent);
     page.counter("cluster_node_disk_read_bytes_total", "Bytes read from disks.").is(host.read);
     page.counter("cluster_node_disk_written_bytes_total", "Bytes written to disks.").is(host.written);
-    page.gauge("cluster_node_storage_used_bytes", "In use of the file system that holds images and containers.").is(used);
+    page.gauge("cluster_node_storage_used_bytes", "Used space on the file system that holds images and containers.").is(used);
     page.gauge("cluster_node_storage_size_bytes", "Size of the file system that holds images and containers.").is(size);
 }

@@ -1,12 +1,13 @@
-//! Whether a daemon does what it is for: a manager knows a leader, an agent has a session. The reason names no host: anybody may read it.
+//! The health check: an agent must have a session, and a manager must also have a leader. The
+//! failure reasons name no hosts, because the endpoint is unauthenticated.
 
 use cluster_agent::SessionState;
 
 use cluster_membership::NodeHandle;
 
-/// Why not, when it does not.
+/// Checks the node's health. The error is the reason that it is unhealthy.
 pub(crate) fn judge(part: Option<&NodeHandle>) -> Result<(), &'static str> {
-    let part = part.ok_or("this host is in no cluster")?;
+    let part = part.ok_or("this host is not in a cluster")?;
     if part.raft.as_ref().is_some_and(|raft| raft.leadership().borrow().leader.is_none()) {
         return Err("the managers have no leader");
     }

@@ -1,7 +1,9 @@
-//! What a monitor may ask this daemon: `/metrics` for Prometheus, and `/healthz`, whether it does what it is for. Off unless it is given an
-//! address (docs/decisions/0020-metrics-are-off-until-asked-for.md).
+//! The daemon's monitoring endpoints: `/metrics` for Prometheus and `/healthz` for health checks.
+//! They are disabled unless an address is configured
+//! (docs/decisions/0020-metrics-are-off-until-asked-for.md).
 //!
-//! Nothing is counted beforehand: a page is made of what is, when it is asked for, and serves all who ask within a second.
+//! Metrics are collected from the current state on each scrape, and the result is cached for one
+//! second.
 
 mod agent;
 mod health;
@@ -30,9 +32,9 @@ use cluster_runtime::Runtime;
 
 use page::Page;
 
-/// For so long a page is not made anew, however many ask.
+/// How long the rendered metrics are cached.
 const FRESH: Duration = Duration::from_secs(1);
-/// How long it is waited for a membership that is changing. After that what was known last counts.
+/// How long to wait for a membership change to finish before using the last known node.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 /// The parts of the daemon that metrics are read from.
@@ -54,21 +56,21 @@ struct Monitor {
     page: Mutex<Option<(Instant, Bytes)>>,
 }
 
-/// Opens the port and serves it for as long as the result lives.
+/// Serves the endpoints on `address` until the returned handle is dropped.
 ///
 /// # Errors
-/// When the address cannot be used.
+/// The address cannot be bound.
 pub async fn open(address: SocketAddr, sources: Sources) -> Result<AbortOnDropHandle<()>, DaemonError> {
     let listener = TcpListener::bind(address).await.map_err(|error| DaemonError::Host {
-        step: "opening the port for monitors",
-        reason: format!("{address} cannot be used: {error}; choose another --metrics-addr"),
+        step: "failed to open the metrics port",
+        reason: format!("cannot listen on {address}: {error}; choose another --metrics-addr"),
     })?;
     let monitor = Arc::new(Monitor { sources, part: Mutex::default(), page: Mutex::default() });
     Ok(AbortOnDropHandle::new(tokio::spawn(server::serve(listener, monitor))))
 }
 
 impl Monitor {
-    /// The page of metrics.
+    /// Returns the rendered metrics, from the cache if they are recent.
     async fn metrics(&self) -> Bytes {
         let mut last = self.page.lock().await;
         match &*last {
@@ -91,12 +93,12 @@ impl Monitor {
         page.into_text().into()
     }
 
-    /// Why this daemon does not do what it is for, when it does not.
+    /// Checks the daemon's health. The error is the reason that it is unhealthy.
     async fn health(&self) -> Result<(), &'static str> {
         health::judge(self.part().await.as_ref())
     }
 
-    /// This node's part in its cluster; none when it is in none.
+    /// Returns the running node, or `None` if the host is not in a cluster.
     async fn part(&self) -> Option<NodeHandle> {
         let mut known = self.part.lock().await;
         if let Ok(node) = timeout(PATIENCE, self.sources.membership.node()).await {

@@ -1,35 +1,35 @@
-//! The text that Prometheus reads: version 0.0.4 of its format, which all of its kin know.
+//! Writes the Prometheus text exposition format, version 0.0.4.
 
 use std::fmt::{Display, Write as _};
 
-/// A page of metrics, one family after the other.
+/// A response body of metric families.
 #[derive(Default)]
 pub(crate) struct Page(String);
 
-/// A family: samples of one name. Its labels tell them apart.
+/// A metric family: samples that share a name and differ in their labels.
 pub(crate) struct Family<'a> {
     page: &'a mut String,
     name: &'static str,
 }
 
 impl Page {
-    /// Something that goes up and down.
+    /// Starts a gauge, whose value can go up and down.
     pub(crate) fn gauge(&mut self, name: &'static str, help: &str) -> Family<'_> {
         self.family(name, "gauge", help)
     }
 
-    /// Something that only grows while the daemon runs.
+    /// Starts a counter, whose value only increases while the daemon runs.
     pub(crate) fn counter(&mut self, name: &'static str, help: &str) -> Family<'_> {
         self.family(name, "counter", help)
     }
 
-    /// Counts by classes; its samples are [parts](Family::part).
+    /// Starts a histogram. Write its samples with [`MetricFamily::sample_with_suffix`].
     pub(crate) fn histogram(&mut self, name: &'static str, help: &str) -> Family<'_> {
         self.family(name, "histogram", help)
     }
 
     fn family(&mut self, name: &'static str, kind: &str, help: &str) -> Family<'_> {
-        // A text in memory takes all that is written.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
         Family { page: &mut self.0, name }
     }
@@ -40,17 +40,17 @@ impl Page {
 }
 
 impl Family<'_> {
-    /// The only sample.
+    /// Writes the family's only sample, without labels.
     pub(crate) fn is(mut self, value: impl Display) {
         self.sample(&[], value);
     }
 
-    /// One of several.
+    /// Writes a sample with labels.
     pub(crate) fn sample(&mut self, labels: &[(&str, &str)], value: impl Display) {
         self.part("", labels, value);
     }
 
-    /// One whose name has an ending.
+    /// Writes a sample whose name has a suffix, such as `_bucket`.
     pub(crate) fn part(&mut self, ending: &str, labels: &[(&str, &str)], value: impl Display) {
         self.page.extend([self.name, ending]);
         for (place, (label, text)) in labels.iter().enumerate() {
@@ -60,7 +60,7 @@ impl Family<'_> {
     }
 }
 
-/// A label's text: it may hold anything.
+/// Escapes a label value.
 fn escaped(text: &str) -> String {
     text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n")
 }

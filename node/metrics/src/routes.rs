@@ -1,4 +1,5 @@
-//! What this host's router has counted, and when certificates end. Boards sum the former over all hosts.
+//! Router metrics: this host's request statistics, which dashboards sum over all hosts, and the
+//! expiry times of route certificates.
 
 use cluster_raft::Raft;
 use cluster_types::NamedKind;
@@ -6,26 +7,31 @@ use cluster_types::route::{LATENCY_BUCKETS, RouteTraffic};
 
 use crate::page::{Family, Page};
 
-/// Writes them.
+/// Writes the router and certificate metrics.
 pub(crate) fn write(page: &mut Page, all: &[RouteTraffic], raft: Option<&Raft>) {
-    each(page.counter("cluster_router_requests_total", "Requests by the class of their status."), all, |family, labels, traffic| {
+    each(page.counter("cluster_router_requests_total", "Total number of requests, by status class."), all, |family, labels, traffic| {
         for (code, count) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(traffic.answers.statuses) {
             family.sample(&[labels, &[("code", code)]].concat(), count);
         }
     });
-    each(page.histogram("cluster_router_answer_seconds", "Until an answer began."), all, times);
+    for (name, help) in [
+        ("cluster_router_response_seconds", "Time until the start of the response, in seconds."),
+        ("cluster_router_answer_seconds", "Deprecated: use cluster_router_response_seconds."),
+    ] {
+        each(page.histogram(name, help), all, times);
+    }
     let one =
         |family: Family<'_>, value: fn(&RouteTraffic) -> u64| each(family, all, |family, labels, it| family.sample(labels, value(it)));
-    one(page.counter("cluster_router_retries_total", "Requests that a replica failed, and that were tried again."), |traffic| {
+    one(page.counter("cluster_router_retries_total", "Total number of requests retried after a replica failed."), |traffic| {
         traffic.retries
     });
-    one(page.counter("cluster_router_held_total", "Requests that waited for a replica."), |traffic| traffic.held);
-    one(page.gauge("cluster_router_open_requests", "Requests that the replicas of a revision have now, of any route."), |traffic| {
+    one(page.counter("cluster_router_held_total", "Total number of requests that waited for an available replica."), |traffic| traffic.held);
+    one(page.gauge("cluster_router_open_requests", "Number of in-flight requests to the replicas of a revision, across all routes."), |traffic| {
         traffic.open
     });
-    one(page.gauge("cluster_router_ejected_replicas", "Replicas that are left alone because they failed."), |it| it.ejected.len() as u64);
+    one(page.gauge("cluster_router_ejected_replicas", "Number of replicas ejected from load balancing after failures."), |it| it.ejected.len() as u64);
     let mut ends =
-        page.gauge("cluster_manager_route_certificate_expiry_timestamp_seconds", "When it ends, since 1970; 0 while there is none.");
+        page.gauge("cluster_manager_route_certificate_expiry_timestamp_seconds", "Expiry time of a route certificate, in seconds since the Unix epoch, or 0 if it has not been issued.");
     for named in raft.map(Raft::view).iter().flat_map(|view| view.named_of(NamedKind::Certificate, "")) {
         let issued = named.content.certificate().and_then(|certificate| certificate.issued.as_ref());
         ends.sample(&[("name", &named.name)], issued.map_or(0, |issued| issued.until.0 / 1_000));

@@ -1,5 +1,5 @@
-//! The port for monitors: plain HTTP, two paths, no change of anything. Whoever reaches it gets the same few answers, and holds neither memory
-//! nor connections for long.
+//! The read-only HTTP server for `/metrics` and `/healthz`. It has no authentication, so it limits
+//! the number, duration and buffer size of connections.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use tokio::time::timeout;
 
 use crate::Monitor;
 
-/// Connections at the same time; others wait until they are accepted.
+/// The maximum number of concurrent connections. Further ones wait in the listen backlog.
 const CONNECTIONS: usize = 16;
-/// How long one may last, its answer included.
+/// The maximum duration of a connection, including the response.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Bytes of a request that are read.
+/// The maximum size of a request.
 const REQUEST: usize = 16 << 10;
-/// After a failed accept: the process may have no descriptor left.
+/// The delay after a failed accept, which may mean that the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Serves until the daemon ends.
+/// Serves connections until the daemon exits.
 pub(crate) async fn serve(listener: TcpListener, monitor: Arc<Monitor>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     while let Ok(held) = Arc::clone(&room).acquire_owned().await {
@@ -34,7 +34,7 @@ pub(crate) async fn serve(listener: TcpListener, monitor: Arc<Monitor>) {
             Ok((stream, _)) => {
                 let monitor = Arc::clone(&monitor);
                 tokio::spawn(async move {
-                    // Who is slow or gone gets no answer: there is nobody to tell.
+                    // A slow or disconnected client is dropped silently.
                     let _ = timeout(PATIENCE, answer(stream, &monitor)).await;
                     drop(held);
                 });
@@ -59,8 +59,8 @@ async fn respond(request: &Request<Incoming>, monitor: &Monitor) -> Response<Ful
             Ok(()) => text(StatusCode::OK, Bytes::from_static(b"ok\n")),
             Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n").into()),
         },
-        "/metrics" | "/healthz" => text(StatusCode::METHOD_NOT_ALLOWED, Bytes::from_static(b"only GET\n")),
-        _ => text(StatusCode::NOT_FOUND, Bytes::from_static(b"there is /metrics and /healthz\n")),
+        "/metrics" | "/healthz" => text(StatusCode::METHOD_NOT_ALLOWED, Bytes::from_static(b"method not allowed: use GET\n")),
+        _ => text(StatusCode::NOT_FOUND, Bytes::from_static(b"not found: use /metrics or /healthz\n")),
     }
 }
 

@@ -1,5 +1,6 @@
-//! The names that docker and its swarm have for the same things, so that boards and collectors made for them go on. Their habits are kept:
-//! gauges that end with `_total`, and a worker that says 0.
+//! Metrics under the names that Docker and Swarm use, so that existing dashboards and collectors
+//! keep working. Docker's quirks are preserved: some gauges end in `_total`, and workers report 0
+//! for manager metrics.
 
 use cluster_manager::ClusterMetrics;
 use cluster_types::TaskState;
@@ -9,42 +10,42 @@ use crate::page::Page;
 use cluster_host::machine;
 use cluster_membership::NodeHandle;
 
-/// What docker says of its containers and its host.
+/// Writes Docker's container and host metrics.
 pub(crate) fn engine(page: &mut Page, part: Option<&NodeHandle>, running: u64, stopped: u64) {
-    let mut states = page.gauge("engine_daemon_container_states_containers", "As docker: containers by state.");
+    let mut states = page.gauge("engine_daemon_container_states_containers", "Number of containers, by state (Docker-compatible).");
     for (state, count) in [("paused", 0), ("running", running), ("stopped", stopped)] {
         states.sample(&[("state", state)], count);
     }
     let capacity = machine::describe(None).capacity;
-    page.gauge("engine_daemon_engine_cpus_cpus", "As docker: processors of the host.").is(capacity.nano_cpus / 1_000_000_000);
-    page.gauge("engine_daemon_engine_memory_bytes", "As docker: memory of the host.").is(capacity.memory);
+    page.gauge("engine_daemon_engine_cpus_cpus", "Number of CPUs of the host (Docker-compatible).").is(capacity.nano_cpus / 1_000_000_000);
+    page.gauge("engine_daemon_engine_memory_bytes", "Total memory of the host (Docker-compatible).").is(capacity.memory);
     if let Some(part) = part {
         let identity = part.credentials.identity();
         let (node, cluster) = (identity.node.to_string(), identity.cluster.to_string());
-        page.gauge("swarm_node_info", "As docker: this node and its swarm.").sample(&[("node_id", &node), ("swarm_id", &cluster)], 1);
+        page.gauge("swarm_node_info", "Node ID and cluster ID of this node (Docker-compatible).").sample(&[("node_id", &node), ("swarm_id", &cluster)], 1);
     }
 }
 
-/// What docker says of a swarm on a manager.
+/// Writes the Swarm metrics of a manager.
 pub(crate) fn manager(page: &mut Page, tally: &ClusterMetrics, leads: bool) {
     write(page, true, leads, tally);
 }
 
-/// The same on a node that is none.
+/// Writes the Swarm metrics of a worker, which are all zero.
 pub(crate) fn worker(page: &mut Page) {
     write(page, false, false, &ClusterMetrics::default());
 }
 
 fn write(page: &mut Page, manages: bool, leads: bool, tally: &ClusterMetrics) {
-    page.gauge("swarm_node_manager", "As docker: whether this node is a manager.").is(u8::from(manages));
-    page.gauge("swarm_manager_leader", "As docker: whether this manager leads.").is(u8::from(leads));
-    let mut nodes = page.gauge("swarm_manager_nodes", "As docker: nodes by state.");
+    page.gauge("swarm_node_manager", "Whether this node is a manager (Docker-compatible).").is(u8::from(manages));
+    page.gauge("swarm_manager_leader", "Whether this manager is the leader (Docker-compatible).").is(u8::from(leads));
+    let mut nodes = page.gauge("swarm_manager_nodes", "Number of nodes, by state (Docker-compatible).");
     for (state, word) in NODE_STATES {
         nodes.sample(&[("state", word)], tally.nodes.get(&state).copied().unwrap_or_default());
     }
-    page.gauge("swarm_manager_services_total", "As docker: services.").is(tally.services.len());
-    page.gauge("swarm_manager_networks_total", "As docker: networks.").is(tally.networks);
-    let mut tasks = page.gauge("swarm_manager_tasks_total", "As docker: tasks by state.");
+    page.gauge("swarm_manager_services_total", "Number of services (Docker-compatible).").is(tally.services.len());
+    page.gauge("swarm_manager_networks_total", "Number of networks (Docker-compatible).").is(tally.networks);
+    let mut tasks = page.gauge("swarm_manager_tasks_total", "Number of tasks, by state (Docker-compatible).");
     for state in TaskState::ALL {
         tasks.sample(&[("state", state.as_str())], tally.tasks.get(&state).copied().unwrap_or_default());
     }
