@@ -1,5 +1,5 @@
-//! Takes away what a daemon made on its host outside its own files: containers, links, rules and control groups. `cluster uninstall` calls it when no
-//! daemon runs any more.
+//! Removes the resources that a daemon created outside its data directory. `cluster uninstall` uses
+//! this after it has stopped the daemon.
 
 use crate::containers;
 use cluster_host::config::DaemonConfig;
@@ -7,10 +7,10 @@ use cluster_host::error::DaemonError;
 use cluster_host::files;
 use cluster_membership::leave;
 
-/// See the module.
+/// Removes the daemon's containers, interfaces, firewall rules and cgroups.
 ///
 /// # Errors
-/// When a daemon still runs, or the host does not let its parts be opened.
+/// A daemon is still running, or the runtime or the network cannot be opened.
 pub async fn clear(config: &DaemonConfig) -> Result<(), DaemonError> {
     let _lock = files::lock(config)?;
     let containers = containers::open(config).await?;

@@ -1,4 +1,4 @@
-//! The runtime that the configuration asks for, with its images, its network and its name service.
+//! Opens the configured container runtime, with its image store, network and DNS server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use cluster_host::{pool, requirements};
 use cluster_membership::Engine;
 use cluster_types::REGISTRY_PORT;
 
-/// How often it is looked whether the disk gets full.
+/// The interval between checks for low disk space.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
-/// What runs containers here, and what they need.
+/// The container runtime and the services that it depends on.
 #[derive(Clone)]
 pub(crate) struct Containers {
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -55,10 +55,11 @@ impl Containers {
     }
 }
 
-/// Opens the runtime; with real containers also images, network and name service.
+/// Opens the runtime. For real containers, also opens the image store, the network and the DNS
+/// server.
 ///
 /// # Errors
-/// When the host lacks something, or the kernel, the disk or `nft` cannot be used.
+/// The host does not meet a requirement, or a kernel, disk or `nft` operation fails.
 pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     match config.runtime {
         RuntimeKind::Fake => {
@@ -79,11 +80,11 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         certificate_dirs: CERTIFICATE_DIRS.map(Into::into).into(),
         ..StoreConfig::default()
     };
-    let images = ImageStore::open_with(&config.data_dir.join("images"), store).map_err(DaemonError::host("opening the image store"))?;
+    let images = ImageStore::open_with(&config.data_dir.join("images"), store).map_err(DaemonError::host("failed to open the image store"))?;
     let registry = Arc::new(OwnRegistry::open(config.data_dir.join("registry"), images.clone())?);
     let tag = tag(config)?;
     let network = NetworkConfig { tag: tag.clone(), dir: config.data_dir.join("network") };
-    let network = HostNetwork::open(network).await.map_err(DaemonError::host("setting the containers' network up"))?;
+    let network = HostNetwork::open(network).await.map_err(DaemonError::host("failed to set up the container network"))?;
     let settings = EmbeddedConfig {
         data_dir: config.data_dir.join("runtime"),
         volumes_dir: config.data_dir.join("volumes"),
@@ -94,15 +95,15 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         log: LogLimits::default(),
         docker: Some(cluster_docker_api::listeners::sockets(config)),
     };
-    let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("opening the runtime"))?;
+    let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("failed to open the container runtime"))?;
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
     let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
-    let plain = Some(StandaloneEngine::open(plain).await.map_err(DaemonError::host("finding the plain containers"))?);
-    // Not before all containers are found: their images are in use.
+    let plain = Some(StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?);
+    // Start this only after all containers are loaded, so that their images count as in use.
     tokio::spawn(keep_room(images.clone()));
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: BuildConcurrency::default() };
-    builder.kill_orphaned_builds().await.map_err(DaemonError::host("ending what builds have left"))?;
+    builder.kill_orphaned_builds().await.map_err(DaemonError::host("failed to stop orphaned builds"))?;
     let store = Arc::new(cluster_distribution::Store {
         builder: builder.clone(),
         runtime: runtime.clone(),
@@ -113,24 +114,26 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })
 }
 
-/// Removes unused images while the disk is nearly full, whatever filled it. Gives back the memory that builds and pushes have freed.
+/// Periodically removes unused images while the disk is nearly full, whatever filled it. Also
+/// returns the memory that builds and pushes have freed to the OS.
 async fn keep_room(images: ImageStore) {
     loop {
         if let Err(error) = images.free_space().await {
-            tracing::warn!(%error, "unused images could not be removed");
+            tracing::warn!(%error, "failed to remove unused images");
         }
         tokio::time::sleep(LOOK_AGAIN).await;
         cluster_runtime::allocator::trim();
     }
 }
 
-/// A short name that tells this daemon's interfaces, tables and control groups from those of others on the machine. Made once.
+/// Returns the short tag that distinguishes this daemon's interfaces, nftables tables and cgroups
+/// from those of other daemons on the host. It is generated on first use.
 fn tag(config: &DaemonConfig) -> Result<String, DaemonError> {
     let path = config.data_dir.join("tag");
     if let Ok(tag) = std::fs::read_to_string(&path) {
         return Ok(tag);
     }
     let tag = format!("{:05x}", rand::random::<u32>() >> 12);
-    std::fs::write(&path, &tag).map_err(DaemonError::host("naming this daemon"))?;
+    std::fs::write(&path, &tag).map_err(DaemonError::host("failed to save this daemon's tag"))?;
     Ok(tag)
 }

@@ -1,5 +1,6 @@
-//! The process: sets up logging, the host and the socket, takes up the membership that is on disk, keeps its certificate fresh, and ends
-//! on SIGTERM or SIGINT. Containers keep running, unless the host is shutting down.
+//! The daemon process. It sets up logging, the host and the socket, resumes the stored membership,
+//! renews the node's certificate, and exits on SIGTERM or SIGINT. Containers keep running, unless
+//! the host is shutting down.
 
 use std::cell::Cell;
 use std::fs;
@@ -26,22 +27,22 @@ use crate::containers::{self, Containers};
 use crate::local::Local;
 use crate::{docker, key_handoff, shutdown, shutdown_unit};
 
-/// Runs a daemon until it is told to end.
+/// Runs the daemon until it receives a signal to stop.
 ///
 /// # Errors
-/// When the host, the socket or the membership on disk cannot be used.
+/// The host, the socket or the stored membership cannot be used.
 pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     start_log(config.log_format);
-    dump_nothing().map_err(DaemonError::host("keeping memory out of core dumps"))?;
+    dump_nothing().map_err(DaemonError::host("failed to disable core dumps"))?;
     if let Err(error) = open_files::raise() {
-        tracing::warn!(%error, "the limit of open files stays as it is");
+        tracing::warn!(%error, "failed to raise the open file limit");
     }
-    // Before anything that has children.
+    // This must happen before any child process is spawned, because it would inherit the pipe.
     let key = key_handoff::take();
-    // Another file may have its name at the end.
-    let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("finding this program"))?;
+    // Read the path now, because an upgrade may replace the file before the daemon exits.
+    let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("failed to find the daemon's binary"))?;
     allocator::limit_arenas();
-    let runtime = tokio::runtime::Runtime::new().map_err(DaemonError::host("starting the async runtime"))?;
+    let runtime = tokio::runtime::Runtime::new().map_err(DaemonError::host("failed to start the async runtime"))?;
     let result = runtime.block_on(serve(config, key));
     runtime.shutdown_timeout(socket::DRAIN_TIMEOUT);
     match result? {
@@ -50,42 +51,43 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     }
 }
 
-/// The daemon holds keys and secrets, and its containers secrets: a crash must not write them to a disk. A service that wants core dumps asks for
-/// them by its limit.
+/// Disables core dumps, so that a crash does not write the keys and secrets of the daemon or its
+/// containers to disk. A service can enable core dumps by setting its own limit.
 fn dump_nothing() -> nix::Result<()> {
     nix::sys::prctl::set_dumpable(false)?;
     let (_, most) = getrlimit(Resource::RLIMIT_CORE)?;
     setrlimit(Resource::RLIMIT_CORE, 0, most)
 }
 
-/// What comes after a daemon that ended in order.
+/// The action to take after a graceful shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ending {
-    /// Nothing.
+    /// Exit the process.
     Stop,
-    /// The build that has its program's place now, as the same process: whoever watches over this one has nothing to do. It gets what this one was
-    /// unlocked with.
+    /// Execute the new binary in the same process, so that the service manager sees no restart.
+    /// Contains the unlock key to hand over.
     Succeed(Option<UnlockKey>),
 }
 
-/// Becomes that build. Returns only when that cannot be.
+/// Replaces this process with `program`. Returns only if `exec` fails.
 fn succeed(program: &Path, key: Option<UnlockKey>) -> DaemonError {
     let mut next = std::process::Command::new(program);
     next.args(std::env::args_os().skip(1));
     if let Some(Err(error)) = key.map(|key| key_handoff::leave(&mut next, key)) {
-        tracing::warn!(%error, "the next build must be unlocked by hand");
+        tracing::warn!(%error, "failed to hand over the unlock key: the new version must be unlocked manually");
     }
     if let Err(error) = open_files::restore(std::process::id()) {
-        tracing::warn!(%error, "containers of the next build get the daemon's limit of open files");
+        tracing::warn!(%error, "failed to restore the open file limit: containers started by the new version will inherit the daemon's limit");
     }
-    DaemonError::host("becoming the next build")(next.exec())
+    DaemonError::host("failed to execute the new binary")(next.exec())
 }
 
 fn start_log(format: LogFormat) {
-    // openraft complains of each call that fails, several times a second; `cluster-raft` says once what changed.
+    // openraft logs every failed call, several times a second. `cluster-raft` logs each state
+    // change once instead.
     let filter = tracing_subscriber::EnvFilter::try_from_env("CLUSTER_LOG").unwrap_or_else(|_| "info,openraft=error".into());
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // A second daemon in one process, as in tests, keeps the first one's log.
+    // A second daemon in the same process, as in tests, uses the first one's subscriber.
     let _ = match format {
         LogFormat::Text => log.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).try_init(),
         LogFormat::Json => log.json().try_init(),
@@ -93,13 +95,14 @@ fn start_log(format: LogFormat) {
 }
 
 async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, DaemonError> {
-    files::private_directory(&config.data_dir).map_err(DaemonError::host("opening the data directory"))?;
+    files::private_directory(&config.data_dir).map_err(DaemonError::host("failed to open the data directory"))?;
     let _lock = files::lock(&config)?;
-    let listener = socket::listen(&config.socket).map_err(DaemonError::host("opening the socket"))?;
+    let listener = socket::listen(&config.socket).map_err(DaemonError::host("failed to open the socket"))?;
     let containers = containers::open(&config).await?;
     shutdown_unit::install(&config.data_dir);
     let host = Host::open(config.clone(), containers.engine(&config))?;
-    // This comes before the lock, because `docker swarm unlock` can open it too.
+    // Serve the Docker API before waiting for the unlock key, so that `docker swarm unlock` works
+    // too.
     let _docker = docker::open(&config, &containers).await?;
     if let Some(ending) = autolock::unlock(&host, &listener, key, end_signal()).await? {
         return Ok(ending);
@@ -110,13 +113,13 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     let keeper = tokio::spawn(renewal::keep_certificate(Arc::clone(&membership)));
     let follower = tokio::spawn(readdress::follow(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
-    // Nobody comes over the socket with a certificate, so there is nobody to turn away.
+    // Clients of the Unix socket have no certificate, so this lookup never rejects a caller.
     let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     ready();
     let stop = CancellationToken::new();
     let served = server.serve_with_incoming_shutdown(socket::connections(listener), stop.cancelled());
     let ended = membership.failure();
-    // Calls may go on for ever, `service logs --follow` say: they are given a moment to end, not more.
+    // Some requests never finish, such as `service logs --follow`, so the drain time is limited.
     let ending = Cell::new(Ending::Stop);
     let told = async {
         ending.set(end_signal().await);
@@ -124,12 +127,12 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
         tokio::time::sleep(socket::DRAIN_TIMEOUT).await;
     };
     let result = tokio::select! {
-        served = served => served.map_err(DaemonError::host("serving the socket")),
+        served = served => served.map_err(DaemonError::host("failed to serve the socket")),
         () = told => Ok(()),
-        reason = ended => Err(DaemonError::Host { step: "a part of this daemon has stopped", reason }),
+        reason = ended => Err(DaemonError::Host { step: "a daemon component stopped unexpectedly", reason }),
     };
     if ending.get() == Ending::Stop {
-        // Without systemd there is nobody to tell.
+        // This does nothing without systemd.
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
     }
     keeper.abort();
@@ -185,7 +188,7 @@ async fn serve_metrics(membership: &Arc<Membership>, containers: &Containers) ->
 
 fn ready() {
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "the daemon is ready");
-    // Without systemd there is nobody to tell.
+    // This does nothing without systemd.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("")]);
 }
 

@@ -1,4 +1,5 @@
-//! The data path that the agent sees, over this host's container network, its name service and the router of requests.
+//! Implements the agent's data path on top of this host's container network, DNS server and HTTP
+//! router.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -28,7 +29,8 @@ pub(crate) struct HostDataPath {
 }
 
 impl HostDataPath {
-    /// Starts the name service over a network that is open, and to tell how both are.
+    /// Starts the DNS server and the background tasks that check the network, report its status and
+    /// update the router.
     pub(crate) fn start(network: HostNetwork, routers: Routers) -> Self {
         let names = Names::start(network.clone());
         let (told, report) = watch::channel(NodeNetwork::default());
@@ -48,7 +50,8 @@ impl DataPath for HostDataPath {
     async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), String> {
         let (network, items) = (self.network.clone(), Arc::clone(items));
         let routers = Arc::clone(&self.routers);
-        // An agent that stops does not leave a view half applied.
+        // Apply the view in a separate task, so that stopping the agent does not leave it partially
+        // applied.
         let apply = async move {
             let applied = network.apply(&items, version).await;
             routers.apply(|| network.view()).await;
@@ -80,7 +83,8 @@ impl DataPath for HostDataPath {
     }
 }
 
-/// Brings the router what this host changes in its view by itself: it leaves out hosts that do not answer, and begins with the view that it had.
+/// Supervises the router and sends it the view changes that originate on this host: the cached view
+/// at startup, and the removal of unreachable hosts.
 async fn follow(network: HostNetwork, routers: Arc<Routers>) {
     let mut views = network.views();
     views.mark_changed();
@@ -92,7 +96,8 @@ async fn follow(network: HostNetwork, routers: Arc<Routers>) {
     tokio::join!(following, routers.supervise());
 }
 
-/// Tells how the network is, with the problems of the name service, the checks and the router.
+/// Publishes the network status, combined with the errors of the DNS server, the health checks and
+/// the router.
 async fn merge(
     mut network: watch::Receiver<NodeNetwork>,
     mut others: [watch::Receiver<Option<String>>; 3],

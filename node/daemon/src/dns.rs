@@ -1,5 +1,6 @@
-//! Keeps the name service of this host's containers running. A program that has its port is waited out, and said in the node's report: a
-//! daemon without names still runs containers.
+//! Runs the DNS server for this host's containers. If another program uses its port, the error
+//! appears in the node's network report and binding is retried. The daemon still runs containers in
+//! the meantime.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -9,25 +10,26 @@ use cluster_network::dns::{ClientInfo, DnsServer, PORT, RESOLVER};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Pause before it is tried again to take the port.
+/// The delay before retrying to bind the port.
 const RETRY: Duration = Duration::from_secs(3);
-/// How the report begins while the DNS server cannot listen.
-pub(crate) const UNAVAILABLE: &str = "containers cannot ask for names";
+/// The prefix of the reported error while the DNS server cannot listen.
+pub(crate) const UNAVAILABLE: &str = "container DNS is unavailable";
 
-/// The name service, running or about to. It ends when this is dropped.
+/// A handle to the DNS server, which stops when the handle is dropped.
 pub(crate) struct Names {
     trouble: watch::Receiver<Option<String>>,
     _keeper: AbortOnDropHandle<()>,
 }
 
 impl Names {
-    /// Starts it over a network that knows who asks.
+    /// Starts the DNS server. `network` identifies the container that sent each query.
     pub(crate) fn start(network: HostNetwork) -> Self {
         let (said, trouble) = watch::channel(None);
         Self { trouble, _keeper: AbortOnDropHandle::new(tokio::spawn(keep(network, said))) }
     }
 
-    /// Why it does not answer; none while it does.
+    /// Subscribes to the error that keeps the server from listening. The value is `None` while it
+    /// is running.
     pub(crate) fn trouble(&self) -> watch::Receiver<Option<String>> {
         self.trouble.clone()
     }
@@ -42,7 +44,7 @@ async fn keep(network: HostNetwork, said: watch::Sender<Option<String>>) {
             Err(error) => {
                 let text = format!("{UNAVAILABLE}: {error}");
                 if said.borrow().as_ref() != Some(&text) {
-                    tracing::error!(%error, "the name service cannot answer; trying again");
+                    tracing::error!(%error, "failed to start the DNS server; retrying");
                 }
                 said.send_replace(Some(text));
             }
@@ -53,10 +55,10 @@ async fn keep(network: HostNetwork, said: watch::Sender<Option<String>>) {
     std::future::pending().await
 }
 
-/// What is known of the container with an address.
+/// Returns the networks and DNS servers of the container that has `address`.
 fn who(network: &HostNetwork, address: Ipv4Addr) -> Option<ClientInfo> {
     let asker = network.dns_client(address)?;
-    // The name service itself would ask itself for ever.
+    // Exclude this server's own address, which would cause a forwarding loop.
     let servers = asker.name_servers.into_iter().filter(|server| *server != RESOLVER).map(|server| SocketAddr::new(server, PORT));
     Some(ClientInfo { networks: asker.networks, view: network.view(), servers: servers.collect() })
 }
@@ -95,10 +97,10 @@ mod tests {
         let names = Names::start(network.clone());
         let mut trouble = names.trouble();
         let said = trouble.wait_for(Option::is_some).await.unwrap().clone();
-        assert!(said.unwrap().starts_with("containers cannot ask for names"));
+        assert!(said.unwrap().starts_with("container DNS is unavailable"));
         drop(other);
         trouble.wait_for(Option::is_none).await.unwrap();
-        assert!(UdpSocket::bind((RESOLVER, PORT)).await.is_err(), "nobody has the port");
+        assert!(UdpSocket::bind((RESOLVER, PORT)).await.is_err(), "the DNS server did not bind the port");
         drop(names);
         network.close().await;
     }

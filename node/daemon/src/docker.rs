@@ -1,4 +1,5 @@
-//! Serves docker's API beside the daemon's own socket. Who may open the one may open the other.
+//! Serves the Docker API on a socket next to the daemon's own. Both sockets have the same
+//! permissions.
 
 use std::sync::Arc;
 
@@ -12,9 +13,9 @@ use cluster_host::DaemonConfig;
 use cluster_host::error::DaemonError;
 use cluster_host::socket;
 
-/// Opens the socket. It is served until the result is dropped.
+/// Serves the Docker API until the returned handle is dropped.
 pub(crate) async fn open(config: &DaemonConfig, containers: &Containers) -> Result<AbortOnDropHandle<()>, DaemonError> {
-    let step = "opening the socket for docker's clients";
+    let step = "failed to open the Docker API socket";
     let listener = socket::listen(&docker_socket(&config.socket)).map_err(DaemonError::host(step))?;
     let target = Target { host: cluster_client::Host::Socket(config.socket.clone()), proof: None, name: None };
     let client = Client::open(&target, |_| {}).await.map_err(|failure| DaemonError::Host { step, reason: failure.what })?;

@@ -1,4 +1,5 @@
-//! The checks of `cluster doctor`: the host's requirements, the session with the managers, and the network.
+//! The checks of `cluster doctor`: the host's requirements, the session with the managers, and the
+//! network.
 
 use cluster_api::pb;
 use cluster_network::health::{Check, Outcome};
@@ -23,7 +24,7 @@ pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, sta
             checks.extend(network.diagnose(&ports).await);
             checks.extend(taken_ports(&containers.data_path.report().borrow()));
         }
-        None => checks.push(Check::new("network", Outcome::Skipped, "this daemon runs no real containers")),
+        None => checks.push(Check::new("network", Outcome::Skipped, "this daemon uses the fake runtime")),
     }
     pb::DiagnoseResponse { hostname: status.hostname, checks: checks.into_iter().map(message).collect() }
 }
@@ -38,7 +39,7 @@ async fn host_requirements() -> Check {
 
 fn session(status: &pb::StatusResponse) -> Check {
     if status.node_id.is_empty() {
-        return Check::new("session", Outcome::Skipped, "this host is in no cluster, so its network is not checked");
+        return Check::new("session", Outcome::Skipped, "this host is not in a cluster, so its network is not checked");
     }
     if status.session_open {
         return Check::new("session", Outcome::Passed, format!("connected to the manager at {}", status.leader_address));
@@ -47,7 +48,7 @@ fn session(status: &pb::StatusResponse) -> Check {
         .fix(format!("make sure that a majority of the managers is running and reachable: {}", status.manager_addresses.join(", ")))
 }
 
-/// The ports that other programs of the host occupy.
+/// Returns a check result for each required port that another program uses.
 fn taken_ports(report: &NodeNetwork) -> Vec<Check> {
     let published =
         report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.as_str()));

@@ -1,6 +1,8 @@
-//! What a daemon leaves to the build that it becomes: the unlock key, so that an upgrade needs no people.
+//! Passes the unlock key to the new binary during an upgrade, so that no operator has to unlock the
+//! manager.
 //!
-//! It goes through a pipe that is read once, before anything else is started: neither arguments nor environment have it, and no child gets it.
+//! The key is sent through a pipe that is read once, before anything else starts. It never appears
+//! in arguments or environment variables, and no child process inherits it.
 
 use std::io::{self, Write as _};
 use std::os::fd::IntoRawFd as _;
@@ -9,27 +11,28 @@ use std::process::Command;
 use cluster_types::UnlockKey;
 use rustix::io::{FdFlags, fcntl_setfd};
 
-/// Says where the pipe is, and for which process: a child that has this variable too takes nothing.
+/// The environment variable that holds the process ID and the pipe's file descriptor. A child that
+/// inherits it ignores it, because its process ID differs.
 const WHERE: &str = "CLUSTER_BEQUEST";
 
-/// Has the program that this process becomes find the key.
+/// Makes the key available to `command`, which this process must then `exec`.
 pub(crate) fn leave(command: &mut Command, key: UnlockKey) -> io::Result<()> {
     let (reader, mut writer) = io::pipe()?;
     writer.write_all(key.to_string().as_bytes())?;
     fcntl_setfd(&reader, FdFlags::empty())?;
-    // It stays open until the program changes.
+    // Leak the descriptor, so that it stays open across `exec`.
     command.env(WHERE, format!("{}:{}", std::process::id(), reader.into_raw_fd()));
     Ok(())
 }
 
-/// The key that the last build of this process has left.
+/// Returns the key that the previous binary of this process handed over, if any.
 pub(crate) fn take() -> Option<UnlockKey> {
     let place = std::env::var(WHERE).ok()?;
     let (process, number) = place.split_once(':')?;
     let number: i32 = number.parse().ok().filter(|_| process == std::process::id().to_string())?;
     let text = std::fs::read_to_string(format!("/proc/self/fd/{number}")).ok()?;
     let key = text.parse().ok()?;
-    // It is empty now, and nobody else's: what it said was a key.
+    // The descriptor contained a valid key, so it is the handoff pipe and is safe to close.
     let _ = nix::unistd::close(number);
     Some(key)
 }

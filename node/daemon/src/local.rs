@@ -1,4 +1,4 @@
-//! The service of the unix socket: what the user of this host asks of its daemon.
+//! The `Local` gRPC service, which handles requests to this host's daemon on the Unix socket.
 
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::containers::Containers;
 use crate::doctor;
 
-/// Messages that may wait for a slow reader.
+/// The number of messages buffered for a slow client.
 const WAITING: usize = 16;
 
-/// The service.
+/// The implementation of the `Local` service.
 pub(crate) struct Local {
     membership: Arc<Membership>,
     containers: Containers,
@@ -71,7 +71,8 @@ impl pb::local_server::Local for Local {
     async fn join(&self, request: Request<pb::JoinRequest>) -> Result<Response<Self::JoinStream>, Status> {
         let (tell, told) = mpsc::channel(WAITING);
         let (membership, request) = (Arc::clone(&self.membership), request.into_inner());
-        // A task of its own: a client that goes away does not leave a node half-joined.
+        // Use a separate task, so that a client disconnect does not leave the node partially
+        // joined.
         tokio::spawn(async move {
             let outcome = membership.join(&request, |check| drop(tell.try_send(Ok(check)))).await;
             let _ = tell.send(outcome.map_err(Status::from)).await;
@@ -88,13 +89,13 @@ impl pb::local_server::Local for Local {
 
     async fn recover(&self, request: Request<Streaming<pb::RecoverRequest>>) -> Result<Response<pb::RecoverResponse>, Status> {
         let mut pieces = request.into_inner();
-        let mut first = pieces.message().await?.ok_or_else(|| Status::invalid_argument("nothing was asked for"))?;
+        let mut first = pieces.message().await?.ok_or_else(|| Status::invalid_argument("the recovery request is empty"))?;
         let mut backup = std::mem::take(&mut first.backup);
         while let Some(piece) = pieces.message().await? {
             backup.extend(piece.backup);
         }
         let (membership, backup) = (Arc::clone(&self.membership), Some(backup).filter(|backup| !backup.is_empty()));
-        // A task of its own: a client that goes away does not leave it half done.
+        // Use a separate task, so that a client disconnect does not interrupt the recovery.
         let recovered = tokio::spawn(async move { membership.recover(first, backup).await });
         Ok(Response::new(recovered.await.map_err(|error| Status::internal(error.to_string()))??))
     }

@@ -1,5 +1,5 @@
-//! What the daemon does when its host reboots or powers off. The unit is stopped before the network is, so containers can still finish their
-//! requests and reach their peers.
+//! Stops the node when its host reboots or powers off. The unit is stopped before the network is,
+//! so containers can still finish their requests and reach their peers.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::shutdown_unit;
 use cluster_membership::Membership;
 use cluster_runtime::Runtime;
 
-/// How much more time systemd is asked for, in microseconds, and how often.
+/// The extension of the stop timeout that is requested from systemd, in microseconds.
 const EXTENSION_MICROS: u32 = 60_000_000;
 const EXTEND_EVERY: Duration = Duration::from_secs(5);
 
-/// Takes the tasks out of the traffic, stops all containers, and then ends the node's manager.
+/// Removes the tasks from load balancing, stops all containers, and then stops the node's manager.
 pub(crate) async fn shut_down(membership: &Membership, runtime: &dyn Runtime) {
     let steps = membership.shut_down(async {
         runtime.stop_for_shutdown().await;

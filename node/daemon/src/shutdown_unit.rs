@@ -1,7 +1,8 @@
-//! A transient systemd unit that stops the containers if the host shuts down while the daemon cannot do it: the daemon may be stopped,
-//! failing to start, or waiting for its unlock key.
+//! A transient systemd unit that stops the containers if the host shuts down while the daemon
+//! cannot do it: the daemon may be stopped, failing to start, or waiting for its unlock key.
 //!
-//! The unit has no process. Its stop command runs after `cluster.service` has stopped, and before the network and the containers' scope do.
+//! The unit has no process. Its stop command runs after `cluster.service` has stopped, and before
+//! the network and the containers' scope do.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -65,7 +66,8 @@ fn quote(path: &Path) -> String {
     format!("\"{}\"", path.to_string_lossy().replace('\\', "\\\\").replace('"', "\\\"").replace('$', "$$"))
 }
 
-/// Records that the daemon has stopped the containers, so that the unit does not apply their restart policies.
+/// Records that the daemon has stopped the containers, so that the unit does not apply their
+/// restart policies.
 pub(crate) fn mark_stopped() {
     if let Err(error) = fs::write(STOPPED, "") {
         tracing::debug!(%error, "could not write {STOPPED}");

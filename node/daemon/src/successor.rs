@@ -1,4 +1,5 @@
-//! How the next build comes to this host: through a process of the build that runs, which outlives this daemon (`cluster successor`).
+//! Starts the upgrade supervisor (`cluster successor`), which installs a new binary on this host.
+//! It runs the current binary in a separate process that outlives this daemon.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -11,13 +12,13 @@ use tonic::async_trait;
 
 use cluster_host::config::DaemonConfig;
 
-/// See the module.
+/// Spawns the upgrade supervisor on behalf of the agent.
 pub(crate) struct Successor {
     words: Vec<OsString>,
 }
 
 impl Successor {
-    /// For the daemon with this configuration.
+    /// Creates the launcher for the daemon with this configuration.
     pub(crate) fn of(config: &DaemonConfig) -> Self {
         let (own, note) = (std::process::id().to_string(), config.data_dir.join("given-up"));
         let flags: [(&str, &OsStr); 3] = [("--daemon", own.as_ref()), ("--socket", config.socket.as_ref()), ("--note", note.as_ref())];
@@ -29,7 +30,7 @@ impl Successor {
 #[async_trait]
 impl cluster_agent::Upgrader for Successor {
     async fn start_upgrade(&self, digest: Option<&str>) -> Result<Execution, RuntimeError> {
-        let broken = |error: io::Error| RuntimeError::Failed(format!("the next build cannot be taken: {error}"));
+        let broken = |error: io::Error| RuntimeError::Failed(format!("failed to run the upgrade supervisor: {error}"));
         let mut command = Command::new("/proc/self/exe");
         command.args(&self.words).args(digest.map(|digest| format!("--take={digest}")));
         let mut process =
