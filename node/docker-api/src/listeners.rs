@@ -1,6 +1,7 @@
-//! Who gets to docker's API: the operator at its socket, containers at theirs, and others over TLS where that is switched on.
+//! The listeners of the Docker API: the operator's socket, the sockets for containers, and an
+//! optional TLS port for remote clients.
 //!
-//! What is said there is `cluster-docker-api`'s. Which container gets which socket is the runtime's.
+//! The runtime decides which socket is mounted into which container.
 
 mod authority;
 mod clients;
@@ -27,33 +28,34 @@ use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
 use cluster_host::socket;
 
-/// Where the sockets of containers are.
+/// Returns the location of the sockets for containers.
 pub fn sockets(config: &DaemonConfig) -> DockerSockets {
     DockerSockets(config.data_dir.join("docker"))
 }
 
-/// Opens the ways beside the operator's socket. All are served for as long as the result is awaited.
+/// Opens the container sockets and the TLS port. The returned future serves them and the operator's
+/// socket until it is dropped.
 pub async fn open(
     config: &DaemonConfig,
     engine: Arc<Engine>,
     operator: UnixListener,
 ) -> Result<impl Future<Output = ()> + use<>, DaemonError> {
-    let listen = |access| listen(&sockets(config), access).map_err(DaemonError::host("opening docker's socket for containers"));
+    let listen = |access| listen(&sockets(config), access).map_err(DaemonError::host("failed to open the Docker API socket for containers"));
     let (read, full) = (listen("read")?, listen("full")?);
     let port = OptionFuture::from(config.docker.map(TcpListener::bind)).await.transpose();
-    let port = port.map_err(DaemonError::host("opening the port for docker's clients (--docker-addr)"))?;
+    let port = port.map_err(DaemonError::host("failed to open the Docker API port (--docker-addr)"))?;
     let port = OptionFuture::from(port.map(|port| port::serve(Arc::clone(&engine), port, Clients::of(&config.data_dir))));
-    // A task for each: who floods one holds up no other.
+    // Each listener has its own task, so that flooding one does not delay the others.
     let mut tasks = tokio::task::JoinSet::new();
     for (listener, access) in [(operator, Access::Full), (full, Access::Full), (read, Access::Read)] {
-        tasks.spawn(serve(Arc::clone(&engine), listener, access).map_err(DaemonError::host("watching docker's clients"))?);
+        tasks.spawn(serve(Arc::clone(&engine), listener, access).map_err(DaemonError::host("failed to serve the Docker API"))?);
     }
     Ok(async move { drop(tokio::join!(tasks.join_all(), port)) })
 }
 
 fn listen(sockets: &DockerSockets, access: &str) -> io::Result<UnixListener> {
     let path = sockets.path(access)?;
-    // By way of its folder, for the path of a socket has 107 bytes at most.
+    // Bind through a descriptor of the directory, because a socket path is limited to 107 bytes.
     let folder = fs::File::open(path.parent().unwrap_or(&path))?;
     let near = std::path::PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     let listener = socket::listen(&near.join(path.file_name().unwrap_or_default()))?;

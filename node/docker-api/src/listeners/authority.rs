@@ -1,5 +1,5 @@
-//! The authority of one host's port for docker's clients. It has nothing to do with the cluster's: no node's certificate opens the port, and
-//! no node can pass for it.
+//! The CA of one host's Docker API port. It is independent of the cluster CA, so a node certificate
+//! can neither access the port nor impersonate it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,20 +12,20 @@ use rustls::{RootCertStore, ServerConfig};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-/// Its certificate and key, as PEM.
+/// The CA's certificate and key, as PEM.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Authority {
     certificate: String,
     key: String,
 }
 
-/// What a client needs, as PEM.
+/// The TLS credentials of a client, as PEM.
 pub struct Papers {
-    /// The certificate by which it knows this host.
+    /// The CA certificate with which the client verifies this host.
     pub authority: String,
-    /// Its own.
+    /// The client's certificate.
     pub certificate: String,
-    /// Its key, which is kept nowhere else.
+    /// The client's private key. The host does not store it.
     pub key: String,
 }
 
@@ -37,14 +37,15 @@ impl Authority {
         Ok(Self { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
-    /// The papers of a new client, and the digest that he is known by.
+    /// Issues credentials for a new client, and returns them with the digest of its certificate.
     pub(super) fn client(&self, name: &str) -> anyhow::Result<(Papers, String)> {
         let (certificate, key) = self.sign(named(name, Vec::new())?, ExtendedKeyUsagePurpose::ClientAuth)?;
         let papers = Papers { authority: self.certificate.clone(), certificate: certificate.pem(), key: key.serialize_pem() };
         Ok((papers, digest(certificate.der())))
     }
 
-    /// The port's side, under the names that clients know this host by. TLS 1.3 alone, and no session is resumed: each shows his certificate.
+    /// Returns the TLS server configuration, with a certificate for `hosts`. It allows only TLS 1.3
+    /// and disables session resumption, so that every connection presents a client certificate.
     pub(super) fn server(&self, hosts: &BTreeSet<String>) -> anyhow::Result<ServerConfig> {
         let (certificate, key) =
             self.sign(named("cluster docker port", hosts.iter().cloned().collect())?, ExtendedKeyUsagePurpose::ServerAuth)?;
@@ -72,7 +73,8 @@ impl Authority {
     }
 }
 
-/// It has no end of its own: how long a client may come is in the list.
+/// Returns certificate parameters without a practical expiry date. The client list controls when
+/// access expires.
 fn named(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, name);

@@ -1,6 +1,8 @@
-//! Who may come to this host's port for docker's clients: a list on its disk, as ssh has one. `cluster context docker` writes it, the port reads it.
+//! The clients that may connect to this host's Docker API port, stored in a file like SSH's
+//! `authorized_keys`. `cluster context docker` writes the file, and the listener reads it.
 //!
-//! A certificate counts while its digest is in the list. So one is revoked for good by taking it out, and the authority's key alone opens nothing.
+//! A certificate is accepted only while its digest is in the list. Removing the digest revokes it
+//! permanently, and the CA key alone does not grant access.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -15,62 +17,64 @@ use serde::{Deserialize, Serialize};
 use super::authority::{Authority, Papers};
 use cluster_host::files::replace;
 
-/// One who may come.
+/// An authorized client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
-    /// What the operator calls him.
+    /// The name that the operator gave the client.
     pub name: String,
-    /// The name or address by which he knows this host.
+    /// The host name or address that the client connects to.
     pub host: String,
-    /// Whether he may only read.
+    /// Whether the client has read-only access.
     pub read_only: bool,
-    /// When he got his certificate.
+    /// When the client's certificate was issued.
     pub created: Timestamp,
-    /// When it ends by itself; none is never.
+    /// When the client's access expires, or `None` if it never does.
     pub expires: Option<Timestamp>,
 }
 
-/// What is in the file.
+/// The content of the file.
 #[derive(Serialize, Deserialize)]
 pub(super) struct List {
     pub(super) authority: Authority,
-    /// By the digests of their certificates.
+    /// The clients, keyed by certificate digest.
     pub(super) clients: BTreeMap<String, Client>,
-    /// The names of this host. They stay, so that who was revoked gets far enough to be told.
+    /// The names of this host. They are never removed, so that a revoked client can complete the
+    /// handshake and receive an error message.
     pub(super) hosts: BTreeSet<String>,
 }
 
-/// The list of one host.
+/// The client list of one host.
 pub struct Clients {
     data_dir: PathBuf,
 }
 
 impl Clients {
-    /// That of the daemon with this data directory.
+    /// Returns the list of the daemon with this data directory.
     #[must_use]
     pub fn of(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.to_owned() }
     }
 
-    /// All of them, also those whose time is over.
+    /// Returns all clients, including expired ones.
     ///
     /// # Errors
-    /// When the list cannot be read.
+    /// The list cannot be read.
     pub fn all(&self) -> io::Result<Vec<Client>> {
         Ok(self.read()?.map(|list| list.clients.into_values().collect()).unwrap_or_default())
     }
 
-    /// Lets one more come. None when his name is taken.
+    /// Adds a client and returns its credentials, or `None` if the name is already in use.
     ///
     /// # Errors
-    /// When the list cannot be written, or his host is no name.
+    /// The list cannot be written, or the client's host name is invalid.
     pub fn add(&self, client: Client) -> io::Result<Option<Papers>> {
         self.change(|list| {
             if list.clients.values().any(|known| known.name == client.name) {
                 return Ok(None);
             }
             list.hosts.insert(client.host.clone());
-            // A name that no certificate can have would close the port to all.
+            // Validate the host name now. One that is invalid in a certificate would break the port
+            // for all clients.
             list.authority.server(&list.hosts)?;
             let (papers, digest) = list.authority.client(&client.name)?;
             list.clients.insert(digest, client);
@@ -78,15 +82,15 @@ impl Clients {
         })
     }
 
-    /// Takes one out, and says whether he was there.
+    /// Removes a client, and returns whether it existed.
     ///
     /// # Errors
-    /// When the list cannot be written.
+    /// The list cannot be written.
     pub fn revoke(&self, name: &str) -> io::Result<bool> {
         self.change(|list| Ok(list.clients.extract_if(.., |_, client| client.name == name).count() > 0))
     }
 
-    /// Is another after each change.
+    /// Returns a value that changes whenever the file does.
     pub(super) fn edition(&self) -> Option<(u64, i64, i64)> {
         fs::metadata(self.file()).ok().map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
     }
@@ -99,7 +103,7 @@ impl Clients {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut List) -> anyhow::Result<T>) -> io::Result<T> {
-        // Two commands at once must not bring back whom one of them has revoked.
+        // The lock keeps a concurrent command from restoring a client that was just revoked.
         let lock = File::open(&self.data_dir)?;
         flock(&lock, FlockOperation::LockExclusive)?;
         let first = || {

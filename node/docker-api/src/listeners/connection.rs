@@ -1,7 +1,9 @@
-//! A client's connection over TLS, and how it is found that he is gone.
+//! A client's TLS connection, and the detection of client disconnects.
 //!
-//! Clients close their sending side and read on, and on TCP that looks like their end. So when it comes, something is sent that no program sees: a
-//! change of keys. A host whose program is gone answers with a reset. Hosts that say nothing at all are found by the kernel's probes.
+//! Clients may close their sending side and keep reading, which on TCP looks the same as a
+//! disconnect. On end of input, the server therefore sends a TLS key update, which applications do
+//! not see. If the client has exited, its host responds with a reset. TCP keepalive detects hosts
+//! that do not respond at all.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -15,20 +17,22 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-/// Silence before a probe and between two, and how many may go unanswered.
+/// The TCP keepalive idle time and interval, and the number of probes that may go unanswered.
 const PROBES: (Duration, u32) = (Duration::from_secs(5), 5);
 
-/// What is read and written.
+/// The TLS stream of a client, shared with its watcher.
 pub(super) struct Line(Arc<Mutex<TlsStream<TcpStream>>>);
 
-/// Watches a line. When it is dropped the connection ends, whoever has taken that over.
+/// Detects that a client has disconnected. Dropping it shuts down the connection, even if another
+/// task has taken over the stream.
 pub(super) struct Watch {
-    /// The same socket once more: what happens there is heard here, and taken from nobody.
+    /// A duplicate of the socket, for observing readiness without consuming data or the stream's
+    /// events.
     socket: TcpStream,
     line: Weak<Mutex<TlsStream<TcpStream>>>,
 }
 
-/// Both for one connection.
+/// Enables keepalive, and returns the connection and its watcher.
 pub(super) fn watched(stream: TlsStream<TcpStream>) -> io::Result<(Line, Watch)> {
     let socket = TcpStream::from_std(again(stream.get_ref().0)?)?;
     socket.set_nodelay(true)?;
@@ -46,14 +50,15 @@ fn again(socket: &TcpStream) -> io::Result<std::net::TcpStream> {
 }
 
 impl Watch {
-    /// Ends when the client is gone.
+    /// Waits until the client has disconnected.
     pub(super) async fn hung_up(&self) {
         self.until(Interest::READABLE, Ready::is_read_closed).await;
-        // Once: clients take many of these for an attack.
+        // Send only one key update, because clients treat many as an attack.
         if let (Some(line), Ok(mut socket)) = (self.line.upgrade().map(Line), again(&self.socket)) {
             let mut stream = line.stream();
             let tls = stream.get_mut().1;
-            // Where it cannot be written now, other bytes are on their way and ask the same.
+            // If the write would block, other data is already in flight and triggers the same
+            // reset.
             drop(tls.refresh_traffic_keys().map(|()| tls.write_tls(&mut socket)));
         }
         self.until(Interest::WRITABLE, Ready::is_write_closed).await;
@@ -61,7 +66,7 @@ impl Watch {
 
     async fn until(&self, interest: Interest, is_there: fn(Ready) -> bool) {
         while self.socket.ready(interest).await.is_ok_and(|ready| !is_there(ready)) {
-            // So tokio waits for the next event.
+            // Clear the readiness, so that tokio waits for the next event.
             drop(self.socket.try_io(interest, || Err::<(), _>(io::ErrorKind::WouldBlock.into())));
         }
     }
@@ -69,7 +74,7 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The connection may already be closed.
         let _ = shutdown(&self.socket, Shutdown::Both);
     }
 }
@@ -83,7 +88,8 @@ impl Line {
 impl AsyncRead for Line {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut *self.stream()).poll_read(context, buffer) {
-            // Python closes its sending side below TLS. A request says by itself whether it is whole.
+            // Python clients half-close the TCP connection without a TLS `close_notify`. HTTP
+            // framing detects truncated requests.
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             other => other,
         }

@@ -1,6 +1,8 @@
-//! The port for docker's clients: TLS, and only for those in this host's list, for as long as they are in it.
+//! The TLS port of the Docker API. It serves only the clients in this host's list, and disconnects
+//! them when they are revoked or expire.
 //!
-//! A stranger gets a handshake, for a few seconds. When there are too many the oldest goes, so they are in the way of nobody who is quick.
+//! An unauthenticated client has a few seconds to complete the handshake. If too many handshakes
+//! are pending, the oldest is canceled, so slow clients cannot block fast ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -24,38 +26,38 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::clients::{Client, Clients};
 use super::{authority, connection};
 
-/// How long a handshake may take.
+/// The timeout of a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(5);
-/// Handshakes at the same time, of one address and in all.
+/// The maximum number of pending handshakes, per address and in total.
 const STRANGERS: (usize, usize) = (128, 512);
-/// How often it is looked whether somebody was revoked.
+/// The interval between checks for revoked and expired clients.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// After a failed accept: the process may have no descriptor left.
+/// The delay after a failed accept, which may mean that the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-const UNKNOWN: &str = "this certificate was revoked or has ended: get another one on that host, with `cluster context docker create`";
-const TOO_MANY: &str = "too many connections of those who may only read: close some";
+const UNKNOWN: &str = "this certificate was revoked or has expired: run `cluster context docker create` on the server's host to get a new one";
+const TOO_MANY: &str = "too many connections from read-only clients: close some and try again";
 
 struct Port {
     engine: Arc<Engine>,
     readers: ClientLimits,
-    /// Who may come now, by the digests of their certificates.
+    /// The currently authorized clients, keyed by certificate digest.
     welcome: watch::Sender<BTreeMap<String, Client>>,
 }
 
-/// The list as it was read last.
+/// The state derived from the last read of the client list.
 struct Known {
     clients: Clients,
     edition: Option<(u64, i64, i64)>,
-    /// None while nobody may come.
+    /// `None` while the list is missing or unreadable, in which case all connections are closed.
     acceptor: Option<TlsAcceptor>,
 }
 
-/// Handshakes under way, the oldest first.
+/// The pending handshakes, oldest first.
 #[derive(Default)]
 struct Strangers(VecDeque<(IpAddr, CancellationToken)>);
 
-/// Serves for as long as it is awaited.
+/// Serves connections until the future is dropped.
 pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: Clients) {
     let port = Arc::new(Port { engine, readers: ClientLimits::default(), welcome: watch::Sender::default() });
     let (mut known, mut strangers, mut ticks) =
@@ -78,13 +80,14 @@ pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: C
 }
 
 impl Known {
-    /// Reads the list when it has changed, and sends those away whose time is over. One that cannot be read lets nobody in.
+    /// Reloads the list if it has changed, and removes expired clients. If the list cannot be read,
+    /// all clients are rejected.
     fn look(&mut self, welcome: &watch::Sender<BTreeMap<String, Client>>) {
         let edition = self.clients.edition();
         if edition != self.edition {
             let read =
-                self.read().inspect_err(|error| tracing::warn!(%error, "the list of docker's clients cannot be read: none may come"));
-            // What failed for want of a descriptor must not stay so.
+                self.read().inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
+            // Retry on the next poll after an OS error, such as running out of file descriptors.
             self.edition = edition.filter(|_| read.as_ref().err().is_none_or(|error| error.raw_os_error().is_none()));
             let (acceptor, clients) = read.ok().flatten().unzip();
             self.acceptor = acceptor;
@@ -102,7 +105,7 @@ impl Known {
 }
 
 impl Strangers {
-    /// The place of one more. It is cancelled when he must make room.
+    /// Registers a handshake. Its token is canceled if it is evicted to make room for a newer one.
     fn enter(&mut self, address: IpAddr) -> DropGuard {
         self.0.retain(|(_, place)| !place.is_cancelled());
         let own = || self.0.iter().filter(|(other, _)| *other == address);
@@ -120,7 +123,7 @@ impl Port {
         drop(place);
         let (stream, digest, seat) = match greeted {
             Some(Ok(Ok(greeted))) => greeted,
-            Some(Ok(Err(error))) => return tracing::debug!(%from, %error, "a client of docker's API was not let in"),
+            Some(Ok(Err(error))) => return tracing::debug!(%from, %error, "rejected a Docker API client"),
             Some(Err(_)) | None => return,
         };
         let (Ok((line, watch)), mut welcome) = (connection::watched(stream), self.welcome.subscribe()) else { return };
@@ -130,7 +133,8 @@ impl Port {
         }
     }
 
-    /// The handshake, and a seat for who is in the list. Others of this authority are told why there is none.
+    /// Performs the handshake and returns a connection permit for an authorized client. Other
+    /// clients with a certificate from this CA receive an HTTP error that explains the rejection.
     async fn greet(&self, acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, String, ConnectionPermit)> {
         let mut stream = acceptor.accept(stream).await?;
         let digest = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(authority::digest).unwrap_or_default();
@@ -140,7 +144,7 @@ impl Port {
             Some(None) => (StatusCode::TOO_MANY_REQUESTS, TOO_MANY),
             None => (StatusCode::FORBIDDEN, UNKNOWN),
         };
-        // Clients take no answer before they have asked.
+        // Wait for the request, because clients do not accept a response before they have sent one.
         let _ = stream.read(&mut [0; 1]).await?;
         stream.write_all(&raw_error_response(status, message)).await?;
         stream.shutdown().await?;
