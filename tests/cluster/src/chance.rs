@@ -1,4 +1,4 @@
-//! Random choices that the same seed makes again. The seed is printed, and taken from `CLUSTER_LAB_SEED` when that is set.
+//! Reproducible random choices. The seed is printed, and can be set with `CLUSTER_LAB_SEED`.
 
 use std::time::SystemTime;
 
@@ -7,7 +7,7 @@ use std::time::SystemTime;
 pub struct Chance(u64);
 
 impl Chance {
-    /// A source whose seed is printed.
+    /// Creates a generator and prints its seed with the label `what`.
     #[must_use]
     pub fn told(what: &str) -> Self {
         let given = std::env::var("CLUSTER_LAB_SEED").ok().and_then(|text| text.parse().ok());
@@ -17,7 +17,7 @@ impl Chance {
         Self(seed)
     }
 
-    /// A number below `bound`, which is not 0.
+    /// Returns a number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

@@ -1,5 +1,5 @@
-//! The containers of a host as the kernel shows them: process id and start time, which tell a container that lived on from one that was
-//! started anew.
+//! Inspects containers through the kernel of their host. The process ID and start time distinguish
+//! a container that kept running from one that was restarted.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,18 +8,19 @@ use serde_json::Value;
 
 use crate::Lab;
 
-/// One container's first process.
+/// The init process of a container.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Container {
-    /// Task id, from `service ps`.
+    /// The task ID, from `service ps`.
     pub task: String,
-    /// Its process id on the host.
+    /// The process ID on the host.
     pub pid: u64,
-    /// When it started, in clock ticks since boot: with the id, unique for ever.
+    /// The start time, in clock ticks since boot. Together with the ID, it identifies the process
+    /// uniquely.
     pub started: u64,
 }
 
-/// The running containers of a service, asked from `manager`.
+/// Returns the running containers of a service, as reported by `manager`.
 #[must_use]
 pub fn containers(lab: &Lab, manager: &str, service: &str) -> BTreeSet<Container> {
     let tasks = lab.must(manager, &["service", "ps", service, "-q", "--no-trunc", "--filter", "desired-state=running"]);
@@ -38,23 +39,25 @@ fn container(lab: &Lab, task: &Value) -> Option<Container> {
     Some(Container { task: task["ID"].as_str()?.to_owned(), pid, started })
 }
 
-/// How many containers of the image `web` a host has, as its kernel shows them: also those that no manager knows of.
+/// Counts the running containers of the image `web` on a host, including those unknown to the
+/// managers.
 #[must_use]
 pub fn serving(lab: &Lab, host: &str) -> usize {
     processes(lab, host, "/bin/serve")
 }
 
-/// How many processes of a host have a word in their command lines.
+/// Counts the processes on a host whose command line contains `word`.
 #[must_use]
 pub fn processes(lab: &Lab, host: &str, word: &str) -> usize {
     let (first, rest) = word.split_at(1);
-    // The brackets keep the search from finding itself.
+    // The brackets prevent grep from matching its own command line.
     let found = lab.shell(host, &format!("grep -la '[{first}]{rest}' /proc/[0-9]*/cmdline 2>/dev/null")).out;
     found.lines().count()
 }
 
-/// How many processes of all hosts have a word in their command lines, at one look: one after the other, a process that ends and its
-/// successor elsewhere would both count. The word should be of this lab alone.
+/// Counts the processes on all hosts whose command line contains `word`, which should be unique to
+/// this lab. It scans only once, because separate scans per host could count both an exiting
+/// process and its replacement.
 #[must_use]
 pub fn processes_anywhere(word: &str) -> usize {
     let has_word = |process: &fs::DirEntry| {

@@ -1,4 +1,4 @@
-//! A command that goes on, such as `service logs --follow`, and its lines as they come.
+//! Reads the output of a long-running command, such as `service logs --follow`, line by line.
 
 use std::io::{BufRead, BufReader, read_to_string};
 use std::process::Child;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::Lab;
 
-/// See the module. The command ends when this is dropped, or with its host.
+/// A running command. It is killed when this is dropped or its host stops.
 pub struct Following {
     process: Child,
     lines: Receiver<String>,
@@ -25,16 +25,17 @@ impl Following {
         Self { process, lines: received }
     }
 
-    /// The next line. Waits for it.
+    /// Waits for the next line and returns it.
     #[must_use]
     pub fn next_line(&self) -> String {
         self.lines.recv_timeout(Duration::from_secs(30)).expect("a line")
     }
 
-    /// The lines that have come since. The command still runs, or the test ends with its words.
+    /// Returns the lines received since the last call. Panics with the command's error output if it
+    /// has exited.
     pub fn new_lines(&mut self) -> impl Iterator<Item = String> {
-        if let Some(status) = self.process.try_wait().expect("its state") {
-            panic!("it ended with {status}: {:?}", self.process.stderr.take().map(read_to_string));
+        if let Some(status) = self.process.try_wait().expect("the command's status") {
+            panic!("the command exited with {status}: {:?}", self.process.stderr.take().map(read_to_string));
         }
         self.lines.try_iter()
     }

@@ -1,4 +1,4 @@
-//! A lab: hosts, the daemons on them, and commands given to them.
+//! Boots the lab's hosts, controls their daemons, and runs commands on them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,25 +8,25 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Long enough for anything on a busy machine: what takes longer hangs.
+/// Long enough for any step on a busy machine. A step that takes longer is considered hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What takes longer is said.
+/// Steps that take longer are printed.
 const SLOW: Duration = Duration::from_secs(2);
 
-/// What a command gave back.
+/// The result of a command.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// Its exit code; 128 + signal when a signal ended it.
+    /// The exit code, or 128 plus the signal number if the command was killed.
     pub code: i32,
-    /// What it printed as data.
+    /// The standard output.
     pub out: String,
-    /// What it printed as words.
+    /// The standard error.
     pub err: String,
 }
 
 impl Answer {
-    /// The data, one JSON object for each line.
+    /// Parses the standard output as one JSON value per line.
     #[must_use]
     pub fn json(&self) -> Vec<Value> {
         self.out.lines().map(|line| serde_json::from_str(line).unwrap_or_else(|_| panic!("not JSON: {line}"))).collect()
@@ -42,7 +42,8 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Boots hosts with these names and makes the image `web`, which answers HTTP and stops at once when asked to.
+    /// Boots hosts with these names and builds the image `web`, an HTTP server that exits
+    /// immediately on its stop signal.
     #[must_use]
     pub fn boot(hosts: &[&str]) -> Self {
         let dir = tempfile::Builder::new().prefix("cluster-lab-").tempdir_in("/tmp").expect("a directory");
@@ -53,13 +54,13 @@ impl Lab {
         lab
     }
 
-    /// Boots hosts and makes a cluster of them, the first ones managers: all daemons up, all nodes ready, the image on each.
+    /// Boots hosts and forms a cluster. Returns when all nodes are ready and have the image `web`.
     #[must_use]
     pub fn cluster(managers: &[&str], workers: &[&str]) -> Self {
         Self::cluster_beside(managers, workers, &[])
     }
 
-    /// As [`Lab::cluster`], with further hosts on the same switch that have no daemon.
+    /// Like [`Lab::cluster`], with extra hosts on the same switch that run no daemon.
     #[must_use]
     pub fn cluster_beside(managers: &[&str], workers: &[&str], bystanders: &[&str]) -> Self {
         let all: Vec<&str> = managers.iter().chain(workers).copied().collect();
@@ -74,7 +75,7 @@ impl Lab {
         lab
     }
 
-    /// Makes a cluster of hosts whose daemons are up.
+    /// Forms a cluster from hosts whose daemons are running.
     pub fn form(&self, managers: &[&str], workers: &[&str]) {
         let first = managers[0];
         self.must(first, &["init", "--name", "lab"]);
@@ -88,7 +89,7 @@ impl Lab {
         });
     }
 
-    /// Makes hosts whose daemons are up nodes of the cluster that `manager` is of.
+    /// Joins hosts whose daemons are running to the cluster of `manager`.
     pub fn join(&self, manager: &str, role: &str, hosts: &[&str]) {
         let (token, address) = (self.must(manager, &["join-token", role, "-q"]).out.trim().to_owned(), self.address(manager));
         for host in hosts {
@@ -102,13 +103,13 @@ impl Lab {
         self.must(host, &["image", "import", &image]);
     }
 
-    /// The archive of the image `web`.
+    /// Returns the path of the archive of the image `web`.
     #[must_use]
     pub fn image(&self) -> &Path {
         &self.image
     }
 
-    /// Makes the image `echo` (see `src/bin/echo.rs`) and imports it on hosts.
+    /// Builds the image `echo` (see `src/bin/echo.rs`) and imports it on the hosts.
     pub fn import_echo(&self, hosts: &[&str]) {
         let archive = self.dir.path().join("echo.tar");
         run(Command::new(root().join("deploy/images/echo")).arg(built("echo")).arg(&archive));
@@ -117,28 +118,28 @@ impl Lab {
         }
     }
 
-    /// Starts the daemon of a host and waits until it answers. Its log goes to a file that [`Lab::log`] shows.
+    /// Starts the daemon of a host and waits until it responds. [`Lab::logs`] shows its log.
     pub fn start(&mut self, host: &str) {
         self.start_with(host, &[]);
     }
 
-    /// Starts a daemon that is to end by itself. What it said at its end.
+    /// Starts a daemon that is expected to fail, and returns the end of its log.
     pub fn daemon_fails(&mut self, host: &str) -> String {
         self.launch(host, &[]);
         let daemon = &mut self.daemons.last_mut().expect("it was just added").1;
-        let ended = daemon.wait().expect("its end");
+        let ended = daemon.wait().expect("the daemon's exit status");
         self.reap(host);
-        assert!(!ended.success(), "the daemon of {host} ended as if nothing were wrong");
+        assert!(!ended.success(), "the daemon of {host} exited successfully, but should have failed");
         self.log_tail(host)
     }
 
-    /// Starts the daemon of a host with more flags.
+    /// Starts the daemon of a host with extra flags.
     pub fn start_with(&mut self, host: &str, flags: &[&str]) {
         self.launch(host, flags);
-        self.until(&format!("the daemon of {host} answers"), || (self.ask(host, &["status"]).code == 0).then_some(()));
+        self.until(&format!("the daemon of {host} responds"), || (self.ask(host, &["status"]).code == 0).then_some(()));
     }
 
-    /// Starts the daemon of a host whose manager is locked, and waits until it says so.
+    /// Starts the daemon of a locked manager, and waits until it reports that it is locked.
     pub fn start_locked(&mut self, host: &str) {
         self.launch(host, &[]);
         self.until(&format!("the daemon of {host} is locked"), || self.ask(host, &["status"]).err.contains("is locked").then_some(()));
@@ -154,7 +155,8 @@ impl Lab {
         self.daemons.push((host.to_owned(), child));
     }
 
-    /// Ends the daemon of a host with a signal, and waits for its end. Its containers stay.
+    /// Sends a signal to the daemon of a host and waits for it to exit. Its containers keep
+    /// running.
     pub fn kill_daemon(&mut self, host: &str, signal: &str) {
         self.shell(host, &format!("kill -{signal} $(cat /run/daemon.pid)"));
         self.reap(host);
@@ -170,7 +172,7 @@ impl Lab {
         }
     }
 
-    /// Waits for the end of a daemon that the test killed itself.
+    /// Waits for a daemon that the test itself killed to exit.
     pub fn forget_daemon(&mut self, host: &str) {
         self.reap(host);
     }
@@ -181,7 +183,8 @@ impl Lab {
         self.reap(host);
     }
 
-    /// The same while others use the lab; [`Lab::forget_daemon`] is to follow.
+    /// Like [`Lab::power_off`], but usable while the lab is shared. Call [`Lab::forget_daemon`]
+    /// afterwards.
     pub fn cut_power(&self, host: &str) {
         run(self.script("kill").arg(host));
     }
@@ -191,45 +194,45 @@ impl Lab {
         self.power_on_with(host, &[]);
     }
 
-    /// The same with more flags for the daemon.
+    /// Like [`Lab::power_on`], with extra flags for the daemon.
     pub fn power_on_with(&mut self, host: &str, flags: &[&str]) {
         run(self.script("boot").arg(host));
         self.start_with(host, flags);
     }
 
-    /// Gives a host that is off an empty disk.
+    /// Replaces the disk of a powered-off host with an empty one.
     pub fn replace_disk(&self, host: &str) {
         fs::remove_dir_all(self.disk(host)).and_then(|()| fs::create_dir(self.disk(host))).expect("an empty disk");
     }
 
-    /// Pulls the cable of a host.
+    /// Disconnects a host from the network.
     pub fn unplug(&self, host: &str) {
         run(self.script("unplug").arg(host));
     }
 
-    /// Puts the cable of a host back.
+    /// Reconnects a host to the network.
     pub fn plug(&self, host: &str) {
         run(self.script("plug").arg(host));
     }
 
-    /// Lets only packets of so many bytes through the cable of a host, whose own interface does not know.
+    /// Limits the packet size on a host's link without changing the MTU of its interface.
     pub fn narrow(&self, host: &str, bytes: u32) {
         run(self.script("mtu").arg(host).arg(bytes.to_string()));
     }
 
-    /// `cluster WORDS…` on a host.
+    /// Runs `cluster` with these arguments on a host.
     #[must_use]
     pub fn ask(&self, host: &str, words: &[&str]) -> Answer {
         answer(self.script("exec").arg(host).arg(binary()).args(words))
     }
 
-    /// `cluster WORDS…` on a host, which must succeed.
-    #[expect(clippy::must_use_candidate, reason = "often only the success counts")]
+    /// Runs `cluster` with these arguments on a host, and asserts that it succeeds.
+    #[expect(clippy::must_use_candidate, reason = "many callers only need the command to succeed")]
     pub fn must(&self, host: &str, words: &[&str]) -> Answer {
         let answer = self.ask(host, words);
         assert!(
             answer.code == 0,
-            "`cluster {}` on {host} ended with {}: {}{}\n{}",
+            "`cluster {}` on {host} exited with {}: {}{}\n{}",
             words.join(" "),
             answer.code,
             answer.out,
@@ -239,20 +242,20 @@ impl Lab {
         answer
     }
 
-    /// `cluster WORDS… --format json` on a host; empty when it fails.
+    /// Runs `cluster` with `--format json` on a host and returns the objects, or none if it fails.
     #[must_use]
     pub fn list(&self, host: &str, words: &[&str]) -> Vec<Value> {
         let answer = self.ask(host, &[words, &["--format", "json"]].concat());
         if answer.code == 0 { answer.json() } else { Vec::new() }
     }
 
-    /// A shell command on a host.
-    #[expect(clippy::must_use_candidate, reason = "often only the effect counts")]
+    /// Runs a shell command on a host.
+    #[expect(clippy::must_use_candidate, reason = "many callers only need the side effect")]
     pub fn shell(&self, host: &str, command: &str) -> Answer {
         answer(self.script("exec").arg(host).args(["sh", "-c", command]))
     }
 
-    /// A command on a host that runs beside the test.
+    /// Starts `cluster` in the background on a host.
     #[must_use]
     pub fn spawn(&self, host: &str, words: &[&str]) -> Child {
         let mut command = self.script("exec");
@@ -260,19 +263,19 @@ impl Lab {
         command.spawn().expect("the command starts")
     }
 
-    /// Tasks of a service that run now, as `service ps` shows them to `host`.
+    /// Returns the running tasks of a service, as `service ps` lists them on `host`.
     #[must_use]
     pub fn running(&self, host: &str, service: &str) -> Vec<Value> {
         let tasks = self.list(host, &["service", "ps", service, "--filter", "desired-state=running"]);
         tasks.into_iter().filter(|task| task["CurrentState"].as_str().is_some_and(|state| state.starts_with("Running"))).collect()
     }
 
-    /// Waits until a service has exactly so many running tasks.
+    /// Waits until a service has exactly `wanted` running tasks.
     pub fn until_running(&self, host: &str, service: &str, wanted: usize) {
         self.until(&format!("{service} has {wanted} running tasks"), || (self.running(host, service).len() == wanted).then_some(()));
     }
 
-    /// The manager that leads, as one of the hosts knows it.
+    /// Waits until one of the hosts reports a leader, and returns the leader's name.
     #[must_use]
     pub fn leader(&self, hosts: &[&str]) -> String {
         self.until("there is a leader", || {
@@ -282,7 +285,7 @@ impl Lab {
         })
     }
 
-    /// Waits until `check` gives something. What is awaited is named when it never comes.
+    /// Polls `check` until it returns a value. On timeout, panics with the description `what`.
     pub fn until<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
         let start = Instant::now();
         loop {
@@ -290,25 +293,25 @@ impl Lab {
                 say_slow(start, what);
                 return found;
             }
-            assert!(start.elapsed() < PATIENCE, "after {} s, not: {what}\n{}", PATIENCE.as_secs(), self.logs());
+            assert!(start.elapsed() < PATIENCE, "timed out after {} s waiting until: {what}\n{}", PATIENCE.as_secs(), self.logs());
             #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// `host:port` of a manager on a host.
+    /// Returns the `host:port` address of the manager on a host.
     #[must_use]
     pub fn address(&self, host: &str) -> String {
         format!("{}:4740", self.ip(host))
     }
 
-    /// The address of a host.
+    /// Returns the IP address of a host.
     #[must_use]
     pub fn ip(&self, host: &str) -> String {
         run(self.script("address").arg(host)).trim().to_owned()
     }
 
-    /// A program on a host that runs beside the test until its standard input is closed.
+    /// Starts a program in the background on a host, with pipes for its standard input and output.
     #[must_use]
     pub fn spawn_program(&self, host: &str, program: &str, words: &[&str]) -> Child {
         let mut command = self.script("exec");
@@ -316,25 +319,25 @@ impl Lab {
         command.spawn().expect("the program starts")
     }
 
-    /// Where the lab keeps its files; all hosts see it.
+    /// Returns the lab's directory, which all hosts can access.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.dir.path()
     }
 
-    /// The host's disk, seen from this machine: what is `/var/lib/cluster` there.
+    /// Returns the path on this machine of the host's `/var/lib/cluster`.
     #[must_use]
     pub fn disk(&self, host: &str) -> PathBuf {
         self.dir.path().join(host).join("disk")
     }
 
-    /// The ends of all daemons' logs.
+    /// Returns the last lines of each daemon's log.
     #[must_use]
     pub fn logs(&self) -> String {
         self.hosts.iter().map(|host| format!("--- log of {host}\n{}\n", self.log_tail(host))).collect()
     }
 
-    /// How much the daemon of a host has said.
+    /// Returns the size of the daemon's log on a host.
     #[must_use]
     pub fn log_bytes(&self, host: &str) -> u64 {
         fs::metadata(self.log_path(host)).expect("a log file").len()
@@ -367,26 +370,26 @@ impl Drop for Lab {
     fn drop(&mut self) {
         let _ = self.script("down").status();
         for (_, child) in &mut self.daemons {
-            // It may be suspended.
+            // The process may be suspended.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-/// Shows the demo (`deploy/demo`), on hosts of its own: what it printed.
+/// Runs `deploy/demo` on its own hosts and returns its output.
 #[must_use]
 pub fn demo() -> Answer {
     answer(Command::new(root().join("deploy/demo")).env("CLUSTER_BIN", binary()))
 }
 
-/// The project's root.
+/// Returns the root directory of the repository.
 pub(crate) fn root() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(2).expect("the project's root")
 }
 
-/// The command under test: `CLUSTER_BIN`, or what the same build made.
+/// Returns the binary under test: `CLUSTER_BIN`, or the one from the same build.
 #[must_use]
 pub fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os("CLUSTER_BIN") {
@@ -397,13 +400,13 @@ pub fn binary() -> PathBuf {
     built
 }
 
-/// A program of the same build as the running test.
+/// Returns the path of a binary from the same build as the running test.
 pub(crate) fn built(program: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test's own path");
     test.ancestors().nth(2).expect("target/PROFILE").join(program)
 }
 
-/// Says what took long, for whoever asks where the time of the tests goes.
+/// Prints a slow step, to show where the tests spend their time.
 fn say_slow(start: Instant, what: &str) {
     let took = start.elapsed();
     if took > SLOW {
@@ -421,9 +424,9 @@ fn answer(command: &mut Command) -> Answer {
     Answer { code, out: text(output.stdout), err: text(output.stderr) }
 }
 
-/// A step of the harness itself, which must succeed.
+/// Runs a command of the harness itself, asserts that it succeeds, and returns its output.
 pub(crate) fn run(command: &mut Command) -> String {
     let answer = answer(command);
-    assert!(answer.code == 0, "{command:?} ended with {}: {}{}", answer.code, answer.out, answer.err);
+    assert!(answer.code == 0, "{command:?} exited with {}: {}{}", answer.code, answer.out, answer.err);
     answer.out
 }

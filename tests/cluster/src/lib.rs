@@ -1,13 +1,14 @@
-//! Real daemons on several hosts of one machine, for the tests beside it. Hosts are namespaces (`deploy/lab`); a host can lose its power,
-//! a daemon can be killed, a cable pulled. Everything is removed when the [`Lab`] is dropped, also after a failed test.
+//! A test harness that runs real daemons on several hosts of one machine. Each host is a set of
+//! namespaces (`deploy/lab`). Tests can cut a host's power, kill its daemon or unplug its network
+//! cable. Everything is removed when the [`Lab`] is dropped, even after a failed test.
 //!
-//! Times are printed, never asserted: limits here only end a test that hangs.
+//! Durations are printed, never asserted. The timeouts only serve to fail a test that hangs.
 
 #![expect(
     clippy::expect_used,
     clippy::panic,
     clippy::print_stderr,
-    reason = "a test harness: what goes wrong must end the test with words"
+    reason = "a test harness reports failures by panicking with a message"
 )]
 
 pub mod chance;

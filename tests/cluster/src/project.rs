@@ -1,4 +1,4 @@
-//! A directory with a compose project, and the commands that a user types in it.
+//! A Compose project directory in which tests run commands.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use crate::lab::{Answer, Lab, binary};
 pub struct Project(PathBuf);
 
 impl Project {
-    /// An empty project. Its directory has the given name.
+    /// Returns an empty project in a directory with the given name.
     #[must_use]
     pub fn new(lab: &Lab, name: &str) -> Self {
         Self(lab.folder().join(name))
@@ -27,7 +27,7 @@ impl Project {
     }
 
     /// Like [`Project::ask`], but the command must succeed.
-    #[expect(clippy::must_use_candidate, reason = "often only the success counts")]
+    #[expect(clippy::must_use_candidate, reason = "many callers only need the command to succeed")]
     pub fn must(&self, lab: &Lab, host: &str, arguments: &str) -> Answer {
         let answer = self.ask(lab, host, arguments);
         assert_eq!(answer.code, 0, "{arguments}: {answer:?}\n{}", lab.logs());

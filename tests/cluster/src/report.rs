@@ -1,21 +1,22 @@
-//! What a test measured, as one JSON line: the figures with the machine's load, so that they can be compared.
+//! Prints a test's measurements as one JSON line. It includes the load average, so that runs can be
+//! compared.
 
 use std::fs;
 use std::time::Duration;
 
-/// Durations of the same thing.
+/// Repeated measurements of one duration.
 #[derive(Debug, Default)]
 pub struct Report {
     seconds: Vec<f64>,
 }
 
 impl Report {
-    /// Adds one.
+    /// Adds a measurement.
     pub fn add(&mut self, took: Duration) {
         self.seconds.push(took.as_secs_f64());
     }
 
-    /// Prints them.
+    /// Prints the minimum, median and maximum under the label `what`.
     pub fn print(mut self, what: &str) {
         self.seconds.sort_by(f64::total_cmp);
         let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Debian's sshd on hosts, and a client that has their key as a user's own configuration would.
+//! Runs Debian's sshd on lab hosts, and provides an ssh client that is configured with their key.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -7,7 +7,8 @@ use crate::Lab;
 use crate::lab::{Answer, binary, run};
 
 impl Lab {
-    /// Boots hosts that have an ssh server and no `cluster`: their system directories are their own. `admin` is a further one that reaches them.
+    /// Boots hosts that run sshd, have private system directories, and do not have `cluster`
+    /// installed. An extra host, `admin`, can connect to them.
     #[must_use]
     pub fn bare(hosts: &[&str]) -> Self {
         let lab = Self::boot(&[&["admin"], hosts].concat());
@@ -24,7 +25,8 @@ impl Lab {
         lab
     }
 
-    /// Starts sshd on hosts. Who comes finds `cluster` there also where it is not installed.
+    /// Starts sshd on the hosts. Sessions find `cluster` in their `PATH` even if it is not
+    /// installed.
     pub fn serve_ssh(&self, hosts: &[&str]) {
         let folder = self.folder().join("ssh");
         let at = folder.display();
@@ -34,7 +36,7 @@ impl Lab {
             symlink(binary(), folder.join("cluster")).expect("a link");
             let quiet = "-o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR";
             fs::write(folder.join("ssh"), format!("#!/bin/sh\nexec /usr/bin/ssh -i {at}/key {quiet} \"$@\"\n")).expect("a script");
-            fs::set_permissions(folder.join("ssh"), fs::Permissions::from_mode(0o755)).expect("a script that runs");
+            fs::set_permissions(folder.join("ssh"), fs::Permissions::from_mode(0o755)).expect("an executable script");
         }
         let options =
             format!("-o AuthorizedKeysFile={at}/key.pub -o StrictModes=no -o UsePAM=no -o SetEnv=PATH=/usr/sbin:/usr/bin:/bin:{at}");
@@ -45,7 +47,7 @@ impl Lab {
         }
     }
 
-    /// `cluster WORDS` on a host whose `ssh` knows the others.
+    /// Runs `cluster` on a host, with an `ssh` that can log in to the other hosts.
     #[must_use]
     pub fn ask_with_ssh(&self, host: &str, words: &str) -> Answer {
         self.shell(host, &format!("PATH={}:$PATH {} {words}", self.folder().join("ssh").display(), binary().display()))

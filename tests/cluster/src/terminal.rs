@@ -1,11 +1,11 @@
-//! A command that has a terminal, and is typed to.
+//! Runs a command in a pseudo-terminal, for tests of interactive use.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Child, ChildStdin, ChildStdout};
 
 use crate::{Lab, binary};
 
-/// See the module.
+/// A command that is running in a terminal.
 pub struct Terminal {
     keys: ChildStdin,
     screen: ChildStdout,
@@ -13,7 +13,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Starts `cluster WORDS…` on a host.
+    /// Starts `cluster` with these arguments on a host.
     #[must_use]
     pub fn begin(lab: &Lab, host: &str, words: &str) -> Self {
         let mut command = lab.spawn_program(host, "script", &["-qefc", &format!("{} {words}", binary().display()), "/dev/null"]);
@@ -23,22 +23,22 @@ impl Terminal {
 
     /// Types some keys.
     pub fn types(&mut self, keys: &str) {
-        self.keys.write_all(keys.as_bytes()).expect("it takes them");
+        self.keys.write_all(keys.as_bytes()).expect("the terminal accepts input");
     }
 
-    /// Reads until some words come.
+    /// Reads the output until `words` appears.
     pub fn sees(&mut self, words: &str) {
         let (mut seen, mut byte) = (Vec::new(), [0]);
         while !seen.ends_with(words.as_bytes()) {
-            let count = self.screen.read(&mut byte).expect("its screen");
-            assert!(count > 0, "{words:?} never came: {}", String::from_utf8_lossy(&seen));
+            let count = self.screen.read(&mut byte).expect("the terminal's output");
+            assert!(count > 0, "{words:?} never appeared: {}", String::from_utf8_lossy(&seen));
             seen.push(byte[0]);
         }
     }
 
-    /// Waits for its end.
+    /// Waits for the command to exit and returns its exit code.
     #[must_use]
     pub fn code(mut self) -> Option<i32> {
-        self.command.wait().expect("its end").code()
+        self.command.wait().expect("the exit status").code()
     }
 }

@@ -1,4 +1,5 @@
-//! Clients: requests from hosts and from containers' networks, counted by `src/bin/load.rs`, and names as containers see them.
+//! Sends requests from hosts and from container networks with `src/bin/load.rs`, and resolves names
+//! as containers do.
 
 use std::collections::BTreeSet;
 use std::process::Child;
@@ -8,21 +9,21 @@ use serde_json::Value;
 use crate::Lab;
 use crate::lab::{Answer, built};
 
-/// Connections of a client that goes on beside the test.
+/// The number of connections of a background client.
 const CONNECTIONS: &str = "8";
-/// Where containers ask for names.
+/// The address of the containers' DNS server.
 const RESOLVER: &str = "169.254.1.53";
 
-/// A running container's network: its host, and the process id of its first process there.
+/// The network namespace of a running container, identified by its host and its init process.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Inside {
     /// The host's name.
     pub host: String,
-    /// The process.
+    /// The ID of the container's init process on that host.
     pub pid: u64,
 }
 
-/// One container for each running task of a service, asked from `manager`.
+/// Returns the network of each running task of a service, as reported by `manager`.
 #[must_use]
 pub fn inside(lab: &Lab, manager: &str, service: &str) -> Vec<Inside> {
     let tasks = lab.must(manager, &["service", "ps", service, "-q", "--no-trunc", "--filter", "desired-state=running"]);
@@ -35,79 +36,83 @@ pub fn inside(lab: &Lab, manager: &str, service: &str) -> Vec<Inside> {
     inspected.iter().filter_map(place).collect()
 }
 
-/// A command in a container's network, with the host's files: images have few programs.
+/// Runs a command in a container's network namespace. It uses the host's file system, because the
+/// images contain few tools.
 #[must_use]
 pub fn within(lab: &Lab, container: &Inside, command: &str) -> Answer {
     lab.shell(&container.host, &format!("nsenter --target {} --net {command}", container.pid))
 }
 
-/// So many requests from a host to `address:port`, over four connections; `way` as in `src/bin/load.rs`.
+/// Sends requests from a host to `address:port` over four connections. `way` is a mode of
+/// `src/bin/load.rs`.
 #[must_use]
 pub fn load(lab: &Lab, from: &str, to: &str, requests: usize, way: &str) -> Value {
     let command = format!("{} {to} 4 {requests} {way}", built("load").display());
-    lab.shell(from, &command).json().pop().expect("what came of the requests")
+    lab.shell(from, &command).json().pop().expect("the load generator's report")
 }
 
-/// Requests from a container's network, one after the other.
+/// Sends requests from a container's network, one at a time.
 #[must_use]
 pub fn load_within(lab: &Lab, container: &Inside, to: &str, requests: usize, way: &str) -> Value {
     let command = format!("{} {to} 1 {requests} {way}", built("load").display());
-    within(lab, container, &command).json().pop().expect("what came of the requests")
+    within(lab, container, &command).json().pop().expect("the load generator's report")
 }
 
-/// Which of several `address:port` answer a request from a container's network. All are asked at the same time: those that do not answer
-/// take as long as a client has patience.
+/// Returns the targets (`address:port`) that respond to a request from a container's network. The
+/// requests run concurrently, because an unresponsive target takes the full client timeout.
 #[must_use]
 pub fn answering(lab: &Lab, container: &Inside, targets: &[String]) -> Vec<String> {
     std::thread::scope(|scope| {
         let ask = |to| move || answered(&load_within(lab, container, to, 1, "new")) > 0;
         let asked: Vec<_> = targets.iter().map(|to| (to, scope.spawn(ask(to)))).collect();
-        let answers = asked.into_iter().filter_map(|(to, asked)| asked.join().expect("an answer").then_some(to));
+        let answers = asked.into_iter().filter_map(|(to, asked)| asked.join().expect("the thread's result").then_some(to));
         answers.cloned().collect()
     })
 }
 
-/// How many requests were answered.
+/// Returns the number of successful requests.
 #[must_use]
 pub fn answered(answers: &Value) -> u64 {
     answers["requests"].as_u64().expect("a number") - answers["failed"].as_u64().expect("a number")
 }
 
-/// Who answered.
+/// Returns the names of the containers that responded.
 #[must_use]
 pub fn answerers(answers: &Value) -> BTreeSet<String> {
     answers["containers"].as_object().expect("containers").keys().cloned().collect()
 }
 
-/// Requests from a host to `address:port`, so many milliseconds apart on each connection, until [`ended`].
+/// Starts sending requests from a host to `address:port`, `pause` milliseconds apart on each
+/// connection, until [`ended`] is called.
 #[must_use]
 pub fn begin(lab: &Lab, from: &str, to: &str, way: &str, pause: &str) -> Child {
     let program = built("load").display().to_string();
     lab.spawn_program(from, &program, &[to, CONNECTIONS, "-", way, pause])
 }
 
-/// Requests from a host to `address:port` until [`ended`], so many a second whatever becomes of those before: one that waits holds none up.
+/// Starts sending `rate` requests per second from a host to `address:port` until [`ended`] is
+/// called. A slow request does not delay later ones.
 #[must_use]
 pub fn begin_at_rate(lab: &Lab, from: &str, to: &str, way: &str, rate: u32) -> Child {
     let program = built("load").display().to_string();
-    // Each may wait for as long as `src/bin/load.rs` has patience: 5 s.
+    // Each request can block its connection for the client's timeout of 5 s.
     let connections = (rate * 6).to_string();
     lab.spawn_program(from, &program, &[to, &connections, "-", way, "0", &rate.to_string()])
 }
 
-/// Ends what was begun; what came of it.
+/// Stops a background client and returns its report.
 #[must_use]
 pub fn ended(mut load: Child) -> Value {
     drop(load.stdin.take());
-    let output = load.wait_with_output().expect("the end of the load");
+    let output = load.wait_with_output().expect("the load generator's output");
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", String::from_utf8_lossy(&output.stdout)))
 }
 
-/// The addresses that a name stands for in a container.
+/// Resolves a name in a container's network and returns the addresses.
 #[must_use]
 pub fn addresses(lab: &Lab, container: &Inside, name: &str) -> BTreeSet<String> {
     let answer = within(lab, container, &format!("busybox nslookup {name} {RESOLVER}")).out;
-    // What comes after the name server's own address.
+    // Skip the DNS server's own address.
     let lines = answer.lines().skip_while(|line| !line.starts_with("Name:"));
     lines
         .filter_map(|line| line.strip_prefix("Address: ").or_else(|| line.strip_prefix("Address:")))
@@ -115,7 +120,8 @@ pub fn addresses(lab: &Lab, container: &Inside, name: &str) -> BTreeSet<String> 
         .collect()
 }
 
-/// Starts a program of a host itself that serves a port as the image `echo` does; its answers name no container of a service.
+/// Starts the `echo` server directly on a host. Its responses do not name a container of any
+/// service.
 pub fn serve(lab: &Lab, host: &str, port: u16) {
     let program = built("echo");
     lab.shell(host, &format!("{} {port} >/dev/null 2>&1 & echo $! >/run/echo-{port}", program.display()));
@@ -123,7 +129,7 @@ pub fn serve(lab: &Lab, host: &str, port: u16) {
     lab.until(&format!("{host}'s own program serves port {port}"), || (answered(&load(lab, host, &own, 1, "keep")) == 1).then_some(()));
 }
 
-/// Ends what [`serve`] started.
+/// Stops the server that [`serve`] started.
 pub fn end_serving(lab: &Lab, host: &str, port: u16) {
     lab.shell(host, &format!("kill $(cat /run/echo-{port})"));
 }

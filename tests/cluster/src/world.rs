@@ -1,4 +1,5 @@
-//! What is around a cluster that serves routes, on the host `world`: names, an authority, and visitors (`deploy/authority`, `src/bin/visitors.rs`).
+//! Simulates the internet for route tests. The host `world` runs a DNS server, an ACME server
+//! (`deploy/authority`) and clients (`src/bin/visitors.rs`).
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command};
@@ -7,11 +8,11 @@ use serde_json::Value;
 
 use crate::lab::{Answer, Lab, built, root, run};
 
-/// The host.
+/// The name of the host that simulates the internet.
 pub const WORLD: &str = "world";
 
 impl Lab {
-    /// A cluster with the image `site`, and the world beside it with its name server.
+    /// Boots a cluster with the image `site`, and the host `world` with its DNS server.
     #[must_use]
     pub fn in_the_world(managers: &[&str], workers: &[&str], bystanders: &[&str]) -> Self {
         let mut lab = Self::boot(&[managers, workers, bystanders, &[WORLD]].concat());
@@ -23,12 +24,13 @@ impl Lab {
         lab
     }
 
-    /// Lets a name lead to hosts.
+    /// Points a DNS name at the hosts.
     pub fn name(&self, name: &str, hosts: &[&str]) {
         self.authority("name", &[&[name], hosts].concat());
     }
 
-    /// Starts an authority whose certificates live so many seconds, and has the cluster ask it.
+    /// Starts an ACME server that issues certificates valid for `seconds`, and sets it as the
+    /// cluster's issuer.
     pub fn certify(&self, manager: &str, seconds: u32, flags: &[&str]) {
         let which = std::env::var("CLUSTER_LAB_AUTHORITY").unwrap_or_else(|_| "pebble".to_owned());
         let directory = self.authority(&which, &[&seconds.to_string()]);
@@ -51,36 +53,37 @@ impl Lab {
         );
     }
 
-    /// How many orders the authority has taken, and how many certificates it has issued.
+    /// Returns how many orders the ACME server has received and how many certificates it has
+    /// issued.
     #[must_use]
     pub fn orders(&self) -> [usize; 2] {
-        let log = std::fs::read_to_string(self.of_world("authority.log")).expect("its log");
-        // In the words of either.
+        let log = std::fs::read_to_string(self.of_world("authority.log")).expect("the ACME server's log");
+        // Match the log lines of both supported ACME servers.
         [["Added order", "/neworders HTTP"], ["Issued certificate", "/finalize HTTP"]]
             .map(|words| words.iter().map(|it| log.matches(it).count()).sum())
     }
 
-    /// What curl makes of an address, asked at one host. It believes the authority alone.
+    /// Runs curl against one host. It trusts only the ACME server's root certificate.
     #[must_use]
     pub fn fetch(&self, host: &str, words: &str) -> Answer {
         let (root, at) = (self.of_world("root.pem"), self.ip(host));
         self.shell(WORLD, &format!("curl --silent --show-error --noproxy '*' --max-time 50 --cacert {root} --connect-to ::{at}: {words}"))
     }
 
-    /// Waits until each of the hosts answers for an address.
+    /// Waits until each of the hosts serves a URL.
     pub fn until_served(&self, hosts: &[&str], url: &str) {
         for host in hosts {
             self.until(&format!("{host} serves {url}"), || self.fetch(host, url).out.contains("bytes from").then_some(()));
         }
     }
 
-    /// The process ids of a host's routers.
+    /// Returns the process IDs of a host's routers.
     #[must_use]
     pub fn routers(&self, host: &str) -> Vec<String> {
         self.shell(host, "pgrep -f '^cluster serve-routes'").out.lines().map(ToOwned::to_owned).collect()
     }
 
-    /// The path of a file of the world's.
+    /// Returns the path of a file in the directory of the host `world`.
     #[must_use]
     pub fn of_world(&self, file: &str) -> String {
         self.folder().join(WORLD).join(file).display().to_string()
@@ -91,11 +94,12 @@ impl Lab {
     }
 }
 
-/// Clients of every kind, until this is dropped.
+/// Clients of every kind, which run until this is dropped.
 pub struct Visitors(Child);
 
 impl Visitors {
-    /// They come through each of the hosts, and rest so long after each request.
+    /// Starts clients that connect through each of the hosts and pause for `pause_ms` after each
+    /// request.
     #[must_use]
     pub fn begin(lab: &Lab, name: &str, pause_ms: u32, hosts: &[&str]) -> Self {
         let mut words = vec![name.to_owned(), lab.of_world("root.pem"), pause_ms.to_string()];
@@ -103,16 +107,16 @@ impl Visitors {
         Self(lab.spawn_program(WORLD, &built("visitors").display().to_string(), &words.iter().map(String::as_str).collect::<Vec<_>>()))
     }
 
-    /// So far: `answered` by kind, and each that was `lost`.
+    /// Returns the results so far: the `answered` counts by kind, and the list of `lost` requests.
     pub fn counts(&mut self) -> Value {
-        writeln!(self.0.stdin.as_ref().expect("its input")).expect("it listens");
+        writeln!(self.0.stdin.as_ref().expect("its input")).expect("the process reads its input");
         let line = BufReader::new(self.0.stdout.as_mut().expect("its output")).lines().next();
-        serde_json::from_str(&line.expect("an answer").expect("a text")).expect("JSON")
+        serde_json::from_str(&line.expect("a line of output").expect("a text")).expect("JSON")
     }
 }
 
 impl Drop for Visitors {
-    /// Waiting ends its input.
+    /// Waiting closes the process's input, which makes it exit.
     fn drop(&mut self) {
         let _ = self.0.wait();
     }

@@ -1,4 +1,5 @@
-//! `wrk`, the usual load generator, beside our own counting client: as fast as it can, until it is told to stop.
+//! Runs the `wrk` load generator at full speed until it is stopped. It complements our own client,
+//! which accounts for each request.
 
 use std::process::Child;
 
@@ -14,7 +15,8 @@ pub struct Wrk {
 }
 
 impl Wrk {
-    /// Asks `address:port` from a host over 16 connections; `way` is `keep` or `new`.
+    /// Starts sending requests from a host to `address:port` over 16 connections. `way` is `keep`
+    /// or `new`.
     #[must_use]
     pub fn begin(lab: &Lab, from: &str, to: &str, way: &str) -> Self {
         let mark = format!("/run/wrk-{way}-{to}");
@@ -23,20 +25,23 @@ impl Wrk {
         Self { child: lab.spawn_program(from, "sh", &["-c", &command]), host: from.to_owned(), mark }
     }
 
-    /// Ends it; what it counted. `errors` is 0 when each request was answered, and well.
+    /// Stops `wrk` and returns its counts. `socket_errors` and `bad_answers` are 0 if every request
+    /// succeeded.
     #[must_use]
     pub fn ended(self, lab: &Lab) -> Value {
         lab.shell(&self.host, &format!("kill -INT $(cat {})", self.mark));
-        let output = self.child.wait_with_output().expect("the end of wrk");
+        let output = self.child.wait_with_output().expect("the output of wrk");
         read(&String::from_utf8_lossy(&output.stdout))
     }
 }
 
-/// The figures of what `wrk` prints:
+/// Parses the counts from the output of `wrk`:
 ///
-///   1234 requests in 5.00s, 1.23MB read
-///   Socket errors: connect 0, read 1, write 0, timeout 2
-///   Non-2xx or 3xx responses: 3
+/// ```text
+/// 1234 requests in 5.00s, 1.23MB read
+/// Socket errors: connect 0, read 1, write 0, timeout 2
+/// Non-2xx or 3xx responses: 3
+/// ```
 fn read(text: &str) -> Value {
     let after = |words: &str| text.lines().find_map(|line| line.trim().strip_prefix(words));
     let number = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>().parse::<u64>().expect("a number");

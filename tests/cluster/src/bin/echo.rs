@@ -1,11 +1,12 @@
-//! A web server for tests of updates under load: says who it is and who asks. Asked to stop (SIGTERM), it goes on answering, tells each
-//! client with `Connection: close` to come again elsewhere, and ends when nobody is connected any more, after two seconds at the latest.
-//! As a server behind a load balancer should.
+//! A web server for testing updates under load. Each response names the container and the client.
+//! On SIGTERM it shuts down gracefully, as a server behind a load balancer should: it keeps
+//! responding with `Connection: close`, and exits when no client is connected, or after two
+//! seconds.
 //!
-//!   echo [PORT...]        serves the ports (80), over TCP and, a datagram for a datagram, over UDP
-//!   echo --probe [PORT]   ends with 0 when a server answers there: a health check
+//! - `echo [PORT...]` serves the ports (default 80) over TCP and UDP.
+//! - `echo --probe [PORT]` is a health check that exits with 0 if a server responds on the port.
 
-#![expect(clippy::expect_used, clippy::print_stdout, reason = "a test program: what goes wrong ends it with words")]
+#![expect(clippy::expect_used, clippy::print_stdout, reason = "a test program reports failures by panicking")]
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, TcpListener, TcpStream, UdpSocket};
@@ -16,14 +17,14 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{SigSet, Signal};
 
-/// How long clients may take to come once more before the end.
+/// The longest time to keep serving after SIGTERM.
 const FAREWELL: Duration = Duration::from_secs(2);
-/// How long nobody must be connected before the end: a connection may wait to be accepted.
+/// How long the server must be idle before it exits. A connection may still be waiting to be
+/// accepted.
 const QUIET: Duration = Duration::from_millis(200);
-/// Where it serves when nothing else is said.
 const PORT: u16 = 80;
 
-/// What the connections share.
+/// The state shared by all connections.
 #[derive(Default)]
 struct Server {
     name: String,
@@ -41,7 +42,7 @@ fn main() -> ExitCode {
     if probe {
         return answers(ports[0]);
     }
-    // Blocked before any thread starts, so that only the wait below takes it.
+    // Block the signal before any thread starts, so that only the wait below receives it.
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGTERM);
     signals.thread_block().expect("the signal is blocked");
@@ -60,7 +61,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Whether a server of this program answers at a port of this container.
+/// Checks that this server responds on a local port.
 fn answers(port: u16) -> ExitCode {
     let ask = || -> std::io::Result<bool> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
@@ -72,11 +73,11 @@ fn answers(port: u16) -> ExitCode {
     match ask() {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
-            println!("port {port} gives no proper answer");
+            println!("port {port} returned an unexpected response");
             ExitCode::FAILURE
         }
         Err(error) => {
-            println!("port {port} does not answer: {error}");
+            println!("port {port} did not respond: {error}");
             ExitCode::FAILURE
         }
     }
@@ -94,7 +95,7 @@ impl Server {
         }
     }
 
-    /// A datagram back for each one that comes.
+    /// Replies to each datagram with one datagram.
     fn answer(&self, datagrams: &UdpSocket, port: u16) {
         while let Ok((_, client)) = datagrams.recv_from(&mut [0; 64]) {
             let _ = datagrams.send_to(self.says(client.ip(), port).as_bytes(), client);
@@ -105,7 +106,7 @@ impl Server {
         format!("container {}\nclient {client}\nport {port}\n", self.name)
     }
 
-    /// Answers one connection's requests, which have no body.
+    /// Serves the requests of one connection. Requests must not have a body.
     fn serve(&self, mut stream: TcpStream, port: u16) -> std::io::Result<()> {
         stream.set_nodelay(true)?;
         let client = stream.peer_addr()?.ip();

@@ -1,15 +1,18 @@
-//! A client that counts: asks an address again and again over several connections, for a number of requests or until its standard
-//! input ends, and says in one JSON line how many answers came, from which containers, what they saw as their client, and every failure.
+//! A load generator that accounts for every request. It sends requests over several connections
+//! until it reaches a count or its standard input closes. It then prints one JSON line with the
+//! number of responses, the containers that sent them, the client addresses that those saw, and the
+//! failures.
 //!
-//! A request without a whole answer is a failure, whatever the reason: nothing is tried again.
+//! Any request without a complete response is a failure. Requests are never retried.
 //!
-//!   load ADDRESS:PORT CONNECTIONS REQUESTS|- keep|new|udp [PAUSE [RATE]]
+//! Usage: `load ADDRESS:PORT CONNECTIONS REQUESTS|- keep|new|udp [PAUSE [RATE]]`
 //!
-//! `keep` asks over connections that stay, `new` and `udp` with a new one, or a new socket, for each request. PAUSE are milliseconds
-//! between two requests of a connection: the machine that is tested is this one too. RATE is how many requests all connections begin in a
-//! second, in turn: with enough of them, one that waits holds none up.
+//! `keep` reuses connections; `new` and `udp` open a connection or socket for each request. PAUSE
+//! is the delay in milliseconds between the requests of a connection, which leaves CPU time for the
+//! cluster on the same machine. RATE is the total number of requests started per second. With
+//! enough connections, a slow request does not delay the others.
 
-#![expect(clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "a test program: what goes wrong ends it with words")]
+#![expect(clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "a test program reports failures by panicking")]
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -20,9 +23,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::{Value, json};
 
-/// How long connecting, and one answer, may take.
+/// The timeout for connecting, and for each response.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Failures that are told one by one; all are counted.
+/// The number of failures that are reported in detail. All failures are counted.
 const TOLD: usize = 2000;
 
 /// How requests reach the server.
@@ -33,7 +36,7 @@ enum Way {
     Udp,
 }
 
-/// When the next request begins.
+/// Determines when the next request starts.
 #[derive(Clone, Copy)]
 struct Pace {
     pause: Duration,
@@ -54,7 +57,7 @@ impl Pace {
     }
 }
 
-/// What came of the requests of one connection after another.
+/// The results of a worker's requests.
 #[derive(Default)]
 struct Count {
     answers: u64,
@@ -64,7 +67,7 @@ struct Count {
     ports: BTreeMap<String, u64>,
 }
 
-/// A connection, and the container that answered on it.
+/// A connection, and the container that responded on it.
 struct Open {
     reader: BufReader<TcpStream>,
     container: String,
@@ -79,9 +82,9 @@ fn main() {
         "keep" => Way::Keep,
         "new" => Way::New,
         "udp" => Way::Udp,
-        other => panic!("`{other}` is no way to ask: keep, new or udp"),
+        other => panic!("invalid mode `{other}`: use keep, new or udp"),
     };
-    let rate = pause.get(1).map(|text| Duration::from_secs(1) / text.parse().expect("requests a second"));
+    let rate = pause.get(1).map(|text| Duration::from_secs(1) / text.parse().expect("requests per second"));
     let pace = Pace { pause: Duration::from_millis(pause.first().map_or(0, |text| text.parse().expect("milliseconds"))), every: rate };
     let address: SocketAddr = address.parse().expect("an address");
     let left = Arc::new(AtomicU64::new(requests.parse().unwrap_or(u64::MAX)));
@@ -116,14 +119,14 @@ fn main() {
     );
 }
 
-/// Asks until there is nothing left to ask.
+/// Sends requests until none are left or `stop` is set.
 fn work(address: SocketAddr, way: Way, wait: impl Fn(), left: &AtomicU64, stop: &AtomicBool) -> Count {
     let mut count = Count::default();
     let mut connection = None;
     wait();
     while !stop.load(Ordering::SeqCst) && left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
         let asked_ms = unix_ms();
-        // On a connection that stays it is known who should have answered.
+        // On a reused connection, the container that should respond is known.
         let container = connection.as_ref().map(|open: &Open| open.container.clone());
         let answer = if way == Way::Udp { ask_by_datagram(address) } else { ask(&mut connection, address, way == Way::Keep) };
         match answer {
@@ -132,7 +135,7 @@ fn work(address: SocketAddr, way: Way, wait: impl Fn(), left: &AtomicU64, stop: 
                 connection.iter_mut().for_each(|open| container.clone_into(&mut open.container));
             }
             Err(error) => {
-                // With it the connection is found in the hosts' tables.
+                // The local port identifies the connection in the hosts' conntrack tables.
                 let port = connection.take().and_then(|open: Open| open.reader.get_ref().local_addr().ok()).map(|address| address.port());
                 let (failed_ms, error) = (unix_ms(), error.to_string());
                 count
@@ -145,7 +148,7 @@ fn work(address: SocketAddr, way: Way, wait: impl Fn(), left: &AtomicU64, stop: 
     count
 }
 
-/// One datagram and the one that answers it.
+/// Sends one datagram and waits for the reply.
 fn ask_by_datagram(address: SocketAddr) -> std::io::Result<String> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.connect(address)?;
@@ -156,7 +159,7 @@ fn ask_by_datagram(address: SocketAddr) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&body[..length]).into_owned())
 }
 
-/// One request and its whole answer.
+/// Sends one HTTP request and reads the complete response.
 fn ask(connection: &mut Option<Open>, address: SocketAddr, keep: bool) -> std::io::Result<String> {
     if connection.is_none() {
         let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
@@ -164,14 +167,14 @@ fn ask(connection: &mut Option<Open>, address: SocketAddr, keep: bool) -> std::i
         stream.set_nodelay(true)?;
         *connection = Some(Open { reader: BufReader::new(stream), container: String::new() });
     }
-    let reader = &mut connection.as_mut().expect("it was just made").reader;
+    let reader = &mut connection.as_mut().expect("the connection was just opened").reader;
     let wish = if keep { "keep-alive" } else { "close" };
     reader.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: web\r\nConnection: {wish}\r\n\r\n").as_bytes())?;
     let (mut length, mut close, mut line) = (None, !keep, String::new());
     loop {
         line.clear();
         if reader.read_line(&mut line)? == 0 {
-            return Err(std::io::Error::other("closed before the answer"));
+            return Err(std::io::Error::other("the connection closed before the response"));
         }
         let header = line.trim().to_ascii_lowercase();
         if header.is_empty() {
@@ -182,7 +185,7 @@ fn ask(connection: &mut Option<Open>, address: SocketAddr, keep: bool) -> std::i
         }
         close |= header == "connection: close";
     }
-    let mut body = vec![0; length.ok_or_else(|| std::io::Error::other("no length"))?];
+    let mut body = vec![0; length.ok_or_else(|| std::io::Error::other("the response has no Content-Length"))?];
     reader.read_exact(&mut body)?;
     if close {
         *connection = None;
@@ -196,7 +199,7 @@ fn unix_ms() -> u64 {
 }
 
 impl Count {
-    /// Counts an answer. Says which container gave it.
+    /// Counts a response and returns the container that sent it.
     fn take<'a>(&mut self, body: &'a str) -> &'a str {
         self.answers += 1;
         let mut container = "";

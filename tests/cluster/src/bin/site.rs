@@ -1,7 +1,9 @@
-//! A web application for the tests of routes: pages, orders, uploads, server-sent events, WebSockets and gRPC on port 80.
+//! A web application for the route tests. It serves pages, form posts, uploads, server-sent events,
+//! WebSockets and gRPC on port 80.
 //!
-//! It is as careless as many: it dies at once on SIGTERM, with all that it has open. With FAIL in its environment every fifth page is an error.
-//! With MUTE it ends the connection in the place of each page.
+//! Like many real applications, it exits immediately on SIGTERM and drops its connections. If
+//! `FAIL` is set in its environment, every fifth page is an error. If `MUTE` is set, it closes the
+//! connection instead of sending a page.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};

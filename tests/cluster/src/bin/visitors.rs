@@ -1,7 +1,10 @@
-//! Clients of every kind for the program `site`, through each address of a name: `visitors NAME ROOT_CERTIFICATE PAUSE_MS ADDRESS…`.
+//! Runs one client of each kind against the `site` server, through each address of a host name.
+//! Usage: `visitors NAME ROOT_CERTIFICATE PAUSE_MS ADDRESS…`.
 //!
-//! For each line of its input it prints what was answered and what was lost, as JSON; it ends with its input. Nothing is tried twice but what
-//! the protocol says was not begun. An address that takes no connection gets no request, as with a browser; that is counted too.
+//! For each line of input it prints the successful and lost requests as JSON, and it exits when the
+//! input closes. A request is retried only if the protocol guarantees that it was not processed. As
+//! in a browser, an address that refuses the connection gets no request; such failures are counted
+//! too.
 
 #![expect(clippy::print_stdout, reason = "the counts are its result")]
 
@@ -30,7 +33,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tonic::body::Body;
 use tonic_prost::ProstCodec;
 
-/// Each kind, with the milliseconds that it rests beside the pause that is asked for.
+/// The client kinds, each with the milliseconds that it adds to the requested pause.
 const KINDS: [(&str, u64); 9] = [
     ("get", 0),
     ("post", 0),
@@ -42,7 +45,7 @@ const KINDS: [(&str, u64); 9] = [
     ("websocket", 50),
     ("grpc", 20),
 ];
-/// What takes so long is lost.
+/// A request that takes longer counts as lost.
 const PATIENCE: Duration = Duration::from_secs(45);
 
 type Tls = tokio_rustls::client::TlsStream<TcpStream>;
@@ -51,7 +54,7 @@ type Tls = tokio_rustls::client::TlsStream<TcpStream>;
 struct Counts {
     answered: BTreeMap<&'static str, u64>,
     lost: Vec<Value>,
-    /// When each client last got an answer, by its address and kind.
+    /// When each client last received a response, by address and kind.
     served: BTreeMap<String, BTreeMap<&'static str, u128>>,
 }
 
@@ -63,7 +66,7 @@ struct Visitor {
     pause: Duration,
     tls: TlsConnector,
     counts: Arc<Mutex<Counts>>,
-    /// When it began what it does now, in milliseconds since 1970.
+    /// When the current operation started, in Unix milliseconds.
     asked: u128,
 }
 
@@ -76,7 +79,7 @@ async fn main() -> Result<()> {
     for (address, (kind, rest)) in addresses.iter().flat_map(|address| KINDS.map(|kind| (address.clone(), kind))) {
         let mut config = rustls::ClientConfig::builder().with_root_certificates(roots.clone()).with_no_client_auth();
         config.alpn_protocols = vec![if kind.ends_with("h2") || kind == "grpc" { "h2" } else { "http/1.1" }.into()];
-        // Each connection sees the certificate of its time.
+        // Disable resumption, so that each connection verifies the current certificate.
         config.resumption = rustls::client::Resumption::disabled();
         let (tls, pause) = (Arc::new(config).into(), Duration::from_millis(pause.parse::<u64>()? + rest));
         tokio::spawn(Visitor { kind, name: name.clone(), address, pause, tls, counts: Arc::clone(&counts), asked: 0 }.run());
@@ -108,7 +111,7 @@ impl Visitor {
         }
     }
 
-    /// All that goes over one connection.
+    /// Sends requests over one connection until it closes.
     async fn visit(&mut self, stream: TcpStream) -> Result<()> {
         stream.set_nodelay(true)?;
         let stream = soon(self.tls.connect(self.name.clone().try_into()?, stream)).await?;
@@ -123,7 +126,7 @@ impl Visitor {
         let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(driver);
         loop {
-            sender.ready().await.context("the connection was closed without a word")?;
+            sender.ready().await.context("the connection was closed without notice")?;
             let (request, bytes) = self.request()?;
             let answer = soon(sender.send_request(request)).await?;
             let is_last = self.kind == "post-new" || answer.headers().get("connection").is_some_and(|said| said == "close");
@@ -171,7 +174,7 @@ impl Visitor {
         Ok((Request::builder().method(method).uri(format!("https://{}{path}", self.name)).header("host", &self.name).body(body)?, bytes))
     }
 
-    /// A stream may end, but only in order and after a whole event.
+    /// Reads an event stream. The stream may end, but only cleanly and after a complete event.
     async fn listen(&mut self, answer: Response<Incoming>) -> Result<()> {
         let (mut pieces, mut text, mut number) = (answer.into_data_stream(), String::new(), 0);
         while let Some(piece) = soon(pieces.try_next()).await? {
@@ -181,11 +184,12 @@ impl Visitor {
                 self.count("(events within)").await;
             }
         }
-        ensure!(text.is_empty(), "it ends with {text:.80}");
+        ensure!(text.is_empty(), "the stream ends with {text:.80}");
         Ok(())
     }
 
-    /// So may a WebSocket, with the word that says to come again.
+    /// Exchanges WebSocket messages. The server may close the socket, but only with code 1012
+    /// (service restart).
     async fn chat(&mut self, stream: Tls) -> Result<()> {
         let (mut socket, _) = soon(tokio_tungstenite::client_async(format!("wss://{}/socket", self.name), stream)).await?;
         loop {
@@ -225,7 +229,8 @@ async fn check(answer: Response<Incoming>, bytes: usize) -> Result<()> {
     Ok(())
 }
 
-/// A stream both ways, in which each word waits for the echo of the one before, and whose status comes in its trailers.
+/// Makes a bidirectional streaming call. Each message waits for the echo of the previous one, and
+/// the status arrives in the trailers.
 async fn call(mut sender: http2::SendRequest<Body>, origin: http::Uri) -> Result<()> {
     let mut client = tonic::client::Grpc::with_origin(tower::service_fn(move |request| sender.send_request(request)), origin);
     let (say, words) = futures::channel::mpsc::unbounded();
@@ -241,7 +246,8 @@ async fn call(mut sender: http2::SendRequest<Body>, origin: http::Uri) -> Result
     Ok(())
 }
 
-/// A request behind a server's GOAWAY (RFC 9113, 8.7).
+/// Returns whether the server did not process the request because it had sent GOAWAY (RFC 9113,
+/// 8.7).
 fn is_unbegun(error: &anyhow::Error) -> bool {
     let is_goodbye = |said: &h2::Error| said.is_go_away() && said.reason() == Some(h2::Reason::NO_ERROR);
     error.chain().any(|cause| cause.downcast_ref().is_some_and(is_goodbye) || cause.downcast_ref().is_some_and(hyper::Error::is_canceled))

@@ -1,4 +1,4 @@
-//! A daemon is killed and started again: its containers live on, and no line of theirs is lost.
+//! Containers keep running, and lose no log lines, when their daemon is killed and restarted.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ fn a_killed_daemon_finds_its_containers_again() {
     }
 }
 
-/// As long as an upgrade takes: much longer than a host may be silent.
+/// The duration of an upgrade, which is much longer than the heartbeat timeout.
 const RESTART: Duration = Duration::from_secs(12);
 
 #[test]
@@ -33,7 +33,7 @@ fn what_runs_once_runs_once_while_a_daemon_is_restarted_slowly() {
     let (host, other) = if serving(&lab, "w1") == 1 { ("w1", "w2") } else { ("w2", "w1") };
     lab.kill_daemon(host, "TERM");
     let stopped = Instant::now();
-    lab.until("the new version is there", || {
+    lab.until("the simulated upgrade is over", || {
         assert_eq!((serving(&lab, host), serving(&lab, other)), (1, 0), "after {:?}", stopped.elapsed());
         (stopped.elapsed() > RESTART).then_some(())
     });
@@ -53,7 +53,7 @@ fn no_line_is_lost_while_the_daemon_is_away() {
     }
     lab.until_running("m1", "count", 1);
     let logs = lab.must("m1", &["service", "logs", "--raw", "count"]);
-    assert_eq!(logs.err, "", "a daemon that has just started is waited for");
+    assert_eq!(logs.err, "", "the command waits for a daemon that has just started");
     for (expected, line) in logs.out.lines().enumerate() {
         assert_eq!(line, format!("line {}", expected + 1));
     }

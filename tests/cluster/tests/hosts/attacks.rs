@@ -1,9 +1,10 @@
-//! What others try against a cluster, each with what is at hand on any host: a container, an image, a neighbour on the network, a stranger at a
-//! manager's port, a registry that never answers. What old identities try is in `roles.rs`, an ended certificate in `faults.rs`.
+//! The cluster's defenses against a hostile container, image or network neighbor, unauthenticated
+//! clients on a manager's port, and an unresponsive registry. Stale identities are covered in
+//! `roles.rs`, and expired certificates in `faults.rs`.
 
 use cluster_lab::{Lab, serving};
 
-/// Packets that a rule of [`spy`] has counted.
+/// Returns the number of packets that a rule of [`spy`] has counted.
 fn counted(lab: &Lab, host: &str, comment: &str) -> u64 {
     let rules = lab.shell(host, "nft list table ip spy").out;
     let rule = rules.lines().find(|line| line.contains(comment)).unwrap_or_else(|| panic!("no rule {comment} on {host}: {rules}"));
@@ -11,7 +12,7 @@ fn counted(lab: &Lab, host: &str, comment: &str) -> u64 {
     packets.and_then(|count| count.parse().ok()).unwrap_or_else(|| panic!("{rule}"))
 }
 
-/// Counts packets where the kernel has them at `hook`.
+/// Adds nftables rules that count packets at `hook`.
 fn spy(lab: &Lab, host: &str, hook: &str, rules: &[&str]) {
     let (chain, rules) = (hook.replace([' ', '-'], "_"), rules.join("; "));
     let rules = format!("table ip spy {{ chain {chain} {{ type filter hook {hook}; {rules}; }}; }}");
@@ -31,7 +32,7 @@ fn nobody_gets_further_than_he_should() {
     strangers_who_say_nothing_keep_nobody_out(&mut lab);
 }
 
-/// TFTP's first packet stands for any datagram that a container may send: it begins with 0x0001.
+/// A TFTP request stands in for any datagram that a container can send. It starts with 0x0001.
 fn a_container_sends_no_packets_of_the_overlay_and_has_no_ipv6(lab: &Lab) {
     let seen = ["udp dport 4789 @th,64,16 1 counter comment \"overlay\"", "udp dport 4790 @th,64,16 1 counter comment \"other\""];
     spy(lab, "w2", "prerouting priority -300", &seen);
@@ -82,7 +83,7 @@ fn an_image_reaches_neither_the_hosts_folders_nor_the_end_of_its_disk(lab: &Lab)
 
     let sparse = make("sparse", "truncate -s 1T big; tar() { command tar --sparse \"$@\"; }");
     let refused = lab.ask("w1", &["image", "import", &sparse]);
-    assert!(refused.code != 0 && refused.err.contains("more than is accepted"), "{}{}", refused.out, refused.err);
+    assert!(refused.code != 0 && refused.err.contains("exceeds the layer size limit"), "{}{}", refused.out, refused.err);
 }
 
 fn a_registry_that_never_answers_holds_up_nobody_else(lab: &Lab) {
@@ -95,7 +96,7 @@ fn a_registry_that_never_answers_holds_up_nobody_else(lab: &Lab) {
     );
     let pulling =
         || lab.list("m1", &["service", "ps", "slow"]).iter().filter(|task| task["CurrentState"].to_string().contains("Prepar")).count();
-    lab.until("all wait for the registry", || (pulling() == 20).then_some(()));
+    lab.until("all tasks are waiting for the registry", || (pulling() == 20).then_some(()));
     lab.must("m1", &[&["service", "create", "--name", "quick"][..], &on, &["web"]].concat());
     assert_eq!(pulling(), 20, "they still wait");
 }
@@ -112,10 +113,10 @@ fn strangers_who_say_nothing_keep_nobody_out(lab: &mut Lab) {
     let open =
         format!("ulimit -n 2000; for i in $(seq 1000); do exec {{one}}<>/dev/tcp/{}/4740; done; echo open; sleep 1000", lab.ip("m1"));
     lab.shell("x1", &format!("bash -c '{open}' >/run/strangers 2>&1 &"));
-    lab.until("the strangers are there", || (!lab.shell("x1", "cat /run/strangers").out.is_empty()).then_some(()));
+    lab.until("the idle connections are open", || (!lab.shell("x1", "cat /run/strangers").out.is_empty()).then_some(()));
     lab.start("late");
     lab.join("m1", "worker", &["late"]);
-    lab.until("the newcomer is ready", || {
+    lab.until("the new node is ready", || {
         (lab.list("m1", &["node", "ls"]).iter().filter(|node| node["Status"] == "Ready").count() == 4).then_some(())
     });
     assert!(serving(lab, "m1") > 0);

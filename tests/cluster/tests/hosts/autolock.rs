@@ -1,5 +1,6 @@
-//! Managers whose disks say nothing: what a user writes is found in no file, and a manager that starts again waits for people. One lab lives through the
-//! life of a key: made, used, mistyped, replaced while a manager is away, passed on in an upgrade, and given up.
+//! Autolock: no file on a manager contains user data in plaintext, and a restarted manager waits to
+//! be unlocked. One lab covers the life cycle of a key: it is created, used, mistyped, rotated
+//! while a manager is down, handed over in an upgrade, and lost.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,15 +8,16 @@ use std::process::{Command, Stdio};
 use cluster_lab::{Answer, Lab, binary, containers};
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
-/// A label of a service: it is in the log, and nothing that runs containers needs it.
+/// The value of a service label. It is in the Raft log, but is not needed to run containers.
 const CANARY: &str = "what-no-disk-says";
 
-/// Whether a file, or any below a folder, has the text in it. What is not there holds nothing.
+/// Returns whether a file, or any file in a directory, contains `text`. Returns false for a missing
+/// path.
 fn holds(path: &Path, text: &str) -> bool {
     Command::new("grep").args(["-rqaF", "--", text]).arg(path).stderr(Stdio::null()).status().is_ok_and(|found| found.success())
 }
 
-/// No manager's disk has the label, or an open private key.
+/// Asserts that no manager's disk has the label or a private key in plaintext.
 fn nothing_is_open(lab: &Lab) {
     for host in MANAGERS {
         let disk = lab.disk(host);
@@ -26,7 +28,7 @@ fn nothing_is_open(lab: &Lab) {
             }
         }
         assert!(!holds(&disk, CANARY), "{host} has the label somewhere");
-        assert!(holds(&disk, "BEGIN CERTIFICATE"), "what is there is found");
+        assert!(holds(&disk, "BEGIN CERTIFICATE"), "the search finds plaintext that exists");
     }
 }
 
@@ -34,7 +36,7 @@ fn unlock(lab: &Lab, host: &str, key: &str) -> Answer {
     lab.shell(host, &format!("echo {key} | {} unlock", binary().display()))
 }
 
-/// Which key a manager's disk is locked with.
+/// Waits until a manager's disk is locked with `key`.
 fn until_locked_with(lab: &Lab, host: &str, key: &str) {
     let checksum = key.rsplit('-').next().unwrap_or_default();
     lab.until(&format!("{host} is locked with the key -{checksum}"), || {
@@ -43,7 +45,7 @@ fn until_locked_with(lab: &Lab, host: &str, key: &str) {
 }
 
 fn until_reachable(lab: &Lab, host: &str) {
-    lab.until(&format!("{host} is there"), || {
+    lab.until(&format!("{host} is reachable"), || {
         let nodes = lab.list("m1", &["node", "ls"]);
         nodes
             .iter()
@@ -89,7 +91,7 @@ fn killed_and_unlocked(lab: &mut Lab, key: &str) {
         assert!(answer.code != 0 && answer.err.contains("is locked") && answer.err.contains("fix:   cluster unlock"), "{answer:?}");
     }
     let other = lab.disk("m2").display().to_string();
-    assert_ne!(lab.ask("m2", &["-H", &lab.address("m1"), "--identity", &other, "node", "ls"]).code, 0, "its identity is sealed too");
+    assert_ne!(lab.ask("m2", &["-H", &lab.address("m1"), "--identity", &other, "node", "ls"]).code, 0, "its identity is encrypted too");
     let mistyped = unlock(lab, "m2", &key.replacen(|letter: char| letter.is_ascii_digit(), "x", 3));
     assert!(mistyped.code != 0 && mistyped.err.contains("not an unlock key"), "{mistyped:?}");
     assert_eq!(unlock(lab, "m2", key).code, 0, "{}", lab.logs());
@@ -97,11 +99,12 @@ fn killed_and_unlocked(lab: &mut Lab, key: &str) {
     let again = unlock(lab, "m2", key);
     assert!(again.code != 0 && again.err.contains("not locked"), "{again:?}");
     until_reachable(lab, "m2");
-    assert_eq!(containers(lab, "m1", "web"), before, "containers ran on");
+    assert_eq!(containers(lab, "m1", "web"), before, "the containers kept running");
     assert!(!holds(&lab.folder().join("m2.log"), key), "the key is in no log");
 }
 
-/// It opens with the key that it knows, and has the new one from then on.
+/// A manager that missed a rotation unlocks with the old key, and requires the new key from then
+/// on.
 fn rotated_while_one_is_away(lab: &mut Lab, old: &str) -> String {
     lab.kill_daemon("m3", "KILL");
     let new = lab.must("m1", &["unlock-key", "--rotate", "-q"]).out.trim().to_owned();
@@ -119,7 +122,7 @@ fn rotated_while_one_is_away(lab: &mut Lab, old: &str) -> String {
     new
 }
 
-/// A daemon that becomes the next build needs nobody.
+/// A daemon that upgrades in place does not have to be unlocked.
 fn passed_on(lab: &Lab) {
     let lives = || std::fs::read_to_string(lab.folder().join("m2.log")).unwrap_or_default().matches("the daemon is ready").count();
     let before = lives();
@@ -129,21 +132,21 @@ fn passed_on(lab: &Lab) {
     until_reachable(lab, "m2");
 }
 
-/// A worker has nothing that a key opens.
+/// A demoted manager keeps no encrypted data.
 fn demoted(lab: &Lab) {
-    lab.until("it is to be a worker", || (lab.ask("m1", &["node", "demote", "m2"]).code == 0).then_some(()));
+    lab.until("the demotion is accepted", || (lab.ask("m1", &["node", "demote", "m2"]).code == 0).then_some(()));
     let disk = lab.disk("m2");
     lab.until("its keys and its log are gone", || (!disk.join("keyring.json").exists() && !disk.join("raft").exists()).then_some(()));
     assert!(holds(&disk.join("identity.json"), "PRIVATE KEY"), "it starts without a key");
-    lab.until("it is to be a manager", || (lab.ask("m1", &["node", "promote", "m2"]).code == 0).then_some(()));
-    lab.until("it has a seat", || disk.join("keyring.json").exists().then_some(()));
+    lab.until("the promotion is accepted", || (lab.ask("m1", &["node", "promote", "m2"]).code == 0).then_some(()));
+    lab.until("it is a Raft member", || disk.join("keyring.json").exists().then_some(()));
     until_reachable(lab, "m2");
 }
 
 fn turned_off_and_on(lab: &mut Lab, old: &str) -> String {
     lab.must("m1", &["update", "--autolock=false"]);
     for host in MANAGERS {
-        lab.until("its keys are open", || (!holds(&lab.disk(host).join("keyring.json"), "locked_with")).then_some(()));
+        lab.until("its keys are not locked", || (!holds(&lab.disk(host).join("keyring.json"), "locked_with")).then_some(()));
     }
     assert!(lab.must("m1", &["status"]).out.contains("key on disk"));
     assert_ne!(lab.ask("m1", &["unlock-key"]).code, 0);
@@ -156,13 +159,13 @@ fn turned_off_and_on(lab: &mut Lab, old: &str) -> String {
     new
 }
 
-/// Its key is lost: it leaves without a word, and can join again.
+/// A manager whose key is lost can leave without notifying the cluster, and then join again.
 fn given_up(lab: &mut Lab, key: &str) {
     until_locked_with(lab, "m3", key);
     restart(lab, "m3");
     assert_ne!(lab.ask("m3", &["leave"]).code, 0);
     lab.must("m3", &["leave", "--force"]);
-    assert!(lab.must("m3", &["status"]).out.contains("none: make one"));
+    assert!(lab.must("m3", &["status"]).out.contains("none; create one"));
     assert!(!lab.disk("m3").join("keyring.json").exists() && !lab.disk("m3").join("raft").exists());
     lab.must("m1", &["node", "rm", "--force", "m3"]);
     lab.join("m1", "manager", &["m3"]);

@@ -1,10 +1,10 @@
-//! Updates that a user steers: a canary, a pause, a promotion, a way back, and changes that are shown before they are made.
+//! Updates under user control: canaries, pausing, promotion, rollback and dry runs.
 
 use cluster_lab::{Lab, containers};
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 
-/// The state of the last update, as a manager that answers knows it.
+/// Returns the state of the last update, as reported by `host`.
 fn state(lab: &Lab, host: &str) -> Option<String> {
     let service = lab.list(host, &["service", "inspect", "web"]).pop()?;
     service["UpdateStatus"]["State"].as_str().map(ToOwned::to_owned)
@@ -13,7 +13,8 @@ fn state(lab: &Lab, host: &str) -> Option<String> {
 #[test]
 fn a_canary_waits_for_its_promotion_through_changes_of_the_leader() {
     let mut lab = Lab::cluster(&MANAGERS, &["w1", "w2"]);
-    // None is on the host whose daemon is killed: that host is down after a while, and what it had runs elsewhere.
+    // Keep tasks off the managers. The node whose daemon is killed is eventually marked down, and
+    // its tasks would be rescheduled.
     let flags = ["--update-monitor", "300ms", "--constraint", "node.role==worker"];
     lab.must("m1", &[&["service", "create", "--name", "web", "--replicas", "4"], &flags[..], &["web"]].concat());
     let first = containers(&lab, "m1", "web");
@@ -25,16 +26,16 @@ fn a_canary_waits_for_its_promotion_through_changes_of_the_leader() {
     let leader = lab.leader(&MANAGERS);
     let other = *MANAGERS.iter().find(|manager| **manager != leader).unwrap();
     lab.kill_daemon(&leader, "KILL");
-    lab.until("another leader tells of the canary", || (state(&lab, other)? == "canary").then_some(()));
+    lab.until("the new leader reports the canary", || (state(&lab, other)? == "canary").then_some(()));
     let kept = |lab: &Lab| containers(lab, other, "web").intersection(&first).count();
-    assert_eq!(kept(&lab), 3, "nobody promoted it");
+    assert_eq!(kept(&lab), 3, "the canary was not promoted");
 
     lab.must(other, &["rollout", "pause", "web"]);
     assert_eq!(state(&lab, other).unwrap(), "paused");
     let refused = lab.ask(other, &["rollout", "pause", "web"]);
     assert_ne!(refused.code, 0, "{}{}", refused.out, refused.err);
     lab.must(other, &["rollout", "resume", "web"]);
-    assert_eq!(kept(&lab), 3, "going on is no promotion");
+    assert_eq!(kept(&lab), 3, "resuming does not promote");
     lab.must(other, &["rollout", "promote", "web"]);
     assert_eq!((state(&lab, other).unwrap().as_str(), kept(&lab)), ("completed", 0));
     lab.start(&leader);
@@ -65,7 +66,7 @@ fn what_a_dry_run_shows_is_what_is_made_or_nothing() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let created = lab.must("m1", &["service", "create", "--dry-run", "--name", "web", "--replicas", "3", "web"]);
     assert!(["m1", "w1", "w2"].iter().all(|node| created.out.contains(node)), "{}", created.out);
-    assert!(lab.list("m1", &["service", "ls"]).is_empty(), "nothing was made");
+    assert!(lab.list("m1", &["service", "ls"]).is_empty(), "nothing was created");
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "3", "--update-monitor", "300ms", "web"]);
     let before = containers(&lab, "m1", "web");
 

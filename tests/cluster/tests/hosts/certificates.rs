@@ -1,4 +1,5 @@
-//! Certificates from a real authority: one order for all hosts, whatever happens meanwhile.
+//! Route certificates from a real ACME server. One order covers all hosts, even if failures
+//! interrupt it.
 
 use std::collections::BTreeSet;
 
@@ -7,9 +8,9 @@ use cluster_lab::world::WORLD;
 
 const QUARTER: u32 = 90 * 86_400;
 
-/// Waits until `why` has these words.
+/// Waits until the output of `cluster why` contains `words`.
 fn until_why(lab: &Lab, name: &str, words: &str) {
-    lab.until(&format!("why {name} says: {words}"), || lab.ask("m1", &["why", name]).out.contains(words).then_some(()));
+    lab.until(&format!("`why {name}` prints: {words}"), || lab.ask("m1", &["why", name]).out.contains(words).then_some(()));
 }
 
 fn serial(lab: &Lab, host: &str, name: &str) -> String {
@@ -26,7 +27,7 @@ fn the_next_leader_goes_on_with_the_order_and_a_new_host_answers_for_it() {
     lab.name("shop.test", &ALL[..4]);
     lab.must("m1", &["service", "create", "--name", "web", "--route", "http://plain.test", "site"]);
     lab.until_served(&ALL[..4], "http://plain.test");
-    // The order waits for a host whose router takes no view.
+    // The order waits for a host whose router does not apply the new view.
     lab.shell("w1", &format!("kill -STOP {}", lab.routers("w1")[0]));
     lab.must("m1", &["service", "update", "--detach", "--route-add", "https://shop.test", "web"]);
     lab.until("the order is in the log", || lab.list("m1", &["certificate", "ls"]).iter().any(|it| it["Ordered"] == true).then_some(()));
@@ -41,7 +42,7 @@ fn the_next_leader_goes_on_with_the_order_and_a_new_host_answers_for_it() {
     lab.until_served(&ALL, "https://shop.test");
     assert_eq!((lab.orders(), BTreeSet::from(ALL.map(|host| serial(&lab, host, "shop.test"))).len()), ([1, 1], 1));
 
-    // Without any manager all goes on, also with a new daemon and with a new router.
+    // Routes keep working without any manager, even after a daemon and a router restart.
     MANAGERS.iter().for_each(|manager| lab.kill_daemon(manager, "KILL"));
     lab.kill_daemon("w1", "KILL");
     lab.start("w1");
@@ -57,18 +58,18 @@ fn each_name_is_proved_as_it_can_be_and_a_wrong_one_costs_nothing() {
     let add = |route| lab.must("m1", &["service", "update", "--route-add", route, "web"]);
     lab.name("away.test", &["m1", WORLD]);
     lab.must("m1", &["service", "create", "--name", "web", "--route", "https://typo.test", "--route", "https://away.test", "site"]);
-    until_why(&lab, "typo.test", "Let's Encrypt signs no name like typo.test");
+    until_why(&lab, "typo.test", "Let's Encrypt does not issue certificates for names like typo.test");
 
     let nobody = format!("https://{}:1/dir", lab.ip(WORLD));
-    assert!(lab.must("m1", &["certificate", "issuer", "set", &nobody]).err.contains("does not reach it"));
-    until_why(&lab, "web", "DNS has no address for typo.test");
-    until_why(&lab, "web", &format!("away.test leads to {}, which is none of this cluster's hosts", lab.ip(WORLD)));
+    assert!(lab.must("m1", &["certificate", "issuer", "set", &nobody]).err.contains("cannot currently reach the ACME server"));
+    until_why(&lab, "web", "typo.test has no DNS address record");
+    until_why(&lab, "web", &format!("away.test resolves to {}, which is not a host of this cluster", lab.ip(WORLD)));
     lab.name("shop.test", &["w1"]);
     add("https://shop.test");
     add("https://*.wild.test");
-    until_why(&lab, "web", "the authority does not answer");
+    until_why(&lab, "web", "the ACME server did not respond");
 
-    // The fallback is asked. It cannot come to port 80, and says no to the first order.
+    // The fallback issuer is used. It cannot connect to port 80, so the first order fails.
     lab.shell(WORLD, "nft 'add table ip t; add chain ip t c { type filter hook output priority 0; }; add rule ip t c tcp dport 80 reject'");
     lab.certify("m1", QUARTER, &["--fallback", "--dns-program", &lab.of_world("dns-hook")]);
     lab.until_served(&["m1", "w1"], "https://any.wild.test");
@@ -81,23 +82,23 @@ fn each_name_is_proved_as_it_can_be_and_a_wrong_one_costs_nothing() {
         WORLD,
         &format!("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -addext subjectAltName=DNS:typo.test -keyout {key} -out {chain}"),
     );
-    assert!(lab.ask("m1", &["certificate", "import", &chain, &lab.of_world("server.key")]).err.contains("the key is not that of"));
+    assert!(lab.ask("m1", &["certificate", "import", &chain, &lab.of_world("server.key")]).err.contains("the key does not match"));
     lab.must("m1", &["certificate", "import", &chain, &key]);
     lab.until_served(&["m1", "w1"], &format!("--cacert {chain} https://typo.test"));
     let line = std::fs::read_to_string(&key).unwrap().lines().nth(20).unwrap().to_owned();
     for host in ["m1", "w1"] {
-        assert_eq!(lab.shell(host, &format!("grep -rlsF -D skip -- '{line}' /var/lib/cluster /run")).out, "", "a key lies open on {host}");
+        assert_eq!(lab.shell(host, &format!("grep -rlsF -D skip -- '{line}' /var/lib/cluster /run")).out, "", "a key is stored in plaintext on {host}");
     }
 
-    // A route that comes back finds its certificate.
+    // A route that is added again reuses its certificate.
     let before = serial(&lab, "w1", "shop.test");
     lab.must("m1", &["service", "update", "--route-rm", "https://shop.test", "web"]);
     lab.until("the key has left the host", || serial(&lab, "w1", "shop.test").is_empty().then_some(()));
     add("https://shop.test");
     lab.until("it is back", || (serial(&lab, "w1", "shop.test") == before).then_some(()));
 
-    // The authority begins anew, with another root and without our account.
-    lab.until("it has ended", || (lab.shell(WORLD, "kill $(pgrep -x pebble)").code != 0).then_some(()));
+    // Restart the ACME server with a new root certificate and without the cluster's account.
+    lab.until("the ACME server has exited", || (lab.shell(WORLD, "kill $(pgrep -x pebble)").code != 0).then_some(()));
     lab.shell(WORLD, "nft delete table ip t");
     lab.certify("m1", QUARTER, &[]);
     lab.must("m1", &["certificate", "renew", "shop.test"]);
@@ -119,13 +120,14 @@ fn an_authority_that_wants_a_binding_and_then_hangs_gets_one_order_for_each_name
 
     lab.shell(WORLD, "kill -STOP $(pgrep -x pebble)");
     lab.must("m1", &["service", "update", "--route-add", "https://late.test", "web"]);
-    until_why(&lab, "web", "the authority does not answer");
+    until_why(&lab, "web", "the ACME server did not respond");
     lab.shell(WORLD, "kill -CONT $(pgrep -x pebble)");
     lab.until_served(&["m1"], "https://late.test");
     assert_eq!(lab.orders(), [2, 2]);
 }
 
-/// As Cloudflare does, the proxy redirects plain HTTP to HTTPS. The name also has an address that the leader has no route to.
+/// As Cloudflare does, the proxy redirects plain HTTP to HTTPS. The name also has an address that
+/// the leader has no route to.
 #[test]
 fn a_name_behind_a_redirecting_proxy_with_an_unreachable_address_is_ordered() {
     let lab = Lab::in_the_world(&["m1"], &[], &["proxy", "far"]);
@@ -148,5 +150,5 @@ fn a_name_behind_a_redirecting_proxy_with_an_unreachable_address_is_ordered() {
     lab.name("shop.test", &["proxy", "far"]);
     lab.certify("m1", QUARTER, &[]);
     lab.must("m1", &["service", "create", "--name", "web", "--route", "https://shop.test", "site"]);
-    lab.until("the authority is asked", || (lab.orders()[0] > 0).then_some(()));
+    lab.until("the ACME server has an order", || (lab.orders()[0] > 0).then_some(()));
 }

@@ -1,7 +1,9 @@
-//! Services and networks come and go in random order while clients use them: afterwards what is given out is what is used, and nothing is
-//! left in any kernel. `CLUSTER_LAB_CHURN_SECONDS` sets how long (20); `CLUSTER_LAB_SEED` makes the same choices again.
+//! Creates and removes services and networks at random while clients use them. Afterwards, the
+//! allocated addresses must match those in use, and no kernel state may be left.
+//! `CLUSTER_LAB_CHURN_SECONDS` sets the duration (default 20), and `CLUSTER_LAB_SEED` replays a
+//! run.
 
-#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "helpers of tests: what goes wrong ends the test; the figures are the point")]
+#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "test helpers fail by panicking, and print their measurements")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,22 +16,22 @@ const HOSTS: [&str; 2] = ["m1", "w1"];
 const SERVICES: usize = 200;
 const NETWORKS: usize = 20;
 
-/// A service that lives.
+/// A service that currently exists.
 struct Alive {
-    /// Its network; none for the default one.
+    /// The service's network, or `None` for the default network.
     network: Option<usize>,
     replicas: usize,
-    /// The port that all hosts answer, and how to ask there.
+    /// The published port, and the load generator mode for it.
     port: Option<(u16, &'static str)>,
 }
 
-/// What lives, by number.
+/// The existing services and networks, by number.
 struct Churn<'a> {
     lab: &'a Lab,
     chance: Chance,
     services: BTreeMap<usize, Alive>,
     networks: BTreeSet<usize>,
-    /// How often each thing was done.
+    /// How often each action was performed.
     done: BTreeMap<&'static str, usize>,
 }
 
@@ -53,7 +55,7 @@ impl Churn<'_> {
         if !self.networks.contains(&number) {
             self.lab.must("m1", &["network", "create", &name]);
             self.networks.insert(number);
-            return self.count("networks made");
+            return self.count("networks created");
         }
         let used = self.services.values().any(|service| service.network == Some(number));
         let removed = self.lab.ask("m1", &["network", "rm", &name]);
@@ -91,7 +93,7 @@ impl Churn<'_> {
         self.lab.must("m1", &[words.as_slice(), &["echo"]].concat());
         let way = port.map(|(port, protocol)| (port, if protocol == "tcp" { "new" } else { "udp" }));
         self.services.insert(number, Alive { network, replicas, port: way });
-        self.count("services made");
+        self.count("services created");
     }
 
     fn any_service(&mut self) -> Option<usize> {
@@ -107,7 +109,8 @@ impl Churn<'_> {
         self.count("services scaled");
     }
 
-    /// Requests, so that connections are followed: whether they are answered depends on how far things are.
+    /// Sends requests to create conntrack entries. They may fail, because the service may not have
+    /// converged.
     fn ask(&mut self) {
         let Some((port, way)) = self.any_service().and_then(|number| self.services[&number].port) else { return };
         let host = HOSTS[self.chance.below(HOSTS.len())];
@@ -119,7 +122,8 @@ impl Churn<'_> {
         }
     }
 
-    /// How many addresses of a network its services use when all is done: one each, and one for each task.
+    /// Returns how many addresses a network's services use once converged: one per service and one
+    /// per task.
     fn used(&self, network: Option<usize>) -> u64 {
         let of_network = self.services.values().filter(|service| service.network == network);
         of_network.map(|service| 1 + service.replicas as u64).sum()
@@ -159,7 +163,7 @@ fn nothing_is_left_and_nothing_lost_when_services_and_networks_come_and_go_at_ra
         let expected = churn.used(network);
         lab.until(&format!("{expected} addresses of {name} are in use"), || (used(&lab, &name)? == expected).then_some(()));
     }
-    // Connections between containers, and to a name, are followed too.
+    // Connections between containers and to a VIP also create conntrack entries.
     let some = churn.services.iter().find(|(_, service)| service.network.is_none() && service.replicas > 0).map(|(number, _)| *number);
     if let Some(container) = some.map(|number| inside(&lab, "m1", &format!("web-{number}")).remove(0)) {
         let itself = cluster_lab::traffic::addresses(&lab, &container, &format!("web-{}", some.unwrap())).pop_first().unwrap();
@@ -170,24 +174,25 @@ fn nothing_is_left_and_nothing_lost_when_services_and_networks_come_and_go_at_ra
     let names: Vec<String> = churn.services.keys().map(|number| format!("web-{number}")).collect();
     lab.must("m1", &[vec!["service", "rm"], names.iter().map(String::as_str).collect()].concat());
     for number in &churn.networks {
-        lab.until("the network goes", || (lab.ask("m1", &["network", "rm", &format!("net-{number}")]).code == 0).then_some(()));
+        lab.until("the network is removed", || (lab.ask("m1", &["network", "rm", &format!("net-{number}")]).code == 0).then_some(()));
     }
     for (host, bare) in HOSTS.iter().zip(&bare) {
-        lab.until(&format!("{host} is as it was: {bare}"), || {
+        lab.until(&format!("{host} is back to its initial state: {bare}"), || {
             let now = leftovers(&lab, host);
             (now == *bare).then_some(()).or_else(|| note(host, &now))
         });
-        lab.until(&format!("no connection of {host} is followed"), || {
+        lab.until(&format!("{host} has no conntrack entries"), || {
             let left = connections(&lab, host);
             left.is_empty().then_some(()).or_else(|| note(host, &format!("{left:?}")))
         });
         assert_eq!(processes(&lab, host, "/bin/echo"), 0, "{host}");
     }
     lab.until("no address is in use", || (used(&lab, "default")? == 0).then_some(()));
-    eprintln!("{churned:.0?} of churn: {:?}; {tasks} containers at its end, connections followed then: {followed:?}", churn.done);
+    eprintln!("{churned:.0?} of churn: {:?}; at the end, {tasks} containers and these conntrack entries: {followed:?}", churn.done);
 }
 
-/// More than the hosts have namespaces ready for, and the leader dies on each way.
+/// Starts more containers than the hosts have prepared namespaces for, and kills the leader while
+/// scaling up and while scaling down.
 #[test]
 fn a_rush_of_containers_comes_and_goes_whole_though_the_leader_changes() {
     const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
@@ -200,7 +205,7 @@ fn a_rush_of_containers_comes_and_goes_whole_though_the_leader_changes() {
     for (before, replicas) in [(0, REPLICAS), (REPLICAS, 0)] {
         let leader = lab.leader(&MANAGERS);
         lab.must(&leader, &["service", "scale", "--detach", &format!("web={replicas}")]);
-        lab.until("it has begun", || (running(&lab) != before).then_some(()));
+        lab.until("scaling has started", || (running(&lab) != before).then_some(()));
         lab.kill_daemon(&leader, "KILL");
         lab.start(&leader);
         lab.until_running(&lab.leader(&MANAGERS), "web", replicas);
@@ -208,14 +213,15 @@ fn a_rush_of_containers_comes_and_goes_whole_though_the_leader_changes() {
     }
     lab.must("m1", &["service", "rm", "web"]);
     for (host, bare) in MANAGERS.iter().zip(&bare) {
-        lab.until(&format!("{host} is as it was: {bare}"), || {
+        lab.until(&format!("{host} is back to its initial state: {bare}"), || {
             let now = leftovers(&lab, host);
             (now == *bare).then_some(()).or_else(|| note(host, &now))
         });
     }
 }
 
-/// Keeps what was seen last, for the words of a check that never passes.
+/// Prints the last observation if `CLUSTER_LAB_NOTES` is set, to help debug a check that never
+/// passes.
 fn note(host: &str, seen: &str) -> Option<()> {
     if std::env::var_os("CLUSTER_LAB_NOTES").is_some() {
         eprintln!("{host}: {seen}");

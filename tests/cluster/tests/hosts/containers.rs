@@ -1,4 +1,4 @@
-//! Containers that crash, eat too much or will not stop, and what is shown of them.
+//! Containers that crash, run out of memory or ignore their stop signal, and how this is reported.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ fn shell_service(lab: &Lab, name: &str, flags: &[&str], script: &str) {
     lab.must("m1", &words);
 }
 
-/// Ended tasks of a service, the newest first.
+/// Returns the stopped tasks of a service, newest first.
 fn ended(lab: &Lab, service: &str) -> Vec<Value> {
     lab.list("m1", &["service", "ps", service, "--no-trunc", "--filter", "desired-state=shutdown"])
 }
@@ -33,10 +33,10 @@ fn a_crash_shows_its_exit_code_and_loops_ever_more_slowly() {
     for service in ["crash", "nowhere"] {
         lab.until(&format!("{service} was tried three times"), || (ended(&lab, service).len() >= 3).then_some(()));
         let (tries, seconds) = (ended(&lab, service).len(), began.elapsed().as_secs());
-        // 1, 2, 4 … s between them.
+        // The delays between attempts are 1, 2, 4 … s.
         assert!(tries <= 2 + usize::try_from(seconds.ilog2()).unwrap() + 1, "{service}: {tries} tries in {seconds} s");
     }
-    assert_eq!(lab.list("m1", &["service", "ps", "none"]).len(), 1, "no restart was wanted");
+    assert_eq!(lab.list("m1", &["service", "ps", "none"]).len(), 1, "the task must not be restarted");
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_container_has_its_time_to_stop_and_no_more() {
     shell_service(&lab, "deaf", &["--stop-grace-period", "1s"], "trap '' TERM; echo deaf; while :; do sleep 0.1; done");
     for service in ["polite", "deaf"] {
         lab.until_running("m1", service, 1);
-        // The trap is set when the shell gets there.
+        // The trap is only installed once the shell has reached it.
         lab.until("it waits", || (lab.shell("m1", "pgrep -c sleep").out.trim() >= "1").then_some(()));
     }
     lab.must("m1", &["service", "scale", "polite=0", "deaf=0"]);
@@ -57,7 +57,7 @@ fn a_container_has_its_time_to_stop_and_no_more() {
     });
 }
 
-/// Whether the service answers a host at an address.
+/// Returns whether the service responds to a request from `host` to the address `at`.
 fn answers(lab: &Lab, host: &str, at: &str) -> bool {
     lab.shell(host, &format!("curl -s -m 5 http://{at}/")).out.contains("container")
 }
@@ -66,7 +66,7 @@ fn answers(lab: &Lab, host: &str, at: &str) -> bool {
 fn what_a_service_asks_of_its_host_it_has_as_long_as_it_asks() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     traffic::serve(&lab, "w1", 8099);
-    // Its own side stays open: a receiver that closes it is thought to be gone.
+    // Keep the receiver's write side open, because the log driver treats a close as a disconnect.
     lab.shell("w1", "mkfifo /run/silence; busybox nc -l -p 5514 >/run/heard 2>&1 <>/run/silence & echo $! >/run/listener");
     let open = "--constraint node.hostname==w1 --privileged --pid host --security-opt apparmor=unconfined --host up:host-gateway \
                 --domainname shop.example --dns-search shop.example --publish 127.0.0.1:8080:80 \
@@ -83,16 +83,16 @@ fn what_a_service_asks_of_its_host_it_has_as_long_as_it_asks() {
     assert_eq!(addresses.each_ref().map(|at| answers(&lab, "w1", at)), [true, false], "its port is open at one address of its host");
     assert!(!answers(&lab, "m1", &addresses[1]) && !answers(&lab, "m1", &addresses[0]));
     assert!(lab.must("m1", &["service", "ps", "open"]).out.contains("127.0.0.1:8080->80/tcp"));
-    lab.until("its output is sent on", || {
+    lab.until("its output is forwarded", || {
         lab.shell("w1", "cat /run/heard").out.contains(" till: container open.1 serves port 80").then_some(())
     });
 
     let shown = || lab.must("m1", &["service", "inspect", "--pretty", "open"]).out;
-    for what in ["all devices and privileges of its host", "the processes of its host", "the log driver syslog"] {
+    for what in ["privileged mode", "the processes of its host", "the log driver syslog"] {
         assert!(shown().contains(what), "{what}: {}", shown());
     }
     lab.must("m1", &["service", "update", "--privileged=false", "--pid", "private", "--log-driver", "local", "open"]);
-    assert!(!is_open() && !shown().contains("of its host"), "{}", shown());
+    assert!(!is_open() && !shown().contains("of its host") && !shown().contains("privileged mode"), "{}", shown());
     lab.must("m1", &["service", "rollback", "open"]);
     assert!(is_open(), "{}", inside(status));
     lab.shell("w1", "kill $(cat /run/listener)");

@@ -1,4 +1,4 @@
-//! People and programs that manage a cluster from a host that is no part of it, and has no daemon.
+//! Managing a cluster from a host that is not a node and runs no daemon.
 
 use cluster_lab::Lab;
 
@@ -13,13 +13,13 @@ fn a_laptop_manages_a_cluster_through_ssh_and_with_an_access_token() {
         assert_eq!(answer.code, 0, "{words}: {answer:?}");
         answer.out
     };
-    assert!(ask("node ls").err.contains("no daemon answers"));
+    assert!(ask("node ls").err.contains("cannot connect to the daemon"));
     must(&format!("context create near --host ssh://root@{m1}"));
     must("context use near");
     assert!(must("status").contains("m1"));
     must("service create --detach --name web web");
 
-    // A context in use on the other side of ssh does not lead on.
+    // The active context on the remote side of ssh is ignored.
     lab.must("m1", &["context", "create", "away", "--host", "ssh://root@10.77.0.99"]);
     lab.must("m1", &["context", "use", "away"]);
     assert!(must("service ls").contains("web"));
@@ -37,12 +37,13 @@ fn a_laptop_manages_a_cluster_through_ssh_and_with_an_access_token() {
     let secret = token.trim().rsplit('-').next().unwrap();
     assert!(shown.contains("deploy") && shown.contains("near *") && !shown.contains(secret), "{shown}");
 
-    // Without a file, as in a pipeline; and shown to another cluster's manager, the token is not said.
+    // Use environment variables instead of a context, as in CI. The token is not sent to a manager
+    // of another cluster.
     let token = token.trim();
     let in_pipeline = |token: &str| lab.shell("laptop", &format!("CLUSTER_HOST={m2} CLUSTER_TOKEN={token} $CLUSTER_BIN service ls -q"));
     assert_eq!(in_pipeline(token).code, 0);
     let foreign = in_pipeline(&format!("CA1-deploy-{}-{secret}", "0".repeat(64)));
-    assert!(foreign.code == 4 && foreign.err.contains("another cluster"), "{foreign:?}");
+    assert!(foreign.code == 4 && foreign.err.contains("does not belong to the cluster that issued"), "{foreign:?}");
 
     lab.must("m1", &["token", "rm", "ci"]);
     let ended = ask("--context far service ls");

@@ -1,6 +1,6 @@
-//! What people are shown first. The script looks itself whether each of its steps held, and ends with an error when one did not.
+//! Runs the demo script, which checks each of its own steps and exits with an error if one fails.
 
-#![expect(clippy::print_stderr, reason = "what people see is the point")]
+#![expect(clippy::print_stderr, reason = "the test prints the demo's output")]
 
 #[test]
 fn the_demo_goes_as_it_is_shown() {

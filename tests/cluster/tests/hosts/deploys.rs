@@ -1,4 +1,5 @@
-//! A deploy runs what it built on every host, keeps the data of anonymous volumes, and succeeds only if the whole stack is healthy.
+//! A deploy runs what it built on every host, keeps the data of anonymous volumes, and succeeds
+//! only if the whole stack is healthy.
 
 use cluster_lab::{Lab, Project};
 
@@ -33,8 +34,8 @@ fn a_built_image_runs_on_every_host_and_each_replica_keeps_its_anonymous_volumes
     assert!(plan.err.contains("db would be built first") && !plan.err.contains("docker.io"), "{plan:?}");
     let first = app.must(&lab, "m1", "deploy");
     assert!(first.err.contains("app-db keeps /spool, /store in an anonymous volume") && !first.err.contains("docker.io"), "{first:?}");
-    assert!(app.must(&lab, "m1", "plan").out.contains("nothing changes"));
-    assert!(app.must(&lab, "m1", "deploy").err.contains("nothing changes"));
+    assert!(app.must(&lab, "m1", "plan").out.contains("no changes"));
+    assert!(app.must(&lab, "m1", "deploy").err.contains("no changes"));
     assert_eq!(volumes(&lab).len(), 4, "{:?}", volumes(&lab));
 
     for slot in [1, 2] {
@@ -50,12 +51,13 @@ fn a_built_image_runs_on_every_host_and_each_replica_keeps_its_anonymous_volumes
     assert_eq!(rows(), kept, "after a crash");
 
     let created = lab.must("m1", &["service", "create", "--detach", "--name", "alone", "app-db"]);
-    assert!(created.err.contains("alone has a volume without a name at /store"), "{created:?}");
+    assert!(created.err.contains("alone has an anonymous volume at /store"), "{created:?}");
     app.must(&lab, "m1", "down --volumes");
     assert_eq!(volumes(&lab), [] as [&str; 0]);
 }
 
-/// This is how a release left the services of a stack: with the stack's label, and with volumes that belong to the container.
+/// The service is set up as an earlier release deployed it: with the stack's label, and with
+/// volumes that belong to the container.
 #[test]
 fn a_running_replica_hands_its_unnamed_volume_to_the_named_one() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
@@ -93,13 +95,13 @@ fn a_repeated_deploy_runs_a_failed_job_again_and_fails_while_a_service_is_down()
     }
     site.write("ready", "");
     assert!(site.must(&lab, "m1", "deploy").err.contains("site-migrate has completed"));
-    assert!(site.must(&lab, "m1", "deploy").err.contains("nothing changes"));
+    assert!(site.must(&lab, "m1", "deploy").err.contains("no changes"));
     assert_eq!(lab.list("m1", &["service", "ps", "site-migrate"]).len(), 3, "a job that has completed is not run again");
 
     site.write("compose.yaml", &file.replace("exec serve", "exit 9"));
     assert_ne!(site.ask(&lab, "m1", "deploy").code, 0);
     let again = site.ask(&lab, "m1", "deploy");
-    assert!(again.code != 0 && again.err.contains("nothing changes") && again.err.contains("exit code 9"), "{again:?}");
+    assert!(again.code != 0 && again.err.contains("no changes") && again.err.contains("exit code 9"), "{again:?}");
     assert_eq!(site.ask(&lab, "m1", "deploy --detach").code, 0);
     site.write("compose.yaml", &file);
     site.must(&lab, "m1", "deploy");

@@ -1,17 +1,17 @@
-//! The unmodified `docker` command on a host of the lab, for the tests that drive a cluster with it.
+//! Helpers that run the unmodified `docker` command on a lab host.
 
 use cluster_lab::{Answer, Lab};
 
-/// Tries a command until it succeeds, and prints what it prints then.
+/// A shell function that retries a command until it succeeds, and then prints its output.
 pub(crate) const UNTIL: &str =
     r#"until_() { for _ in $(seq 300); do said=$(eval "$1" 2>/dev/null) && echo "$said" && return; sleep 0.2; done; false; };"#;
 
-/// Runs a script whose `docker` talks to us, in a folder of the lab.
+/// Runs a script in the lab's directory, with `docker` connected to our daemon.
 pub(crate) fn script(lab: &Lab, host: &str, script: &str) -> Answer {
     lab.shell(host, &format!("export DOCKER_HOST=unix:///run/cluster/docker.sock; cd '{}'; {UNTIL} {script}", lab.folder().display()))
 }
 
-/// What a script prints that has to succeed.
+/// Runs a script, asserts that it succeeds, and returns its output.
 pub(crate) fn must(lab: &Lab, host: &str, text: &str) -> String {
     let answer = script(lab, host, text);
     assert_eq!(answer.code, 0, "{text}: {answer:?}\n{}", lab.logs());
@@ -32,7 +32,7 @@ pub(crate) fn refusal(lab: &Lab, host: &str, words: &str) -> String {
     answer.err
 }
 
-/// A lab whose first host has a daemon that is in no cluster.
+/// Boots a lab whose first host runs a daemon that is not in a cluster.
 pub(crate) fn alone(hosts: &[&str]) -> Lab {
     let mut lab = Lab::boot(hosts);
     lab.start(hosts[0]);

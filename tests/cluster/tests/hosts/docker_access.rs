@@ -1,4 +1,5 @@
-//! Who gets to docker's API, and how: containers that mount its socket, and other machines over TLS.
+//! Access control for the Docker API, for containers that mount its socket and for remote clients
+//! over TLS.
 
 use std::io::Read as _;
 use std::os::unix::net::UnixStream;
@@ -7,7 +8,7 @@ use cluster_lab::Lab;
 
 const SOCKET: &str = "type=bind,source=/var/run/docker.sock,target=/var/run/docker.sock";
 
-/// A service with the socket, and this machine's `docker`.
+/// Creates a service that mounts the socket and this machine's `docker` binary.
 fn create(lab: &Lab, name: &str, flags: &str) {
     let docker = "type=bind,source=$(readlink -f $(command -v docker)),target=/bin/docker,readonly";
     let made =
@@ -25,7 +26,7 @@ fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
     ["reads", "full", "none", "root"].into_iter().for_each(|name| lab.until_running("m1", name, 1));
     let inside = |lab: &Lab, name: &str, command: &str| lab.ask("m1", &["exec", name, "sh", "-c", command]);
     let rights = |lab: &Lab| {
-        lab.until("the socket answers", || (inside(lab, "reads", "test -S /var/run/docker.sock && docker ps").code == 0).then_some(()));
+        lab.until("the socket responds", || (inside(lab, "reads", "test -S /var/run/docker.sock && docker ps").code == 0).then_some(()));
         let refused = inside(lab, "reads", "docker volume create data");
         assert!(refused.err.contains("--docker-access full"), "{refused:?}");
         assert_eq!(inside(lab, "full", "docker volume create data").out, "data\n");
@@ -36,7 +37,7 @@ fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
         assert_ne!(inside(&lab, "root", harm).code, 0, "{harm}");
     }
 
-    // One who takes all that he gets is in nobody's way.
+    // A container that uses up its connection limit does not block others.
     let read = || UnixStream::connect(lab.disk("m1").join("docker/read/docker.sock")).unwrap();
     let (held, mut refused): (Vec<UnixStream>, _) = ((0..128).map(|_| read()).collect(), String::new());
     read().read_to_string(&mut refused).unwrap();
@@ -90,10 +91,11 @@ fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
     assert_eq!(lab.list("m1", &["context", "docker", "ls"]).len(), 4);
     assert_eq!(must("laptop", "docker --context admin volume create data"), "data\n");
     assert!(must("laptop", "docker --context watcher volume ls -q").contains("data"));
-    assert!(on("laptop", "docker --context watcher volume rm data").err.contains("may only read"));
-    assert!(on("laptop", "docker --context brief ps").err.contains("has ended"));
+    assert!(on("laptop", "docker --context watcher volume rm data").err.contains("has read-only access"));
+    assert!(on("laptop", "docker --context brief ps").err.contains("has expired"));
 
-    // Nothing but a certificate of the list opens it: not none, not a look-alike, not a node's.
+    // Only a listed certificate is accepted. A missing, self-signed or node certificate is
+    // rejected.
     let node: serde_json::Value = serde_json::from_slice(&std::fs::read(lab.disk("w1").join("identity.json")).unwrap()).unwrap();
     std::fs::write(lab.folder().join("node.pem"), ["certificate", "key"].map(|part| node[part].as_str().unwrap()).concat()).unwrap();
     must("laptop", "tar xf admin.tar && openssl req -x509 -newkey ed25519 -nodes -subj /CN=admin -keyout own.key -out own.pem");
@@ -101,12 +103,12 @@ fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
     assert_eq!(["", "--cert own.pem --key own.key", "--cert node.pem"].map(ping), ["", "", ""]);
     assert_eq!(ping("--cert tls/docker/cert.pem --key tls/docker/key.pem"), "OK");
 
-    // What is under way ends with the certificate.
+    // Revoking a certificate closes its open streams.
     let events = format!("NO_PROXY='*' DOCKER_CONFIG={folder}/laptop/docker docker --context admin events >{folder}/events 2>&1");
     let mut follower = lab.spawn_program("laptop", "sh", &["-c", &events]);
-    lab.until("it follows", || must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(()));
+    lab.until("the client receives events", || must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(()));
     lab.must("m1", &["context", "docker", "revoke", "admin"]);
-    lab.until("the follower is sent away", || follower.try_wait().unwrap());
+    lab.until("the client is disconnected", || follower.try_wait().unwrap());
     follower.wait().unwrap();
     assert!(on("laptop", "docker --context admin ps").err.contains("revoked"));
     must("laptop", "docker --context watcher ps");

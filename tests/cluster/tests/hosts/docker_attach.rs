@@ -1,22 +1,23 @@
-//! Plain containers of a worker take part in a network of the cluster.
+//! Standalone containers on a worker that attach to a cluster network.
 
 use cluster_lab::Lab;
 
 use crate::docker::{ask, docker, refusal};
 
-/// Of a container of the worker in the network `open`.
+/// Returns the address of a container on the worker in the network `open`.
 fn address(lab: &Lab, container: &str) -> String {
     docker(lab, "w1", &format!("inspect -f '{{{{.NetworkSettings.Networks.open.IPAddress}}}}' {container}"))
 }
 
-/// Waits until a container of the worker is answered there, and seen under its own address.
+/// Waits until a container on the worker reaches `to`, and the server sees the container's own
+/// address.
 fn reaches(lab: &Lab, container: &str, to: &str) {
     let (fetch, seen) =
         (format!("exec {container} timeout 3 wget -qO- http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
     lab.until(&format!("{container} reaches {to}"), || ask(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
 }
 
-/// Waits until the service on the manager is answered under a name, or is not.
+/// Waits until the service on the manager can reach `name`, or cannot if `wanted` is false.
 fn until_service_finds(lab: &Lab, name: &str, wanted: bool) {
     let fetch = ["exec", "web", "timeout", "3", "wget", "-qO-", &format!("http://{name}/cgi-bin/index.cgi")];
     lab.until(&format!("the service finds {name}: {wanted}"), || ((lab.ask("m1", &fetch).code == 0) == wanted).then_some(()));
@@ -41,7 +42,8 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     let first = address(&lab, "one");
     until_service_finds(&lab, "one", true);
 
-    // Plain containers of two hosts find each other, and none takes the name of a service on another host.
+    // Standalone containers on two hosts resolve each other, but an alias on another host cannot
+    // shadow a service name.
     docker(&lab, "m1", "run -d --name far --network open --network-alias web --network-alias db --network-alias bank.example web");
     reaches(&lab, "one", "db");
     let answers = |name: &str| ask(&lab, "w1", &format!("exec one nslookup -type=a {name} | sed -n '3,$s/^Address: //p'")).out;
@@ -49,9 +51,9 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     let members = "network inspect -f '{{range .Containers}}{{println .Name}}{{end}}' open | cut -d . -f 1 | sort | xargs";
     assert_eq!(docker(&lab, "m1", members), "far web");
     docker(&lab, "m1", "rm -f far");
-    lab.until("its name goes", || answers("db").is_empty().then_some(()));
+    lab.until("its name is removed", || answers("db").is_empty().then_some(()));
 
-    // Neither its daemon nor a manager is needed for what the host has borrowed.
+    // A leased address block survives a daemon restart, even without a manager.
     lab.kill_daemon("m1", "KILL");
     lab.kill_daemon("w1", "KILL");
     lab.start("w1");
@@ -60,7 +62,7 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     reaches(&lab, "one", "web");
     lab.power_off("w1");
     lab.power_on("w1");
-    // A host of the lab comes back with another hardware address.
+    // A lab host gets a new MAC address when it reboots.
     lab.shell("m1", "ip neighbour flush dev eth0");
     lab.until("it runs again", || Some(address(&lab, "one")).filter(|address| !address.is_empty()));
     reaches(&lab, "one", "web");
@@ -73,14 +75,14 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     until_service_finds(&lab, "other", true);
     until_service_finds(&lab, "two", false);
     docker(&lab, "w1", "rename other two");
-    lab.until("the service goes", || (lab.ask("m1", &["service", "rm", "web"]).code == 0).then_some(()));
+    lab.until("the service is removed", || (lab.ask("m1", &["service", "rm", "web"]).code == 0).then_some(()));
     let held = refusal(&lab, "m1", "network rm open");
     assert!(held.contains("active endpoints") && held.contains("w1"), "{held}");
     docker(&lab, "w1", "network disconnect open two");
     docker(&lab, "w1", "rm -f one");
-    lab.until("the network goes", || (ask(&lab, "m1", "network rm open").code == 0).then_some(()));
+    lab.until("the network is removed", || (ask(&lab, "m1", "network rm open").code == 0).then_some(()));
 
-    // A host that leaves keeps its containers, but none of the cluster's addresses.
+    // A host that leaves keeps its containers, but they lose their cluster addresses.
     docker(&lab, "m1", "network create -d overlay --attachable open");
     docker(&lab, "w1", "network connect open two");
     docker(&lab, "w1", "swarm leave");

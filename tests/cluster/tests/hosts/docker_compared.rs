@@ -1,20 +1,21 @@
-//! The same lines for us and for Debian's docker.io: those of the unmodified `docker` command, and the requests of other clients.
+//! Differential tests against Debian's docker.io. Both daemons get the same `docker` commands, and
+//! the same API requests recorded from other clients.
 
 use cluster_lab::{Answer, Lab};
 
 use crate::docker::{UNTIL, alone, script};
 
-/// Seconds for one line.
+/// The timeout of one script line.
 const PATIENCE: u32 = 120;
 
-/// All that a line gave, without its ids.
+/// Returns a command's output and exit code, with IDs replaced by a placeholder.
 fn plainly(Answer { code, out, err }: Answer) -> String {
     let said = format!("{out}{err}exit {code}");
     let ids: Vec<&str> = said.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| [25, 64].contains(&word.len())).collect();
     ids.iter().fold(said.clone(), |said, id| said.replace(id, "ID"))
 }
 
-/// Gives each line of a script to both, and fails with all that differ.
+/// Runs each line of a script against both daemons, and fails with a list of the differences.
 fn compare(lines: &str) -> Lab {
     let lab = alone(&["m1", "d1"]);
     lab.shell("d1", "dockerd --data-root /var/lib/cluster/docker --exec-root /run/docker >/run/dockerd.log 2>&1 </dev/null &");
@@ -28,7 +29,7 @@ fn compare(lines: &str) -> Lab {
             let theirs = scope.spawn(|| plainly(lab.shell("d1", &run)));
             (plainly(script(&lab, "m1", &run)), theirs.join().unwrap_or_default())
         });
-        // A line that is wrong, or hangs on both, shows nothing.
+        // A line that is broken, or that hangs on both daemons, proves nothing.
         let is_void = ["/line: ", "jq: ", "exit 124"].iter().any(|word| ours.contains(word));
         if is_void || ours != *meant.as_ref().unwrap_or(&theirs) {
             differences.push(format!("$ {line}\n--- ours\n{ours}\n--- docker's\n{theirs}"));
@@ -42,7 +43,7 @@ fn compare(lines: &str) -> Lab {
 fn each_line_about_containers_gives_what_it_gives_with_docker() {
     let lab = compare(include_str!("docker/containers.txt"));
     let left = "cd /var/lib/cluster; find runtime/containers plain/containers volumes -mindepth 1 | grep .";
-    lab.until("nothing is left of them", || (lab.shell("m1", left).code != 0).then_some(()));
+    lab.until("no container data is left", || (lab.shell("m1", left).code != 0).then_some(()));
 }
 
 #[test]

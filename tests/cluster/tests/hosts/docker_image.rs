@@ -34,7 +34,7 @@ fn what_docker_builds_on_one_host_is_the_same_image_on_all() {
 
     write(&lab, "failing", "FROM web\nRUN exit 3\n");
     assert_eq!(script(&lab, "m1", "DOCKER_BUILDKIT=0 docker build - <failing").code, 3);
-    // With buildx where it is installed, else the classic way again.
+    // This uses buildx if it is installed, and the classic builder otherwise.
     must(&lab, "m1", "docker build -t app:2 --build-arg WORD=three app");
     assert_eq!(must(&lab, "m1", "docker run --rm --entrypoint sh app:2 -c 'ls -A /app; cat /app/a'"), "a\none\nthree");
 }
@@ -46,5 +46,5 @@ fn a_build_ends_with_its_client() {
     must(&lab, "m1", "{ DOCKER_BUILDKIT=0 docker build - <silent >/dev/null 2>&1 & echo $! >client; }");
     lab.until("the step runs", || (container::processes(&lab, "m1", "86399") > 0).then_some(()));
     must(&lab, "m1", "kill -KILL $(cat client)");
-    lab.until("the step has ended", || (container::processes(&lab, "m1", "86399") == 0).then_some(()));
+    lab.until("the step has exited", || (container::processes(&lab, "m1", "86399") == 0).then_some(()));
 }

@@ -1,4 +1,4 @@
-//! What plain containers have to live through.
+//! Standalone containers under crashes, reboots, stalled clients and a full disk.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -37,7 +37,8 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
     states(&lab, "held=paused made=created off=exited site=running");
     must(&lab, "docker run --rm --network net web nslookup -type=a site && docker unpause held && docker exec held true");
 
-    // A cluster comes and goes around them. Its tasks are seen and entered, and stay its own.
+    // The host joins and leaves a cluster. Docker can list tasks and exec into them, but cannot
+    // modify them.
     lab.form(&["m1"], &[]);
     lab.must("m1", &["service", "create", "--name", "shop", "web"]);
     must(&lab, "task=$(docker ps -qf label=com.docker.swarm.service.name=shop) && docker exec $task true && ! docker rename $task mine");
@@ -48,7 +49,7 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
 
     lab.power_off("m1");
     lab.power_on("m1");
-    // A host of the lab comes back with another hardware address.
+    // A lab host gets a new MAC address when it reboots.
     lab.shell("client", "ip neighbour flush all");
     states(&lab, "held=exited made=created off=exited site=running");
     answers(&lab);
@@ -63,16 +64,16 @@ fn a_host_that_was_taken_over_has_no_way_into_the_networks_of_another() {
     let task = must(&lab, "docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $(docker ps -qf name=shop)");
     let ask = |address: &str| format!("curl -sf -m 2 {address}/cgi-bin/index.cgi");
     must(&lab, &format!("until_ '{}'", ask(&address)));
-    lab.until("the overlay leads to m1", || (lab.shell("w1", &ask(&task)).code == 0).then_some(()));
-    // Its daemon would take the route away again.
+    lab.until("the overlay reaches m1", || (lab.shell("w1", &ask(&task)).code == 0).then_some(()));
+    // The daemon is killed because it would remove the route again.
     let route = format!("ip route add {address} $(ip route get {task} | grep -o 'via [^ ]* dev [^ ]*') onlink");
     lab.kill_daemon("w1", "KILL");
     assert_eq!(lab.shell("w1", &route).code, 0);
     assert_ne!(lab.shell("w1", &ask(&address)).code, 0);
-    // Nothing else is in its way.
+    // Confirm that this rule is the only thing that blocks the traffic.
     lab.kill_daemon("m1", "KILL");
     let opened = lab.shell("m1", "nft flush chain $(nft list tables | grep -o 'ip cluster_.*') local");
-    lab.until(&format!("it gets in without that rule: {opened:?}"), || (lab.shell("w1", &ask(&address)).code == 0).then_some(()));
+    lab.until(&format!("the request succeeds without that rule: {opened:?}"), || (lab.shell("w1", &ask(&address)).code == 0).then_some(()));
 }
 
 #[test]
@@ -80,9 +81,9 @@ fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
     let lab = alone(&["m1"]);
     must(&lab, "docker run -d --name site web sh -c 'while echo line; do sleep 0.2; done'");
     must(&lab, "docker exec site sh -c 'sleep 1002 & sleep 1002' >/dev/null 2>&1 & until_ 'pgrep -xf \"sleep 1002\"' && kill -9 $!");
-    lab.until("what he ran has ended", || (processes(&lab, "m1", "sleep.1002") == 0).then_some(()));
+    lab.until("the client's processes have exited", || (processes(&lab, "m1", "sleep.1002") == 0).then_some(()));
 
-    // More than a user has of inotify, and none of them reads.
+    // Open more log streams than the per-user inotify limit, and read none of them.
     let follow = |_| {
         let mut stream = UnixStream::connect(lab.disk("m1").join("docker/full/docker.sock")).unwrap();
         stream.write_all(b"GET /containers/site/logs?follow=1&stdout=1 HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
@@ -100,13 +101,13 @@ fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
     let last = "docker run --name long web seq 100000 >/dev/null; docker logs --tail 30000 long | sed -n '1p;$='; docker rm long";
     assert_eq!(must(&lab, last), "70001\n30000\nlong");
 
-    // Its output waits for him, and its removal does not.
+    // A stalled client blocks the container's output, but not its removal.
     must(
         &lab,
         "docker run --name loud web yes 2>/dev/null </dev/null | sleep 1003 >/dev/null 2>&1 & until_ 'docker logs --tail 1 loud | grep y'",
     );
     must(&lab, "docker rm -f loud site && pkill -xf 'sleep 1003'");
-    lab.until("no keeper is left", || (lab.shell("m1", "pgrep -x cluster-keep").code != 0).then_some(()));
+    lab.until("no container monitor is left", || (lab.shell("m1", "pgrep -x cluster-keep").code != 0).then_some(()));
 }
 
 #[test]
@@ -142,7 +143,7 @@ fn a_full_disk_is_named_and_costs_nothing_that_was_there() {
     lab.start("m1");
     assert_eq!(must(&lab, there), "old=running\nsite=running\ndata\nweb");
 
-    // Who makes room must not need any.
+    // The commands that free space must work on a full disk.
     lab.shell("m1", fill);
     assert_eq!(must(&lab, "docker stop site && docker cp site:/data/f - | tar -xO"), "site\nkept");
     must(&lab, "docker rm -f old && docker start site && rm /var/lib/cluster/ballast && docker run --name old web true");

@@ -1,4 +1,5 @@
-//! The unmodified docker command makes a swarm of real hosts, and runs services and stacks there.
+//! Uses the unmodified `docker` command to form a swarm of real hosts and to run services and
+//! stacks on it.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -43,9 +44,9 @@ fn a_swarm_is_made_and_a_stack_comes_stays_as_it_is_and_goes() {
     assert_eq!(docker(&lab, "m1", "stack services shop --format '{{.Name}} {{.Replicas}}'"), "shop_front 2/2");
     assert_eq!(lab.must("m1", &["exec", "shop_front", "cat", "/run/secrets/password"]).out, "hunter2");
     docker(&lab, "m1", &deploy);
-    assert_eq!(lab.list("m1", &["service", "history", "shop_front"]).len(), 1, "the same file is no change");
+    assert_eq!(lab.list("m1", &["service", "history", "shop_front"]).len(), 1, "redeploying the same file changes nothing");
 
-    // Its tasks still have the secret and the network when these are to go.
+    // The stack's tasks still use the secret and the network when Docker removes them.
     docker(&lab, "m1", "stack rm shop");
     assert_eq!(docker(&lab, "m1", "secret ls -q") + &docker(&lab, "m1", "network ls -q -f name=shop"), "");
     docker(&lab, "w1", "swarm leave");
@@ -69,7 +70,7 @@ fn docker_changes_a_service_of_ours_and_follows_it_to_the_end() {
     let both = "service inspect web --format '{{.Spec.TaskTemplate.ContainerSpec.Env}} {{.PreviousSpec.TaskTemplate.ContainerSpec.Env}}'";
     assert_eq!(docker(&lab, "m1", both), "[] [RELEASE=2]");
 
-    // More tasks than the managers keep of a job.
+    // The job has more tasks than the managers keep in its history.
     let job = "--name job --mode replicated-job --replicas 24 --max-concurrent 4 --no-resolve-image --entrypoint echo";
     assert!(docker(&lab, "m1", &format!("service create {job} web done")).contains("job complete"));
     let log = docker(&lab, "m1", "service logs job");

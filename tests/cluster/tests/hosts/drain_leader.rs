@@ -1,7 +1,8 @@
-//! A service shrinks while its leader is killed: the next leader does not know which hosts have heard of what, and must not stop a task
-//! before all have, nor wait for ever. Clients that count every request go on all the while.
+//! Kills the leader while a service scales down under load. The new leader does not know which
+//! hosts have applied the latest network view. It must not stop a task before all of them have, and
+//! must not wait forever.
 
-#![expect(clippy::print_stderr, reason = "the figures are the point")]
+#![expect(clippy::print_stderr, reason = "the test prints its measurements")]
 
 use std::time::{Duration, SystemTime};
 
@@ -11,7 +12,8 @@ use cluster_lab::{Chance, Lab, processes};
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 const ALL: [&str; 4] = ["m1", "m2", "m3", "w1"];
 const ROUNDS: usize = 3;
-/// So long the next leader waits for a host without a daemon. After that the host sends to tasks that have stopped.
+/// How long the new leader waits for a host whose daemon is down. After that, the host forwards
+/// traffic to stopped tasks.
 const GRACE: Duration = Duration::from_secs(3);
 
 #[test]
@@ -22,7 +24,7 @@ fn no_request_is_lost_when_the_leader_dies_while_tasks_are_drained() {
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "echo"]);
     for host in ALL {
         let to = format!("{}:8080", lab.ip(host));
-        lab.until("every host answers", || (answered(&traffic::load(&lab, "client", &to, 5, "new")) == 5).then_some(()));
+        lab.until("every host responds", || (answered(&traffic::load(&lab, "client", &to, 5, "new")) == 5).then_some(()));
     }
     for round in 0..ROUNDS {
         let leader = lab.leader(&MANAGERS);
@@ -44,7 +46,7 @@ fn no_request_is_lost_when_the_leader_dies_while_tasks_are_drained() {
             assert!(answers["failures"].as_array().unwrap().iter().all(is_excused), "{answers}\n{}", lab.logs());
         }
         lab.start(&leader);
-        lab.until("the killed one is back, and its tasks that are to go are gone", || {
+        lab.until("the killed manager is back, and its surplus tasks are gone", || {
             let nodes = lab.list(others[0], &["node", "ls"]);
             let ready = nodes.len() == ALL.len() && nodes.iter().all(|node| node["Status"] == "Ready");
             let left: usize = ALL.iter().map(|host| processes(&lab, host, "/bin/echo")).sum();

@@ -1,8 +1,9 @@
-//! Managers are killed and lose their power in mid-write, again and again; between that their logs are cut behind snapshots and one of them
-//! is replaced: no acknowledged write is lost, and nothing that was removed comes back. `CLUSTER_LAB_ROUNDS` sets how often (6);
-//! `CLUSTER_LAB_SEED` makes the same choices again.
+//! Repeatedly kills managers and cuts their power during writes, while logs are compacted and
+//! managers are replaced. No acknowledged write may be lost, and no removed object may reappear.
+//! `CLUSTER_LAB_ROUNDS` sets the number of rounds (default 6), and `CLUSTER_LAB_SEED` replays a
+//! run.
 
-#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "helpers of tests: what goes wrong ends the test; the figure is the point")]
+#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "test helpers fail by panicking, and print their measurements")]
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -11,31 +12,31 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use cluster_lab::{Chance, Lab};
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
-/// Rounds between two changes of the managers.
+/// The number of rounds between two replacements of a manager.
 const CHANGE_EVERY: usize = 5;
-/// Bytes of one variable; the command line takes no more.
+/// The size of one environment variable, close to the limit for a command-line argument.
 const VARIABLE: usize = 120_000;
 
 fn rounds() -> usize {
     std::env::var("CLUSTER_LAB_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(6)
 }
 
-/// What ends a manager.
+/// The fault that a manager suffers in a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
     Kill,
     PowerCut,
-    /// It goes on.
+    /// The manager keeps running.
     Spared,
 }
 
-/// Half of the time all are killed; else each meets its own end.
+/// Kills all managers in half of the rounds. Otherwise, chooses a fault for each independently.
 fn ends(chance: &mut Chance) -> [End; 3] {
     let all = chance.below(2) == 0;
     MANAGERS.map(|_| if all { End::Kill } else { [End::Kill, End::PowerCut, End::Spared][chance.below(3)] })
 }
 
-/// Creates services at a manager until `stop`, and notes those that it acknowledged.
+/// Creates services through a manager until `stop` is set, and records the acknowledged ones.
 fn create(lab: &Lab, manager: &str, prefix: &str, acknowledged: &Mutex<BTreeSet<String>>, stop: &AtomicBool) {
     for attempt in 0.. {
         let name = format!("{prefix}-{manager}-{attempt}");
@@ -48,13 +49,13 @@ fn create(lab: &Lab, manager: &str, prefix: &str, acknowledged: &Mutex<BTreeSet<
     }
 }
 
-/// Writes much at a manager until `stop`, so that snapshots are made and logs are purged.
+/// Sends large writes to a manager until `stop` is set, to trigger snapshots and log compaction.
 fn fill(lab: &Lab, manager: &str, stop: &AtomicBool) {
     for attempt in 0.. {
         let variables = [0, 1, 2, 3].map(|number| format!("V{number}={attempt}{}", "x".repeat(VARIABLE)));
         let added = variables.iter().flat_map(|variable| ["--env-add", variable]);
         let words: Vec<&str> = ["service", "update", "--detach"].into_iter().chain(added).chain(["ballast"]).collect();
-        // It need not be taken.
+        // The write is allowed to fail.
         let _ = lab.ask(manager, &words);
         if stop.load(Ordering::Relaxed) {
             return;
@@ -62,7 +63,8 @@ fn fill(lab: &Lab, manager: &str, stop: &AtomicBool) {
     }
 }
 
-/// One round: writes, and the ends in the middle of them. What was acknowledged.
+/// Runs one round of writes, injects the faults in the middle, and returns the acknowledged
+/// services.
 fn round(lab: &mut Lab, number: usize, ends: [End; 3]) -> BTreeSet<String> {
     let (acknowledged, stop) = (Mutex::default(), AtomicBool::new(false));
     std::thread::scope(|scope| {
@@ -96,7 +98,8 @@ fn services(lab: &Lab) -> BTreeSet<String> {
     services.iter().map(|service| service["Name"].as_str().unwrap().to_owned()).collect()
 }
 
-/// On a machine that is busy enough the managers may be without a leader for longer than a command waits: then it is given again.
+/// Removes services, with retries. On a busy machine, an election can take longer than a command
+/// waits.
 fn remove(lab: &Lab, names: &BTreeSet<String>) {
     lab.until("the services of this round are removed", || {
         let left: Vec<String> = services(lab).intersection(names).cloned().collect();
@@ -109,19 +112,19 @@ fn seats(lab: &Lab, host: &str) -> usize {
     lab.list(host, &["node", "ls"]).iter().filter(|node| node["ManagerStatus"].as_str().is_some_and(|status| !status.is_empty())).count()
 }
 
-/// A manager becomes a worker and then a manager again, with an empty log and another id.
+/// Demotes a manager and promotes it again, which gives it an empty log and a new Raft ID.
 fn replace(lab: &Lab, manager: &str) {
     let other = if manager == "m1" { "m2" } else { "m1" };
-    lab.until("it is to be a worker", || (lab.ask(other, &["node", "demote", manager]).code == 0).then_some(()));
-    lab.until("it has no seat", || (seats(lab, other) == 2 && lab.ask(manager, &["service", "ls"]).code != 0).then_some(()));
-    lab.until("it is to be a manager", || (lab.ask(other, &["node", "promote", manager]).code == 0).then_some(()));
-    lab.until("it has a seat", || (seats(lab, manager) == 3).then_some(()));
+    lab.until("the demotion is accepted", || (lab.ask(other, &["node", "demote", manager]).code == 0).then_some(()));
+    lab.until("it is no longer a Raft member", || (seats(lab, other) == 2 && lab.ask(manager, &["service", "ls"]).code != 0).then_some(()));
+    lab.until("the promotion is accepted", || (lab.ask(other, &["node", "promote", manager]).code == 0).then_some(()));
+    lab.until("it is a Raft member", || (seats(lab, manager) == 3).then_some(()));
 }
 
 #[test]
 fn no_acknowledged_write_is_lost_whatever_ends_the_managers() {
     let mut lab = Lab::cluster(&MANAGERS, &[]);
-    let mut chance = Chance::told("ends of managers");
+    let mut chance = Chance::told("manager faults");
     lab.must("m1", &["service", "create", "--detach", "--replicas", "0", "--name", "ballast", "web"]);
     let (mut kept, mut removed) = (BTreeSet::from(["ballast".to_owned()]), BTreeSet::new());
     let mut writes = 0;
@@ -134,7 +137,7 @@ fn no_acknowledged_write_is_lost_whatever_ends_the_managers() {
         let lost: Vec<_> = kept.difference(&found).collect();
         assert!(lost.is_empty(), "round {number}, {ends:?}: acknowledged but lost: {lost:?}");
         let back: Vec<_> = found.intersection(&removed).collect();
-        assert!(back.is_empty(), "round {number}, {ends:?}: removed and there again: {back:?}");
+        assert!(back.is_empty(), "round {number}, {ends:?}: removed services reappeared: {back:?}");
         removed = found.into_iter().filter(|name| name != "ballast").collect();
         remove(&lab, &removed);
         kept.retain(|name| name == "ballast");
@@ -142,5 +145,5 @@ fn no_acknowledged_write_is_lost_whatever_ends_the_managers() {
             replace(&lab, MANAGERS[chance.below(3)]);
         }
     }
-    eprintln!("{writes} acknowledged writes, {} rounds of ends, none lost", rounds());
+    eprintln!("{writes} acknowledged writes, {} rounds of faults, none lost", rounds());
 }

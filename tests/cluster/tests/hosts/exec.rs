@@ -1,4 +1,5 @@
-//! Commands in containers of other hosts: their streams, their codes, and who may go meanwhile.
+//! Commands in containers on other hosts: their streams and exit codes, and what happens when a
+//! daemon or client dies.
 
 use std::io::{Read as _, Write as _};
 
@@ -52,14 +53,14 @@ fn a_shell_outlives_the_leader_and_ends_with_its_caller() {
     says("sleep 1; echo after", "after\n");
     lab.until("another manager leads", || (lab.ask(other, &["service", "ls"]).code == 0).then_some(()));
     says("sleep 777 & echo still here", "still here\n");
-    // Nobody reads what this one sends.
+    // The remote command never reads this client's input.
     let mut deaf = lab.spawn_program(other, "sh", &["-c", &format!("yes | {} exec -i web sleep 777", binary().display())]);
     let sleeps = |count: &str| lab.shell("w1", "ps ax -o args | grep -c '^sleep 777'").out.trim() == count;
     lab.until("both sleep", || sleeps("2").then_some(()));
     lab.shell(other, "sleep 1; pkill -KILL -f 'exec -i web s'");
     shell.wait().unwrap();
     deaf.wait().unwrap();
-    lab.until("nothing of the callers is left", || sleeps("0").then_some(()));
+    lab.until("the clients' processes are gone", || sleeps("0").then_some(()));
     assert_eq!(lab.running(other, "web").len(), 1, "the container itself was not touched");
 }
 
@@ -69,20 +70,21 @@ fn the_terminal_of_a_service_is_shared_left_and_ended() {
     let create = ["service", "create", "-t", "-i", "--name", "desk", "--restart-condition", "none", "--constraint", "node.hostname==w1"];
     lab.must("m1", &[&create[..], &["web", "sh"]].concat());
     let (mut one, mut other) = (Terminal::begin(&lab, "m1", "attach desk"), Terminal::begin(&lab, "m2", "attach desk.1"));
-    // Who comes later has not seen it.
+    // A client that attaches later has not seen the prompt.
     other.types("\r");
     other.sees("# ");
     one.types("echo $((40+2))\r");
     one.sees("42");
     other.sees("42");
     one.types("\x10\x11");
-    one.sees("detached: desk.1 runs on");
+    one.sees("detached; desk.1 is still running");
     assert_eq!(one.code(), Some(0));
-    // The daemon of its host goes and comes: who was there is told, and finds the same shell.
+    // When the host's daemon restarts, attached clients are notified and can reattach to the same
+    // shell.
     other.types("mine=here\r");
     other.sees("mine=here");
     lab.kill_daemon("w1", "KILL");
-    other.sees("the container runs on");
+    other.sees("the container is still running");
     lab.start("w1");
     lab.until("the shell is reached again", || (lab.ask("m1", &["exec", "desk", "true"]).code == 0).then_some(()));
     let mut again = Terminal::begin(&lab, "m1", "attach desk");
@@ -90,7 +92,7 @@ fn the_terminal_of_a_service_is_shared_left_and_ended() {
     again.sees("still here");
     assert_eq!(again.code(), Some(5));
     let refused = lab.ask("m1", &["attach", "desk"]);
-    assert!(refused.code == 1 && refused.err.contains("no container of desk runs"), "{refused:?}");
+    assert!(refused.code == 1 && refused.err.contains("desk has no running container"), "{refused:?}");
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn files_and_ports_of_a_container_are_within_reach() {
     let before = containers(&lab, "m1", "web");
     lab.must("m1", &["service", "restart", "web"]);
     assert_eq!(before.intersection(&containers(&lab, "m1", "web")).count(), 0);
-    assert_eq!(fetch(), 0, "the next connection goes to the container that came after");
+    assert_eq!(fetch(), 0, "the next connection goes to the replacement container");
 }
 
 #[test]
@@ -128,5 +130,5 @@ fn another_host_is_as_near_as_its_ssh() {
     assert_eq!((said.out.as_str(), said.code), ("from afar\n", 3), "{said:?}");
     assert!(from_worker("status").out.contains("m1"));
     let refused = lab.ask_with_ssh("w1", &format!("-H ssh://nobody@{} service ls", lab.ip("m1")));
-    assert!(refused.code == 75 && refused.err.contains("try it by hand: ssh nobody@"), "{refused:?}");
+    assert!(refused.code == 75 && refused.err.contains("test the connection: ssh nobody@"), "{refused:?}");
 }

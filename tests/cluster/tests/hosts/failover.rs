@@ -1,4 +1,4 @@
-//! The leader is killed; another manager takes over; nobody's containers notice.
+//! When the leader is killed, another manager takes over and no container is affected.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -50,11 +50,12 @@ fn the_next_scale_is_accepted_by_another_manager_and_no_container_is_touched() {
     assert!(told < 10_000, "{told} bytes of log about a manager that is down:\n{}", lab.logs());
 }
 
-/// Waits until a follower of tasks that count has heard what was said last, and checks that it heard each number of each task once, in order.
+/// Waits until the log follower has caught up, and asserts that it received each task's numbers
+/// exactly once and in order.
 fn has_all(lab: &Lab, mut follower: Following) {
     let last = numbers(lab.must("m1", &["service", "logs", "--tail", "1", "count"]).out.lines().map(str::to_owned));
     let mut heard = BTreeMap::new();
-    lab.until("the follower has heard the last numbers", || {
+    lab.until("the follower has received the last numbers", || {
         for (task, said) in numbers(follower.new_lines()) {
             heard.entry(task).or_insert_with(Vec::new).extend(said);
         }
@@ -63,11 +64,11 @@ fn has_all(lab: &Lab, mut follower: Following) {
     assert_eq!(heard.len(), 2, "{:?}", heard.keys());
     for (task, heard) in heard {
         let all: Vec<u64> = (1..=heard.len() as u64).collect();
-        assert_eq!(heard, all, "{task}: a line was lost or came twice");
+        assert_eq!(heard, all, "{task}: a line was lost or duplicated");
     }
 }
 
-/// The numbers in lines such as `count.1@w1 | 7`, by task.
+/// Parses the numbers from lines such as `count.1@w1 | 7`, grouped by task.
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 fn numbers(lines: impl Iterator<Item = String>) -> BTreeMap<String, Vec<u64>> {
     let mut all: BTreeMap<String, Vec<u64>> = BTreeMap::new();

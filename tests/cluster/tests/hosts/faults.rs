@@ -1,4 +1,4 @@
-//! Cables pulled, hosts removed, certificates that end: who goes on, who stops, who comes back.
+//! Recovery from network partitions, removed nodes and expired certificates.
 
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ fn a_worker_that_was_cut_off_gives_up_the_tasks_that_run_elsewhere() {
     assert_eq!(serving(&lab, "w1"), 2);
     lab.unplug("w1");
     lab.until("all run on w2", || (lab.running("m1", "web").iter().filter(|task| task["Node"] == "w2").count() == 4).then_some(()));
-    assert_eq!(serving(&lab, "w1"), 2, "a node that hears nothing keeps its containers");
+    assert_eq!(serving(&lab, "w1"), 2, "a disconnected node keeps its containers");
     lab.plug("w1");
     until_status(&lab, "m1", "w1", "Ready");
     lab.until("w1 has stopped what runs elsewhere", || (serving(&lab, "w1") == 0).then_some(()));
@@ -69,7 +69,7 @@ fn a_removed_node_stops_its_tasks_and_cannot_come_back() {
     lab.until("w1 runs nothing", || (serving(&lab, "w1") == 0).then_some(()));
     lab.kill_daemon("w1", "KILL");
     lab.start("w1");
-    lab.until("w1 says why it has no session", || lab.must("w1", &["status"]).out.contains("removed").then_some(()));
+    lab.until("w1 reports why it has no session", || lab.must("w1", &["status"]).out.contains("removed").then_some(()));
     assert_eq!((lab.list("m1", &["node", "ls"]).len(), lab.running("m1", "web").len(), serving(&lab, "w1")), (3, 3, 0));
 }
 
@@ -98,11 +98,11 @@ fn certificates_of_short_life_are_renewed_and_the_work_goes_on() {
     come_back_after_all_certificates_have_ended(&mut lab, &["m1", "m2", "m3", "w1"]);
 }
 
-/// As after a year without power (failures C11).
+/// Simulates a cluster that was powered off for longer than its certificates are valid.
 fn come_back_after_all_certificates_have_ended(lab: &mut Lab, hosts: &[&str]) {
     hosts.iter().for_each(|host| lab.power_off(host));
     let off = Instant::now();
-    lab.until("all certificates have ended", || (off.elapsed() > Duration::from_secs(13)).then_some(()));
+    lab.until("all certificates have expired", || (off.elapsed() > Duration::from_secs(13)).then_some(()));
     for host in hosts {
         lab.power_on_with(host, &["--certificate-seconds", "12"]);
     }
@@ -117,10 +117,10 @@ fn logs_name_a_host_that_is_off_and_follow_a_task_that_is_replaced() {
     let words = ["service", "create", "--name", "say", "--mode", "global", "--entrypoint", "/bin/sh", "web", "-c", script];
     lab.must("m1", &words);
     let all = || lab.must("m1", &["service", "logs", "say"]).out.lines().count();
-    lab.until("all three have spoken", || (all() == 3).then_some(()));
+    lab.until("all three tasks have logged a line", || (all() == 3).then_some(()));
     let follow = Following::begin(&lab, "m1", &["service", "logs", "-f", "say"]);
     lab.must("m1", &["service", "update", "--force", "--stop-grace-period", "100ms", "say"]);
-    lab.until("three tasks have begun again", || (all() == 6).then_some(()));
+    lab.until("three tasks have restarted", || (all() == 6).then_some(()));
     let followed: Vec<String> = (0..6).map(|_| follow.next_line()).collect();
     assert!(followed.iter().all(|line| line.ends_with("| begins")), "{followed:?}");
     lab.power_off("w2");
@@ -142,8 +142,9 @@ fn a_host_that_boots_again_has_no_leftovers_of_before() {
     lab.power_off("w1");
     lab.power_on("w1");
     lab.until_running("m1", "web", 3);
-    // The records, and the empty cgroups, of what ended with the power stay as long as their tasks are shown.
-    lab.until("no more runs than before", || (left(&lab)[2] == before[2]).then_some(()));
+    // The records and empty cgroups of containers lost in the power cut remain as long as their
+    // tasks are in the history.
+    lab.until("as many containers run as before", || (left(&lab)[2] == before[2]).then_some(()));
     lab.must("m1", &["service", "rm", "web"]);
     lab.until("nothing", || (left(&lab) == [0; 3]).then_some(()));
 }

@@ -1,9 +1,10 @@
-//! Containers beside the real ufw, firewalld, iptables, nftables and Docker: every traffic path works, nothing else is opened, and the
-//! firewalls are as before once the node has left.
+//! Containers beside the real ufw, firewalld, iptables, nftables and Docker: every traffic path
+//! works, nothing else is opened, and the firewalls are as before once the node has left.
 
 use cluster_lab::Lab;
 
-/// Gives a host its own copy of the firewalls' configuration, because all hosts share the machine's `/etc`.
+/// Gives a host its own copy of the firewalls' configuration, because all hosts share the machine's
+/// `/etc`.
 const PRIVATE_CONFIGURATION: &str = "for path in /etc/ufw /etc/default /etc/firewalld; do
     cp -a $path /run/etc-${path##*/}; mount --bind /run/etc-${path##*/} $path
 done; mount -t tmpfs tmpfs /var/log";
@@ -32,7 +33,7 @@ pub(crate) fn reaches(lab: &Lab, service: &str, address: &str) -> bool {
     lab.ask("m1", &["exec", service, "timeout", "2", "wget", "-qO-", &format!("http://{address}")]).code == 0
 }
 
-/// Whether a container resolves the name of a service and reaches it.
+/// Returns whether a container can resolve the name of a service and reach it.
 pub(crate) fn reaches_by_name(lab: &Lab, service: &str, name: &str) -> bool {
     let response = lab.ask("m1", &["exec", service, "timeout", "2", "nslookup", "-type=a", name]).out;
     let address = response.split_once("Name:").and_then(|(_, rest)| rest.split_once("Address:")?.1.split_whitespace().next());
@@ -45,7 +46,7 @@ pub(crate) fn create_service(lab: &Lab, host: &str, port: u16) {
     lab.must("m1", &["service", "create"].into_iter().chain(flags.split(' ')).chain(["web"]).collect::<Vec<_>>());
 }
 
-/// A manager, a host `w1` that will have the firewall, and their default gateway `world`.
+/// Boots a manager, a host `w1` that will have the firewall, and their default gateway `world`.
 fn hosts() -> Lab {
     let mut lab = Lab::boot(&["m1", "w1", "world"]);
     for host in ["m1", "w1"] {
@@ -100,7 +101,8 @@ fn host_stays_closed(lab: &Lab) {
     assert!(!reaches(lab, "on-w1", &address), "a container reaches a closed port of its host");
 }
 
-/// Starts Docker on `w1` with a container that publishes port 8090, and returns the container's address.
+/// Starts Docker on `w1` with a container that publishes port 8090, and returns the container's
+/// address.
 fn start_docker(lab: &Lab) -> String {
     lab.shell("w1", DOCKER);
     lab.until("Docker has the image", || (lab.shell("w1", &format!("docker load -i {}", lab.image().display())).code == 0).then_some(()));
@@ -181,7 +183,8 @@ fn iptables_nftables_and_docker_that_come_later() {
         sh(&lab, "w1", &unload);
     }
 
-    // Docker finds forwarding enabled and therefore sets no policy. It must not lose forwarding when the node leaves.
+    // Docker finds forwarding enabled and therefore sets no policy. It must not lose forwarding
+    // when the node leaves.
     start_docker(&lab);
     docker_works(&lab);
     sh(&lab, "w1", "nft add table inet late; nft 'add chain inet late input { type filter hook input priority 0; }'");

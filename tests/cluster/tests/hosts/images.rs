@@ -1,4 +1,4 @@
-//! An image is built on a host, from a folder with a Dockerfile, and a service of it runs.
+//! Building images from Dockerfiles, distributing them across the cluster, and running them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,13 +38,13 @@ fn an_image_is_built_and_a_service_runs_it() {
     assert!(built.code == 0 && built.out.starts_with("sha256:") && built.err.contains("[made 3/3] RUN <<EOF"), "{built:?}");
 
     lab.must("m1", &["service", "create", "--name", "app", "app:1"]);
-    lab.until("it has said all", || {
+    lab.until("all expected lines are logged", || {
         let said = lab.must("m1", &["service", "logs", "app"]).out;
         ["moin from the build", "builder", "notes.txt", "run.sh"].iter().all(|line| said.contains(line)).then_some(())
     });
     assert!(!lab.must("m1", &["service", "logs", "app"]).out.contains("secret"));
 
-    // What fails says where, with what it printed, and leaves nothing.
+    // A failed build reports the line and the step's output, and creates no image.
     write("Dockerfile", "FROM web\nRUN echo trying; exit 3\n");
     let failed = build("-t app:2 .");
     assert!(failed.code != 0 && failed.err.contains("trying") && failed.err.contains(">   2 | RUN echo trying; exit 3"), "{failed:?}");
@@ -88,7 +88,8 @@ fn a_build_is_told_as_asked_and_reads_what_it_is_given() {
     };
     let first = must("build .");
     assert!(first.err.contains("] RUN ls") && !first.err.contains("CACHED"), "{first:?}");
-    // Wherever the same files come from, they are the same: beside the daemon, in a tar, or in a folder that it does not see.
+    // The same files give the same image, whether they come from a local directory, a tar archive,
+    // or a directory that the daemon cannot access.
     let again = must("build .");
     assert!(again.out == first.out && again.err.matches("CACHED").count() == 2, "{again:?}");
     let unseen = "unshare -m sh -c 'cp -r . ../copy && mount -t tmpfs none /mnt && cp -r ../copy/. /mnt && build -q /mnt'";
@@ -104,21 +105,22 @@ fn a_build_is_told_as_asked_and_reads_what_it_is_given() {
         "{told:?}"
     );
 
-    // With a time of its own, what runs anew is the same too.
+    // With `SOURCE_DATE_EPOCH`, even uncached builds are reproducible.
     let dated = "printf 'FROM web\\nRUN echo a >/a' | SOURCE_DATE_EPOCH=1000000000 build -q --no-cache -";
     assert_eq!(must(dated).out, must(dated).out);
     let hungry = ask("printf 'FROM web\\nRUN head -c 64m /dev/zero | tail -c 64m >/dev/null' | build --memory 16m -");
     assert!(hungry.code != 0 && hungry.err.contains("memory limit"), "{hungry:?}");
     let foreign = ask("build --platform linux/s390x .");
-    assert!(foreign.code != 0 && foreign.err.contains("cannot be built here"), "{foreign:?}");
+    assert!(foreign.code != 0 && foreign.err.contains("cannot build for linux/s390x"), "{foreign:?}");
 }
 
-/// The files go there, the name is given here, and it runs everywhere.
+/// The context is sent to the other host, the image is tagged locally, and it runs on every host.
 #[test]
 fn an_image_is_built_on_another_host() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let program = binary().display().to_string();
-    // No other host has this folder. What was written this very moment would be sent a second time.
+    // No other host has this directory. The sleep is needed because a file that was just written
+    // would be sent twice.
     let made = lab.shell(
         "m1",
         "mkdir /run/app && cd /run/app && head -c 30000000 /dev/urandom >page && touch gone &&
@@ -139,7 +141,7 @@ fn an_image_is_built_on_another_host() {
     };
     assert_eq!((images("m1").as_str(), images("w1").as_str()), ("1", "2"), "only its builder has it yet");
 
-    // Only what is new goes there, and what is gone is gone there too.
+    // Only new files are sent, and deleted files are also deleted on the builder.
     lab.shell("m1", "cd /run/app && echo new >small && rm gone");
     let changed = build("w1");
     assert!(changed.code == 0 && changed.out != built.out, "{changed:?}");
@@ -163,10 +165,11 @@ fn a_build_ends_with_its_daemon() {
     lab.until("the build sleeps", || (sleeps(&lab) > 0).then_some(()));
     lab.kill_daemon("m1", "KILL");
     lab.start("m1");
-    lab.until("nothing of it is left", || (sleeps(&lab) == 0).then_some(()));
+    lab.until("the build's processes are gone", || (sleeps(&lab) == 0).then_some(()));
 }
 
-/// Two of five hosts are lost, each time one that keeps the image: it is copied again, and runs on all that are left.
+/// Two of five hosts are lost, each of which stores the image. The image is replicated again and
+/// runs on all remaining hosts.
 #[test]
 fn an_image_outlives_the_hosts_that_keep_it() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1", "w2"]);
@@ -182,7 +185,7 @@ fn an_image_outlives_the_hosts_that_keep_it() {
     let keep = |hosts: &[&str]| hosts.iter().filter(|host| lab.disk(host).join("registry/blobs/sha256").join(&manifest).exists()).count();
     assert!(keep(&left) >= 3, "{images:?}");
     for _ in 0..2 {
-        // The managers need two of three.
+        // Keep a quorum of two managers.
         let managers = left.iter().filter(|host| host.starts_with('m')).count();
         let fits = |host: &&str| **host != *"m1" && keep(&[host]) == 1 && (managers == 3 || host.starts_with('w'));
         let victim = left.iter().position(fits).unwrap_or(1);
@@ -195,7 +198,8 @@ fn an_image_outlives_the_hosts_that_keep_it() {
     lost.into_iter().for_each(|host| lab.forget_daemon(host));
 }
 
-/// The update stands still after its first replica; the other hosts have the new image all the same, and keep it.
+/// The update pauses after its first replica. The other hosts still prefetch the new image, and
+/// protect it from pruning.
 #[test]
 fn an_update_copies_its_image_to_the_hosts_whose_turn_comes_later() {
     let hosts = ["m1", "w1", "w2", "w3"];
@@ -224,18 +228,19 @@ fn an_update_copies_its_image_to_the_hosts_whose_turn_comes_later() {
     let prune = || hosts.iter().for_each(|host| drop(lab.must(host, &["image", "prune", "--all", "--force"])));
     prune();
     let kept = || containers(&lab, "m1", "app").intersection(&first).count();
-    assert_eq!((with_image(), kept()), (4, 3), "what is to come keeps it, and no old task has stopped for it");
+    assert_eq!((with_image(), kept()), (4, 3), "the pending update protects the image, and no old task has stopped for it");
 
     lab.must("m1", &["rollout", "promote", "app"]);
     assert_eq!((with_image(), kept()), (4, 0));
     lab.must("m1", &["service", "rm", "app"]);
-    lab.until("nothing keeps it when all is over", || {
+    lab.until("the image is pruned once the service is gone", || {
         prune();
         (with_image() == 0).then_some(())
     });
 }
 
-/// What a container on another host has made of its own becomes an image that all hosts have, without what was lent to it.
+/// Committing a container on another host creates a cluster image with the container's changes, but
+/// without its volumes and secrets.
 #[test]
 fn a_container_becomes_an_image_for_all_hosts() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
@@ -250,17 +255,17 @@ fn a_container_becomes_an_image_for_all_hosts() {
     lab.must("m1", &["exec", "web", "sh", "-ec", change]);
 
     let refused = lab.ask("m1", &["commit", "-c", "USER a", "-c", "RUN x", "web", "snap:1"]);
-    assert!(refused.code != 0 && refused.err.contains("change 2: it would change files"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("change 2: instructions that change files are not allowed"), "{refused:?}");
     let words = ["commit", "-a", "Ann", "-m", "as it was", "-c", "CMD [\"sleep\", \"1000\"]", "-c", "ENV WHO=snap", "web", "snap:1"];
     let made = lab.must("m1", &words);
     assert!(made.out.starts_with("sha256:") && made.out.lines().count() == 1, "{made:?}");
-    assert_eq!(lab.must("m1", &["exec", "web", "cat", "/made/file"]).out, "mine\n", "the container goes on");
+    assert_eq!(lab.must("m1", &["exec", "web", "cat", "/made/file"]).out, "mine\n", "the container keeps running");
 
     lab.must("m1", &["service", "create", "--name", "snap", "--constraint", "node.hostname==m1", "--user", "0", "snap:1"]);
     lab.until_running("m1", "snap", 1);
     let look = "cat /made/file /www/page; stat -c %h /made/link; ls -Ad /made /www/* /bin/vi /run/* /var/* 2>/dev/null; echo $WHO $FROM";
     let found = lab.must("m1", &["exec", "snap", "sh", "-c", look]).out;
-    assert_eq!(found, "mine\nnew\n2\n/made\n/www/page\nsnap w1\n", "what it had, and nothing that was lent to it");
+    assert_eq!(found, "mine\nnew\n2\n/made\n/www/page\nsnap w1\n", "the image has the container's changes, but not its mounts");
     let history = lab.must("m1", &["image", "history", "--format", "json", "snap:1"]).out;
     let newest: serde_json::Value = serde_json::from_str(history.lines().next().unwrap_or_default()).unwrap_or_default();
     assert_eq!(newest["Comment"], "as it was", "{history}");

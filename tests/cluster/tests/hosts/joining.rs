@@ -1,4 +1,5 @@
-//! Bad tokens, bad addresses, networks that are not fit for the cluster, leaving: clear words, and nothing half done.
+//! Joining and leaving. A bad token, a bad address or an unsuitable network gives a clear error and
+//! leaves no partial state.
 
 use cluster_lab::Lab;
 
@@ -41,14 +42,14 @@ fn a_worker_leaves_and_joins_again_and_a_manager_is_promoted_and_demoted() {
     assert_eq!(lab.list("m1", &["node", "ls"]).len(), 2);
 
     lab.must("m1", &["node", "promote", "w1"]);
-    lab.until("w1 answers as a manager", || (lab.list("w1", &["node", "ls"]).len() == 2).then_some(()));
+    lab.until("w1 responds as a manager", || (lab.list("w1", &["node", "ls"]).len() == 2).then_some(()));
     lab.must("m1", &["node", "demote", "w1"]);
     lab.until("w1 is a worker again", || lab.ask("w1", &["node", "ls"]).err.contains("manager").then_some(()));
     lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     assert_eq!(lab.running("m1", "web").len(), 2);
 }
 
-/// A manager, and a host that is to join it. The token is the worker's.
+/// Boots a manager and a host that will join it. Also returns the worker join token.
 fn manager_and_newcomer(flags: &[&str]) -> (Lab, String) {
     let mut lab = Lab::boot(&["m1", "w1"]);
     lab.start("m1");
@@ -58,7 +59,7 @@ fn manager_and_newcomer(flags: &[&str]) -> (Lab, String) {
     (lab, token)
 }
 
-/// The join ends with all these words, and nothing is half joined.
+/// Asserts that the join fails with all of `words` in its error, and leaves no partial state.
 fn refused(lab: &Lab, token: &str, words: &[&str]) {
     let refused = lab.ask("w1", &["join", "--token", token, &lab.address("m1")]);
     for words in words {
@@ -69,7 +70,7 @@ fn refused(lab: &Lab, token: &str, words: &[&str]) {
     assert_eq!(lab.list("m1", &["node", "ls"]).len(), 1);
 }
 
-/// The join works, and tells this.
+/// Asserts that the join succeeds and prints all of `words`.
 fn joins(lab: &Lab, token: &str, words: &[&str]) {
     let joined = lab.must("w1", &["join", "--token", token, &lab.address("m1")]);
     for words in words {
@@ -85,15 +86,15 @@ fn a_data_port_that_is_closed_in_a_direction_keeps_a_node_out() {
         (
             "w1",
             "input",
-            ["no packet from the manager's host (10.77.0.1) arrives at UDP port 4789 of this host", "open UDP 4789 from 10.77.0.1"],
+            ["no packet from the manager's host (10.77.0.1) arrives at UDP port 4789 of this host", "allow UDP 4789 from 10.77.0.1"],
         ),
         (
             "m1",
             "input",
-            ["no packet from this host (10.77.0.2) arrives at UDP port 4789 of the manager's host", "open UDP 4789 from 10.77.0.2"],
+            ["no packet from this host (10.77.0.2) arrives at UDP port 4789 of the manager's host", "allow UDP 4789 from 10.77.0.2"],
         ),
-        ("w1", "output", ["this host (10.77.0.2) could not send", "open UDP 4789 from 10.77.0.2"]),
-        ("m1", "output", ["the manager's host (10.77.0.1) could not send", "open UDP 4789 from 10.77.0.1"]),
+        ("w1", "output", ["this host (10.77.0.2) could not send", "allow UDP 4789 from 10.77.0.2"]),
+        ("m1", "output", ["the manager's host (10.77.0.1) could not send", "allow UDP 4789 from 10.77.0.1"]),
     ] {
         let rules = format!(
             "nft add table ip closed; nft 'add chain ip closed c {{ type filter hook {hook} priority 0; }}'; \
@@ -103,15 +104,16 @@ fn a_data_port_that_is_closed_in_a_direction_keeps_a_node_out() {
         refused(&lab, &token, &["`data port` failed", words[0], words[1], "nothing was changed"]);
         assert_eq!(lab.shell(host, "nft delete table ip closed").code, 0);
     }
-    joins(&lab, &token, &["10.84.0.0/14 is free here", "UDP 4789 is open both ways", "packets of 1500 bytes pass both ways"]);
+    joins(&lab, &token, &["10.84.0.0/14 is not in use on this host", "UDP 4789 is open both ways", "packets of 1500 bytes pass both ways"]);
 }
 
 #[test]
 fn a_cable_that_drops_full_packets_keeps_a_node_out() {
     let (lab, token) = manager_and_newcomer(&[]);
     lab.narrow("w1", 1400);
-    refused(&lab, &token, &["`mtu` failed", "packets of 1500 bytes from 10.77.0.1 to 10.77.0.2", "set the MTU", "nothing was changed"]);
-    // The other way out: a host that knows. Its own full packets pass, but the manager's do not.
+    refused(&lab, &token, &["`mtu` failed", "packets of 1500 bytes from 10.77.0.1 to 10.77.0.2", "lower the MTU", "nothing was changed"]);
+    // Now the host's interface has the lower MTU. Its own full-size packets pass, but the manager's
+    // do not.
     assert_eq!(lab.shell("w1", "ip link set eth0 mtu 1400").code, 0);
     refused(&lab, &token, &["`mtu` failed", "1400 on eth0 of this host", "1500 on the manager's host", "set the same MTU"]);
     assert_eq!(lab.shell("m1", "ip link set eth0 mtu 1400").code, 0);
@@ -122,7 +124,7 @@ fn a_cable_that_drops_full_packets_keeps_a_node_out() {
 fn addresses_or_a_port_that_are_taken_keep_a_node_out() {
     let (lab, token) = manager_and_newcomer(&[]);
     assert_eq!(lab.shell("w1", "ip route add 10.85.0.0/16 dev eth0").code, 0);
-    refused(&lab, &token, &["`pool` failed", "10.84.0.0/14 overlap 10.85.0.0/16", "a route over eth0", "nothing was changed"]);
+    refused(&lab, &token, &["`pool` failed", "10.84.0.0/14 overlaps 10.85.0.0/16", "a route on eth0", "nothing was changed"]);
     assert_eq!(lab.shell("w1", "ip route del 10.85.0.0/16 dev eth0").code, 0);
     assert_eq!(lab.shell("w1", "ip link add other type vxlan id 9 dstport 4789 dev eth0 && ip link set other up").code, 0);
     refused(
@@ -137,5 +139,5 @@ fn addresses_or_a_port_that_are_taken_keep_a_node_out() {
 #[test]
 fn a_node_without_real_containers_joins_unchecked_and_is_told() {
     let (lab, token) = manager_and_newcomer(&["--runtime", "fake"]);
-    joins(&lab, &token, &["not checked: this daemon runs no real containers"]);
+    joins(&lab, &token, &["not checked: this daemon uses the fake runtime"]);
 }

@@ -1,4 +1,4 @@
-//! When a node counts as down, and what a leader does that has lost its quorum.
+//! When a node is marked down, and how a leader behaves after losing its quorum.
 
 use cluster_lab::Lab;
 use cluster_lab::traffic::{answered, answerers, load};
@@ -15,7 +15,7 @@ fn a_stalled_daemon_outlasts_a_dead_one_and_the_timeout_is_a_setting() {
     let task = |lab: &Lab| lab.running("m1", "web").into_iter().find(|task| task["Node"] == "slow").map(|task| task["ID"].clone());
     let before = task(&lab);
 
-    // Two nodes die after it has stalled, one after the other, and both are down before it.
+    // Two other nodes die after this one stalls, and both are marked down before it is.
     lab.while_stalled("slow", |lab| {
         lab.kill_daemon("dead", "KILL");
         lab.until("the node whose port refuses is down", || (status(lab, "dead") == "Down").then_some(()));
@@ -55,7 +55,7 @@ fn a_leader_without_a_quorum_stops_sending_traffic_to_dead_hosts() {
     lab.until("it responds to every request", || (answered(&load(&lab, "client", &port, 3, "new")) == 3).then_some(()));
     assert_eq!(answered(&load(&lab, "client", &port, 16, "new")), 16);
     lab.power_on(followers[0]);
-    lab.until("the cluster takes changes again", || (lab.ask(&leader, &["service", "rm", "web"]).code == 0).then_some(()));
+    lab.until("the cluster accepts changes again", || (lab.ask(&leader, &["service", "rm", "web"]).code == 0).then_some(()));
 }
 
 #[test]

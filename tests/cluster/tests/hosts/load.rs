@@ -1,10 +1,12 @@
-//! A service is updated, scaled and drained while `wrk` asks as fast as it can, beside our own client that counts each request: wrk says
-//! that something failed, ours says when and how.
+//! Updates, scales and drains a service while `wrk` sends requests at full speed. Our own client
+//! runs alongside it, because `wrk` only counts failures and does not report when or how they
+//! occurred.
 //!
-//! Of our own client no request may fail. What wrk counts is printed, and is an error too when `CLUSTER_LAB_JUDGE` is set: it fills the
-//! machine that the hosts share, so what it says counts on a quiet one.
+//! No request of our own client may fail. The counts from `wrk` are printed, and are asserted only
+//! if `CLUSTER_LAB_JUDGE` is set: `wrk` saturates the machine that the hosts share, so its results
+//! are meaningful only on an otherwise idle machine.
 
-#![expect(clippy::print_stderr, reason = "the figures are the point")]
+#![expect(clippy::print_stderr, reason = "the test prints its measurements")]
 
 use cluster_lab::traffic::{answered, begin, ended, load};
 use cluster_lab::{Lab, Wrk};
@@ -27,7 +29,7 @@ fn wrk_loses_no_request_while_a_service_changes() {
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     for host in ALL {
         let to = format!("{}:8080", lab.ip(host));
-        lab.until("every host answers", || (answered(&load(&lab, "client", &to, 5, "new")) == 5).then_some(()));
+        lab.until("every host responds", || (answered(&load(&lab, "client", &to, 5, "new")) == 5).then_some(()));
     }
     let at = |host: &str| format!("{}:8080", lab.ip(host));
     let wrks = [("keep", "m1"), ("new", "w1")].map(|(way, host)| (way, Wrk::begin(&lab, "client", &at(host), way)));

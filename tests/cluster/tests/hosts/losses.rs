@@ -1,5 +1,5 @@
-//! How long it takes until a lost host's tasks run elsewhere, and that a rebalance brings them back when it returns.
-//! `CLUSTER_LAB_ROUNDS` sets how often (1).
+//! Measures how long it takes to reschedule the tasks of a lost host, and checks that a rebalance
+//! moves them back when it returns. `CLUSTER_LAB_ROUNDS` sets the number of rounds (default 1).
 
 use std::time::Instant;
 
@@ -25,14 +25,14 @@ fn tasks_of_a_cut_host_run_elsewhere_and_a_rebalance_brings_them_back() {
         });
         report.add(cut.elapsed());
         lab.plug("w3");
-        lab.until("the host is back, and what ran there is gone", || {
+        lab.until("the host is back, and its old containers are gone", || {
             let nodes = lab.list("m1", &["node", "ls"]);
             let is_back = nodes.iter().any(|node| node["Hostname"] == "w3" && node["Status"] == "Ready");
             (is_back && cluster_lab::serving(&lab, "w3") == 0).then_some(())
         });
         let moves = lab.must("m1", &["rebalance"]);
         assert!(moves.out.contains("w3") || moves.err.contains("w3"), "{}{}", moves.out, moves.err);
-        lab.until("the tasks are even again", || (["w1", "w2", "w3"].iter().all(|host| on(host) == 2)).then_some(()));
+        lab.until("the tasks are balanced again", || (["w1", "w2", "w3"].iter().all(|host| on(host) == 2)).then_some(()));
     }
     report.print("host's cable cut -> its tasks run elsewhere");
 }

@@ -1,5 +1,5 @@
-//! Real daemons and containers on several hosts, in one program: what users do, what breaks, and what must hold meanwhile. One module
-//! for each subject; [`cluster_lab::Lab`] makes the hosts.
+//! End-to-end tests with real daemons and containers on several hosts. They form one test binary
+//! with a module for each subject. [`cluster_lab::Lab`] creates the hosts.
 
 mod addresses;
 mod adoption;

@@ -1,10 +1,12 @@
-//! Hosts that advertise a public address which is on none of their interfaces, as in the large clouds.
+//! Hosts that advertise a public address which is on none of their interfaces, as in the large
+//! clouds.
 
 use cluster_lab::Lab;
 
 use crate::firewalls::{create_service, reaches_by_name, responds, sh};
 
-/// Each host has the private address 192.168.N.2 in a network of its own, and the public address 198.51.100.N.
+/// Each host has the private address 192.168.N.2 in a network of its own, and the public address
+/// 198.51.100.N.
 const HOSTS: [(&str, u8); 2] = [("m1", 1), ("w1", 2)];
 
 fn put_behind_nat(lab: &Lab) {

@@ -1,8 +1,9 @@
-//! The network on real hosts: published ports, names, service addresses, isolation, and what clients notice of changes and faults.
-//! `CLUSTER_LAB_CHURN` sets how many rounds of services come and go (4); `CLUSTER_LAB_PAUSE` the milliseconds between two requests of a
-//! connection while a service changes (5).
+//! Networking on real hosts: published ports, DNS, VIPs, isolation, and the effect of changes and
+//! faults on clients. `CLUSTER_LAB_CHURN` sets the number of rounds of creating and removing
+//! services (default 4). `CLUSTER_LAB_PAUSE` sets the milliseconds between a connection's requests
+//! while a service changes (default 5).
 
-#![expect(clippy::print_stderr, reason = "the figures are the point")]
+#![expect(clippy::print_stderr, reason = "the tests print their measurements")]
 
 use std::process::Child;
 use std::time::{Duration, Instant};
@@ -16,25 +17,25 @@ const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 const WORKERS: [&str; 2] = ["w1", "w2"];
 const ALL: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
 
-/// Five hosts in a cluster, with the image `echo`, and a host `client` beside them.
+/// Boots a five-node cluster with the image `echo`, and an extra host `client`.
 fn cluster() -> Lab {
     let lab = Lab::cluster_beside(&MANAGERS, &WORKERS, &["client"]);
     lab.import_echo(&ALL);
     lab
 }
 
-/// So many requests to a host's port 8080, from the client.
+/// Sends requests from the client to port 8080 of a host.
 fn load(lab: &Lab, host: &str, requests: usize) -> Value {
     traffic::load(lab, "client", &format!("{}:8080", lab.ip(host)), requests, "new")
 }
 
-/// Requests to a host's port 8080 until [`ended`].
+/// Starts sending requests to port 8080 of a host until [`ended`] is called.
 fn begin(lab: &Lab, host: &str, way: &str) -> Child {
     let pause = std::env::var("CLUSTER_LAB_PAUSE").unwrap_or_else(|_| "5".to_owned());
     traffic::begin(lab, "client", &format!("{}:8080", lab.ip(host)), way, &pause)
 }
 
-/// Requests from a container's network to an address: how many were answered.
+/// Sends requests from a container's network to an address, and returns how many succeeded.
 fn reached(lab: &Lab, container: &Inside, address: &str, requests: usize) -> u64 {
     answered(&load_within(lab, container, &format!("{address}:80"), requests, "new"))
 }
@@ -44,7 +45,7 @@ fn a_port_answers_on_every_host_a_name_in_every_container_and_nothing_crosses_ne
     let lab = cluster();
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     lab.must("m1", &["service", "create", "--name", "probe", "--mode", "global", "echo"]);
-    lab.until("every host answers", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
+    lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     let client = lab.ip("client");
     for host in ALL {
         let answers = load(&lab, host, 100);
@@ -84,14 +85,14 @@ fn a_port_answers_on_every_host_a_name_in_every_container_and_nothing_crosses_ne
     let refused = lab.ask("m1", &["network", "rm", "red"]);
     assert!(refused.code != 0 && refused.err.contains("in-red"), "{}", refused.err);
     lab.must("m1", &["service", "rm", "in-red"]);
-    lab.until("the network goes when nobody uses it", || (lab.ask("m1", &["network", "rm", "red"]).code == 0).then_some(()));
+    lab.until("the unused network is removed", || (lab.ask("m1", &["network", "rm", "red"]).code == 0).then_some(()));
 }
 
 #[test]
 fn no_request_is_lost_while_a_service_is_updated_scaled_and_a_host_drained() {
     let lab = cluster();
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
-    lab.until("every host answers", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
+    lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     let loads = [begin(&lab, "m2", "keep"), begin(&lab, "w1", "new")];
     lab.must("m1", &["service", "update", "--force", "web"]);
     lab.must("m1", &["service", "scale", "web=20"]);
@@ -111,7 +112,7 @@ fn no_request_is_lost_while_a_service_is_updated_scaled_and_a_host_drained() {
 fn a_host_that_dies_costs_only_what_was_under_way_to_it() {
     let mut lab = cluster();
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
-    lab.until("every host answers", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
+    lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     lab.power_off("w1");
     let died = Instant::now();
     let mut last_failure = died;
@@ -131,7 +132,7 @@ fn a_host_that_dies_costs_only_what_was_under_way_to_it() {
 fn a_cut_link_a_lost_leader_and_flushed_rules_heal() {
     let mut lab = cluster();
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
-    lab.until("every host answers", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
+    lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     let mut report = Report::default();
     lab.shell("w2", "nft flush ruleset");
     let flushed = Instant::now();
@@ -141,7 +142,7 @@ fn a_cut_link_a_lost_leader_and_flushed_rules_heal() {
 
     lab.unplug("w1");
     let cut = Instant::now();
-    lab.until("the others go on without it", || (load(&lab, "m1", 50)["failed"] == 0).then_some(()));
+    lab.until("the other hosts serve all requests", || (load(&lab, "m1", 50)["failed"] == 0).then_some(()));
     lab.until_running("m1", "web", 5);
     lab.until("20 s are over", || (cut.elapsed() > Duration::from_secs(20)).then_some(()));
     lab.plug("w1");
@@ -186,11 +187,11 @@ fn services_and_networks_that_come_and_go_leave_nothing_behind() {
         }
         services.iter().rev().for_each(|service| drop(lab.must("m1", &["service", "rm", service])));
         for network in &networks {
-            lab.until("the network goes", || (lab.ask("m1", &["network", "rm", network]).code == 0).then_some(()));
+            lab.until("the network is removed", || (lab.ask("m1", &["network", "rm", network]).code == 0).then_some(()));
         }
     }
     for (host, before) in ["m1", "w1"].into_iter().zip(before) {
-        lab.until(&format!("{host} is as it was: {before}"), || (leftovers(&lab, host) == before).then_some(()));
+        lab.until(&format!("{host} is back to its initial state: {before}"), || (leftovers(&lab, host) == before).then_some(()));
     }
     let networks = lab.list("m1", &["network", "inspect", "default"]);
     assert_eq!(networks[0]["Used"], 0, "{networks:?}");

@@ -1,7 +1,7 @@
-//! What users may ask of the network, one thing after the other on three real hosts: which replica a client reaches, what names stand for,
-//! all forms of published ports, ports that are taken, networks without a way out, and services that change their networks.
+//! Tests the network options in sequence on three real hosts: client affinity, DNS names, every
+//! form of published port, port conflicts, internal networks, and changing a service's networks.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 const HOSTS: [&str; 3] = ["m1", "w1", "w2"];
 
-/// A service of the image `echo`, with flags, and arguments of its command.
+/// Creates a service from the image `echo` with the given flags and command arguments.
 fn create(lab: &Lab, name: &str, flags: &[&str], arguments: &[&str]) {
     lab.must("m1", &[&["service", "create", "--name", name], flags, &["echo"], arguments].concat());
 }
@@ -20,12 +20,12 @@ fn inspect(lab: &Lab, service: &str) -> Value {
     lab.list("m1", &["service", "inspect", service]).pop().unwrap()
 }
 
-/// `address:port` of a host.
+/// Returns `address:port` for a host.
 fn at(lab: &Lab, host: &str, port: u16) -> String {
     format!("{}:{port}", lab.ip(host))
 }
 
-/// Waits until every host answers a client at a port.
+/// Waits until every host responds on a port.
 fn until_open(lab: &Lab, port: u16, way: &str) {
     for host in HOSTS {
         let to = at(lab, host, port);
@@ -48,13 +48,14 @@ fn all_that_users_may_ask_of_the_network() {
     the_port_of_a_program_that_is_gone_is_opened(&lab);
 }
 
-/// `--endpoint-affinity client-ip`: through any host's port, and through the service's address.
+/// `--endpoint-affinity client-ip` applies through the published port of any host, and through the
+/// VIP.
 fn each_client_keeps_its_replica(lab: &Lab) {
     create(lab, "sticky", &["--replicas", "4", "--publish", "8081:80", "--endpoint-affinity", "client-ip"], &[]);
     until_open(lab, 8081, "new");
     for client in ["client", "far"] {
         let met: BTreeSet<String> = HOSTS.iter().flat_map(|host| answerers(&load(lab, client, &at(lab, host, 8081), 20, "new"))).collect();
-        assert_eq!(met.len(), 1, "{client} is led to one replica by every host: {met:?}");
+        assert_eq!(met.len(), 1, "every host sends {client} to the same replica: {met:?}");
     }
     for probe in inside(lab, "m1", "probe") {
         let vip = addresses(lab, &probe, "sticky").pop_first().unwrap();
@@ -62,12 +63,12 @@ fn each_client_keeps_its_replica(lab: &Lab) {
         assert_eq!((answered(&answers), answerers(&answers).len()), (20, 1), "{probe:?}: {answers}");
     }
     lab.must("m1", &["service", "update", "--endpoint-affinity", "none", "sticky"]);
-    lab.until("a client meets all replicas", || {
+    lab.until("a client reaches all replicas", || {
         (answerers(&load(lab, "client", &at(lab, "w1", 8081), 20, "new")).len() == 4).then_some(())
     });
 }
 
-/// `--endpoint-mode dnsrr`, aliases, and names of single tasks.
+/// Tests `--endpoint-mode dnsrr`, aliases, and the names of tasks.
 fn names_stand_for_what_was_asked(lab: &Lab) {
     lab.must("m1", &["network", "create", "back"]);
     create(lab, "rotated", &["--replicas", "3", "--endpoint-mode", "dnsrr"], &[]);
@@ -97,7 +98,7 @@ fn names_stand_for_what_was_asked(lab: &Lab) {
     lab.until("a removed service has no name", || addresses(lab, &probe, "rotated").is_empty().then_some(()));
 }
 
-/// UDP, a range, and a port that the cluster chooses.
+/// Tests a UDP port, a port range, and an automatically assigned port.
 fn ports_of_every_form_answer_on_every_host(lab: &Lab) {
     create(lab, "datagrams", &["--replicas", "3", "--publish", "8053:80/udp"], &[]);
     create(lab, "range", &["--publish", "8000-8002:80-82"], &["/bin/echo", "80", "81", "82"]);
@@ -123,7 +124,7 @@ fn ports_of_every_form_answer_on_every_host(lab: &Lab) {
     lab.must("m1", &["service", "update", "--publish-rm", "81", "range"]);
     for host in HOSTS {
         let shut = at(lab, host, 8001);
-        lab.until(&format!("{shut} is shut"), || (answered(&load(lab, "client", &shut, 1, "new")) == 0).then_some(()));
+        lab.until(&format!("{shut} is closed"), || (answered(&load(lab, "client", &shut, 1, "new")) == 0).then_some(()));
         assert_eq!(answered(&load(lab, "client", &at(lab, host, 8002), 3, "new")), 3, "the others stay open on {host}");
     }
 }
@@ -131,19 +132,20 @@ fn ports_of_every_form_answer_on_every_host(lab: &Lab) {
 fn a_port_of_another_service_is_refused(lab: &Lab) {
     for port in ["8081:80", "mode=host,target=80,published=8081"] {
         let refused = lab.ask("m1", &["service", "create", "--name", "second", "--publish", port, "echo"]);
-        assert!(refused.code != 0 && refused.err.contains("8081/tcp is published by service sticky"), "{port}: {}", refused.err);
+        assert!(refused.code != 0 && refused.err.contains("8081/tcp is already published by service sticky"), "{port}: {}", refused.err);
     }
     let refused = lab.ask("m1", &["service", "update", "--publish-add", "8000:80", "sticky"]);
-    assert!(refused.code != 0 && refused.err.contains("8000/tcp is published by service range"), "{}", refused.err);
+    assert!(refused.code != 0 && refused.err.contains("8000/tcp is already published by service range"), "{}", refused.err);
     create(lab, "second", &["--publish", "8081:80/udp"], &[]);
 }
 
-/// As with sshd: the port is open on the other hosts, and it is said where it is not.
+/// A host process such as sshd keeps its port. The port is published on the other hosts, and the
+/// conflict is reported.
 fn a_port_of_a_hosts_own_program_stays_its_own(lab: &Lab) {
     serve(lab, "w1", 8090);
     create(lab, "late", &["--replicas", "3", "--publish", "8090:80"], &[]);
     let words = "8090/tcp is not open on w1";
-    lab.until("the host with the program is named", || {
+    lab.until("the host with the conflict is reported", || {
         inspect(lab, "late")["Endpoint"]["Conflicts"].to_string().contains(words).then_some(())
     });
     let listed = lab.must("m1", &["service", "ps", "late"]);
@@ -157,16 +159,16 @@ fn a_port_of_a_hosts_own_program_stays_its_own(lab: &Lab) {
     end_serving(lab, "w1", 8090);
 }
 
-/// It has had a minute to come back.
+/// By now, the minute for which the port stays reserved for the host process has passed.
 fn the_port_of_a_program_that_is_gone_is_opened(lab: &Lab) {
     lab.until("the port is open on w1 too when its program has ended", || {
         let answers = load(lab, "client", &at(lab, "w1", 8090), 9, "new");
         (answered(&answers) == 9 && answerers(&answers).iter().all(|name| name.starts_with("late."))).then_some(())
     });
-    lab.until("no host is named any more", || inspect(lab, "late")["Endpoint"]["Conflicts"].is_null().then_some(()));
+    lab.until("no conflict is reported any more", || inspect(lab, "late")["Endpoint"]["Conflicts"].is_null().then_some(()));
 }
 
-/// `service update --network-add` and `--network-rm`.
+/// Tests `service update --network-add` and `--network-rm`.
 fn services_change_their_networks(lab: &Lab) {
     create(lab, "roamer", &["--replicas", "2"], &[]);
     let (probe, user) = (inside(lab, "m1", "probe").remove(0), inside(lab, "m1", "user").remove(0));
@@ -178,23 +180,23 @@ fn services_change_their_networks(lab: &Lab) {
         assert_eq!(found.len(), 1, "{name} in {asker:?}");
         assert_eq!(answered(&load_within(lab, asker, &format!("{}:80", found.first().unwrap()), 4, "new")), 4, "{name} in {asker:?}");
     }
-    assert_eq!(addresses(lab, &probe, "roamer").pop_first(), Some(before.clone()), "its address in the network that stays");
+    assert_eq!(addresses(lab, &probe, "roamer").pop_first(), Some(before.clone()), "it keeps its address in the existing network");
     lab.must("m1", &["service", "update", "--network-rm", "default", "roamer"]);
-    lab.until("its old network does not know it", || addresses(lab, &probe, "roamer").is_empty().then_some(()));
-    assert_eq!(answered(&load_within(lab, &probe, &format!("{before}:80"), 1, "new")), 0, "its old address leads nowhere");
+    lab.until("it no longer resolves in its old network", || addresses(lab, &probe, "roamer").is_empty().then_some(()));
+    assert_eq!(answered(&load_within(lab, &probe, &format!("{before}:80"), 1, "new")), 0, "its old address is unreachable");
     let tasks: Vec<String> = addresses(lab, &user, "tasks.roamer").iter().map(|address| format!("{address}:80")).collect();
     assert_eq!((tasks.len(), answering(lab, &user, &tasks)), (2, tasks.clone()), "within its network");
     assert!(answering(lab, &probe, &tasks).is_empty(), "from its old network");
 }
 
-/// Names of the world, as the hosts' resolver sees questions for them: how many came to it.
+/// Returns how many DNS queries the hosts' upstream resolver has received.
 fn questions(lab: &Lab) -> u64 {
     let counter = lab.shell("far", "nft list chain ip seen questions").out;
     let packets = counter.split("packets ").nth(1).and_then(|rest| rest.split(' ').next());
     packets.unwrap_or_else(|| panic!("{counter}")).parse().unwrap()
 }
 
-/// `network create --internal`: its members reach each other and nothing else, not even by asking for names.
+/// Members of an internal network reach each other and nothing else, not even through DNS queries.
 fn an_internal_network_has_no_way_out(lab: &Lab) {
     let rules = "table ip seen { chain questions { type filter hook input priority 0; udp dport 53 counter; }; }";
     lab.shell("far", &format!("echo '{rules}' | nft -f -"));
@@ -211,23 +213,23 @@ fn an_internal_network_has_no_way_out(lab: &Lab) {
 
     let probe = inside(lab, "m1", "probe").remove(0);
     for to in &world {
-        assert_eq!(answered(&load_within(lab, &probe, to, 1, "new")), 1, "from a network with a way out: {to}");
+        assert_eq!(answered(&load_within(lab, &probe, to, 1, "new")), 1, "from a network with external access: {to}");
     }
     let before = questions(lab);
     let _ = within(lab, &probe, "busybox nslookup outside.example 169.254.1.53");
     let asked = questions(lab);
-    assert!(asked > before, "the hosts' resolver is asked for names of the world");
+    assert!(asked > before, "external names are forwarded to the hosts' resolver");
 
     for hidden in inside(lab, "m1", "hidden") {
         let vip = addresses(lab, &hidden, "hidden").pop_first().unwrap();
         assert_eq!(answered(&load_within(lab, &hidden, &format!("{vip}:80"), 6, "new")), 6, "its own service: {hidden:?}");
-        // The address of the name service is the host's own, and leads to nothing else of the host.
+        // The DNS server's address belongs to the host, but must not expose the host's other ports.
         let of_the_host = "169.254.1.53:8070".to_owned();
         let reached = answering(lab, &hidden, &[world.as_slice(), &[of_the_host]].concat());
         assert!(reached.is_empty(), "{hidden:?} reaches {reached:?}");
         let _ = within(lab, &hidden, "busybox nslookup outside.example 169.254.1.53");
     }
-    assert_eq!(questions(lab), asked, "a question left the internal network");
+    assert_eq!(questions(lab), asked, "a DNS query left the internal network");
     let published = lab.ask("m1", &["service", "create", "--name", "shown", "--network", "vault", "--publish", "8091:80", "echo"]);
     assert!(published.code != 0 && published.err.contains("vault"), "{}{}", published.out, published.err);
 }

@@ -1,11 +1,12 @@
-//! A registry outside that wants a password: the cluster is logged in once, its images run on all hosts, and the registry is asked once.
+//! External registries that require credentials. After one login, their images run on all hosts,
+//! and each blob is downloaded only once.
 
 use std::collections::BTreeMap;
 
 use cluster_lab::{Answer, Lab, binary};
 
-/// Serves what is below `/run/registry` at port 5000 of its host, without TLS, to whoever knows that the password is `geheim`. It writes down who asks
-/// for what.
+/// Starts a registry on port 5000, without TLS and with the password `geheim`. It stores its data
+/// in `/run/registry` and logs each request.
 const REGISTRY: &str = r#"
 mkdir -p /run/registry
 echo 'shop:$2b$04$./RiZZDs5D.5Z/uojXis5OLnUfPfcfRlKek9XxLgVwey74tpz2eCG' >/run/users
@@ -18,7 +19,7 @@ EOF
 docker-registry serve /run/registry.yml >/run/registry.log 2>&1 </dev/null & echo $! >/run/registry.pid
 "#;
 
-/// How often each layer and configuration was sent.
+/// Returns how often the registry sent each blob.
 fn sent(lab: &Lab) -> BTreeMap<String, usize> {
     let log = lab.shell("x1", r#"grep -o '"GET /v2/[^ ]*/blobs/[^ ]* HTTP[^"]*" 200' /run/registry.log"#).out;
     log.lines().fold(BTreeMap::new(), |mut sent, line| {
@@ -27,12 +28,13 @@ fn sent(lab: &Lab) -> BTreeMap<String, usize> {
     })
 }
 
-/// Serves an image of so many bytes on `x1`, brought by somebody who has nothing to do with the cluster. Its name.
+/// Starts a registry on `x1`, which is not in the cluster, pushes an image of `bytes` bytes, and
+/// returns the image's name.
 fn fill(lab: &Lab, registry: &str, bytes: u32) -> String {
     fill_with(lab, REGISTRY, registry, bytes)
 }
 
-/// The same with the registry that `script` starts.
+/// Like [`fill`], with the registry that `script` starts.
 fn fill_with(lab: &Lab, script: &str, registry: &str, bytes: u32) -> String {
     lab.import("x1");
     lab.shell("x1", script);
@@ -61,7 +63,7 @@ fn one_login_and_one_download_serve_all_hosts() {
     let refused = lab.ask("m1", &["image", "pull", &image]);
     assert!(refused.code != 0 && refused.err.contains(&format!("cluster login {registry}")), "{refused:?}");
     let refused = login("wrong");
-    assert!(refused.code != 0 && refused.err.contains("not logged in"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("failed to log in"), "{refused:?}");
     let known = login("geheim");
     assert_eq!(known.code, 0, "{known:?}");
     let logins = lab.list("m2", &["registry", "ls"]);
@@ -72,7 +74,7 @@ fn one_login_and_one_download_serve_all_hosts() {
     let sent = sent(&lab);
     assert!(sent.len() >= 2 && sent.values().all(|times| *times == 1), "{sent:?}");
 
-    // A host that comes when the registry is gone gets it from the others.
+    // A host that joins after the registry is gone gets the image from the other nodes.
     lab.shell("x1", "kill $(cat /run/registry.pid)");
     lab.join("m1", "worker", &["w2"]);
     lab.until_running("m1", "shop", 4);
@@ -80,7 +82,8 @@ fn one_login_and_one_download_serve_all_hosts() {
     assert_eq!(lab.list("m1", &["registry", "ls"]).len(), 0);
 }
 
-/// The registry needs two seconds for the image. Meanwhile the leader is gone, and another manager has no room for anything.
+/// The download takes two seconds. Meanwhile the leader is killed, and another manager's disk is
+/// too full for the image.
 #[test]
 fn an_image_from_outside_comes_in_spite_of_a_lost_leader_and_a_full_disk() {
     let (managers, hosts) = (["m1", "m2", "m3"], ["m1", "m2", "m3", "w1", "w2", "x1"]);
@@ -106,7 +109,8 @@ fn an_image_from_outside_comes_in_spite_of_a_lost_leader_and_a_full_disk() {
     lab.until_running(left, "shop", 2);
 }
 
-/// A registry behind nginx at port 5000, which logs each request. While `/run/limited` exists it responds as Docker Hub does at its limit.
+/// A registry behind nginx at port 5000, which logs each request. While `/run/limited` exists it
+/// responds as Docker Hub does at its limit.
 const COUNTING: &str = r#"
 mkdir -p /run/registry
 printf 'version: 0.1\nstorage: {filesystem: {rootdirectory: /run/registry}}\nhttp: {addr: "127.0.0.1:5001"}\n' >/run/registry.yml
@@ -126,8 +130,8 @@ EOF
 nginx -e /run/nginx.err -c /run/nginx.conf </dev/null >/dev/null 2>&1
 "#;
 
-/// Stores an index as `shop/web:$1`. It has a variant of the manifest of `shop/web:1` for each further argument, which is an architecture,
-/// and an attestation for each of these.
+/// Stores an index as `shop/web:$1`. It has a variant of the manifest of `shop/web:1` for each
+/// further argument, which is an architecture, and an attestation for each of these.
 const INDEX: &str = r#"
 set -e
 tag=$1; shift; cd "$(mktemp -d -p /run)"
@@ -164,7 +168,7 @@ fn a_deploy_spares_the_pull_limit_and_fails_when_the_registry_refuses() {
     let file = lab.folder().join("compose.yaml");
     let service = |name| format!("  {name}: {{image: '{registry}/shop/web:all'}}\n");
     assert!(std::fs::write(&file, format!("name: shop\nservices:\n{}", ["a", "b", "c", "d", "e"].map(service).concat())).is_ok());
-    // A follower must wait for the leader while that repeats its requests to the registry.
+    // A follower must wait while the leader retries its requests to the registry.
     let follower = if lab.leader(&hosts[..3]) == "m2" { "m3" } else { "m2" };
     let run = |words: &[&str]| lab.ask(follower, &[words, &["-f", &file.display().to_string()]].concat());
     requests();
@@ -193,7 +197,8 @@ fn a_deploy_spares_the_pull_limit_and_fails_when_the_registry_refuses() {
     assert!(offline.code == 0 && offline.err.contains("cannot be reached"), "{offline:?}");
 }
 
-/// The helper prints whatever password is in a file, like one for a registry whose passwords expire.
+/// The helper prints whatever password is in a file, like one for a registry whose passwords
+/// expire.
 #[test]
 fn a_credential_helper_provides_the_current_password() {
     let mut lab = Lab::boot(&["m1", "x1"]);

@@ -1,8 +1,9 @@
-//! One tag, two releases: a service runs the content that its tag meant when it was made or updated, on every host, until the next update.
+//! Digest pinning. On every host, a service runs the image that its tag pointed to when the service
+//! was last created or updated.
 
 use cluster_lab::Lab;
 
-/// Serves the images below `/registry` at port 5000 of its host, without TLS.
+/// Starts a registry on port 5000, without TLS. It stores its data in `/run/registry`.
 const REGISTRY: &str = "mkdir -p /run/registry && printf 'version: 0.1\nstorage: {filesystem: {rootdirectory: /run/registry}}\nhttp: {addr: \":5000\"}\n' \
      >/run/registry.yml && { docker-registry serve /run/registry.yml >/dev/null 2>&1 </dev/null & echo $! >/run/registry.pid; }";
 
@@ -24,7 +25,7 @@ printf '{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+js
 curl -fsS -X PUT -H 'Content-Type: application/vnd.oci.image.manifest.v1+json' --data-binary @manifest "$at/manifests/1"
 "#;
 
-/// The releases that run on a host, one a container.
+/// Returns the release of each container running on the hosts, concatenated.
 fn releases(lab: &Lab, hosts: &[&str]) -> String {
     let script = r"for pid in $(pgrep -x httpd); do tr '\0' '\n' </proc/$pid/environ | sed -n 's/^RELEASE=//p'; done";
     hosts.iter().map(|host| lab.shell(host, script).out.replace('\n', "")).collect()
@@ -50,20 +51,20 @@ fn a_service_runs_one_release_everywhere_until_it_is_updated() {
     push("1");
     lab.must("m1", &["service", "create", "--name", "shop", "--replicas", "2", &image]);
     until("two of the first release", "11");
-    assert_eq!(lab.list("m1", &["service", "ls"])[0]["Image"], image.as_str(), "people know it by its tag");
+    assert_eq!(lab.list("m1", &["service", "ls"])[0]["Image"], image.as_str(), "the image is shown by its tag");
     push("2");
     lab.must("m1", &["service", "scale", "shop=3"]);
-    until("a host that comes later runs the same", "111");
+    until("a new replica runs the same release", "111");
     lab.must("m1", &["service", "update", "--image", &image, "shop"]);
     until("the same tag with other content is an update", "222");
     lab.must("m1", &["service", "rollback", "shop"]);
-    until("and has a way back", "111");
+    until("a rollback restores the first release", "111");
 
     lab.shell("m1", "kill $(cat /run/registry.pid)");
     let update = lab.must("m1", &["service", "update", "--image", &image, "shop"]);
-    assert!(update.err.contains("warning: it is not known what"), "{}", update.err);
-    assert_eq!(releases(&lab, &hosts), "111", "without the registry's word the service stays as it is");
+    assert!(update.err.contains("warning: could not resolve image"), "{}", update.err);
+    assert_eq!(releases(&lab, &hosts), "111", "the service is unchanged if the tag cannot be resolved");
     let pruned = lab.must("w1", &["image", "prune", "--all", "--force"]);
     assert!(pruned.out.contains("deleted: sha256:") && pruned.out.contains("Total reclaimed space: "), "{}", pruned.out);
-    assert_eq!(lab.list("w1", &["image", "ls"]).len(), 1, "what runs keeps its image");
+    assert_eq!(lab.list("w1", &["image", "ls"]).len(), 1, "an image in use is not pruned");
 }

@@ -1,6 +1,7 @@
-//! Where tasks may run, what moves them, and what is said when they cannot.
+//! Placement constraints, drains and rebalancing, and the errors for tasks that cannot be
+//! scheduled.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ fn hosts(lab: &Lab, service: &str) -> BTreeSet<String> {
     lab.running("m1", service).iter().map(|task| task["Node"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Asserts how a command ended, and that its words name all of this.
+/// Asserts a command's exit code, and that its error output contains all of `words`.
 fn told(answer: &Answer, code: i32, words: &[&str]) {
     assert_eq!(answer.code, code, "{}{}", answer.out, answer.err);
     for word in words {
@@ -22,10 +23,10 @@ fn told(answer: &Answer, code: i32, words: &[&str]) {
 fn tasks_go_where_they_may_and_it_is_said_why_they_go_nowhere() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let create = |words: &[&str]| lab.ask("m1", &[&["service", "create", "--timeout", "3s"], words, &["web"]].concat());
-    told(&create(&["--name", "big", "--reserve-memory", "60t"]), 6, &["m1", "w1", "w2", "60 TiB of memory"]);
+    told(&create(&["--name", "big", "--reserve-memory", "60t"]), 6, &["m1", "w1", "w2", "insufficient memory (60 TiB requested"]);
     told(&create(&["--name", "mars", "--constraint", "node.labels.planet==mars"]), 6, &["w1", "node.labels.planet == mars"]);
     told(&create(&["--name", "few", "--replicas", "4", "--replicas-max-per-node", "1"]), 6, &["few is at 3/4", "w2"]);
-    told(&create(&["--name", "port", "--replicas", "4", "-p", "mode=host,target=80,published=8099"]), 6, &["8099/tcp is taken"]);
+    told(&create(&["--name", "port", "--replicas", "4", "-p", "mode=host,target=80,published=8099"]), 6, &["port 8099/tcp in use"]);
     lab.must("m1", &["node", "update", "--label-add", "planet=mars", "w2"]);
     lab.until_running("m1", "mars", 1);
     assert_eq!(hosts(&lab, "mars"), ["w2".to_owned()].into());
@@ -57,7 +58,8 @@ fn on(lab: &Lab, service: &str, host: &str) -> usize {
     lab.running("m1", service).iter().filter(|task| task["Node"] == host).count()
 }
 
-/// A place in move has two tasks: the old one stays until the new one serves, so none is ever missing.
+/// A moving slot has two tasks. The old one runs until the new one is serving, so no replica is
+/// ever missing.
 fn a_drain_moves_no_more_at_a_time_than_it_was_told(lab: &Lab) {
     lab.must("m1", &["service", "create", "--name", "web", "--replicas", "8", "--constraint", "node.role==worker", "web"]);
     assert_eq!((on(lab, "web", "w1"), on(lab, "web", "w2")), (4, 4));
@@ -65,12 +67,12 @@ fn a_drain_moves_no_more_at_a_time_than_it_was_told(lab: &Lab) {
     while drain.try_wait().unwrap().is_none() {
         let tasks = lab.list("m1", &["service", "ps", "web", "--filter", "desired-state=running"]);
         let running = tasks.iter().filter(|task| task["CurrentState"].as_str().unwrap().starts_with("Running")).count();
-        assert!(running >= 8 && tasks.len() <= 10, "two places move at a time, and none is missing: {tasks:?}");
+        assert!(running >= 8 && tasks.len() <= 10, "two slots move at a time, and no replica is missing: {tasks:?}");
     }
     let ended = drain.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&ended.stderr);
     assert!(ended.status.success(), "{said}");
-    assert_eq!(said.matches(": moved to w2").count(), 4, "each with a line: {said}");
+    assert_eq!(said.matches(": moved to w2").count(), 4, "each move is reported: {said}");
     assert!(said.contains("w1 is drained") && said.contains("4 tasks have left it"), "{said}");
     assert_eq!((on(lab, "web", "w1"), on(lab, "web", "w2")), (0, 8));
     lab.must("m1", &["node", "update", "--availability", "active", "w1"]);
@@ -101,11 +103,11 @@ fn a_drain_names_what_cannot_move(lab: &Lab) {
     lab.must("m1", &["service", "create", "--name", "port", "--replicas", "3", "-p", "mode=host,target=80,published=8101", "web"]);
     let place = lab.running("m1", "port").into_iter().find(|task| task["Node"] == "w1").unwrap();
     let drain = lab.ask("m1", &["node", "drain", "--max-unavailable", "4", "--timeout", "5s", "w1"]);
-    told(&drain, 9, &[&format!("{}: cannot move: ", place["Name"].as_str().unwrap()), "8101/tcp is taken"]);
-    assert_eq!(on(lab, "port", "w1"), 1, "it runs on meanwhile");
+    told(&drain, 9, &[&format!("{}: cannot move: ", place["Name"].as_str().unwrap()), "port 8101/tcp in use"]);
+    assert_eq!(on(lab, "port", "w1"), 1, "the task keeps running meanwhile");
     told(&lab.ask("m1", &["node", "drain", "--deadline", "1s", "w1"]), 0, &["w1 is drained"]);
     assert_eq!((on(lab, "port", "w1"), on(lab, "web", "w1")), (0, 0));
-    lab.until("what can move has moved", || (on(lab, "web", "w2") == 8).then_some(()));
+    lab.until("all movable tasks have moved", || (on(lab, "web", "w2") == 8).then_some(()));
     assert_eq!(lab.running("m1", "port").len(), 2);
 }
 
@@ -121,8 +123,8 @@ fn a_published_port_answers_from_other_hosts_and_a_taken_one_is_named() {
     lab.must("m1", &["service", "rm", "web"]);
 
     lab.shell("w1", "curl -s http://127.0.0.1:8100; busybox nc -l -p 8100 >/dev/null 2>&1 </dev/null & echo $! >/run/listener");
-    told(&create(&["--name", "other", "-p", "mode=host,target=80,published=8100"]), 7, &["w1", "8100/tcp is taken on this host"]);
-    // It stays that program's for a while after its end.
+    told(&create(&["--name", "other", "-p", "mode=host,target=80,published=8100"]), 7, &["w1", "8100/tcp is in use by another program or container"]);
+    // The port stays reserved for that process for a while after it exits.
     lab.shell("w1", "kill $(cat /run/listener)");
     lab.must("m1", &["service", "update", "--publish-rm", "80", "--publish-add", "mode=host,target=80,published=8102", "other"]);
     lab.until_running("m1", "other", 1);

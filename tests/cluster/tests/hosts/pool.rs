@@ -1,15 +1,17 @@
-//! A network that has no address left: it is said, and what waits goes on as soon as something is given back.
+//! A network that runs out of addresses is reported, and pending tasks start as soon as addresses
+//! are freed.
 
-#![expect(clippy::unwrap_used, reason = "a helper of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeSet;
 
 use cluster_lab::Lab;
 
-/// Addresses of the small network: the managers cut it into four blocks of two, and the services have one block.
+/// The task addresses of the small network. It is split into four blocks of two, and one block is
+/// for VIPs.
 const ADDRESSES: usize = 6;
 
-/// What `service ps` says of the tasks of a service that wait.
+/// Returns the errors that `service ps` shows for the pending tasks of a service.
 fn reasons(lab: &Lab, service: &str) -> BTreeSet<String> {
     let tasks = lab.list("m1", &["service", "ps", service, "--no-trunc", "--filter", "desired-state=running"]);
     let waiting = tasks.iter().filter(|task| !task["CurrentState"].as_str().unwrap().starts_with("Running"));
@@ -28,11 +30,11 @@ fn an_exhausted_network_is_named_and_what_waits_starts_when_addresses_are_given_
     create("first", ADDRESSES + 2);
     lab.until_running("m1", "first", ADDRESSES);
     let words = "network small (10.130.0.0/29) has no free address";
-    lab.until("the reason is told", || {
+    lab.until("the reason is reported", || {
         let told = reasons(&lab, "first");
         (told.len() == 1 && told.first().unwrap().contains(words)).then_some(())
     });
-    // One is of the services.
+    // One address is the service's VIP.
     let network = lab.list("m1", &["network", "inspect", "small"]).pop().unwrap();
     assert_eq!((network["Free"].as_u64(), network["Used"].as_u64()), (Some(1), Some(7)), "{network}");
 
@@ -47,7 +49,7 @@ fn an_exhausted_network_is_named_and_what_waits_starts_when_addresses_are_given_
     assert_eq!((reasons(&lab, "first"), reasons(&lab, "second")), (BTreeSet::new(), BTreeSet::new()));
 
     lab.must("m1", &["service", "rm", "first", "second"]);
-    lab.until("nothing of it is used", || {
+    lab.until("no address is in use", || {
         let network = lab.list("m1", &["network", "inspect", "small"]).pop()?;
         (network["Used"] == 0).then_some(())
     });

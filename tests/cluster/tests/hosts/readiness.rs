@@ -1,6 +1,7 @@
-//! A container that lives but is not ready stays, and gets no traffic until it is; one that no longer lives is replaced.
+//! A container that fails its readiness check keeps running but gets no traffic. One that fails its
+//! health check is replaced.
 
-#![expect(clippy::unwrap_used, reason = "a helper of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +12,8 @@ use cluster_lab::{Lab, containers};
 #[test]
 fn what_is_not_ready_is_kept_and_gets_no_traffic() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    // A container is not ready while a file has its name; hosts of a lab have this machine's files.
+    // A container is not ready while a file with its name exists. Lab hosts share this machine's
+    // file system.
     let busy = tempfile::tempdir().unwrap();
     fs::write(busy.path().join("web.1"), "").unwrap();
     fs::write(busy.path().join("web.2"), "").unwrap();
@@ -24,26 +26,27 @@ fn what_is_not_ready_is_kept_and_gets_no_traffic() {
     lab.until_running("m1", "web", 2);
     let first = containers(&lab, "m1", "web");
 
-    // Eight connections to each host; which container answered.
+    // Open eight connections to each host, and collect the containers that respond.
     let ask = "for i in 1 2 3 4 5 6 7 8; do curl -s -m 5 http://127.0.0.1:8080/ | grep container; done";
     let answering = || -> BTreeSet<String> {
         let lines = [lab.ip("m1"), lab.ip("w1")].map(|ip| lab.shell("m1", &ask.replace("127.0.0.1", &ip)).out);
         lines.iter().flat_map(|out| out.lines()).map(ToOwned::to_owned).collect()
     };
     let names = |names: &[&str]| names.iter().map(|name| format!("container {name}")).collect::<BTreeSet<_>>();
-    assert_eq!(answering(), names(&[]), "nobody is ready");
+    assert_eq!(answering(), names(&[]), "no container is ready");
     let free = |name: &str| fs::remove_file(busy.path().join(name)).unwrap();
     free("web.2");
     lab.until("the one that is ready answers", || (answering() == names(&["web.2"])).then_some(()));
     free("web.1");
     lab.until("both answer", || (answering() == names(&["web.1", "web.2"])).then_some(()));
     fs::write(busy.path().join("web.2"), "").unwrap();
-    lab.until("the one that is busy gets nothing", || (answering() == names(&["web.1"])).then_some(()));
+    lab.until("the unready container gets no traffic", || (answering() == names(&["web.1"])).then_some(()));
     assert_eq!(containers(&lab, "m1", "web"), first, "no container was replaced for it");
     what_fails_its_health_check_is_replaced(&lab, busy.path(), &mount);
 }
 
-/// The check is the flag's: the image has none. A task fails it while a file has its name.
+/// The health check comes from the flag, because the image has none. A task fails it while a file
+/// with the task's name exists.
 fn what_fails_its_health_check_is_replaced(lab: &Lab, busy: &Path, mount: &str) {
     let check = "test ! -e /busy/$(hostname) || { echo what it does; echo too busy to live; exit 1; }";
     let flags =
@@ -62,7 +65,7 @@ fn what_fails_its_health_check_is_replaced(lab: &Lab, busy: &Path, mount: &str) 
     assert!(said.contains("    | what it does\n    | too busy to live\n"), "{said}");
     let inspected = lab.list("m1", &["service", "inspect", failed["ID"].as_str().unwrap()]).pop().unwrap();
     assert_eq!(inspected["Status"]["Health"]["Output"], "what it does\ntoo busy to live\n", "{inspected}");
-    lab.until("another one is healthy in its place", || {
+    lab.until("a healthy task has replaced it", || {
         let running = lab.running("m1", "live");
         (running.len() == 2 && running.iter().all(|task| task["Health"] == "healthy")).then_some(())
     });

@@ -1,11 +1,11 @@
-//! Managers lost for good: one that is left goes on, or a new one from a backup, and no container stops for it. One lab lives through all of
-//! it, from bad to worse.
+//! Recovery after managers are permanently lost, from a surviving manager or from a backup, without
+//! stopping any container. One lab goes through all scenarios in order of severity.
 
 use std::collections::BTreeSet;
 
 use cluster_lab::{Container, Lab, containers};
 
-/// The containers of `web` on these hosts.
+/// Returns the containers of `web` on these hosts.
 fn on(lab: &Lab, asked: &str, hosts: &[&str]) -> BTreeSet<Container> {
     let running = lab.running(asked, "web");
     let there = |task: &&serde_json::Value| hosts.iter().any(|host| task["Node"] == *host);
@@ -45,18 +45,18 @@ fn no_loss_of_managers_loses_the_cluster_or_a_container() {
 
 fn majority_lost(lab: &mut Lab) {
     let early = lab.ask("m1", &["recover", "--yes"]);
-    assert!(early.code == 1 && early.err.contains("3 of 3 managers answer"), "{}", early.err);
+    assert!(early.code == 1 && early.err.contains("3 of 3 managers are reachable"), "{}", early.err);
     lab.power_off("m2");
     lab.power_off("m3");
     lab.until("nothing can be changed", || stuck(lab, "m1"));
     let unasked = lab.ask("m1", &["recover"]);
-    assert!(unasked.code == 2 && unasked.err.contains("given up  the manager m2"), "{}", unasked.err);
+    assert!(unasked.code == 2 && unasked.err.contains("demoted   the manager m2"), "{}", unasked.err);
     lab.must("m1", &["recover", "--yes"]);
     lab.must("m1", &["service", "create", "--name", "next", "--replicas", "2", "web"]);
     ["w1", "w2"].iter().for_each(|host| until_node(lab, "m1", host, "Ready", ""));
 }
 
-/// Two of three come back together: a majority of the managers that there were.
+/// Two of the three original managers return together, which is a majority of the old membership.
 fn old_managers_return(lab: &mut Lab) {
     lab.power_on("m2");
     lab.power_on("m3");
@@ -68,7 +68,7 @@ fn old_managers_return(lab: &mut Lab) {
     until_node(lab, "m1", "m2", "Ready", "Reachable");
 }
 
-/// Each of two managers is recovered while it cannot see the other. The later recovery rules (failures A16).
+/// Two managers are each recovered while partitioned from the other. The later recovery wins.
 fn two_are_recovered(lab: &Lab) {
     lab.unplug("m2");
     lab.until("m1 is alone", || stuck(lab, "m1"));
@@ -82,13 +82,13 @@ fn two_are_recovered(lab: &Lab) {
     lab.must("m2", &["service", "rm", "next"]);
 }
 
-/// The only manager and its disk are gone. There is a backup.
+/// The only manager and its disk are lost, and the cluster is restored from a backup.
 fn all_lost(lab: &mut Lab) {
     let beside = |name: &str| lab.disk("m1").with_file_name(name).display().to_string();
     let (backup, word) = (beside("backup"), beside("passphrase"));
     lab.shell("m1", &format!("echo open sesame >{word}"));
     lab.must("m2", &["backup", &backup, "--passphrase-file", &word]);
-    assert!(lab.ask("m2", &["backup", &backup]).err.contains("not overwritten"));
+    assert!(lab.ask("m2", &["backup", &backup]).err.contains("refusing to overwrite"));
     lab.power_off("m2");
     lab.replace_disk("m2");
     lab.power_on("m2");

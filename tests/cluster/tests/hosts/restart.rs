@@ -1,5 +1,5 @@
-//! A daemon that starts again while no manager can be reached: its containers keep answering, from the view that it saved, and it catches
-//! up once a manager is back.
+//! A daemon restarts while no manager is reachable. It restores networking from its saved view, and
+//! catches up once a manager is back.
 
 use cluster_lab::kernel::{leftovers, settled};
 use cluster_lab::traffic::{addresses, answered, answerers, inside, load};
@@ -19,35 +19,35 @@ fn a_daemon_without_managers_serves_what_it_knew_and_catches_up_later() {
 
     lab.kill_daemon("m1", "KILL");
     lab.kill_daemon("w1", "KILL");
-    assert!(all_answer(&lab), "the kernel goes on without any daemon");
+    assert!(all_answer(&lab), "the kernel keeps forwarding without any daemon");
     lab.shell("w1", "nft flush ruleset");
     assert_eq!(answered(&load(&lab, "client", &web, 1, "new")), 0, "without rules nothing answers");
     lab.start("w1");
     lab.until("w1 answers for all replicas, from the view that it saved", || all_answer(&lab).then_some(()));
-    assert_eq!(addresses(&lab, &on_w1, "web").len(), 1, "names are answered too");
-    // A health check is the same program, and counts while it runs.
-    lab.until("its containers are the three that it had", || (processes(&lab, "w1", "/bin/echo") == 3).then_some(()));
+    assert_eq!(addresses(&lab, &on_w1, "web").len(), 1, "names resolve too");
+    // A health check runs the same program, so it is counted while it runs.
+    lab.until("w1 still runs its three containers", || (processes(&lab, "w1", "/bin/echo") == 3).then_some(()));
 
-    // The view that it saved is behind by the next time that it starts.
+    // Make the saved view stale before the daemon's next start.
     lab.kill_daemon("w1", "KILL");
     lab.start("m1");
     lab.until("the manager answers", || (lab.ask("m1", &["service", "rm", "gone"]).code == 0).then_some(()));
     lab.must("m1", &["service", "create", "--name", "new", "--replicas", "0", "--publish", "8082:80", "echo"]);
     lab.start("w1");
-    // Whether its share of `web` was moved while it was away depends on how long that was.
-    lab.until("w1 runs what it is to run and no more", || {
+    // Whether w1's tasks of `web` were rescheduled depends on how long it was down.
+    lab.until("w1 runs exactly its assigned tasks", || {
         let running = lab.running("m1", "web");
         let share = running.iter().filter(|task| task["Node"] == "w1").count();
         (running.len() == 4 && processes(&lab, "w1", "/bin/echo") == share).then_some(())
     });
-    lab.until("the port of the removed service is shut", || (answered(&load(&lab, "client", &gone, 1, "new")) == 0).then_some(()));
+    lab.until("the port of the removed service is closed", || (answered(&load(&lab, "client", &gone, 1, "new")) == 0).then_some(()));
     lab.until("w1 answers for all replicas", || all_answer(&lab).then_some(()));
     lab.must("m1", &["service", "scale", "new=2"]);
     let new = format!("{}:8082", lab.ip("w1"));
-    lab.until("what is new answers", || (answerers(&load(&lab, "client", &new, 8, "new")).len() == 2).then_some(()));
+    lab.until("the new service responds", || (answerers(&load(&lab, "client", &new, 8, "new")).len() == 2).then_some(()));
 
     lab.must("m1", &["service", "rm", "web", "new"]);
-    lab.until(&format!("w1 is as it was: {bare}"), || (leftovers(&lab, "w1") == bare).then_some(()));
+    lab.until(&format!("w1 is back to its initial state: {bare}"), || (leftovers(&lab, "w1") == bare).then_some(()));
     let node = lab.list("m1", &["node", "inspect", "w1"]).pop().expect("the node");
     assert!(node["Overlay"]["Trouble"].is_null(), "{node}");
 }

@@ -1,4 +1,5 @@
-//! Who is a manager, and who was one: roles that change faster than a node follows, and what old identities are worth.
+//! Role changes that come faster than a node can apply them, and the rejection of former managers'
+//! identities.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,7 +7,7 @@ use std::time::Duration;
 
 use cluster_lab::{Chance, Lab};
 
-/// Promotions and demotions in a row.
+/// The number of consecutive promotion and demotion cycles.
 const CYCLES: usize = 8;
 
 fn role(lab: &Lab, host: &str) -> String {
@@ -14,7 +15,7 @@ fn role(lab: &Lab, host: &str) -> String {
     status["Role"].as_str().unwrap_or_default().to_owned()
 }
 
-/// Waits until a node is what was asked last: by its own word, and by the managers'.
+/// Waits until both the node and the managers report the requested role.
 fn until_settled(lab: &Lab, leader: &str, host: &str, is_manager: bool) {
     lab.until(&format!("{host} is {} manager", if is_manager { "a" } else { "no" }), || {
         let node = lab.list(leader, &["node", "ls"]).into_iter().find(|node| node["Hostname"] == host)?;
@@ -44,7 +45,8 @@ fn roles_end_as_asked_however_fast_they_change() {
     lab.must("m1", &["node", "demote", "w1"]);
     until_settled(&lab, "m1", "w1", false);
 
-    // Demoted as soon as it has joined, and its daemon is started again before it heard of that.
+    // Demote the node right after it joins, and restart its daemon before it learns of the
+    // demotion.
     lab.must("w1", &["leave"]);
     lab.join("m1", "manager", &["w1"]);
     lab.must("m1", &["node", "demote", "w1"]);
@@ -53,7 +55,7 @@ fn roles_end_as_asked_however_fast_they_change() {
     until_settled(&lab, "m1", "w1", false);
 }
 
-/// Copies a host's disk, as a thief or a backup does.
+/// Copies a host's disk, as a thief or a backup would.
 fn copy(lab: &Lab, host: &str) -> PathBuf {
     let copy = lab.disk(host).with_file_name("copy");
     let copied = Command::new("cp").arg("-a").arg(lab.disk(host)).arg(&copy).status();
@@ -61,7 +63,7 @@ fn copy(lab: &Lab, host: &str) -> PathBuf {
     copy
 }
 
-/// Whether somebody with a copied identity gets the managers' join token from a manager.
+/// Returns whether a client with a copied identity can get the manager join token from a manager.
 fn gets_token(lab: &Lab, from: &str, copy: &Path) -> bool {
     let (address, identity) = (lab.address(from), copy.display().to_string());
     lab.ask("thief", &["-H", &address, "--identity", &identity, "join-token", "manager", "-q"]).code == 0
@@ -80,20 +82,21 @@ fn old_identities_of_managers_are_worth_nothing() {
     lab.join("m1", "manager", &["m2", "m3"]);
     for host in ["m1", "m2", "m3"] {
         until_settled(&lab, "m1", host, true);
-        assert!(gets_token(&lab, host, &copy), "it is a manager's identity still");
+        assert!(gets_token(&lab, host, &copy), "the identity still belongs to a manager");
     }
 
     lab.must("m2", &["node", "demote", "m1"]);
     until_settled(&lab, "m2", "m1", false);
     for host in ["m2", "m3"] {
-        assert!(!gets_token(&lab, host, &copy), "{host} obeys a demoted manager");
+        assert!(!gets_token(&lab, host, &copy), "{host} accepts a demoted manager");
     }
     lab.must("m2", &["node", "rm", "--force", "m1"]);
     for host in ["m2", "m3"] {
         lab.until(&format!("{host} refuses a removed manager"), || (!gets_token(&lab, host, &copy)).then_some(()));
     }
 
-    // The host comes back with its old disk: a manager that leads a cluster of its own, where w1 once found the first one.
+    // Restore the host's old disk. It now leads a cluster of its own, at the address where w1
+    // originally joined.
     lab.kill_daemon("m1", "KILL");
     let (disk, copy) = (lab.disk("m1"), copy.display().to_string());
     let restored = Command::new("sh").arg("-c").arg(format!("rm -rf {0}/* && cp -a {copy}/. {0}", disk.display())).status();
@@ -101,7 +104,7 @@ fn old_identities_of_managers_are_worth_nothing() {
     for host in ["m2", "m3"] {
         lab.kill_daemon(host, "KILL");
     }
-    // Each start raises its term: agents obey the highest.
+    // Each start raises its Raft term, and agents follow the leader with the highest term.
     for _ in 0..6 {
         lab.start("m1");
         lab.until("the old manager leads alone", || (lab.ask("m1", &["node", "ls"]).code == 0).then_some(()));
@@ -109,11 +112,11 @@ fn old_identities_of_managers_are_worth_nothing() {
     }
     lab.start("m1");
     let old = lab.address("m1");
-    let status = lab.until("w1 has asked the old manager", || {
+    let status = lab.until("w1 has contacted the old manager", || {
         let status = lab.must("w1", &["status"]).out;
         (status.contains(&old) && (status.contains("Revoked") || status.contains("session      open"))).then_some(status)
     });
-    assert!(status.contains("session      not open"), "w1 obeys a removed manager: {status}");
+    assert!(status.contains("session      not open"), "w1 follows a removed manager: {status}");
     for host in ["m2", "m3"] {
         lab.start(host);
     }

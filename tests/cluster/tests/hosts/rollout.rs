@@ -1,7 +1,8 @@
-//! Updates of real containers: how many at a time, in which order, and what stays when the new ones cannot start.
+//! Rolling updates of real containers: parallelism, order, and which tasks remain when new ones
+//! cannot start.
 
-#![expect(clippy::unwrap_used, reason = "a helper of tests: what goes wrong ends the test")]
-#![expect(clippy::print_stderr, reason = "figures are printed, for people")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+#![expect(clippy::print_stderr, reason = "the tests print their measurements")]
 
 use std::collections::BTreeSet;
 use std::process::Child;
@@ -12,14 +13,16 @@ use serde_json::Value;
 
 const REPLICAS: usize = 5;
 
-/// Looks at the running tasks of `web` while a command runs, which is to succeed. What it said.
+/// Polls the running tasks of `web` while a command runs. Asserts that it succeeds, and returns its
+/// error output.
 fn watched(lab: &Lab, command: Child, look: impl FnMut(&[Value])) -> String {
     let (code, said) = ended(lab, command, look);
     assert_eq!(code, Some(0), "{said}");
     said
 }
 
-/// How a command ended and what it said; the running tasks of `web` are looked at meanwhile.
+/// Polls the running tasks of `web` while a command runs, and returns its exit code and error
+/// output.
 fn ended(lab: &Lab, mut command: Child, mut look: impl FnMut(&[Value])) -> (Option<i32>, String) {
     while command.try_wait().unwrap().is_none() {
         look(&lab.running("m1", "web"));
@@ -48,7 +51,7 @@ fn an_update_replaces_as_many_at_a_time_as_it_was_told() {
     before = after;
     lab.must("m1", &["service", "update", "--update-order", "start-first", "--update-parallelism", "1", "web"]);
     lab.must("m1", &["service", "update", "--label-add", "a=b", "web"]);
-    assert_eq!(containers(&lab, "m1", "web"), before, "neither policy nor labels are in a container");
+    assert_eq!(containers(&lab, "m1", "web"), before, "changing the policy or labels replaces no container");
 
     let update = lab.spawn("m1", &["service", "update", "--force", "web"]);
     watched(&lab, update, |running| {
@@ -69,7 +72,7 @@ fn an_update_to_an_image_that_is_nowhere_stops_at_once_and_the_next_one_mends_it
     for words in ["10.77.0.1:5000", "cannot be reached", "refused"] {
         assert!(failed.err.contains(words), "not `{words}`: {}", failed.err);
     }
-    assert_eq!(containers(&lab, "m1", "web"), before, "no old task stops for an image that is not there");
+    assert_eq!(containers(&lab, "m1", "web"), before, "no old task stops for a missing image");
     lab.must("m1", &["service", "update", "--image", "web", "--timeout", "30s", "web"]);
     assert_eq!(lab.running("m1", "web").len(), 4);
     a_release_that_dies_costs_one_batch(&lab);
@@ -79,7 +82,8 @@ fn an_update_to_an_image_that_is_nowhere_stops_at_once_and_the_next_one_mends_it
     a_host_port_is_given_up_before_the_next_task_takes_it(&lab);
 }
 
-/// Each new task runs for a second, which is long enough for an update that looks at nothing but that to be through.
+/// Each new task runs for one second, which would be long enough for an update without a monitor
+/// period to complete.
 fn a_release_that_dies_costs_one_batch(lab: &Lab) {
     let before = containers(lab, "m1", "web");
     let policy = ["--update-failure-action", "rollback", "--update-monitor", "4s", "--args", "sh -c 'sleep 1; exit 1'"];
@@ -89,7 +93,7 @@ fn a_release_that_dies_costs_one_batch(lab: &Lab) {
     assert_eq!((after.len(), after.intersection(&before).count()), (4, 3), "{}", update.err);
 }
 
-/// One user changes a service again and again while it is being updated, scales it, and wants back what was before.
+/// A user changes a service repeatedly during an update, scales it, and then rolls back.
 fn scaling_is_in_nobodys_way_back(lab: &Lab) {
     for round in 0..40 {
         lab.must("m1", &["service", "update", "--detach", "--env-add", &format!("ROUND={round}"), "--update-monitor", "300ms", "web"]);
@@ -103,7 +107,8 @@ fn scaling_is_in_nobodys_way_back(lab: &Lab) {
     lab.must("m1", &["service", "scale", "web=4"]);
 }
 
-/// From the wish for one more service to its running task, beside thousands of replicas that fit on no node.
+/// Measures the time from creating a service to its running task, while thousands of other replicas
+/// are unschedulable.
 fn a_crowd_without_room_delays_nobody(lab: &Lab) {
     let create = |name: &str| {
         let begun = Instant::now();
@@ -117,7 +122,7 @@ fn a_crowd_without_room_delays_nobody(lab: &Lab) {
         &["service", "create", "--detach", "--name", "crowd", "--replicas", "5000", "--constraint", "node.labels.room==yes", "web"],
     );
     let (at_once, later) = (create("at-once"), create("later"));
-    eprintln!("a service runs after {alone:?}; just after 5,000 replicas without room were asked for, {at_once:?}; then {later:?}");
+    eprintln!("a service runs after {alone:?}; right after creating 5,000 unschedulable replicas, {at_once:?}; then {later:?}");
     let why = lab.must("m1", &["why", "crowd.4999"]).out;
     assert!(why.contains("node.labels.room == yes"), "{why}");
     let waiting = lab.must("m1", &["service", "ps", "crowd", "--filter", "name=crowd.4999", "--no-trunc"]).out;
@@ -125,14 +130,16 @@ fn a_crowd_without_room_delays_nobody(lab: &Lab) {
     assert!(waiting.contains("Pending") && waiting.contains("no suitable node"), "{waiting}");
 }
 
-/// With start-first nothing old stops before something new serves: an update that comes to nothing costs nothing.
+/// With start-first, no old task stops before a new one is serving, so a stalled update causes no
+/// downtime.
 fn an_update_without_progress_ends_as_it_was_told(lab: &Lab) {
-    // A registry that takes connections and says nothing, and more memory than any node has.
+    // The updates stall on a registry that accepts connections but never responds, and on a memory
+    // reservation that fits no node.
     lab.shell("m1", "busybox nc -ll -p 5001 -e sleep 1000 >/dev/null 2>&1 </dev/null &");
     let before = containers(lab, "m1", "web");
     for (action, code, state, change, words) in [
         ("pause", 7, "paused", ["--image", "10.77.0.1:5001/silent:1"], "is preparing on"),
-        ("rollback", 8, "rollback_completed", ["--reserve-memory", "60t"], "60 TiB of memory"),
+        ("rollback", 8, "rollback_completed", ["--reserve-memory", "60t"], "insufficient memory (60 TiB requested"),
     ] {
         let policy = ["--update-order", "start-first", "--update-progress-deadline", "2s", "--update-failure-action", action];
         let update = lab.spawn("m1", &[&["service", "update"], &policy[..], &change, &["web"]].concat());
@@ -147,7 +154,7 @@ fn an_update_without_progress_ends_as_it_was_told(lab: &Lab) {
     }
 }
 
-/// Two tasks cannot have the same port of a host, so start-first would wait for ever.
+/// Two tasks cannot use the same host port, so start-first would wait forever.
 fn a_host_port_is_given_up_before_the_next_task_takes_it(lab: &Lab) {
     lab.must("m1", &["service", "rm", "web"]);
     let flags = ["--update-order", "start-first", "--update-monitor", "300ms", "-p", "mode=host,target=80,published=8099"];
@@ -155,7 +162,7 @@ fn a_host_port_is_given_up_before_the_next_task_takes_it(lab: &Lab) {
     let before = containers(lab, "m1", "web");
     let update = lab.spawn("m1", &["service", "update", "--env-add", "ROUND=1", "web"]);
     let said = watched(lab, update, |running| assert!((1..=2).contains(&running.len()), "one at a time: {running:?}"));
-    let why = "old tasks stopped first, because a node has host port 8099 once";
+    let why = "old tasks stopped first, because only one task per node can use host port 8099";
     assert!(said.contains(why), "{said}");
     let status = update_status(lab);
     assert!(status["State"] == "completed" && status["Message"].as_str().unwrap().contains(why), "{status}");

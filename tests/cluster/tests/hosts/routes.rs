@@ -1,4 +1,5 @@
-//! Routes as users have them: from a compose file, beside other programs of the host, seen in lists and logs, and with canaries that are judged.
+//! HTTP routes end to end: Compose files, port conflicts with host processes, lists and logs, and
+//! canary analysis.
 
 use cluster_lab::world::WORLD;
 use cluster_lab::{Lab, binary};
@@ -27,9 +28,9 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
     assert!(lab.ask("m1", &deploy).err.contains("cluster route define staff"));
     lab.must("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
     lab.shell("w1", "busybox httpd -p 80 -h /run/lock");
-    assert!(lab.must("m1", &deploy).err.contains("requests go to port 80"));
+    assert!(lab.must("m1", &deploy).err.contains("forwarding requests to port 80"));
     assert!(lab.ask("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
-    lab.until("why names the port", || lab.must("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(()));
+    lab.until("`why` reports the port conflict", || lab.must("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(()));
     lab.shell("w1", "kill $(pgrep -x busybox)");
     lab.until_served(&["m1", "w1"], "http://shop.test");
 
@@ -50,7 +51,7 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
 
     let registry =
         |user| lab.shell("w1", &format!("setpriv --reuid {user} curl --noproxy '*' --connect-timeout 1 http://127.0.0.1:4750/v2/")).code;
-    assert_eq!([60_751, 60_750].map(registry), [0, 28], "its user reaches nothing of its host");
+    assert_eq!([60_751, 60_750].map(registry), [0, 28], "the router's user cannot reach services on its host");
 
     // Requests wait while the only replica is replaced.
     let mut update = lab.spawn("m1", &["service", "update", "--force", "--update-monitor", "1s", "shop-web"]);
@@ -60,7 +61,7 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
 
     let is_closed = |host| (lab.routers(host).is_empty() && lab.fetch(host, "http://shop.test").code == 7).then_some(());
     lab.must("m1", &["node", "update", "--label-add", "cluster.router=off", "w1"]);
-    lab.until("w1 answers no more", || is_closed("w1"));
+    lab.until("w1 no longer serves routes", || is_closed("w1"));
     lab.must("m1", &["service", "rm", "shop-web", "shop-admin"]);
     lab.until("nothing is left", || is_closed("m1"));
 }
@@ -72,8 +73,8 @@ fn a_daemon_whose_disk_was_full_takes_no_guard_from_its_router() {
     lab.until_served(&["w1"], "http://shop.test");
     assert_eq!(lab.shell("w1", "ln -s /dev/full /var/lib/cluster/network/view.new").code, 0);
     lab.must("m1", &["service", "update", "--route-add", "http://shop.test,deny=0.0.0.0/0", "web"]);
-    let is_guarded = |lab: &Lab| lab.fetch("w1", "http://shop.test").out.contains("not open to your address");
-    lab.until("the guard stands", || is_guarded(&lab).then_some(()));
+    let is_guarded = |lab: &Lab| lab.fetch("w1", "http://shop.test").out.contains("access from your IP address is not allowed");
+    lab.until("the deny rule is in effect", || is_guarded(&lab).then_some(()));
     assert!(lab.logs().contains("No space left"));
     ["m1", "w1"].iter().for_each(|host| lab.kill_daemon(host, "KILL"));
     lab.start("w1");
@@ -100,15 +101,15 @@ fn canaries_are_judged_by_their_answers() {
         lab.spawn_program(WORLD, "wrk", &["--threads=1", "--connections=4", "--duration=120", &format!("http://{}/", lab.ip("m1"))]);
     let bad = update("FAIL=1", "--judge=50s");
     let mute = update("MUTE=1", "--judge=50s");
-    // Three times what this machine needs for enough requests.
+    // Allow three times as long as this machine needs to send enough requests.
     let rate: f64 = lab.list("m1", &["top", "routes"]).iter().filter_map(|row| row["RequestsPerSecond"].as_f64()).sum();
     let good = update("A=2", &format!("--judge={:.0}s", (15_000.0 / rate).clamp(2.0, 60.0)));
     lab.shell(WORLD, "kill $(pgrep -x wrk)");
     clients.wait().unwrap();
     for bad in [bad, mute] {
-        assert!(bad.code != 0 && bad.err.contains("the canaries fail more often: in "), "{}", bad.err);
+        assert!(bad.code != 0 && bad.err.contains("the canaries fail more often; measured over "), "{}", bad.err);
     }
-    assert!(good.code == 0 && good.err.contains("the canaries are as good: in "), "{}", good.err);
+    assert!(good.code == 0 && good.err.contains("the canaries perform as well as the old tasks; measured over "), "{}", good.err);
 
     // The next update has no canaries.
     let before = lab.running("m1", "web");

@@ -1,4 +1,5 @@
-//! Hosts whose network is broken in various ways: the cluster repairs the fault or names it, and it blames no healthy node.
+//! Breaks the network of several hosts in different ways. The cluster must repair or report each
+//! fault, and must not blame a healthy node.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,14 +8,15 @@ use cluster_lab::{Lab, Report};
 
 use crate::firewalls::{create_service, responds, sh};
 
-/// A fault that the daemon must not repair: the host, the rule, and the check that fails, with a part of its message and of its fix.
+/// A fault that the daemon must not repair: the host, the rule, and the check that fails, with a
+/// part of its message and of its fix.
 const RULES: [(&str, &str, [&str; 3]); 3] = [
     ("forward", "forward drop", ["published port", "not forwarded", "forward chains"]),
     ("overlay", "input udp dport 4789 drop", ["overlay", "UDP port 4789", "open UDP port 4789"]),
     ("dns", "input udp dport 53 drop", ["dns", "DNS server", "input and output chains"]),
 ];
 
-/// The nodes that `node ls` flags, with the reasons.
+/// Returns the nodes that `node ls` flags, with the reasons.
 fn faults(lab: &Lab) -> BTreeMap<String, String> {
     let nodes = lab.list("m1", &["node", "ls"]);
     nodes.iter().filter_map(|node| Some((node["Hostname"].as_str()?.to_owned(), node["NetworkFault"].as_str()?.to_owned()))).collect()

@@ -1,8 +1,9 @@
-//! Hosts that have nothing but an ssh server become a cluster and stop to be one, by one line each.
+//! Sets up and uninstalls a cluster over ssh, on hosts that only have an ssh server.
 
 use cluster_lab::Lab;
 
-/// What a host has of `cluster`: files, processes, links, rules and control groups. Other programs of the machine have that word in their names.
+/// Lists the traces of `cluster` on a host: files, processes, interfaces, rules and cgroups. The
+/// patterns are narrow because other programs on the machine also have "cluster" in their names.
 const TRACES: &str = "ls -d /usr/bin/cluster /usr/bin/cluster.* /usr/bin/.cluster* /var/lib/cluster/* /run/cluster /var/log/cluster* 2>/dev/null; \
     pgrep -ax cluster; nft list tables; ls /sys/class/net; find /sys/fs/cgroup -name 'cluster*'; getent group cluster";
 
@@ -19,15 +20,15 @@ fn bare_hosts_become_a_cluster_by_one_line_each_and_are_bare_again() {
     assert!(made.code == 0 && made.err.contains("Cluster bare is ready"), "{made:?}");
     let cluster = |words: &str| lab.ask_with_ssh("admin", &format!("-H ssh://{} {words}", at("h1")));
 
-    // One that fails its checks keeps the other from being changed.
+    // If one host fails its checks, no host is changed.
     lab.shell("h4", "busybox nc -ll -p 4740 -e /bin/true >/dev/null 2>&1 &");
     let refused = cluster(&format!("node add {} {}", at("h2"), at("h4")));
     assert!(refused.code == 1 && refused.err.contains("FAIL") && refused.err.contains("Nothing was changed"), "{refused:?}");
     assert_eq!((&traces(&lab, "h2"), &traces(&lab, "h4")), (&nothing, &nothing), "{refused:?}");
-    // A daemon that does not start there is taken away with all that came with it.
+    // If the daemon fails to start, the whole installation on that host is rolled back.
     lab.shell("h4", "pkill busybox; touch /run/cluster");
     let refused = cluster(&format!("node add {}", at("h4")));
-    assert!(refused.code == 1 && refused.err.contains("the daemon does not start") && refused.err.contains("undone"), "{refused:?}");
+    assert!(refused.code == 1 && refused.err.contains("the daemon failed to start") && refused.err.contains("rolled back"), "{refused:?}");
     lab.shell("h4", "rm -f /run/cluster");
     assert_eq!(traces(&lab, "h4"), nothing, "{refused:?}");
 
@@ -39,8 +40,8 @@ fn bare_hosts_become_a_cluster_by_one_line_each_and_are_bare_again() {
     let daemons = || ["h1", "h2", "h3"].map(|host| lab.shell(host, "pgrep -xf '.*cluster daemon'").out);
     let before = daemons();
     let again = cluster(&both);
-    assert!(again.code == 0 && again.err.matches("was already").count() == 2 && again.out.len() == added.out.len(), "{again:?}");
-    assert_eq!(daemons(), before, "typed again it changes nothing");
+    assert!(again.code == 0 && again.err.matches("is already a node of the cluster").count() == 2 && again.out.len() == added.out.len(), "{again:?}");
+    assert_eq!(daemons(), before, "repeating the command changes nothing");
 
     let last = lab.ask_with_ssh("admin", &format!("uninstall {}", at("h1")));
     assert!(last.code == 1 && last.err.contains("last manager") && last.err.contains("--force"), "{last:?}");
@@ -49,5 +50,5 @@ fn bare_hosts_become_a_cluster_by_one_line_each_and_are_bare_again() {
     assert_eq!(gone.code, 0, "{gone:?}");
     let but_volumes = format!("/var/lib/cluster/volumes\n{nothing}");
     assert_eq!((traces(&lab, "h2"), traces(&lab, "h3")), (but_volumes, nothing), "{gone:?}");
-    assert_eq!(cluster("node ls -q").out.lines().count(), 1, "the managers know that they are gone");
+    assert_eq!(cluster("node ls -q").out.lines().count(), 1, "the nodes were removed from the cluster");
 }

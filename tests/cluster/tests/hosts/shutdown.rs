@@ -1,16 +1,18 @@
-//! A host that shuts down takes its tasks out of the traffic, and then stops each container with its own signal.
+//! A host that shuts down removes its tasks from load balancing, and then stops each container with
+//! its configured signal.
 
 use std::fs;
 use std::path::PathBuf;
 
 use cluster_lab::Lab;
 
-/// Serves until SIGINT. It then notes the signal and where the published port leads, and exits with 0 after a moment.
+/// Serves until SIGINT. It then records the signal and which replicas still receive traffic, and
+/// exits with 0 after a second.
 const PICKY: &str = r#"trap 'echo TERM >>/notes/$(hostname)' TERM
 trap 'echo INT >>/notes/$(hostname); for n in 1 2 3 4; do wget -qO- http://picky/cgi-bin/index.cgi; done >/notes/peers; sleep 1; echo done >>/notes/$(hostname); exit 0' INT
 httpd -p 80 -h /www; while :; do sleep 0.1; done"#;
 
-/// The daemon asks systemd whether the host is shutting down.
+/// Installs a fake `systemctl` that reports a shutdown when the daemon queries it.
 fn begin_shutdown(lab: &Lab, host: &str) {
     let stopping = "mount -t tmpfs tmpfs /usr/local/sbin && cd /usr/local/sbin && printf '#!/bin/sh\\necho stopping\\n' >systemctl && chmod +x systemctl";
     assert_eq!(lab.shell(host, stopping).code, 0);

@@ -1,4 +1,4 @@
-//! An application from a compose file: deployed whole, changed where it differs, taken away again.
+//! Deploying, updating and removing an application from a Compose file.
 
 use std::fs;
 use std::path::PathBuf;
@@ -32,7 +32,7 @@ secrets:
 volumes: {data: }
 "#;
 
-/// A folder with the application that the user is in.
+/// A project directory in which the test runs commands.
 struct Shop<'a> {
     lab: &'a Lab,
     folder: PathBuf,
@@ -74,26 +74,26 @@ fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
     shop.write("state/rows", "one\n");
     let said = shop.must("deploy").err;
     assert!(said.contains("+ service shop-app") && said.contains("waits for service shop-migrate to complete"), "{said}");
-    assert!(said.contains("port 5432 is open at 127.0.0.1 of the hosts"), "{said}");
+    assert!(said.contains("port 5432 is published only on 127.0.0.1 of the hosts"), "{said}");
     let seen = lab.must(
         "m1",
         &["exec", "shop-app.2", "sh", "-c", "cat /etc/motd /run/secrets/pw; echo; echo $SLOT $MODE; wget -qO- http://side/ | head -c 1"],
     );
     assert!(seen.out.starts_with("first\nhunter2\n2 prod\n"), "{seen:?}");
 
-    // Folders too: what containers write is theirs from then on.
+    // Directories are uploaded too. Data that containers write there stays in the cluster.
     assert_eq!(lab.must("m1", &["exec", "shop-app", "sh", "-c", "ls /srv; touch /srv/x || echo sealed"]).out, "empty\nindex\nsealed\n");
     assert_eq!(lab.must("m1", &["exec", "shop-side", "sh", "-c", "ls -A /new; echo two >>/state/rows; cat /state/rows"]).out, "one\ntwo\n");
     let logs = shop.must("logs --tail 1").out;
     assert!(logs.contains("shop-migrate.1@") && logs.contains("migrated"), "{logs}");
 
-    // Typed again it changes nothing, not even the log.
+    // Repeating the deploy changes nothing, not even the Raft log.
     let index = || lab.must("m1", &["status"]).out;
     let (app, side) = (shop.containers("shop-app"), shop.containers("shop-side"));
-    assert!(shop.must("deploy").err.contains("plan  shop: nothing changes"));
+    assert!(shop.must("deploy").err.contains("plan  shop: no changes"));
     assert_eq!((shop.containers("shop-app"), shop.containers("shop-side")), (app.clone(), side.clone()), "{}", index());
 
-    // A file changes: only who uses it is replaced. What people scaled stays as they left it.
+    // When a file changes, only the services that use it are updated. Manual scaling is preserved.
     lab.must("m1", &["service", "scale", "shop-side=2"]);
     let side = shop.containers("shop-side");
     shop.write("conf/motd", "second\n");
@@ -106,23 +106,23 @@ fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
             && !plan.contains("state"),
         "{plan}"
     );
-    assert!(shop.must("deploy").err.contains("volume shop_state.folder keeps its files"));
+    assert!(shop.must("deploy").err.contains("volume shop_state.folder already exists and keeps its data"));
     assert_eq!(lab.must("m1", &["exec", "shop-app", "cat", "/etc/motd"]).out, "second\n");
     assert!(shop.containers("shop-app").iter().all(|id| !app.contains(id)));
     assert_eq!(shop.containers("shop-side"), side);
 
-    // A service that is no longer in the file goes; a file that is wrong changes nothing.
+    // A service that is no longer in the file is removed. An invalid file changes nothing.
     shop.write("compose.yaml", &FILE.replace("  side:\n", "  aside:\n"));
     assert!(shop.must("deploy").err.contains("- service shop-side"));
     shop.write("compose.yaml", &FILE.replace("replicas", "replica"));
     let wrong = shop.ask("deploy");
     assert!(wrong.code != 0 && wrong.err.contains("compose.yaml:14") && wrong.err.contains("did you mean \"replicas\"?"), "{wrong:?}");
     shop.write("compose.yaml", FILE);
-    // Gone again before it has come; and not all that is the stack's is used by it alone.
+    // Remove the stack before it has converged, while another service uses one of its secrets.
     lab.must("m1", &["service", "create", "--name", "outside", "--secret", "shop_db", "web"]);
     shop.must("deploy --detach");
     let down = shop.must("down").err;
-    assert!(down.contains("secret shop_db stays: outside uses it") && down.contains("volume shop_data stays"), "{down}");
+    assert!(down.contains("kept secret shop_db: it is used by outside") && down.contains("kept volume shop_data"), "{down}");
     lab.must("m1", &["service", "rm", "outside"]);
     assert!(shop.must("down --volumes").err.contains("removed volume shop_data"));
     for kind in ["service", "secret", "config", "stack", "volume"] {
@@ -131,7 +131,7 @@ fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
     assert_eq!(lab.must("m1", &["network", "ls", "-q"]).out.lines().count(), 1);
 }
 
-/// One service with an image of its own, one that two share by name.
+/// A stack with two built images: one named after its service, and one with an explicit name.
 const BUILT: &str = r#"
 name: made
 services:
@@ -160,10 +160,10 @@ fn what_a_stack_says_how_to_build_is_built_and_runs() {
     let said = shop.must("deploy").err;
     assert!(said.contains("building made-app") && said.contains("building side:1"), "{said}");
     assert_eq!((page("made-app").as_str(), page("made-side").as_str()), ("one\nyou\n4\n", "one\n"));
-    assert!(shop.must("deploy").err.contains("nothing changes"));
-    assert_eq!(lab.must("m1", &["secret", "ls", "-q"]).out, "", "a build's secret is none of the cluster's");
+    assert!(shop.must("deploy").err.contains("no changes"));
+    assert_eq!(lab.must("m1", &["secret", "ls", "-q"]).out, "", "a build secret does not become a cluster secret");
 
-    // The tag is the same, and other files are another image.
+    // Changed files give a new image, even though the tag is the same.
     shop.write("app/page", "two\n");
     shop.must("deploy");
     assert_eq!(page("made-app"), "two\nyou\n4\n");
@@ -173,7 +173,8 @@ fn what_a_stack_says_how_to_build_is_built_and_runs() {
     assert_eq!(page("made-app"), "two\nyou\n4\n");
 }
 
-/// As people put programs behind a tunnel, and others name a server by its address.
+/// A stack with a service that shares the network of a tunnel, and a fixed address for the tunnel
+/// service.
 const TUNNEL: &str = r#"
 name: net
 services:
@@ -206,20 +207,20 @@ fn a_container_shares_the_network_of_another_and_follows_it() {
         }
     };
     together();
-    assert!(!inside("net-user", "wget -qO- http://10.99.0.5/").is_empty(), "the service answers at the address that it asked for");
+    assert!(!inside("net-user", "wget -qO- http://10.99.0.5/").is_empty(), "the service responds at its requested address");
 
-    // The tunnel is replaced, then one of its containers crashes: the other service follows.
+    // When the tunnel's containers are replaced, the other service follows them.
     let before = shop.containers("net-app");
     lab.must("m1", &["service", "update", "--force", "net-tunnel"]);
-    lab.until("both are there anew", || (lab.running("m1", "net-app").len() == 2 && shop.containers("net-app") != before).then_some(()));
-    lab.until("they are together", || {
+    lab.until("both tasks are replaced", || (lab.running("m1", "net-app").len() == 2 && shop.containers("net-app") != before).then_some(()));
+    lab.until("both services are running", || {
         let tasks = ["net-app", "net-tunnel"].map(|service| lab.running("m1", service).len());
         (tasks == [2, 2]).then_some(())
     });
     together();
     let again = shop.must("deploy").err;
-    assert!(again.contains("nothing changes"), "{again}");
+    assert!(again.contains("no changes"), "{again}");
     let refused = lab.ask("m1", &["service", "create", "--network", "service:nobody", "web"]);
-    assert!(refused.code != 0 && refused.err.contains("there is no service nobody"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("service nobody, which does not exist"), "{refused:?}");
     shop.must("down");
 }

@@ -1,13 +1,14 @@
-//! Disks that fill up, logs that are torn or damaged: nothing is lost, and what goes on by itself does.
+//! Full disks and torn or corrupt Raft logs. No data is lost, and recovery is automatic where
+//! possible.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::fs;
 use std::path::PathBuf;
 
 use cluster_lab::{Answer, Lab};
 
-/// A write that fills the log quickly.
+/// Makes a large write, to fill the log quickly.
 fn big_write(lab: &Lab, host: &str, round: usize) -> Answer {
     let ballast = ["B", "C", "D", "E"].map(|name| format!("{name}={round}{}", "x".repeat(100_000)));
     let added = ballast.iter().flat_map(|variable| ["--env-add", variable]);
@@ -19,7 +20,7 @@ fn fill(lab: &Lab, host: &str) {
     lab.shell(host, "dd if=/dev/zero of=/var/lib/cluster/ballast bs=64k 2>/dev/null");
 }
 
-/// The segments of a manager's log, in order.
+/// Returns the segments of a manager's Raft log, in order.
 fn segments(lab: &Lab, host: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(lab.disk(host).join("raft")).unwrap().map(|entry| entry.unwrap().path());
     let mut segments: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|ending| ending == "log")).collect();
@@ -49,17 +50,17 @@ fn a_manager_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     });
     assert_eq!(refused.code, 75);
     assert!(refused.err.contains("disk") && refused.err.contains("full"), "{}{}", refused.out, refused.err);
-    assert_eq!(lab.running("m1", "web").len(), 1, "what runs goes on");
+    assert_eq!(lab.running("m1", "web").len(), 1, "running tasks are unaffected");
     lab.kill_daemon("m1", "KILL");
     lab.start("m1");
     let still = big_write(&lab, "m1", round);
     assert!(still.code != 0 && still.err.contains("full"), "{} {}", still.code, still.err);
     lab.shell("m1", "rm /var/lib/cluster/ballast");
-    lab.until("writes are taken again", || (big_write(&lab, "m1", round).code == 0).then_some(()));
+    lab.until("writes are accepted again", || (big_write(&lab, "m1", round).code == 0).then_some(()));
     lab.must("m1", &["service", "scale", "web=2"]);
 }
 
-/// Writes until `m1`, whose disk is full, does not lead. The result is who does.
+/// Writes until `m1`, whose disk is full, is no longer the leader, and returns the new leader.
 fn another_leads(lab: &Lab) -> String {
     let mut round = 0;
     let leader = lab.until("another manager leads", || {
@@ -67,7 +68,7 @@ fn another_leads(lab: &Lab) -> String {
         big_write(lab, "m2", round);
         Some(lab.leader(&["m2", "m3"])).filter(|leader| leader != "m1")
     });
-    lab.until(&format!("{leader} takes writes"), || (big_write(lab, "m2", round).code == 0).then_some(()));
+    lab.until(&format!("{leader} accepts writes"), || (big_write(lab, "m2", round).code == 0).then_some(()));
     leader
 }
 
@@ -86,18 +87,19 @@ fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
     lab.shell("m1", "rm /var/lib/cluster/ballast");
     lab.must("m2", &["service", "create", "--detach", "--name", "after", "--replicas", "0", "web"]);
     lab.kill_daemon(&leader, "KILL");
-    lab.until("m1 follows again and has all", || (services(&lab, "m1") == Some(2)).then_some(()));
+    lab.until("m1 has caught up", || (services(&lab, "m1") == Some(2)).then_some(()));
 
-    // Now its log waits for room, while the others go on; small files still fit.
+    // Now m1's log is blocked on disk space while the other managers continue. Small files still
+    // fit.
     lab.start(&leader);
     fill(&lab, "m1");
     lab.shell("m1", "truncate -s -512K /var/lib/cluster/ballast");
-    // It may have been elected again.
+    // m1 may have been elected again.
     let leader = another_leads(&lab);
     let segments = 3 * (8 << 20);
     (0..segments / 400_000).for_each(|round| drop(big_write(&lab, &leader, round)));
     lab.must(&leader, &["node", "demote", "m1"]);
-    lab.until("m1 is a worker and says so", || {
+    lab.until("m1 reports that it is a worker", || {
         let status = lab.shell("m1", "timeout 30 /proc/$(cat /run/daemon.pid)/exe status");
         assert_ne!(status.code, 124, "it hangs: {}", lab.logs());
         (status.code == 0 && status.out.contains("worker")).then_some(())
@@ -126,8 +128,9 @@ fn a_torn_tail_is_dropped_and_a_damaged_record_stops_only_that_manager() {
     lab.start("m3");
     lab.until("m3 has caught up", || (services(&lab, "m3") == Some(6)).then_some(()));
 
-    // The segment that was cut short is closed, and goes if a snapshot covers all of it (a manager that joined late was sent one): what is
-    // damaged is in the oldest that is left, with good records after it.
+    // The truncated segment is closed, and is deleted if a snapshot covers it (a manager that
+    // joined late received one). So corrupt the oldest remaining segment, which has valid records
+    // after the damage.
     (0..5).for_each(|number| create(&lab, &format!("t{number}")));
     lab.until("m3 has those too", || (services(&lab, "m3") == Some(11)).then_some(()));
     lab.kill_daemon("m3", "KILL");
@@ -137,7 +140,7 @@ fn a_torn_tail_is_dropped_and_a_damaged_record_stops_only_that_manager() {
     bytes[end / 2] ^= 1;
     fs::write(&oldest, &bytes).unwrap();
     let log = lab.daemon_fails("m3");
-    assert!(log.contains("damaged") || log.contains("checksum"), "{log}");
+    assert!(log.contains("corrupt") || log.contains("checksum"), "{log}");
     create(&lab, "without-m3");
     assert_eq!(services(&lab, "m1"), Some(12));
 }

@@ -1,7 +1,8 @@
-//! Visitors of every kind come through five hosts while all happens that can: updates, drains, new daemons, new routers, renewals, a power cut.
-//! `CLUSTER_LAB_REQUESTS=1000000` makes it the long run, with 20 updates and visitors who do not rest.
+//! Clients of every kind connect through five hosts during updates, drains, daemon and router
+//! restarts, certificate renewals and a power cut. `CLUSTER_LAB_REQUESTS=1000000` selects the long
+//! run, with 20 updates and no pause between requests.
 
-#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "helpers of tests: what goes wrong ends the test; the figures are the point")]
+#![expect(clippy::unwrap_used, clippy::print_stderr, reason = "test helpers fail by panicking, and print their measurements")]
 
 use std::time::SystemTime;
 
@@ -50,7 +51,7 @@ fn no_request_is_lost_but_with_the_host_that_had_it() {
         lab.until("all are ready", || (lab.ask("m1", &["node", "ls"]).out.matches("Ready").count() == ALL.len()).then_some(()));
         assert_eq!(lab.routers(host), routers);
         lab.shell(host, &format!("kill -HUP {}", routers[0]));
-        lab.until("another router is there", || (lab.routers(host) != routers).then_some(()));
+        lab.until("a new router is running", || (lab.routers(host) != routers).then_some(()));
     }
     after("new daemons and new routers");
     for number in 1.. {
@@ -59,23 +60,24 @@ fn no_request_is_lost_but_with_the_host_that_had_it() {
             break;
         }
     }
-    lab.until("the old routers have ended", || ALL.iter().all(|host| lab.routers(host).len() == 1).then_some(()));
-    lab.until("it was renewed", || (lab.orders()[1] > 1).then_some(()));
-    after("all but the power cut");
+    lab.until("the old routers have exited", || ALL.iter().all(|host| lab.routers(host).len() == 1).then_some(()));
+    lab.until("the certificate is renewed", || (lab.orders()[1] > 1).then_some(()));
+    after("everything except the power cut");
     cut_power(&mut lab, &mut visitors);
 }
 
-/// Lost is what came through that host, and what others had sent to its replicas and may not send twice.
+/// Cuts a host's power. The only requests that may be lost are those through that host, and those
+/// already forwarded to its replicas that are not safe to retry.
 fn cut_power(lab: &mut Lab, visitors: &mut Visitors) {
     let (address, has_replica) = (lab.ip(CUT), |lab: &Lab| lab.running("m1", "web").iter().any(|task| task["Node"] == CUT));
     assert!(has_replica(lab));
-    // Processes that die would still close their connections.
+    // Unplug the host first, because killed processes would still close their connections.
     lab.unplug(CUT);
     let cut = now();
     lab.power_off(CUT);
     lab.until("its replicas are elsewhere", || (!has_replica(lab)).then_some(()));
     let noticed = now();
-    let counts = lab.until("no visitor of other hosts still waits for it", || {
+    let counts = lab.until("no client of another host is still waiting for it", || {
         let counts = visitors.counts();
         ALL[..4].iter().all(|host| counts["oldest_ms"][lab.ip(host)].as_u64() > noticed).then_some(counts)
     });

@@ -1,8 +1,9 @@
-//! Updates, rollbacks and drains under clients that count every request, and with leaders that die in between.
-//! `CLUSTER_LAB_KILLS` sets how many leaders die while a service is updated (4); the place in time of each is drawn by chance, from the seed
-//! that is printed (`CLUSTER_LAB_SEED`). Each runs alone on the machine (`.config/nextest.toml`).
+//! Updates, rollbacks and drains while clients account for every request and leaders are killed.
+//! `CLUSTER_LAB_KILLS` sets how many leaders are killed during an update (default 4). The timing is
+//! random, from the printed seed (`CLUSTER_LAB_SEED`). Each test runs alone on the machine
+//! (`.config/nextest.toml`).
 
-#![expect(clippy::print_stderr, reason = "figures are printed, for people")]
+#![expect(clippy::print_stderr, reason = "the tests print their measurements")]
 
 use std::process::Child;
 use std::time::{Duration, Instant};
@@ -13,14 +14,14 @@ use serde_json::Value;
 /// Milliseconds between two requests of a connection.
 const PAUSE: &str = "5";
 
-/// A web service with so many replicas whose port 8080 all hosts answer: what it takes to be healthy is the image's.
+/// Creates a web service with the image's health check, and waits until all hosts respond on port 8080.
 fn serve(lab: &Lab, hosts: &[&str], replicas: usize, more: &[&str]) {
     lab.import_echo(hosts);
     let replicas = replicas.to_string();
     let words = ["service", "create", "--name", "web", "--replicas", &replicas, "--publish", "8080:80"];
     lab.must(hosts[0], &[words.as_slice(), more, &["echo"]].concat());
     for host in hosts {
-        lab.until("every host answers", || (traffic::load(lab, "client", &port(lab, host), 5, "new")["failed"] == 0).then_some(()));
+        lab.until("every host responds", || (traffic::load(lab, "client", &port(lab, host), 5, "new")["failed"] == 0).then_some(()));
     }
 }
 
@@ -28,12 +29,13 @@ fn port(lab: &Lab, host: &str) -> String {
     format!("{}:8080", lab.ip(host))
 }
 
-/// Clients that keep their connections and clients that make new ones, each through another host.
+/// Starts a client that reuses connections and one that opens new ones, each through a different
+/// host.
 fn clients(lab: &Lab, hosts: [&str; 2]) -> [Child; 2] {
     [("keep", hosts[0]), ("new", hosts[1])].map(|(way, host)| traffic::begin(lab, "client", &port(lab, host), way, PAUSE))
 }
 
-/// No request of the clients failed.
+/// Stops the clients and asserts that no request failed.
 fn none_failed(lab: &Lab, what: &str, clients: [Child; 2]) {
     for client in clients {
         let answers = traffic::ended(client);
@@ -46,7 +48,7 @@ fn update_status(lab: &Lab, host: &str) -> Option<Value> {
     Some(lab.list(host, &["service", "inspect", "web"]).pop()?["UpdateStatus"].clone())
 }
 
-/// A server that listens elsewhere starts, but is never healthy.
+/// The new version listens on the wrong port, so it starts but never becomes healthy.
 #[test]
 fn an_update_that_fails_its_health_check_rolls_back_and_no_client_notices() {
     let hosts = ["m1", "w1", "w2"];
@@ -72,7 +74,7 @@ fn an_update_that_fails_its_health_check_rolls_back_and_no_client_notices() {
     }
 }
 
-/// What must hold at every moment of an update, as a manager that answers sees it.
+/// Asserts the invariants of a running update, as seen by `host`.
 fn watch_update(lab: &Lab, host: &str, replicas: usize, parallelism: usize) {
     let tasks = lab.list(host, &["service", "ps", "web", "--filter", "desired-state=running"]);
     let runs = |task: &&Value| task["CurrentState"].as_str().is_some_and(|state| state.starts_with("Running"));
@@ -80,7 +82,7 @@ fn watch_update(lab: &Lab, host: &str, replicas: usize, parallelism: usize) {
         return;
     }
     let running = tasks.iter().filter(runs).count();
-    assert!(running + parallelism >= replicas, "availability is under the floor: {tasks:?}");
+    assert!(running + parallelism >= replicas, "too few tasks are running: {tasks:?}");
     assert!(tasks.len() - running <= parallelism, "more in flight than allowed: {tasks:?}");
 }
 
@@ -106,7 +108,7 @@ fn leaders_die_in_mid_update_and_it_ends_as_it_should() {
             watch_update(&lab, other, 6, 2);
         }
         lab.kill_daemon(&leader, "KILL");
-        lab.until("the update ends", || {
+        lab.until("the update completes", || {
             watch_update(&lab, other, 6, 2);
             (update_status(&lab, other)?["State"] == "completed").then_some(())
         });

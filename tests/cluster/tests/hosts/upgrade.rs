@@ -1,4 +1,5 @@
-//! Five hosts get another build while clients ask what runs on them; one that is no good stops at the first host.
+//! Upgrades five hosts while clients use their services. An upgrade to a broken binary stops at the
+//! first host.
 
 use std::path::PathBuf;
 
@@ -6,19 +7,21 @@ use cluster_lab::{Lab, binary, containers, traffic};
 
 const HOSTS: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
 
-/// The same program as another file: bytes after the end of an ELF file change its digest and nothing else.
+/// Returns an equivalent binary with a different digest. Bytes appended to an ELF file do not
+/// change its behavior.
 fn another_build(lab: &Lab) -> PathBuf {
     derive_build(lab, "another", "{ cat; echo next; }")
 }
 
-/// One that says its version, but looks for its socket where none can be.
+/// Returns a binary that prints its version, but uses a socket path that cannot exist.
 fn broken_build(lab: &Lab) -> PathBuf {
     let build = derive_build(lab, "broken", "LC_ALL=C sed 's|/run/cluster/api.sock|/proc/nowhere/ap.sock|g'");
     assert_eq!(lab.shell("admin", &format!("grep -qF /proc/nowhere/ap.sock {}", build.display())).code, 0);
     build
 }
 
-/// Passes the binary through a shell command. Its symbols are left out, because they would double the time of each transfer.
+/// Passes the binary through a shell command. Its symbols are left out, because they would double
+/// the time of each transfer.
 fn derive_build(lab: &Lab, name: &str, filter: &str) -> PathBuf {
     let build = lab.folder().join(name);
     let (from, to) = (binary().display().to_string(), build.display());
@@ -27,7 +30,7 @@ fn derive_build(lab: &Lab, name: &str, filter: &str) -> PathBuf {
     build
 }
 
-/// Process and file of each daemon.
+/// Returns the process ID and the binary's checksum for each daemon.
 fn daemons(lab: &Lab) -> Vec<(String, String)> {
     let look = |host: &&str| {
         let process = lab.shell(host, "pgrep -xf '.*cluster daemon'").out.trim().to_owned();
@@ -55,7 +58,7 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     let routers = lab.routers("w1");
 
     let refused = cluster(&format!("upgrade {}", broken_build(&lab).display()));
-    assert!(refused.code == 1 && refused.err.contains("w1: ") && refused.err.contains("0 of 5 hosts"), "{refused:?}\n{}", lab.logs());
+    assert!(refused.code == 1 && refused.err.contains("w1: ") && refused.err.contains("0 of 5 nodes were upgraded"), "{refused:?}\n{}", lab.logs());
     assert_eq!(
         daemons(&lab).iter().map(|(_, digest)| digest).collect::<Vec<_>>(),
         old.iter().map(|(_, digest)| digest).collect::<Vec<_>>()
@@ -65,10 +68,10 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     let upgraded = cluster(&format!("upgrade {}", another_build(&lab).display()));
     assert_eq!(upgraded.code, 0, "{upgraded:?}\n{}", lab.logs());
     for ((process, digest), (old_process, old_digest)) in daemons(&lab).iter().zip(&old) {
-        assert!(process == old_process && digest != old_digest, "the same process runs another program: {upgraded:?}");
+        assert!(process == old_process && digest != old_digest, "the same process runs the new binary: {upgraded:?}");
     }
     assert_eq!(containers(&lab, "m1", "web"), before, "no container was touched");
-    lab.until("the new build routes", || matches!(&lab.routers("w1")[..], [one] if !routers.contains(one)).then_some(()));
+    lab.until("the new version's router is running", || matches!(&lab.routers("w1")[..], [one] if !routers.contains(one)).then_some(()));
     for client in clients.into_iter().chain([routed]) {
         let answers = traffic::ended(client);
         assert_eq!(answers["failed"], 0, "{answers}\n{}", lab.logs());

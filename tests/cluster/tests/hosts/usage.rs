@@ -1,9 +1,10 @@
-//! What containers use, read from the kernel of each host and shown wherever somebody looks.
+//! The resource usage of containers is read from each host's kernel and can be viewed from any
+//! manager.
 
 use cluster_lab::Lab;
 use serde_json::Value;
 
-/// A row by its name.
+/// Returns the row with the given name.
 fn row<'a>(rows: &'a [Value], name: &str) -> &'a Value {
     rows.iter().find(|row| row["Name"] == name).unwrap_or_else(|| panic!("no {name}: {rows:?}"))
 }
@@ -24,9 +25,9 @@ fn what_containers_use_is_seen_from_every_host() {
         let tasks = lab.list("m2", &["top", "tasks"]);
         (tasks.len() == 2 && number(row(&tasks, "busy.1"), "Memory") > 40e6).then_some(tasks)
     });
-    assert_eq!(tasks[0]["Name"], "busy.1", "who uses most stands first: {tasks:?}");
+    assert_eq!(tasks[0]["Name"], "busy.1", "the task with the highest usage is listed first: {tasks:?}");
     let (busy, web) = (row(&tasks, "busy.1"), row(&tasks, "web.1"));
-    // A busy machine gives it less than it may have.
+    // On a busy machine, the task gets less CPU than its limit.
     assert!(number(busy, "CPUs") > 0.05 && number(busy, "CPUs") < 0.8 && number(web, "CPUs") < 0.05, "{tasks:?}");
     assert!(number(busy, "PIDs") >= 1.0 && number(web, "Memory") < 20e6 && busy["MemoryLimit"] == 128 << 20, "{tasks:?}");
 
@@ -40,7 +41,7 @@ fn what_containers_use_is_seen_from_every_host() {
         lab.shell("m1", &format!("head -c 300000 /dev/zero | curl -sS --data-binary @- http://{address}:8080/ -o /dev/null")).code,
         0
     );
-    lab.until("its link has counted a large request", || (received() != before && received().contains("KiB")).then_some(()));
+    lab.until("its interface has counted a large request", || (received() != before && received().contains("KiB")).then_some(()));
 
     let nodes = lab.list("m1", &["top"]);
     let w1 = row(&nodes, "w1");

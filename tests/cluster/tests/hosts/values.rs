@@ -1,4 +1,5 @@
-//! Secrets and configs on real hosts: as files of containers, in versions, and nowhere else.
+//! Secrets and configs on real hosts. They are versioned, appear as files in containers, and
+//! secrets are exposed nowhere else.
 
 use cluster_lab::{Lab, binary};
 
@@ -31,18 +32,20 @@ fn containers_get_secrets_and_configs_as_files_and_a_new_version_as_an_update() 
     let write = lab.ask("m1", &["exec", "web.2", "sh", "-c", "echo x >/run/secrets/pw"]);
     assert!(write.code != 0 && write.err.contains("Read-only"), "{write:?}");
 
-    // Who is used stays; a version that nothing is told of changes nothing.
+    // A secret in use cannot be removed. An update with `--no-restart` does not affect running
+    // tasks.
     let refused = lab.ask("m1", &["secret", "rm", "db_password"]);
     assert!(refused.code == 5 || refused.err.contains("is used by web"), "{refused:?}");
     let tasks = |lab: &Lab| lab.running("m1", "web").iter().map(|task| task["ID"].to_string()).collect::<Vec<_>>();
     let before = tasks(&lab);
-    assert!(told(&lab, "m1", CANARY, "secret update db_password -").err.contains("is as it was: version 1"));
+    assert!(told(&lab, "m1", CANARY, "secret update db_password -").err.contains("is unchanged at version 1"));
     told(&lab, "m1", "other", "secret update --no-restart db_password -");
     assert_eq!(tasks(&lab), before);
     let pw = |lab: &Lab, task: &str| lab.must("m1", &["exec", task, "cat", "/run/secrets/pw"]).out;
     assert_eq!(pw(&lab, "web.1"), CANARY);
 
-    // The next one reaches both, and a rollback brings the first one back, after a restart of everything too.
+    // The next version reaches both tasks. A rollback restores the first version, even after the
+    // daemons restart.
     told(&lab, "m1", "third", "secret update -m rotated db_password -");
     assert_eq!([pw(&lab, "web.1"), pw(&lab, "web.2")], ["third", "third"]);
     for host in ["m1", "w1"] {
@@ -53,7 +56,7 @@ fn containers_get_secrets_and_configs_as_files_and_a_new_version_as_an_update() 
     lab.must("m1", &["service", "rollback", "web"]);
     assert_eq!(pw(&lab, "web.1"), CANARY);
 
-    // No host has it on its disk but a manager, and no command tells it.
+    // The secret is not on a worker's disk, and no command prints it.
     let disks = lab.shell("w1", &format!("grep -rl {CANARY} /var/lib/cluster /run 2>/dev/null"));
     assert_eq!(disks.out, "", "the secret is in files of its host");
     let shown = ["secret inspect db_password", "secret ls", "service inspect web", "events --since 1h --until 0s"];
@@ -76,21 +79,21 @@ fn what_cannot_be_a_secret_or_config_is_told() {
     let diff = lab.must("m1", &["config", "diff", "web.conf"]).out;
     assert!(diff.contains("-b\n") && diff.contains("+c\n"), "{diff}");
     for (command, why) in [
-        ("printf '' | CLUSTER secret create empty -", "is empty"),
-        ("head -c 512001 /dev/zero | CLUSTER secret create large -", "a secret has at most 500 KiB"),
-        ("head -c 1024001 /dev/zero | CLUSTER config create large -", "a config has at most 1000 KiB"),
-        ("echo x | CLUSTER secret create -- -x -", "is not a name"),
+        ("printf '' | CLUSTER secret create empty -", "must not be empty"),
+        ("head -c 512001 /dev/zero | CLUSTER secret create large -", "a secret can be at most 500 KiB"),
+        ("head -c 1024001 /dev/zero | CLUSTER config create large -", "a config can be at most 1000 KiB"),
+        ("echo x | CLUSTER secret create -- -x -", "is not a valid name"),
         ("echo x | CLUSTER config create web.conf -", "is taken by config"),
-        ("echo '{{.Task.Slots}}' | CLUSTER config create --template-driver golang t -", "there is no such field"),
+        ("echo '{{.Task.Slots}}' | CLUSTER config create --template-driver golang t -", "unknown template field"),
         ("CLUSTER service create --secret db web", "cluster secret create db FILE"),
         ("CLUSTER service create --config source=web.conf,target=/proc/x web", "/proc"),
-        ("CLUSTER service create --env 'A={{.Node.Name}}' web", "there is no such field"),
+        ("CLUSTER service create --env 'A={{.Node.Name}}' web", "unknown template field"),
         ("CLUSTER config cat web.con", "did you mean `web.conf`?"),
     ] {
         let answer = lab.shell("m1", &command.replace("CLUSTER", &cluster));
         assert!(answer.code != 0 && answer.err.contains(why), "{command}: {answer:?}");
     }
-    // The largest ones fit.
+    // Data of exactly the maximum size is accepted.
     for command in ["head -c 512000 /dev/urandom | CLUSTER secret create s -", "head -c 1024000 /dev/urandom | CLUSTER config create c -"] {
         let answer = lab.shell("m1", &command.replace("CLUSTER", &cluster));
         assert_eq!(answer.code, 0, "{command}: {answer:?}");

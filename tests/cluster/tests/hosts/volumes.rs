@@ -1,19 +1,21 @@
-//! Volumes on real hosts: every replica finds its own data again, whatever happens to it and its host, and nothing is deleted that nobody named.
+//! Volumes on real hosts. Each replica keeps its data through restarts and host failures, and data
+//! is deleted only on request.
 
 use std::collections::BTreeMap;
 
 use cluster_lab::{Lab, binary};
 
-/// Each start of a replica adds its slot to its volume.
+/// Appends the replica's slot to a file in its volume on each start.
 const WORK: &str = "echo slot $SLOT >>/www/who; exec /bin/serve";
 
-/// The node of each volume.
+/// Returns the node of each volume.
 fn places(lab: &Lab) -> BTreeMap<String, String> {
     let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
     lab.list("m1", &["volume", "ls"]).iter().map(|volume| (text(&volume["Name"]), text(&volume["Node"]))).collect()
 }
 
-/// Every running replica has found what it wrote itself, so many times at least, and nothing of another.
+/// Asserts that each replica's volume has at least `least` lines written by that replica, and none
+/// from another.
 fn all_find_theirs(lab: &Lab, replicas: usize, least: usize) {
     lab.until_running("m1", "db", replicas);
     for slot in 1..=replicas {
@@ -36,7 +38,7 @@ fn every_replica_finds_its_data_again() {
     let first = places(&lab);
     assert_eq!(first.values().collect::<Vec<_>>().len(), 3);
     assert_eq!(first.keys().collect::<Vec<_>>(), ["data-1", "data-2", "data-3"]);
-    // What the image has there is in them, with its modes.
+    // New volumes are initialized with the image's files and modes.
     let copied = lab.must("m1", &["exec", "db.1", "sh", "-c", "stat -c %a /www/cgi-bin"]).out;
     assert!(copied.starts_with("7"), "{copied}");
 
@@ -51,12 +53,12 @@ fn every_replica_finds_its_data_again() {
     all_find_theirs(&lab, 3, 2);
     assert_eq!(places(&lab), first);
 
-    // A lost host: its replica waits for it, and says for what.
-    let volume = first.iter().find(|(_, node)| *node == "w2").map(|(name, _)| name.clone()).expect("one is there");
+    // The replica of a lost host waits for it, and reports why.
+    let volume = first.iter().find(|(_, node)| *node == "w2").map(|(name, _)| name.clone()).expect("w2 has a volume");
     lab.power_off("w2");
-    let waits = lab.until("it says what it waits for", || {
+    let waits = lab.until("the task reports why it is waiting", || {
         let said = lab.must("m1", &["service", "ps", "--no-trunc", "db"]).out;
-        said.contains("waits for w2").then_some(said)
+        said.contains("waiting for w2").then_some(said)
     });
     assert!(waits.contains(&format!("which is down and has volume {volume}")), "{waits}");
     lab.until_running("m1", "db", 3);
@@ -70,77 +72,77 @@ fn every_replica_finds_its_data_again() {
     all_find_theirs(&lab, 3, 2);
     assert_eq!(places(&lab), first);
 
-    // Who drains the host is told what cannot move.
+    // A drain reports the task that cannot move.
     let drain = lab.ask("m1", &["node", "drain", "--timeout", "5s", "w2"]);
-    let fix = format!("volume {volume} is on w2, which is drained; cluster volume move {volume} --to NODE");
+    let fix = format!("volume {volume} is on w2, which is drained; to move it, run `cluster volume move {volume} --to NODE`");
     assert!(drain.code != 0 && drain.err.contains(&fix), "{drain:?}");
     moves(&mut lab, &volume);
     lab.must("m1", &["volume", "move", &volume, "--to", "w2"]);
     all_find_theirs(&lab, 3, 2);
 
-    // Data goes only when somebody names it, and nothing uses it.
+    // A volume is deleted only on request, and only if it is unused.
     let folder = |lab: &Lab, host: &str| lab.shell(host, "ls /var/lib/cluster/volumes").out;
     lab.must("m1", &["service", "scale", "db=0"]);
     lab.until("nothing runs", || {
         lab.list("m1", &["service", "ps", "db"]).iter().all(|task| task["DesiredState"] != "Running").then_some(())
     });
-    assert!(lab.must("m1", &["volume", "prune", "--yes"]).err.contains("a service may come back to it"));
+    assert!(lab.must("m1", &["volume", "prune", "--yes"]).err.contains("is in use or belongs to a service"));
     lab.until("it is removed", || (lab.ask("m1", &["volume", "rm", &volume]).code == 0).then_some(()));
     lab.until("nothing is left of it", || folder(&lab, "w2").is_empty().then_some(()));
     lab.must("m1", &["service", "rm", "db"]);
     let asked = lab.ask("m1", &["volume", "prune"]);
     assert!(asked.code != 0 && asked.err.contains("--yes"), "{asked:?}");
-    lab.until("the others go", || {
+    lab.until("the other volumes are removed", || {
         let pruned = lab.ask("m1", &["volume", "prune", "--yes"]);
         (pruned.code == 0 && places(&lab).is_empty()).then_some(())
     });
     assert_eq!(folder(&lab, "m1") + &folder(&lab, "w1"), "");
 }
 
-/// Takes a volume off the drained host `w2`, then has every part of a move killed in the middle of the next one: the data is where it was, and so is its
-/// replica.
+/// Moves a volume off the drained host `w2`, then kills each participant in the middle of another
+/// move. The data and its replica must stay where they were.
 fn moves(lab: &mut Lab, volume: &str) {
     let (task, cluster) = (volume.replace("data-", "db."), binary().display().to_string());
     let moved = lab.must("m1", &["volume", "move", volume, "--to", "w1"]);
-    assert!(moved.err.contains("copying") && moved.err.contains("moved to w1"), "{moved:?}");
+    assert!(moved.err.contains("copying") && moved.err.contains("to w1; the affected tasks are starting there"), "{moved:?}");
     all_find_theirs(lab, 3, 2);
     assert_eq!(places(lab)[volume], "w1");
     lab.until("the old copy is gone", || lab.shell("w2", "ls -A /var/lib/cluster/volumes").out.is_empty().then_some(()));
     let there = lab.ask("m1", &["volume", "move", volume, "--to", "w1"]);
-    assert!(there.code != 0 && there.err.contains("is on w1 already"), "{there:?}");
+    assert!(there.code != 0 && there.err.contains("is already on w1"), "{there:?}");
     let drained = lab.ask("m1", &["volume", "move", volume, "--to", "w2"]);
     assert!(drained.code != 0 && drained.err.contains("w2 is drained"), "{drained:?}");
     lab.must("m1", &["node", "update", "--availability", "active", "w2"]);
 
-    // Out of any host and into any, with all that files have.
+    // Export and import work between any hosts, and preserve file metadata.
     let fill = "head -c 60000000 /dev/urandom >/www/large; truncate -s 1G /www/holes; ln /www/who /www/too; chown 7:8 /www/too; chmod 4750 /www/too";
     lab.must("m1", &["exec", &task, "sh", "-c", fill]);
     let copy = format!("{cluster} volume export {volume} 2>/run/said | {cluster} volume import --node m1 copy; cat /run/said");
     let copied = lab.shell("m1", &copy);
-    assert!(copied.err.contains("ok  copy has the data, on m1") && copied.out.contains(&format!("{task} may write")), "{copied:?}");
+    assert!(copied.err.contains("ok  imported the data into copy on m1") && copied.out.contains(&format!("{task}, so the copy may be inconsistent")), "{copied:?}");
     let kept = lab.shell("m1", "cd /var/lib/cluster/volumes/copy/data; stat -c '%a %u %g %h' who; du -m holes | cut -f 1; cat too");
     assert!(kept.out.starts_with("4750 7 8 2\n0\nslot"), "{kept:?}");
     let again = lab.shell("m1", &format!("tar c /etc/hostname | {cluster} volume import copy"));
-    assert!(again.code != 0 && again.err.contains("has data already"), "{again:?}");
+    assert!(again.code != 0 && again.err.contains("is not empty"), "{again:?}");
     lab.must("m1", &["volume", "rm", "copy"]);
 
-    // A disk that fills up on the way.
+    // The destination's disk fills up during the move.
     assert_eq!(lab.shell("w2", "mount -t tmpfs -o size=8m none /var/lib/cluster/volumes").code, 0);
     let full = lab.ask("m1", &["volume", "move", volume, "--to", "w2"]);
-    assert!(full.code != 0 && full.err.contains("all is as it was") && full.err.contains("No space left"), "{full:?}");
+    assert!(full.code != 0 && full.err.contains("the move was rolled back") && full.err.contains("No space left"), "{full:?}");
     assert_eq!(lab.shell("w2", "umount -l /var/lib/cluster/volumes").code, 0);
 
     let comes = |lab: &Lab| std::fs::read_dir(lab.disk("w2").join("volumes")).is_ok_and(|mut entries| entries.next().is_some());
     for victim in ["client", "w1", "w2", "m1"] {
         let script = format!("{cluster} volume move {volume} --to w2 & echo $! >/run/move; wait $!");
         let client = lab.spawn_program("m1", "sh", &["-c", &script]);
-        lab.until("data comes", || comes(lab).then_some(()));
+        lab.until("data arrives", || comes(lab).then_some(()));
         match victim {
             "client" => {
                 let other = lab.ask("m1", &["volume", "move", volume, "--to", "m1"]);
-                assert!(other.code != 0 && other.err.contains("moves to w2 already"), "{other:?}");
+                assert!(other.code != 0 && other.err.contains("is already moving to w2"), "{other:?}");
                 let removed = lab.ask("m1", &["volume", "rm", volume]);
-                assert!(removed.code != 0 && removed.err.contains("moves to another node"), "{removed:?}");
+                assert!(removed.code != 0 && removed.err.contains("is being moved to another node"), "{removed:?}");
                 lab.shell("m1", "kill -KILL $(cat /run/move)");
             }
             host => {
@@ -148,9 +150,9 @@ fn moves(lab: &mut Lab, volume: &str) {
                 lab.start(host);
             }
         }
-        let Ok(said) = client.wait_with_output() else { panic!("{victim}: nothing is known of the command") };
+        let Ok(said) = client.wait_with_output() else { panic!("{victim}: failed to wait for the command") };
         assert!(!said.status.success(), "{victim}: {said:?}");
-        lab.until("it is as it was", || {
+        lab.until("the move is rolled back", || {
             let found = lab.ask("m1", &["exec", &task, "ls", "/www"]);
             (found.code == 0 && found.out.contains("large") && places(lab)[volume] == "w1" && !comes(lab)).then_some(())
         });
@@ -169,8 +171,8 @@ fn options_of_docker_are_mounted_and_leave_nothing_behind() {
         "type=volume,target=/scratch,volume-opt=type=tmpfs,volume-opt=o=size=1m",
     ];
     lab.must("m1", &[&["service", "create", "-d", "--name", "web", "--restart-delay", "100ms"][..], &mounts, &["web"]].concat());
-    // What is missing is the task's error, and is tried again.
-    lab.until("it says what is missing", || {
+    // A missing device is reported as the task's error, and the task is retried.
+    lab.until("the task reports the missing path", || {
         lab.must("m1", &["service", "ps", "--no-trunc", "web"]).out.contains("/run/site does not exist on this host").then_some(())
     });
     assert_eq!(lab.shell("m1", "mkdir -p /run/site; echo hello >/run/site/index").code, 0);
@@ -180,16 +182,16 @@ fn options_of_docker_are_mounted_and_leave_nothing_behind() {
     assert!(seen.out == "hello\ntmpfs\n" && seen.err.contains("Read-only"), "{seen:?}");
     assert_eq!(lab.shell("m1", "grep -c -e /run/site -e size=1024k /proc/self/mountinfo").out.trim(), "0", "the host sees no mounts");
     for (words, why) in [
-        ("volume create -o type=nfs x", "needs a device"),
-        ("volume create ../x", "is not the name of a volume"),
+        ("volume create -o type=nfs x", "requires a device"),
+        ("volume create ../x", "is not a valid volume name"),
         ("volume rm site", "is used by web.1"),
         ("volume inspect sit", "did you mean `site`?"),
-        ("service create --mount source=a-{{.Node.Hostname}},target=/a web", "names the node"),
+        ("service create --mount source=a-{{.Node.Hostname}},target=/a web", "must not depend on the node"),
     ] {
         let answer = lab.shell("m1", &format!("{cluster} {words}"));
         assert!(answer.code != 0 && answer.err.contains(why), "{words}: {answer:?}");
     }
     lab.must("m1", &["service", "rm", "web"]);
     lab.until("nothing uses it", || (lab.ask("m1", &["volume", "rm", "site"]).code == 0).then_some(()));
-    assert_eq!(lab.shell("m1", "cat /run/site/index").out, "hello\n", "a folder of the host is not ours to delete");
+    assert_eq!(lab.shell("m1", "cat /run/site/index").out, "hello\n", "removing the volume must not delete the host directory");
 }

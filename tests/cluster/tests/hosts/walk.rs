@@ -1,4 +1,4 @@
-//! The main road: a cluster of five hosts runs a service, scales it, and loses a host.
+//! The basic scenario: a five-host cluster runs a service, scales it, and loses a host.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -39,7 +39,7 @@ fn a_service_runs_scales_and_survives_the_loss_of_a_host() {
         lab.until(&format!("nothing of web is left on {host}"), || {
             let left =
                 lab.shell(host, "mount | grep -c overlay; ip -o link | grep -c clu | head -n1; ls /sys/fs/cgroup/pids | grep -c cluster-");
-            // Prepared network namespaces stay: they are nobody's yet.
+            // Prepared network namespaces remain, because they do not belong to a task yet.
             (left.out.lines().next() == Some("0")).then_some(())
         });
     }

@@ -1,13 +1,14 @@
-//! Where tasks would rather run: spread over labels, near or away from others, packed; what joins or is lost; and what hosts really have.
+//! Placement preferences (spread, affinity and bin packing), node loss policies, and generic
+//! resources.
 
-#![expect(clippy::unwrap_used, reason = "helpers of tests: what goes wrong ends the test")]
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::collections::BTreeMap;
 
 use cluster_lab::Lab;
 use serde_json::{Value, json};
 
-/// How many running tasks of a service each node has.
+/// Counts the running tasks of a service on each node.
 fn spread(lab: &Lab, service: &str) -> BTreeMap<String, usize> {
     let mut nodes = BTreeMap::new();
     for task in lab.running("m1", service) {
@@ -48,18 +49,18 @@ fn tasks_spread_over_zones_gather_and_keep_apart() {
     let flags = ["service", "create", "--timeout", "2s", "--name", "other", "--platform", "linux/s390x", "web"];
     assert_eq!(lab.ask("m1", &flags).code, 6);
     let why = lab.must("m1", &["why", "other"]).out;
-    assert!(why.contains("0 of 3 fit") && why.contains("a node of platform linux/s390x"), "{why}");
+    assert!(why.contains("it could run on 0 of 3 nodes") && why.contains("a node with the platform linux/s390x"), "{why}");
     let here = format!("linux/{}", std::env::consts::ARCH);
     lab.must("m1", &["service", "update", "--platform-rm", "linux/s390x", "--platform-add", &here, "other"]);
     assert_eq!(lab.running("m1", "other").len(), 1);
 }
 
-/// A time that the cluster tells, in milliseconds.
+/// Converts a timestamp from the cluster's output to Unix milliseconds.
 fn stamp(lab: &Lab, told: &Value) -> u64 {
     lab.shell("m1", &format!("date -d '{}' +%s%3N", told.as_str().unwrap())).out.trim().parse().unwrap()
 }
 
-/// When the newest task of a service was made.
+/// Returns the creation time of a service's newest task.
 fn newest(lab: &Lab, service: &str) -> u64 {
     let tasks = lab.list("m1", &["service", "ps", service, "--no-trunc"]);
     let tasks = tasks.iter().flat_map(|task| lab.list("m1", &["service", "inspect", task["ID"].as_str().unwrap()]));
@@ -74,26 +75,26 @@ fn a_lost_node_keeps_what_is_to_stay_and_a_returning_one_gets_its_share_back() {
     create(&lab, "move", "4", &[&workers[..], &["--auto-rebalance"]].concat());
     let stay = cluster_lab::containers(&lab, "m1", "stay");
     lab.unplug("w2");
-    lab.until("what may move has moved", || (spread(&lab, "move") == counts([("w1", 4)])).then_some(()));
+    lab.until("the movable tasks have moved", || (spread(&lab, "move") == counts([("w1", 4)])).then_some(()));
     let kept = lab.list("m1", &["service", "ps", "stay", "--filter", "desired-state=running"]);
     assert!(kept.len() == 2 && kept.iter().any(|task| task["Node"] == "w2"), "it waits for its node: {kept:?}");
     lab.plug("w2");
-    lab.until("what may move is even again, by itself", || (spread(&lab, "move") == counts([("w1", 2), ("w2", 2)])).then_some(()));
+    lab.until("the movable tasks are rebalanced automatically", || (spread(&lab, "move") == counts([("w1", 2), ("w2", 2)])).then_some(()));
     lab.until_running("m1", "stay", 2);
     assert_eq!(cluster_lab::containers(&lab, "m1", "stay"), stay, "the very same containers");
 
     create(&lab, "later", "2", &[&workers[..], &["--on-node-lost", "replace=4s"]].concat());
     assert_eq!(spread(&lab, "later"), counts([("w1", 1), ("w2", 1)]));
     lab.power_off("w2");
-    lab.until("what waits a while is replaced", || (spread(&lab, "later") == counts([("w1", 2)])).then_some(()));
+    lab.until("the task is replaced after its delay", || (spread(&lab, "later") == counts([("w1", 2)])).then_some(()));
     let down = lab.list("m1", &["node", "inspect", "w2"]).pop().unwrap();
     assert_eq!(down["Status"]["State"], "down", "{down}");
     let (lost, came) = (stamp(&lab, &down["Status"]["Since"]), newest(&lab, "later"));
-    assert!(came >= lost + 4_000, "replaced {} ms after its node was called down", came - lost);
+    assert!(came >= lost + 4_000, "replaced {} ms after its node was marked down", came - lost);
     let kept = lab.list("m1", &["service", "ps", "stay", "--filter", "desired-state=running"]);
     assert!(kept.len() == 2 && kept.iter().any(|task| task["Node"] == "w2"), "it still waits for its node: {kept:?}");
     let rule = lab.must("m1", &["service", "update", "--on-node-lost", "replace", "--detach", "stay"]);
-    lab.until(&format!("the new rule is obeyed: {}", rule.err), || (spread(&lab, "stay") == counts([("w1", 2)])).then_some(()));
+    lab.until(&format!("the new policy is applied: {}", rule.err), || (spread(&lab, "stay") == counts([("w1", 2)])).then_some(()));
 }
 
 #[test]
@@ -122,10 +123,10 @@ fn what_a_host_has_is_given_to_one_container_each() {
         (log.contains("got /dev/null") && log.contains("got /dev/zero")).then_some(())
     });
     let why = lab.must("m1", &["why", "gpu"]).out;
-    assert!(why.contains("needs 1 gpu, 0 free"), "{why}");
+    assert!(why.contains("insufficient gpu (1 requested, 0 free)"), "{why}");
 
     inside("fpga", "fpga=1", "1", "echo x >/dev/fpga0 || echo $FPGA: a full device");
-    lab.until("the CDI device is there and behaves as what it is", || {
+    lab.until("the CDI device exists and behaves like /dev/full", || {
         lab.must("m1", &["service", "logs", "fpga"]).out.contains("one: a full device").then_some(())
     });
 }
