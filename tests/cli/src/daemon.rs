@@ -1,4 +1,4 @@
-//! A real daemon whose containers are in memory only, and commands for it.
+//! Runs a real daemon with the in-memory fake runtime, and sends commands to it.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -11,28 +11,28 @@ use serde_json::Value;
 
 use crate::{Said, command, run};
 
-/// A daemon in a directory of its own; it ends with this.
+/// A daemon with its own temporary directory. It is killed when this is dropped.
 pub struct Daemon {
     process: Child,
     directory: tempfile::TempDir,
-    /// Where it listens as a manager.
+    /// The daemon's listen address as a manager.
     pub address: String,
 }
 
-/// A port of the loopback that is free now; nobody else on this machine asks for it within the next moment.
+/// Returns a loopback address whose port is free and unlikely to be taken in the next moment.
 #[must_use]
 pub fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
 }
 
 impl Daemon {
-    /// Starts one that is in no cluster.
+    /// Starts a daemon that is not in a cluster.
     #[must_use]
     pub fn start() -> Self {
         Self::with(&[])
     }
 
-    /// The same with further flags.
+    /// Like [`Daemon::start`], with extra flags.
     #[must_use]
     pub fn with(flags: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -42,26 +42,26 @@ impl Daemon {
         let log = std::fs::File::create(directory.path().join("log")).unwrap();
         let process = command(&[&arguments, flags].concat()).stderr(Stdio::from(log)).spawn().unwrap();
         let daemon = Self { process, directory, address };
-        daemon.until("the daemon answers", || daemon.say(&["status"]).code == 0);
+        daemon.until("the daemon responds", || daemon.say(&["status"]).code == 0);
         daemon
     }
 
-    /// Where it keeps its state.
+    /// Returns the daemon's data directory.
     #[must_use]
     pub fn data_dir(&self) -> std::path::PathBuf {
         self.directory.path().join("data")
     }
 
-    /// Waits until something is so.
+    /// Polls until `is` returns true, and panics on timeout.
     pub fn until(&self, what: &str, is: impl Fn() -> bool) {
         let begun = Instant::now();
         while !is() {
-            assert!(begun.elapsed() < Duration::from_secs(60), "not in time: {what}\n{}", self.log());
+            assert!(begun.elapsed() < Duration::from_secs(60), "timed out waiting until: {what}\n{}", self.log());
             std::thread::yield_now();
         }
     }
 
-    /// What it has written so far.
+    /// Returns the daemon's log so far.
     #[must_use]
     pub fn log(&self) -> String {
         let mut log = String::new();
@@ -69,21 +69,21 @@ impl Daemon {
         log
     }
 
-    /// Gives it a command.
+    /// Runs a command against the daemon.
     #[must_use]
     pub fn say(&self, arguments: &[&str]) -> Said {
         let socket = format!("unix://{}", self.directory.path().join("s").display());
         run(&[&["-H", &socket], arguments].concat())
     }
 
-    /// Gives it a command that must do what it should.
+    /// Runs a command against the daemon, and asserts that it succeeds.
     pub fn ok(&self, arguments: &[&str]) -> Said {
         let said = self.say(arguments);
         assert_eq!(said.code, 0, "{arguments:?}: {}\n{}", said.text(), self.log());
         said
     }
 
-    /// The objects that a command prints.
+    /// Runs a command with `--format json` and returns the objects that it prints.
     #[must_use]
     pub fn objects(&self, arguments: &[&str]) -> Vec<Value> {
         let said = self.ok(&[arguments, &["--format", "json"]].concat());

@@ -1,4 +1,5 @@
-//! Runs the real `cluster` binary for the tests of what it prints. The binary is built once, by cargo, as the tests are.
+//! Runs the real `cluster` binary for tests of its output. Cargo builds the binary once per test
+//! process.
 
 mod daemon;
 
@@ -8,19 +9,19 @@ use std::sync::OnceLock;
 
 pub use daemon::{Daemon, free_address};
 
-/// What a command printed, and its exit code.
+/// The output and exit code of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Said {
-    /// Exit code; -1 when a signal ended it.
+    /// The exit code, or -1 if the command was killed by a signal.
     pub code: i32,
-    /// Data.
+    /// The standard output.
     pub stdout: String,
-    /// Words.
+    /// The standard error.
     pub stderr: String,
 }
 
 impl Said {
-    /// All of it as one text, for snapshots.
+    /// Formats the exit code and both outputs as one text, for snapshots.
     #[must_use]
     pub fn text(&self) -> String {
         let part = |name: &str, text: &str| if text.is_empty() { String::new() } else { format!("{name}:\n{}\n", text.trim_end()) };
@@ -28,10 +29,10 @@ impl Said {
     }
 }
 
-/// A command of the binary, without anything of this environment that changes what it prints.
+/// Returns a command for the binary, isolated from environment variables that affect its output.
 ///
 /// # Panics
-/// When the binary cannot be built.
+/// Panics if the binary cannot be built.
 #[must_use]
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary());
@@ -48,10 +49,10 @@ pub fn command(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs the binary to its end.
+/// Runs the binary and waits for it to exit.
 ///
 /// # Panics
-/// When it cannot be built or started.
+/// Panics if the binary cannot be built or started.
 #[must_use]
 #[expect(clippy::expect_used, reason = "a test that cannot run the binary has failed")]
 pub fn run(arguments: &[&str]) -> Said {
@@ -60,7 +61,7 @@ pub fn run(arguments: &[&str]) -> Said {
     Said { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
 }
 
-/// The binary under test: `CLUSTER_BIN`, or what is built beside the tests.
+/// Returns the binary under test: `CLUSTER_BIN`, or one built in the tests' target directory.
 #[expect(clippy::expect_used, reason = "a test that cannot run the binary has failed")]
 fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
@@ -71,7 +72,7 @@ fn binary() -> &'static Path {
         let built = Command::new(env!("CARGO")).args(["build", "--quiet", "--workspace", "--bin", "cluster"]).status();
         assert!(built.is_ok_and(|status| status.success()), "cargo cannot build the binary");
         // The tests run from `target/PROFILE/deps`.
-        let test = std::env::current_exe().expect("a test knows its own file");
+        let test = std::env::current_exe().expect("the test's own path");
         let profile = test.ancestors().nth(2).expect("a test is below target/PROFILE/deps");
         profile.join("cluster")
     })

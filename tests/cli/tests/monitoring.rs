@@ -1,4 +1,5 @@
-//! What a daemon tells monitors, and whether the board and the alert rules in `deploy/monitoring` ask for what it tells. No monitor is needed.
+//! Checks the daemon's metrics, and that the dashboard and alert rules in `deploy/monitoring` use
+//! only metrics that it exports. Prometheus is not needed.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -9,7 +10,7 @@ use std::net::TcpStream;
 use cluster_cli_tests::{Daemon, free_address};
 use serde_json::Value;
 
-/// The status line and the body of an answer.
+/// Sends a GET request and returns the status line and body of the response.
 fn get(address: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").unwrap();
@@ -19,7 +20,7 @@ fn get(address: &str, path: &str) -> (String, String) {
     (head.lines().next().unwrap().to_owned(), body.to_owned())
 }
 
-/// Every expression of the board and the rules.
+/// Returns every expression in the dashboard and the alert rules.
 fn expressions() -> Vec<String> {
     fn find(value: &Value, found: &mut Vec<String>) {
         match value {
@@ -38,7 +39,8 @@ fn expressions() -> Vec<String> {
     found
 }
 
-/// What an expression asks for: each of our names with what it wants of its labels, such as `state="down"`.
+/// Returns the metrics that an expression uses, each with its label matchers, such as
+/// `state="down"`.
 fn asked(expression: &str) -> Vec<(String, Vec<String>)> {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let mut asked = Vec::new();
@@ -47,7 +49,7 @@ fn asked(expression: &str) -> Vec<(String, Vec<String>)> {
         let name: String = expression[place..].chars().take_while(|character| is_word(*character)).collect();
         let labels =
             expression[place + name.len()..].strip_prefix('{').and_then(|rest| rest.split_once('}')).map_or("", |(labels, _)| labels);
-        // The job is Prometheus's own, and patterns match one or the other.
+        // Skip `job`, which Prometheus adds, and regular expression matchers.
         let labels = labels.split(',').filter(|label| !label.is_empty() && !label.starts_with("job") && !label.contains('~'));
         if !inside {
             asked.push((name, labels.map(str::to_owned).collect()));
@@ -61,14 +63,14 @@ fn boards_and_alerts_ask_for_what_a_daemon_tells() {
     let monitors = free_address();
     let daemon = Daemon::with(&["--metrics-addr", &monitors]);
     let (status, why) = get(&monitors, "/healthz");
-    assert_eq!((status.as_str(), why.as_str()), ("HTTP/1.1 503 Service Unavailable", "this host is in no cluster\n"));
+    assert_eq!((status.as_str(), why.as_str()), ("HTTP/1.1 503 Service Unavailable", "this host is not in a cluster\n"));
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     daemon.ok(&["service", "create", "--name", "web", "--replicas", "3", "--route", "https://web.test", "nginx"]);
     assert_eq!(get(&monitors, "/healthz"), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     assert!(get(&monitors, "/").0.contains("404") && get(&monitors, "/metrics/").0.contains("404"));
 
-    daemon.until("the page is of now", || get(&monitors, "/metrics").1.contains("cluster_service_serving_tasks{service=\"web\"} 3\n"));
-    daemon.until("a certificate is missed", || get(&monitors, "/metrics").1.contains("{name=\"web.test\"} 0\n"));
+    daemon.until("the metrics are up to date", || get(&monitors, "/metrics").1.contains("cluster_service_serving_tasks{service=\"web\"} 3\n"));
+    daemon.until("a missing certificate is reported", || get(&monitors, "/metrics").1.contains("{name=\"web.test\"} 0\n"));
     let page = get(&monitors, "/metrics").1;
     for line in ["swarm_manager_nodes{state=\"ready\"} 1", "swarm_manager_tasks_total{state=\"running\"} 3", "cluster_raft_leader 1"] {
         assert!(page.lines().any(|told| told == line), "{line}\n{page}");
@@ -77,12 +79,12 @@ fn boards_and_alerts_ask_for_what_a_daemon_tells() {
     assert!(expressions.len() > 20);
     for (name, labels) in expressions.iter().flat_map(|expression| asked(expression)) {
         let is_told = |line: &str| line.split(['{', ' ']).next() == Some(&name) && labels.iter().all(|label| line.contains(label));
-        assert!(page.lines().any(is_told), "nothing tells {name} {labels:?}");
+        assert!(page.lines().any(is_told), "the daemon does not export {name} {labels:?}");
     }
     sound(&page);
 }
 
-/// The rules of the format that a reader relies on.
+/// Asserts the rules of the Prometheus text format that scrapers rely on.
 fn sound(page: &str) {
     let mut seen = BTreeSet::new();
     let mut family = "";
@@ -90,8 +92,8 @@ fn sound(page: &str) {
         if let Some(typed) = line.strip_prefix("# TYPE ") {
             let kind;
             (family, kind) = typed.split_once(' ').unwrap();
-            assert!(seen.insert(family.to_owned()), "{family} comes twice");
-            // Docker's gauges end so too.
+            assert!(seen.insert(family.to_owned()), "{family} appears twice");
+            // Docker's gauges also end in `_total`.
             assert!(family.ends_with("_total") == (kind == "counter") || family.starts_with("swarm_"), "{line}");
         } else if !line.starts_with('#') {
             let (sample, value) = line.rsplit_once(' ').unwrap();

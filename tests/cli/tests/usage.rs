@@ -1,4 +1,5 @@
-//! What is said when the command line cannot be understood, when there is no daemon, and in the help. No daemon is needed.
+//! Tests of the help texts, and of the errors for an invalid command line or an unreachable daemon.
+//! No daemon is needed.
 
 use cluster_cli_tests::{command, run};
 

@@ -1,4 +1,5 @@
-//! A walk through the commands against a real daemon whose containers are in memory only: what is printed where, and the exit codes.
+//! Runs the main commands against a real daemon with the fake runtime, and checks their output and
+//! exit codes.
 
 use cluster_cli_tests::{Daemon, run};
 use serde_json::Value;
@@ -75,13 +76,13 @@ fn a_service_goes_back_to_an_earlier_revision_and_remembers_why() {
     daemon.ok(&["service", "create", "--name", "web", "--replicas", "2", "--update-parallelism", "0", "--update-monitor", "0", "nginx:1"]);
     let preview = daemon.ok(&["service", "update", "--dry-run", "--image", "nginx:2", "web"]);
     assert!(preview.stdout.contains("nginx:1 -> nginx:2"), "{}", preview.text());
-    let version = preview.stdout.lines().find_map(|line| line.strip_prefix("apply exactly this: --check-version ")).unwrap();
+    let version = preview.stdout.lines().find_map(|line| line.strip_prefix("to apply exactly this change, add: --check-version ")).unwrap();
     let exactly = ["service", "update", "--check-version", version, "-m", "newer", "--image", "nginx:2", "web"];
     daemon.ok(&exactly);
     assert_eq!(daemon.say(&exactly).code, 5, "it has changed since");
 
     let back = daemon.ok(&["service", "rollback", "-m", "older after all", "web"]);
-    assert!(back.stderr.contains("web  revision 2 -> 3 with the spec of revision 1"), "{}", back.stderr);
+    assert!(back.stderr.contains("web  revision 2 -> 3 (restores revision 1)"), "{}", back.stderr);
     let history = daemon.objects(&["service", "history", "web"]);
     let words: Vec<&str> = history.iter().map(|revision| revision["Message"].as_str().unwrap()).collect();
     assert_eq!(words, ["older after all", "newer", ""]);
@@ -161,17 +162,17 @@ fn what_may_be_old_is_said_first_and_stays_readable() {
     first.ok(&["service", "create", "--name", "web", "nginx"]);
     let token = first.ok(&["join-token", "--quiet", "manager"]).stdout;
     second.ok(&["join", "--token", token.trim(), "--advertise-addr", &second.address, &first.address]);
-    // Before it has a vote nothing is lost with it.
-    let is_voter = |line: &str| line.contains("group has changed") && line.contains("Promote");
+    // Stopping the second manager loses the quorum only once it is a voter.
+    let is_voter = |line: &str| line.contains("raft membership changed") && line.contains("Promote");
     first.until("the second manager votes", || first.log().lines().any(is_voter));
     drop(second);
     for noun in ["service", "node", "network"] {
         let said = first.say(&[noun, "ls", "--format", "json"]);
-        assert!(said.stderr.starts_with("warning: the managers have no leader"), "{}", said.text());
+        assert!(said.stderr.starts_with("warning: the cluster has no leader"), "{}", said.text());
         assert_eq!(said.code, 75, "{}", said.text());
-        // Of the managers it also says who answers now, and what to do.
+        // `node ls` also reports how many managers are reachable, and what to do.
         let more = said.stderr.lines().skip(1).collect::<String>();
-        assert_eq!(more.contains("1 of 2 managers are there"), noun == "node", "{}", said.text());
+        assert_eq!(more.contains("1 of 2 managers are reachable"), noun == "node", "{}", said.text());
         assert_eq!(said.stdout.matches(r#""ManagerStatus":"Unreachable""#).count(), usize::from(noun == "node"), "{}", said.text());
         assert!(said.stdout.lines().count() > 0 && said.stdout.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
     }
