@@ -1,7 +1,7 @@
-//! Archives of images, and each of their parts within an archive that is sound otherwise: no fuzzer guesses a digest. Whatever they say,
-//! nothing outside of the store changes.
+//! Fuzzes image archives. Each part is also fuzzed inside an otherwise valid archive, because a
+//! fuzzer cannot guess digests. No input may change anything outside the store.
 //!
-//! The first byte of an input says which part the rest is.
+//! The first byte of an input selects the part, and the rest is its content.
 
 use std::fs;
 use std::io::Cursor;
@@ -27,12 +27,12 @@ pub(crate) fn open() -> Target {
         let _ = runtime.block_on(store.import(Cursor::new(archive(*part, content)), Some("fuzzed:1")));
         drop(store);
         assert_untouched(outer.path());
-        ImageStore::open(&outer.path().join("store")).expect("what was imported does not spoil the store");
+        ImageStore::open(&outer.path().join("store")).expect("an import does not corrupt the store");
     })
 }
 
 fn assert_untouched(outer: &Path) {
-    let mut names: Vec<_> = fs::read_dir(outer).expect("the folder").flatten().map(|entry| entry.file_name()).collect();
+    let mut names: Vec<_> = fs::read_dir(outer).expect("the directory").flatten().map(|entry| entry.file_name()).collect();
     names.sort();
     assert_eq!(names, ["store", "witness"]);
     let witness = outer.join("witness");
@@ -73,7 +73,7 @@ fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
         let mut header = tar::Header::new_gnu();
         header.set_size(content.len() as u64);
         header.set_mode(0o644);
-        tar.append_data(&mut header, name, *content).expect("room in memory");
+        tar.append_data(&mut header, name, *content).expect("writing to memory cannot fail");
     }
-    tar.into_inner().expect("room in memory")
+    tar.into_inner().expect("writing to memory cannot fail")
 }

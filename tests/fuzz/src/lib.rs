@@ -1,35 +1,35 @@
-//! What must take any bytes, one target for each way into the product from outside. A target panics when something does not hold.
+//! Fuzz targets, one for each kind of untrusted input. A target panics if an invariant is violated.
 //!
-//! `tests/fuzz/run NAME` looks for such bytes with libFuzzer; what it found is kept in `corpus/NAME`, and every run of the tests takes all of
-//! that again (`tests/replay.rs`).
+//! `tests/fuzz/run NAME` runs a target under libFuzzer. Its findings are kept in `corpus/NAME`, and
+//! every test run replays them (`tests/replay.rs`).
 
-#![expect(clippy::expect_used, reason = "what cannot be set up, or does not hold, must end the run")]
+#![expect(clippy::expect_used, reason = "a failed setup or a violated invariant must abort the run")]
 
 mod images;
 mod log;
 mod requests;
 mod texts;
 
-/// Takes one input.
+/// A function that tests one input.
 pub type Target = Box<dyn Fn(&[u8])>;
 
-/// How a target is set up.
+/// A function that sets up a target.
 type Open = fn() -> Target;
 
-/// The targets by name, which is also that of their folder in `corpus`.
+/// The targets by name. Each name is also a directory in `corpus`.
 const TARGETS: [(&str, Open); 4] = [("images", images::open), ("log", log::open), ("requests", requests::open), ("texts", texts::open)];
 
-/// The names of all targets.
+/// Returns the names of all targets.
 pub fn names() -> impl Iterator<Item = &'static str> {
     TARGETS.iter().map(|(name, _)| *name)
 }
 
-/// The target of this name, ready for many inputs.
+/// Sets up the target with this name, which can then test many inputs.
 ///
 /// # Panics
-/// When there is none.
+/// Panics if there is no such target.
 #[must_use]
 pub fn target(name: &str) -> Target {
     let known = TARGETS.iter().find(|(known, _)| *known == name);
-    known.expect("a target of this name: the folders of tests/fuzz/corpus").1()
+    known.expect("the name of a target, which is a directory in tests/fuzz/corpus").1()
 }

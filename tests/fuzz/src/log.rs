@@ -1,7 +1,8 @@
-//! The Raft log as a crash or a bad disk may leave it. Recovery refuses it, or makes of it what the next recovery finds again.
+//! Fuzzes Raft log recovery with the data that a crash or a bad disk could leave. Recovery must
+//! either reject the log or produce a state that a second recovery reproduces.
 //!
-//! An input is pieces of a segment: a byte that says what it is, its length in two bytes, its content. What is to be a frame gets its
-//! checksum here: no fuzzer guesses one.
+//! An input is a sequence of chunks, each with a type byte, a two-byte length and its content. The
+//! checksums of frames are computed here, because a fuzzer cannot guess them.
 
 use std::fs;
 
@@ -15,7 +16,7 @@ use crate::Target;
 
 /// The only segment.
 const SEGMENT: SegmentName = SegmentName { first_frame: 1, salt: 7 };
-/// A piece with this mark is a valid frame with any body; others are written as they are.
+/// A chunk of this type becomes the body of a valid frame. Other chunks are written unchanged.
 const FRAME: u8 = b'f';
 
 pub(crate) fn open() -> Target {
@@ -26,7 +27,7 @@ pub(crate) fn open() -> Target {
         assert!(disk.names().is_ok());
         let seals = KeySet::default();
         let Ok(first) = recover(&disk, &seals) else { return };
-        let again = recover(&disk, &seals).expect("what one recovery took, the next one takes");
+        let again = recover(&disk, &seals).expect("a second recovery accepts the recovered log");
         assert_eq!((first.next_frame, first.contents.last()), (again.next_frame, again.contents.last()));
         assert_eq!((again.torn_bytes, &first.contents.vote), (0, &again.contents.vote));
     })

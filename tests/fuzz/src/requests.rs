@@ -1,7 +1,8 @@
-//! Requests of the API, each through its handler, to a manager that really decides, replicates and applies. It answers, and goes on.
+//! Fuzzes the API handlers of a real manager, which decides, replicates and applies the changes. No
+//! request may crash or stop it.
 //!
-//! An input is a method (`Control/ListNodes`), a line break, and the message. Who calls is always somebody who may: the guard, which judges
-//! that, has its own tests. What managers tell each other is left out.
+//! An input is a method (`Control/ListNodes`), a newline, and the encoded message. The caller is
+//! always authorized, because authorization has its own tests. RPCs between managers are excluded.
 
 use std::cell::RefCell;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,9 +24,9 @@ use tower::ServiceExt as _;
 
 use crate::Target;
 
-/// For what streams, and for what waits for others.
+/// Limits streaming calls and calls that wait for other nodes.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// A cluster that has grown so large is replaced, so that inputs stay fast.
+/// A cluster with more tasks is replaced, so that inputs stay fast.
 const TASKS: usize = 500;
 
 pub(crate) fn open() -> Target {

@@ -1,4 +1,5 @@
-//! Texts that users and registries give: each is refused, or read so that it can be written and read again.
+//! Fuzzes the parsers for text from users and registries. Each input must be rejected, or survive
+//! formatting and parsing again.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;

@@ -1,11 +1,11 @@
-//! All that a fuzzer found, and some sound inputs that it began with, once more.
+//! Replays the fuzzing corpus: the fuzzer's findings and the valid seed inputs.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 
-/// A panic counts wherever it happens: tasks of a runtime swallow theirs.
+/// Counts panics with a hook, because a runtime catches the panics of its tasks.
 #[test]
 fn nothing_that_was_found_breaks_anything() {
     let told = std::panic::take_hook();

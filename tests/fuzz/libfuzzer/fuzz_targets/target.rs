@@ -1,4 +1,4 @@
-//! libFuzzer's side: one program for all targets. `CLUSTER_FUZZ` names the one that it tries.
+//! The libFuzzer entry point for all targets. `CLUSTER_FUZZ` selects the target.
 
 #![no_main]
 
