@@ -1,12 +1,13 @@
-//! What earlier versions wrote to the disks of a cluster that had used all there was: a folder for each version, of which nothing is ever
-//! changed. The tests of each crate read their part of it. The next version gets a folder of its own; the keys in them are of no use.
+//! Golden files: the on-disk data that earlier versions wrote for a cluster using every feature.
+//! Each version has its own directory, which is never modified, and each crate's tests read their
+//! part of it. The keys in these files protect nothing.
 
 #![expect(clippy::expect_used, reason = "a test that finds nothing to read has failed")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A file or folder of each earlier version.
+/// Returns the file or directory `name` from each earlier version that has it.
 #[must_use]
 pub fn written(name: &str) -> Vec<PathBuf> {
     let versions = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("versions")).expect("the versions");
