@@ -1,4 +1,4 @@
-# Alert rules for Prometheus, over what every daemon says on --metrics-addr. `job="cluster"` is the name of the scrape job: see prometheus.yaml.
+# Prometheus alert rules for the metrics on --metrics-addr. `job="cluster"` is the scrape job in prometheus.yaml.
 groups:
   - name: cluster
     rules:
@@ -7,24 +7,24 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The daemon on {{ $labels.instance }} does not answer"
-          description: "Its containers run on, but nobody can change them. See: cluster node ls"
+          summary: "The daemon on {{ $labels.instance }} is not responding"
+          description: "Its containers keep running, but cannot be managed. Run: cluster node ls"
 
       - alert: ClusterWithoutLeader
         expr: max(cluster_raft_leader_known) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "No manager knows a leader"
-          description: "Containers run on, nothing can be changed and nothing is replaced. See docs/recovery.md"
+          summary: "The cluster has no leader"
+          description: "Containers keep running, but no changes can be made and failed tasks are not replaced. See docs/recovery.md"
 
       - alert: ClusterManagerMissing
         expr: max(cluster_raft_voters_present) < max(cluster_raft_voters)
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} managers answer, and more are to"
-          description: "The cluster goes on while a majority is there. See: cluster node ls"
+          summary: "Only {{ $value }} of the managers are reachable"
+          description: "The cluster keeps working as long as it has a quorum. Run: cluster node ls"
 
       - alert: ClusterNodeDown
         expr: max(cluster_manager_nodes{state="down"}) > 0
@@ -32,23 +32,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} nodes are down"
-          description: "Their tasks run elsewhere where there is room. See: cluster node ls"
+          description: "Their tasks are rescheduled on nodes with free capacity. Run: cluster node ls"
 
       - alert: ClusterServiceDegraded
-        expr: max by (service) (cluster_service_serving_tasks) < max by (service) (cluster_service_wanted_tasks)
+        expr: max by (service) (cluster_service_serving_tasks) < max by (service) (cluster_service_desired_tasks)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.service }} has {{ $value }} tasks that serve, and should have more"
-          description: "See why: cluster why {{ $labels.service }}"
+          summary: "{{ $labels.service }} has only {{ $value }} serving tasks, fewer than desired"
+          description: "For the cause, run: cluster why {{ $labels.service }}"
 
       - alert: ClusterServiceDown
-        expr: max by (service) (cluster_service_serving_tasks) == 0 and max by (service) (cluster_service_wanted_tasks) > 0
+        expr: max by (service) (cluster_service_serving_tasks) == 0 and max by (service) (cluster_service_desired_tasks) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Nothing of {{ $labels.service }} serves"
-          description: "See why: cluster why {{ $labels.service }}"
+          summary: "{{ $labels.service }} has no serving tasks"
+          description: "For the cause, run: cluster why {{ $labels.service }}"
 
       - alert: ClusterUpdatePaused
         expr: max(cluster_manager_services{state="paused"}) > 0
@@ -56,7 +56,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} updates are paused"
-          description: "Go on or back: cluster rollout resume, cluster service rollback"
+          description: "Continue with `cluster rollout resume`, or roll back with `cluster service rollback`"
 
       - alert: ClusterTasksRestart
         expr: sum by (instance) (increase(cluster_agent_tasks_started_total[10m])) > 20
@@ -64,7 +64,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} started {{ $value | humanize }} tasks within 10 minutes"
-          description: "Something ends again and again. See: cluster node ps"
+          description: "A task is probably in a restart loop. Run: cluster node ps"
 
       - alert: ClusterNodeWithoutSession
         expr: cluster_agent_session_open == 0
@@ -72,15 +72,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no session with a manager"
-          description: "Why: cluster status, on that host"
+          description: "For the cause, run on that host: cluster status"
 
       - alert: ClusterCertificateEnds
         expr: cluster_agent_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: "It should have been renewed long ago: the daemon's log says why not"
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Automatic renewal is overdue. Check the daemon's log for the cause"
 
       - alert: ClusterStorageFull
         expr: cluster_node_storage_used_bytes / cluster_node_storage_size_bytes > 0.9
@@ -88,27 +88,27 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
-          description: "Unused images go by themselves; see what else is there"
+          description: "Unused images are removed automatically. Check what else is using the disk"
 
       - alert: ClusterRaftDiskFull
         expr: cluster_raft_disk_full == 1
         labels: { severity: critical }
         annotations:
-          summary: "The manager on {{ $labels.instance }} takes no changes: its disk is full"
-          description: "Make room below the daemon's data directory"
+          summary: "The manager on {{ $labels.instance }} rejects writes because its disk is full"
+          description: "Free some space on the file system of the daemon's data directory"
 
       - alert: ClusterNetworkTrouble
         expr: cluster_agent_network_healthy == 0
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The containers' network on {{ $labels.instance }} is not as it should be"
-          description: "Why: cluster node inspect"
+          summary: "The container network on {{ $labels.instance }} is unhealthy"
+          description: "For the cause, run: cluster node inspect"
 
       - alert: ClusterRouteCertificateEnds
         expr: max by (name) (cluster_manager_route_certificate_expiry_timestamp_seconds) - time() < 2 * 86400
         for: 1h
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.name }} has no certificate, or it ends within two days"
-          description: "Why: cluster certificate ls"
+          summary: "{{ $labels.name }} has no certificate, or its certificate expires within two days"
+          description: "For the cause, run: cluster certificate ls"

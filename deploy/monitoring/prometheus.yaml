@@ -1,4 +1,5 @@
-# What Prometheus needs to know. Start each daemon with --metrics-addr ADDRESS:9323, an address that only monitors reach.
+# An example Prometheus configuration. Start each daemon with --metrics-addr ADDRESS:9323,
+# using an address that only your monitoring system can reach.
 rule_files: [alerts.yaml]
 scrape_configs:
   - job_name: cluster

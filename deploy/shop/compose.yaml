@@ -1,4 +1,4 @@
-# A shop: nginx in front of a Python application with PostgreSQL and redis. A migration ends before the application starts.
+# An example shop: nginx in front of a Python application with PostgreSQL and Redis. A migration completes before the application starts.
 name: shop
 
 services:
