@@ -80,7 +80,8 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         certificate_dirs: CERTIFICATE_DIRS.map(Into::into).into(),
         ..StoreConfig::default()
     };
-    let images = ImageStore::open_with(&config.data_dir.join("images"), store).map_err(DaemonError::host("failed to open the image store"))?;
+    let images =
+        ImageStore::open_with(&config.data_dir.join("images"), store).map_err(DaemonError::host("failed to open the image store"))?;
     let registry = Arc::new(OwnRegistry::open(config.data_dir.join("registry"), images.clone())?);
     let tag = tag(config)?;
     let network = NetworkConfig { tag: tag.clone(), dir: config.data_dir.join("network") };

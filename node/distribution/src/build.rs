@@ -157,8 +157,9 @@ async fn ask(sent: Option<&RemoteContext>, tell: &Tell) {
 
 /// Unpacks the uploaded context, or applies the uploaded changes to the cached one.
 async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<RemoteContext>>) -> Result<PathBuf, Status> {
-    let refuse =
-        |error: String| Status::from(ApiError::new(ApiErrorKind::Invalid, code::IMAGE, format!("failed to receive the build context: {error}")));
+    let refuse = |error: String| {
+        Status::from(ApiError::new(ApiErrorKind::Invalid, code::IMAGE, format!("failed to receive the build context: {error}")))
+    };
     let (mut listing, mut first) = (Vec::new(), Vec::new());
     while sent.is_some() && first.is_empty() {
         let Some(message) = incoming.message().await? else { break };

@@ -66,7 +66,6 @@ impl TagResolver for HostTags {
 }
 
 async fn within<T>(limit: Duration, registry: &str, response: impl Future<Output = Result<T, ImageError>>) -> Result<T, ImageError> {
-    let slow =
-        |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("no response within {} s", limit.as_secs()) };
+    let slow = |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("no response within {} s", limit.as_secs()) };
     tokio::time::timeout(limit, response).await.map_err(slow)?
 }

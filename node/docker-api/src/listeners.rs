@@ -40,7 +40,8 @@ pub async fn open(
     engine: Arc<Engine>,
     operator: UnixListener,
 ) -> Result<impl Future<Output = ()> + use<>, DaemonError> {
-    let listen = |access| listen(&sockets(config), access).map_err(DaemonError::host("failed to open the Docker API socket for containers"));
+    let listen =
+        |access| listen(&sockets(config), access).map_err(DaemonError::host("failed to open the Docker API socket for containers"));
     let (read, full) = (listen("read")?, listen("full")?);
     let port = OptionFuture::from(config.docker.map(TcpListener::bind)).await.transpose();
     let port = port.map_err(DaemonError::host("failed to open the Docker API port (--docker-addr)"))?;

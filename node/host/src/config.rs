@@ -230,7 +230,10 @@ fn token_server(text: &str) -> Result<(String, String), ConfigError> {
     let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '=', ' ']);
     match text.split_once('=') {
         Some((registry, server)) if is_host(registry) && is_host(server) => Ok((registry.to_owned(), server.to_owned())),
-        _ => Err(ConfigError::Value { setting: "registry-token-servers", reason: format!("invalid value `{text}`: expected REGISTRY=HOST[:PORT]") }),
+        _ => Err(ConfigError::Value {
+            setting: "registry-token-servers",
+            reason: format!("invalid value `{text}`: expected REGISTRY=HOST[:PORT]"),
+        }),
     }
 }
 

@@ -12,7 +12,8 @@ use cluster_types::{GenericPool, GenericPools};
 pub(crate) fn pools(settings: &[String]) -> Result<GenericPools, String> {
     let mut pools = GenericPools::new();
     for setting in settings {
-        let (kind, value) = setting.split_once('=').ok_or_else(|| format!("invalid value `{setting}`: expected KIND=NAME or KIND=NUMBER"))?;
+        let (kind, value) =
+            setting.split_once('=').ok_or_else(|| format!("invalid value `{setting}`: expected KIND=NAME or KIND=NUMBER"))?;
         let is_word = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=:".contains(c));
         if !is_word(kind) || !is_word(value) {
             return Err(format!("`{setting}`: use letters, digits and - _ . / : in the kind and the name"));

@@ -47,8 +47,7 @@ pub fn choose(asked: pb::NetworkPool, taken: &[Taken]) -> Result<NetworkPool, Ap
 /// # Errors
 /// The pool overlaps one of the subnets.
 pub fn check(pool: &NetworkPool, taken: &[Taken]) -> Result<(), ApiError> {
-    let hint =
-        "remove that address or route, or create the cluster with another address \
+    let hint = "remove that address or route, or create the cluster with another address \
          pool (`cluster init --addr-pool`); nothing was changed";
     match overlap(pool, taken) {
         None => Ok(()),
@@ -89,8 +88,13 @@ fn sound(pool: NetworkPool) -> Result<NetworkPool, FieldError> {
     }
     let networks = prefix + LARGEST..=SMALLEST;
     if !networks.contains(&pool.network_prefix) {
-        let reason =
-            format!("/{} is out of range: networks in {} must be /{} to /{}", pool.network_prefix, pool.pool, networks.start(), networks.end());
+        let reason = format!(
+            "/{} is out of range: networks in {} must be /{} to /{}",
+            pool.network_prefix,
+            pool.pool,
+            networks.start(),
+            networks.end()
+        );
         return Err(FieldError::new("network.network_prefix", reason));
     }
     Ok(pool)

@@ -69,9 +69,10 @@ impl Lock for Door {
         let wrong = |text: String| ApiError::new(ApiErrorKind::Denied, code::LOCKED, text);
         let key: UnlockKey = request.get_ref().key.parse().map_err(|error: InvalidToken| wrong(error.to_string()))?;
         self.keyring.unlock(key).map_err(|error| {
-            wrong(error.to_string())
-                .hint("use the key that was current when this manager last ran; `cluster \
-                 unlock-key` on another manager shows the current key")
+            wrong(error.to_string()).hint(
+                "use the key that was current when this manager last ran; `cluster \
+                 unlock-key` on another manager shows the current key",
+            )
         })?;
         tracing::info!("this manager was unlocked");
         self.freed.send_replace(Some(Freed::Unlocked));

@@ -68,6 +68,10 @@ impl Host {
 /// Returns the error for control API requests while this node is not a manager.
 fn no_manager() -> Status {
     let error = ApiError::new(ApiErrorKind::Precondition, code::NO_CLUSTER, "this node is not a manager");
-    error.hint("run the command on a manager or connect to one with -H HOST:PORT; use \
-     `cluster init` to create a cluster or `cluster join` to join one").into()
+    error
+        .hint(
+            "run the command on a manager or connect to one with -H HOST:PORT; use \
+     `cluster init` to create a cluster or `cluster join` to join one",
+        )
+        .into()
 }

@@ -106,7 +106,10 @@ impl IdentityStore {
             metadata => metadata?,
         };
         if metadata.permissions().mode() & 0o077 != 0 {
-            let text = format!("{} contains the node's private key but is accessible to other users: restrict it with chmod 600", self.path.display());
+            let text = format!(
+                "{} contains the node's private key but is accessible to other users: restrict it with chmod 600",
+                self.path.display()
+            );
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
         }
         let text = fs::read_to_string(&self.path)?;

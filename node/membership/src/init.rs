@@ -25,8 +25,8 @@ const FIRST: u64 = 1;
 /// cannot be used.
 pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Member, pb::InitResponse), DaemonError> {
     let asked = Some(request.advertise_address).filter(|asked| !asked.is_empty()).or_else(|| host.config.advertise.clone());
-    let advertise =
-        address::choose(asked.as_deref(), host.config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
+    let advertise = address::choose(asked.as_deref(), host.config.listen.port(), None)
+        .map_err(DaemonError::host("failed to determine the advertise address"))?;
     let network = pool::choose(request.network.unwrap_or_default(), &pool::taken(advertise.address))?;
     if host.engine.network.is_some() {
         prober::require_free_port(network.data_port).await?;

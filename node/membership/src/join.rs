@@ -88,8 +88,8 @@ pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell
     let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
     check_manager(&channel, &manager.to_string(), &token, tell).await?;
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
-    let advertise =
-        address::choose(asked, config.listen.port(), Some(manager)).map_err(DaemonError::host("failed to determine the advertise address"))?;
+    let advertise = address::choose(asked, config.listen.port(), Some(manager))
+        .map_err(DaemonError::host("failed to determine the advertise address"))?;
     tell("address", Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)));
     let manager = manager.to_string();
     let overlay = overlay::Asked { channel: &channel, manager: &manager, token: &request.token, advertise: &advertise };
@@ -239,7 +239,9 @@ fn unresponsive(address: &str, reason: &str) -> DaemonError {
 fn foreign(address: &str) -> DaemonError {
     let what = format!("the manager at {address} belongs to another cluster: its certificate does not match the token");
     let error = ApiError::new(ApiErrorKind::Denied, code::TOKEN, what);
-    DaemonError::Manager(error.hint("run `cluster join-token worker` on one of the cluster's managers to get its token; nothing was changed"))
+    DaemonError::Manager(
+        error.hint("run `cluster join-token worker` on one of the cluster's managers to get its token; nothing was changed"),
+    )
 }
 
 /// Returns a specific error if the manager's certificate belongs to another cluster or is not valid
@@ -250,8 +252,10 @@ fn certificate_error(address: &str, status: &Status) -> Option<DaemonError> {
         return Some(foreign(address));
     }
     ["NotValidYet", "Expired", "not valid yet", "expired"].iter().any(|word| deepest.contains(word)).then(|| {
-        let what = format!("the certificate of {address} is expired or not yet valid according to this \
-         host's clock: synchronize the clocks, then join again ({deepest})");
+        let what = format!(
+            "the certificate of {address} is expired or not yet valid according to this \
+         host's clock: synchronize the clocks, then join again ({deepest})"
+        );
         DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, what))
     })
 }

@@ -302,7 +302,8 @@ impl Member {
 /// # Errors
 /// A certificate or the key is invalid.
 pub(crate) fn credentials(identity: &StoredIdentity) -> Result<Credentials, DaemonError> {
-    Credentials::from_pem(&identity.certificate, &identity.key, &identity.root).map_err(DaemonError::host("failed to read this node's identity"))
+    Credentials::from_pem(&identity.certificate, &identity.key, &identity.root)
+        .map_err(DaemonError::host("failed to read this node's identity"))
 }
 
 async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Credentials) -> Result<Agent, DaemonError> {

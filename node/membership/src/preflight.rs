@@ -59,12 +59,16 @@ pub async fn init(
     tell: &(dyn Fn(pb::JoinResponse) + Send + Sync),
 ) -> Result<(), DaemonError> {
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
-    let advertise = address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
+    let advertise =
+        address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
     tell(Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)).told("address"));
     let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::taken(advertise.address))?;
     tell(
-        Checked::Passed(format!("{} is not in use on this host; cluster hosts will be unable to reach other machines in that range (see --addr-pool)", network.pool))
-            .told("pool"),
+        Checked::Passed(format!(
+            "{} is not in use on this host; cluster hosts will be unable to reach other machines in that range (see --addr-pool)",
+            network.pool
+        ))
+        .told("pool"),
     );
     let port = network.data_port;
     prober::require_free_port(port).await?;

@@ -87,7 +87,9 @@ fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, D
         (None, Some(member)) => member.identity.advertise,
         (asked, _) => {
             let asked = asked.or(host.config.advertise.as_deref());
-            address::choose(asked, host.config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?.address
+            address::choose(asked, host.config.listen.port(), None)
+                .map_err(DaemonError::host("failed to determine the advertise address"))?
+                .address
         }
     };
     let node = member.map_or_else(|| NodeId::from_bits(rand::random()), |member| member.credentials.identity().node);
@@ -120,8 +122,12 @@ async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: 
     let answering = own + asked.iter().filter(|(.., incarnation)| incarnation.is_some()).count();
     let later = asked.iter().find(|(.., incarnation)| incarnation.is_some_and(|incarnation| incarnation > cluster.incarnation));
     let objection = match later {
-        Some((_, address, _)) => format!("this cluster was already recovered by the manager at {address}: this host will connect to it automatically"),
-        None if answering > total / 2 => format!("{answering} of {total} managers are reachable: the cluster has a quorum and does not need recovery"),
+        Some((_, address, _)) => {
+            format!("this cluster was already recovered by the manager at {address}: this host will connect to it automatically")
+        }
+        None if answering > total / 2 => {
+            format!("{answering} of {total} managers are reachable: the cluster has a quorum and does not need recovery")
+        }
         None => String::new(),
     };
     let given_up = asked.iter().map(|(node, address, incarnation)| pb::GivenUpManager {

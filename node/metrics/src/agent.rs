@@ -27,12 +27,15 @@ pub(crate) async fn write(page: &mut Page, sources: &Sources, part: Option<&Node
     machine(page, sources.runtime.as_ref()).await;
     let images = sources.images.as_ref();
     page.gauge("cluster_agent_images", "Number of images on this node.").is(images.map_or(0, |images| images.list().len()));
-    page.gauge("cluster_agent_image_store_bytes", "Total size of unpacked image layers, counting shared layers once.").is(images.map_or(0, ImageStore::bytes));
+    page.gauge("cluster_agent_image_store_bytes", "Total size of unpacked image layers, counting shared layers once.")
+        .is(images.map_or(0, ImageStore::bytes));
     let network = sources.data_path.report().borrow().clone();
-    page.counter("cluster_agent_network_repairs_total", "Total number of repairs of externally modified firewall rules, routes or interfaces.")
-        .is(network.repairs);
-    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.")
-        .is(u8::from(network.trouble.is_none()));
+    page.counter(
+        "cluster_agent_network_repairs_total",
+        "Total number of repairs of externally modified firewall rules, routes or interfaces.",
+    )
+    .is(network.repairs);
+    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.").is(u8::from(network.trouble.is_none()));
     swarm::engine(page, part, count(ContainerPhase::Running), count(ContainerPhase::Exited) + count(ContainerPhase::Prepared));
 }
 
@@ -41,10 +44,16 @@ fn session(page: &mut Page, part: &NodeHandle) {
     let is_open = matches!(agent.presence, SessionState::Open { .. });
     page.gauge("cluster_agent_session_open", "Whether this node has a session with the leader.").is(u8::from(is_open));
     page.counter("cluster_agent_sessions_total", "Total number of sessions opened.").is(agent.sessions);
-    page.counter("cluster_agent_tasks_started_total", "Total number of tasks started on this node, including replacements of exited containers.")
-        .is((part.started)());
-    page.gauge("cluster_agent_certificate_expiry_timestamp_seconds", "Expiry time of this node's certificate, in seconds since the Unix epoch.")
-        .is(part.credentials.identity().not_after);
+    page.counter(
+        "cluster_agent_tasks_started_total",
+        "Total number of tasks started on this node, including replacements of exited containers.",
+    )
+    .is((part.started)());
+    page.gauge(
+        "cluster_agent_certificate_expiry_timestamp_seconds",
+        "Expiry time of this node's certificate, in seconds since the Unix epoch.",
+    )
+    .is(part.credentials.identity().not_after);
 }
 
 async fn phases(runtime: &dyn Runtime) -> BTreeMap<ContainerPhase, u64> {

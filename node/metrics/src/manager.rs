@@ -67,7 +67,8 @@ fn group(page: &mut Page, raft: &Raft) {
             .iter()
             .filter(|(id, heard)| members.voters.iter().any(|voter| voter.id == **id) && heard.is_some_and(|heard| heard < SILENCE));
         // Add one for the leader itself.
-        page.gauge("cluster_raft_voters_present", "Number of reachable voting managers. Reported only by the leader.").is(heard.count() + 1);
+        page.gauge("cluster_raft_voters_present", "Number of reachable voting managers. Reported only by the leader.")
+            .is(heard.count() + 1);
     }
     let (last, applied) = (progress.last.unwrap_or_default(), progress.applied.unwrap_or_default());
     page.gauge("cluster_raft_last_index", "Index of the last entry in the Raft log.").is(last);
@@ -77,6 +78,7 @@ fn group(page: &mut Page, raft: &Raft) {
     page.gauge("cluster_raft_log_bytes", "Size of the Raft log entries not yet compacted into a snapshot.").is(progress.log_bytes);
     page.counter("cluster_raft_written_bytes_total", "Total bytes written to the Raft log.").is(progress.written_bytes);
     page.counter("cluster_raft_syncs_total", "Total number of Raft log syncs to disk.").is(progress.syncs);
-    page.gauge("cluster_raft_last_sync_seconds", "Duration of the last write and sync of the Raft log.").is(progress.last_sync.as_secs_f64());
+    page.gauge("cluster_raft_last_sync_seconds", "Duration of the last write and sync of the Raft log.")
+        .is(progress.last_sync.as_secs_f64());
     page.gauge("cluster_raft_disk_full", "Whether the disk is too full to accept changes.").is(u8::from(progress.disk_full));
 }

@@ -9,21 +9,24 @@ use crate::page::Page;
 
 /// Writes the version and the resource usage of the process.
 pub(crate) fn write(page: &mut Page) {
-    page.gauge("cluster_build_info", "A constant 1, labeled with the daemon's version.").sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
+    page.gauge("cluster_build_info", "A constant 1, labeled with the daemon's version.")
+        .sample(&[("version", env!("CARGO_PKG_VERSION"))], 1);
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = fields(&stat);
     // Fields are numbered as in proc(5). The first two are not in `fields`.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or_default();
     let size = |variable| sysconf(variable).ok().flatten().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
     let (ticks, page_bytes) = (size(SysconfVar::CLK_TCK).max(1) as f64, size(SysconfVar::PAGE_SIZE));
-    page.counter("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.").is((field(14) + field(15)) as f64 / ticks);
+    page.counter("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.")
+        .is((field(14) + field(15)) as f64 / ticks);
     page.gauge("process_resident_memory_bytes", "Resident memory size in bytes.").is(field(24) * page_bytes);
     page.gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.").is(field(23));
     page.gauge("process_threads", "Number of OS threads in the process.").is(field(20));
-    page.gauge("process_start_time_seconds", "Start time of the process, in seconds since the Unix epoch.").is(booted() + field(22) as f64 / ticks);
-    page.gauge("process_open_fds", "Number of open file descriptors.")
-        .is(fs::read_dir("/proc/self/fd").map_or(0, Iterator::count));
-    page.gauge("process_max_fds", "Maximum number of open file descriptors.").is(getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft));
+    page.gauge("process_start_time_seconds", "Start time of the process, in seconds since the Unix epoch.")
+        .is(booted() + field(22) as f64 / ticks);
+    page.gauge("process_open_fds", "Number of open file descriptors.").is(fs::read_dir("/proc/self/fd").map_or(0, Iterator::count));
+    page.gauge("process_max_fds", "Maximum number of open file descriptors.")
+        .is(getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft));
 }
 
 /// Parses the fields after the command name, which may contain any character. Non-numeric fields

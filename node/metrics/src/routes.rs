@@ -25,13 +25,20 @@ pub(crate) fn write(page: &mut Page, all: &[RouteTraffic], raft: Option<&Raft>) 
     one(page.counter("cluster_router_retries_total", "Total number of requests retried after a replica failed."), |traffic| {
         traffic.retries
     });
-    one(page.counter("cluster_router_held_total", "Total number of requests that waited for an available replica."), |traffic| traffic.held);
-    one(page.gauge("cluster_router_open_requests", "Number of in-flight requests to the replicas of a revision, across all routes."), |traffic| {
-        traffic.open
+    one(page.counter("cluster_router_held_total", "Total number of requests that waited for an available replica."), |traffic| {
+        traffic.held
     });
-    one(page.gauge("cluster_router_ejected_replicas", "Number of replicas ejected from load balancing after failures."), |it| it.ejected.len() as u64);
-    let mut ends =
-        page.gauge("cluster_manager_route_certificate_expiry_timestamp_seconds", "Expiry time of a route certificate, in seconds since the Unix epoch, or 0 if it has not been issued.");
+    one(
+        page.gauge("cluster_router_open_requests", "Number of in-flight requests to the replicas of a revision, across all routes."),
+        |traffic| traffic.open,
+    );
+    one(page.gauge("cluster_router_ejected_replicas", "Number of replicas ejected from load balancing after failures."), |it| {
+        it.ejected.len() as u64
+    });
+    let mut ends = page.gauge(
+        "cluster_manager_route_certificate_expiry_timestamp_seconds",
+        "Expiry time of a route certificate, in seconds since the Unix epoch, or 0 if it has not been issued.",
+    );
     for named in raft.map(Raft::view).iter().flat_map(|view| view.named_of(NamedKind::Certificate, "")) {
         let issued = named.content.certificate().and_then(|certificate| certificate.issued.as_ref());
         ends.sample(&[("name", &named.name)], issued.map_or(0, |issued| issued.until.0 / 1_000));

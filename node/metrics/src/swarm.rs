@@ -22,7 +22,8 @@ pub(crate) fn engine(page: &mut Page, part: Option<&NodeHandle>, running: u64, s
     if let Some(part) = part {
         let identity = part.credentials.identity();
         let (node, cluster) = (identity.node.to_string(), identity.cluster.to_string());
-        page.gauge("swarm_node_info", "Node ID and cluster ID of this node (Docker-compatible).").sample(&[("node_id", &node), ("swarm_id", &cluster)], 1);
+        page.gauge("swarm_node_info", "Node ID and cluster ID of this node (Docker-compatible).")
+            .sample(&[("node_id", &node), ("swarm_id", &cluster)], 1);
     }
 }
 

@@ -69,7 +69,9 @@ fn boards_and_alerts_ask_for_what_a_daemon_tells() {
     assert_eq!(get(&monitors, "/healthz"), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     assert!(get(&monitors, "/").0.contains("404") && get(&monitors, "/metrics/").0.contains("404"));
 
-    daemon.until("the metrics are up to date", || get(&monitors, "/metrics").1.contains("cluster_service_serving_tasks{service=\"web\"} 3\n"));
+    daemon.until("the metrics are up to date", || {
+        get(&monitors, "/metrics").1.contains("cluster_service_serving_tasks{service=\"web\"} 3\n")
+    });
     daemon.until("a missing certificate is reported", || get(&monitors, "/metrics").1.contains("{name=\"web.test\"} 0\n"));
     let page = get(&monitors, "/metrics").1;
     for line in ["swarm_manager_nodes{state=\"ready\"} 1", "swarm_manager_tasks_total{state=\"running\"} 3", "cluster_raft_leader 1"] {

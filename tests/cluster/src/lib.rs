@@ -4,12 +4,7 @@
 //!
 //! Durations are printed, never asserted. The timeouts only serve to fail a test that hangs.
 
-#![expect(
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    reason = "a test harness reports failures by panicking with a message"
-)]
+#![expect(clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "a test harness reports failures by panicking with a message")]
 
 pub mod chance;
 pub mod container;

@@ -101,7 +101,8 @@ impl Link {
         patience: Duration,
         call: impl Fn(Client) -> BoxFuture<'static, Result<Response<T>, Status>> + Send + Sync,
     ) -> Result<T, ApiError> {
-        let place = self.place().ok_or_else(|| ApiError::unavailable("this host is not in a cluster: run `cluster init` or `cluster join`"))?;
+        let place =
+            self.place().ok_or_else(|| ApiError::unavailable("this host is not in a cluster: run `cluster init` or `cluster join`"))?;
         let shown = token.map(|token| MetadataValue::try_from(token.to_string())).transpose();
         let shown = Shown(shown.map_err(|_| ApiError::denied("invalid access token"))?);
         let mut silent = Vec::new();

@@ -40,7 +40,9 @@ impl OwnRegistry {
             if let Err(ApiError { kind, code, message, hint, .. }) = self.share(image).await {
                 let why = format!("{} is stored on this host but could not be published to the cluster: {message}", image.names.join(", "));
                 let error = ApiError::new(kind, &code, why);
-                return Err(error.hint(hint.unwrap_or_else(|| "run the command again; completed steps are not repeated".to_owned())).into());
+                return Err(error
+                    .hint(hint.unwrap_or_else(|| "run the command again; completed steps are not repeated".to_owned()))
+                    .into());
             }
         }
         Ok(())
@@ -129,8 +131,7 @@ impl OwnRegistry {
         let again = self.images.fetch_again(&digest.to_string()).await;
         let again = again.map_err(|error| {
             let why = format!("a compressed base layer of {} is no longer available ({error})", image.names.join(", "));
-            ApiError::new(ApiErrorKind::Precondition, cluster_api::status::code::IMAGE, why)
-                .hint("import or pull the base image again")
+            ApiError::new(ApiErrorKind::Precondition, cluster_api::status::code::IMAGE, why).hint("import or pull the base image again")
         })?;
         depot.receive(digest, size, again, now()).await.map_err(internal)
     }

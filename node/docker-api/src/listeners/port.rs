@@ -35,7 +35,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// The delay after a failed accept, which may mean that the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
 
-const UNKNOWN: &str = "this certificate was revoked or has expired: run `cluster context docker create` on the server's host to get a new one";
+const UNKNOWN: &str =
+    "this certificate was revoked or has expired: run `cluster context docker create` on the server's host to get a new one";
 const TOO_MANY: &str = "too many connections from read-only clients: close some and try again";
 
 struct Port {
@@ -85,8 +86,9 @@ impl Known {
     fn look(&mut self, welcome: &watch::Sender<BTreeMap<String, Client>>) {
         let edition = self.clients.edition();
         if edition != self.edition {
-            let read =
-                self.read().inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
+            let read = self
+                .read()
+                .inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
             // Retry on the next poll after an OS error, such as running out of file descriptors.
             self.edition = edition.filter(|_| read.as_ref().err().is_none_or(|error| error.raw_os_error().is_none()));
             let (acceptor, clients) = read.ok().flatten().unzip();

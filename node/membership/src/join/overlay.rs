@@ -105,8 +105,10 @@ impl Asked<'_> {
         if !terms.not_checked.is_empty() {
             return Err(terms.not_checked.clone());
         }
-        let own = address::underlay(self.advertise.address).ok_or("the overlay network requires IPv4, but this host's address is not IPv4")?;
-        let there: Ipv4Addr = terms.address.parse().map_err(|_| "the overlay network requires IPv4, but the manager has no IPv4 address")?;
+        let own =
+            address::underlay(self.advertise.address).ok_or("the overlay network requires IPv4, but this host's address is not IPv4")?;
+        let there: Ipv4Addr =
+            terms.address.parse().map_err(|_| "the overlay network requires IPv4, but the manager has no IPv4 address")?;
         if self.is_manager_local(terms).await {
             return Err("the manager is on this host".to_owned());
         }

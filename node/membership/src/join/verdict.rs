@@ -89,8 +89,12 @@ fn closed(outcome: &Outcome, arrives_here: bool, arrives_there: bool) -> ApiErro
         refused.filter_map(|(_, trouble, host)| Some(format!(" ({host} could not send: {})", trouble.as_ref()?))).collect();
     let open = match (arrives_here, arrives_there) {
         (false, true) => format!("allow UDP {port} from {there} in the firewall of this host and in any firewall between the hosts"),
-        (true, _) => format!("allow UDP {port} from {here} in the firewall of the manager's host {there} and in any firewall between the hosts"),
-        (false, false) => format!("allow UDP {port} between {here} and {there} in the firewalls of both hosts and in any firewall between them"),
+        (true, _) => {
+            format!("allow UDP {port} from {here} in the firewall of the manager's host {there} and in any firewall between the hosts")
+        }
+        (false, false) => {
+            format!("allow UDP {port} between {here} and {there} in the firewalls of both hosts and in any firewall between them")
+        }
     };
     failed(format!("the check `data port` failed: {way}{causes}"), open)
 }
@@ -160,7 +164,10 @@ mod tests {
     fn each_direction_has_its_words() {
         let (what, fix) = words(&outcome(NONE, ALL));
         assert!(what.contains("no packet from the manager's host (10.0.0.1) arrives at UDP port 4789 of this host (10.0.0.2)"), "{what}");
-        assert_eq!(fix, "allow UDP 4789 from 10.0.0.1 in the firewall of this host and in any firewall between the hosts; nothing was changed");
+        assert_eq!(
+            fix,
+            "allow UDP 4789 from 10.0.0.1 in the firewall of this host and in any firewall between the hosts; nothing was changed"
+        );
         let (what, fix) = words(&outcome(ALL, NONE));
         assert!(what.contains("no packet from this host (10.0.0.2) arrives at UDP port 4789 of the manager's host (10.0.0.1)"), "{what}");
         assert!(fix.contains("from 10.0.0.2 in the firewall of the manager's host 10.0.0.1"), "{fix}");

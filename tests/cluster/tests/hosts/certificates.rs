@@ -87,7 +87,11 @@ fn each_name_is_proved_as_it_can_be_and_a_wrong_one_costs_nothing() {
     lab.until_served(&["m1", "w1"], &format!("--cacert {chain} https://typo.test"));
     let line = std::fs::read_to_string(&key).unwrap().lines().nth(20).unwrap().to_owned();
     for host in ["m1", "w1"] {
-        assert_eq!(lab.shell(host, &format!("grep -rlsF -D skip -- '{line}' /var/lib/cluster /run")).out, "", "a key is stored in plaintext on {host}");
+        assert_eq!(
+            lab.shell(host, &format!("grep -rlsF -D skip -- '{line}' /var/lib/cluster /run")).out,
+            "",
+            "a key is stored in plaintext on {host}"
+        );
     }
 
     // A route that is added again reuses its certificate.

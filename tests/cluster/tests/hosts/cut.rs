@@ -57,7 +57,9 @@ fn a_cut_cable_costs_only_requests_to_that_host_and_only_until_it_is_noticed() {
     // is measured.
     lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "--publish", "8080:80", "echo"]);
     let to = format!("{}:8080", lab.ip("m1"));
-    lab.until("all replicas respond through m1", || (load(&lab, "client", &to, 8, "new")["containers"].as_object().unwrap().len() == 4).then_some(()));
+    lab.until("all replicas respond through m1", || {
+        (load(&lab, "client", &to, 8, "new")["containers"].as_object().unwrap().len() == 4).then_some(())
+    });
     let theirs = addresses_on(&lab, CUT);
     assert_eq!(theirs.len(), 1);
     let names: BTreeSet<String> = lab.running("m1", "web").iter().filter(|task| task["Node"] == CUT).map(name).collect();
@@ -67,7 +69,9 @@ fn a_cut_cable_costs_only_requests_to_that_host_and_only_until_it_is_noticed() {
     lab.unplug(CUT);
     let cut = unix_ms();
     let known = || lab.shell("m1", "nft list ruleset").out;
-    lab.until("m1 no longer forwards to the disconnected host", || (!theirs.iter().any(|address| leads_to(&known(), address))).then_some(()));
+    lab.until("m1 no longer forwards to the disconnected host", || {
+        (!theirs.iter().any(|address| leads_to(&known(), address))).then_some(())
+    });
     let gone = unix_ms();
     pause(Duration::from_secs(3));
     let [keep, new] = clients.map(ended);

@@ -106,7 +106,9 @@ fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
     // Revoking a certificate closes its open streams.
     let events = format!("NO_PROXY='*' DOCKER_CONFIG={folder}/laptop/docker docker --context admin events >{folder}/events 2>&1");
     let mut follower = lab.spawn_program("laptop", "sh", &["-c", &events]);
-    lab.until("the client receives events", || must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(()));
+    lab.until("the client receives events", || {
+        must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(())
+    });
     lab.must("m1", &["context", "docker", "revoke", "admin"]);
     lab.until("the client is disconnected", || follower.try_wait().unwrap());
     follower.wait().unwrap();

@@ -123,7 +123,11 @@ fn a_published_port_answers_from_other_hosts_and_a_taken_one_is_named() {
     lab.must("m1", &["service", "rm", "web"]);
 
     lab.shell("w1", "curl -s http://127.0.0.1:8100; busybox nc -l -p 8100 >/dev/null 2>&1 </dev/null & echo $! >/run/listener");
-    told(&create(&["--name", "other", "-p", "mode=host,target=80,published=8100"]), 7, &["w1", "8100/tcp is in use by another program or container"]);
+    told(
+        &create(&["--name", "other", "-p", "mode=host,target=80,published=8100"]),
+        7,
+        &["w1", "8100/tcp is in use by another program or container"],
+    );
     // The port stays reserved for that process for a while after it exits.
     lab.shell("w1", "kill $(cat /run/listener)");
     lab.must("m1", &["service", "update", "--publish-rm", "80", "--publish-add", "mode=host,target=80,published=8102", "other"]);

@@ -30,7 +30,9 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
     lab.shell("w1", "busybox httpd -p 80 -h /run/lock");
     assert!(lab.must("m1", &deploy).err.contains("forwarding requests to port 80"));
     assert!(lab.ask("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
-    lab.until("`why` reports the port conflict", || lab.must("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(()));
+    lab.until("`why` reports the port conflict", || {
+        lab.must("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(())
+    });
     lab.shell("w1", "kill $(pgrep -x busybox)");
     lab.until_served(&["m1", "w1"], "http://shop.test");
 

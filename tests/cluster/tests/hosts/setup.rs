@@ -40,7 +40,10 @@ fn bare_hosts_become_a_cluster_by_one_line_each_and_are_bare_again() {
     let daemons = || ["h1", "h2", "h3"].map(|host| lab.shell(host, "pgrep -xf '.*cluster daemon'").out);
     let before = daemons();
     let again = cluster(&both);
-    assert!(again.code == 0 && again.err.matches("is already a node of the cluster").count() == 2 && again.out.len() == added.out.len(), "{again:?}");
+    assert!(
+        again.code == 0 && again.err.matches("is already a node of the cluster").count() == 2 && again.out.len() == added.out.len(),
+        "{again:?}"
+    );
     assert_eq!(daemons(), before, "repeating the command changes nothing");
 
     let last = lab.ask_with_ssh("admin", &format!("uninstall {}", at("h1")));

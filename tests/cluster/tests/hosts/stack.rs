@@ -212,7 +212,9 @@ fn a_container_shares_the_network_of_another_and_follows_it() {
     // When the tunnel's containers are replaced, the other service follows them.
     let before = shop.containers("net-app");
     lab.must("m1", &["service", "update", "--force", "net-tunnel"]);
-    lab.until("both tasks are replaced", || (lab.running("m1", "net-app").len() == 2 && shop.containers("net-app") != before).then_some(()));
+    lab.until("both tasks are replaced", || {
+        (lab.running("m1", "net-app").len() == 2 && shop.containers("net-app") != before).then_some(())
+    });
     lab.until("both services are running", || {
         let tasks = ["net-app", "net-tunnel"].map(|service| lab.running("m1", service).len());
         (tasks == [2, 2]).then_some(())

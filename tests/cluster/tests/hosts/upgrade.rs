@@ -58,7 +58,11 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     let routers = lab.routers("w1");
 
     let refused = cluster(&format!("upgrade {}", broken_build(&lab).display()));
-    assert!(refused.code == 1 && refused.err.contains("w1: ") && refused.err.contains("0 of 5 nodes were upgraded"), "{refused:?}\n{}", lab.logs());
+    assert!(
+        refused.code == 1 && refused.err.contains("w1: ") && refused.err.contains("0 of 5 nodes were upgraded"),
+        "{refused:?}\n{}",
+        lab.logs()
+    );
     assert_eq!(
         daemons(&lab).iter().map(|(_, digest)| digest).collect::<Vec<_>>(),
         old.iter().map(|(_, digest)| digest).collect::<Vec<_>>()

@@ -119,7 +119,11 @@ fn moves(lab: &mut Lab, volume: &str) {
     lab.must("m1", &["exec", &task, "sh", "-c", fill]);
     let copy = format!("{cluster} volume export {volume} 2>/run/said | {cluster} volume import --node m1 copy; cat /run/said");
     let copied = lab.shell("m1", &copy);
-    assert!(copied.err.contains("ok  imported the data into copy on m1") && copied.out.contains(&format!("{task}, so the copy may be inconsistent")), "{copied:?}");
+    assert!(
+        copied.err.contains("ok  imported the data into copy on m1")
+            && copied.out.contains(&format!("{task}, so the copy may be inconsistent")),
+        "{copied:?}"
+    );
     let kept = lab.shell("m1", "cd /var/lib/cluster/volumes/copy/data; stat -c '%a %u %g %h' who; du -m holes | cut -f 1; cat too");
     assert!(kept.out.starts_with("4750 7 8 2\n0\nslot"), "{kept:?}");
     let again = lab.shell("m1", &format!("tar c /etc/hostname | {cluster} volume import copy"));
