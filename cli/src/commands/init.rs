@@ -41,7 +41,8 @@ pub(crate) struct Init {
     addr_pool: Option<Subnet>,
     /// Default prefix length of network subnets. Cannot be changed later [default: that of
     /// --addr-pool plus 8; without --addr-pool: 21]
-    #[arg(long, alias = "default-addr-pool-mask-length", value_name = "LENGTH", value_parser = clap::value_parser!(u8).range(8..=29))]
+    #[arg(long = "subnet-prefix", aliases = ["network-size", "default-addr-pool-mask-length"], value_name = "LENGTH")]
+    #[arg( value_parser = clap::value_parser!(u8).range(8..=29))]
     network_size: Option<u8>,
     /// UDP port for container traffic between nodes (VXLAN). Cannot be changed later [default:
     /// 4789]

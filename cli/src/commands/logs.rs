@@ -27,7 +27,7 @@ Examples:
   cluster logs --since 10m -t web api
 
   # Show the HTTP access log of a service
-  cluster logs --requests web")]
+  cluster logs --access-log web")]
 pub(crate) struct Logs {
     /// Stacks, services or tasks, such as shop, web or web.3 [default: the stack of the Compose
     /// file in the current directory]
@@ -57,7 +57,7 @@ pub(crate) struct LogOptions {
     #[arg(short, long)]
     follow: bool,
     /// Show the HTTP access log of the routes, as JSON, instead of the container output
-    #[arg(long)]
+    #[arg(long = "access-log", alias = "requests")]
     requests: bool,
     /// Number of lines to show from the end of each task's log, or all
     #[arg(short = 'n', long, value_name = "N", value_parser = parse_tail, default_value = "all")]

@@ -17,7 +17,8 @@ pub(crate) enum Route {
     /// labels
     Define(settings::Define),
     /// Remove a named set of route options
-    Forget(settings::Forget),
+    #[command(visible_alias = "remove", alias = "forget")]
+    Rm(settings::Rm),
     /// Show or change the settings for all routes
     Settings(settings::Settings),
 }
@@ -28,7 +29,7 @@ impl Route {
         match self {
             Self::Ls(ls) => ls.run(client).await,
             Self::Define(define) => define.run(client).await,
-            Self::Forget(forget) => forget.run(client).await,
+            Self::Rm(rm) => rm.run(client).await,
             Self::Settings(settings) => settings.run(client).await,
         }
     }

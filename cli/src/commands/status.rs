@@ -147,6 +147,7 @@ fn status_json(host: &pb::StatusResponse, cluster: Option<&pb::GetClusterRespons
         object["CertificateExpires"] = json!(rfc3339(Timestamp(host.certificate_expires_ms)));
     }
     if !host.network_trouble.is_empty() {
+        object["NetworkError"] = json!(host.network_trouble);
         object["NetworkTrouble"] = json!(host.network_trouble);
     }
     if let Some(cluster) = cluster {

@@ -49,6 +49,8 @@ pub(crate) fn object(name: &str, previewed: &pb::PreviewServiceResponse) -> Valu
         "Kept": previewed.kept,
         "Waiting": previewed.waiting.iter().map(waiting).collect::<Vec<_>>(),
         "Update": update(previewed).map(UpdateState::as_str),
+        "Converges": previewed.settles,
+        "UnschedulableReason": previewed.never,
         "Settles": previewed.settles,
         "Never": previewed.never,
     })

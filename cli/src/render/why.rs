@@ -19,7 +19,7 @@ pub(crate) fn text(explained: &pb::ExplainResponse) -> String {
         explained.routes.iter().map(|line| sanitize(line) + "\n").chain(explained.routes.first().map(|_| "\n".into())).collect();
     let mut text = format!("{routes}{failure}{}\n\n{}", sanitize(&headline(explained)), table(&["NODE", "RANK", "VERDICT"], &rows));
     if !explained.remedies.is_empty() {
-        text.push_str("\nAny one of these commands would make it schedulable:\n");
+        text.push_str("\nAny one of these changes would make it schedulable:\n");
         explained.remedies.iter().for_each(|remedy| text.push_str(&format!("  {}\n", sanitize(remedy))));
     }
     text

@@ -39,7 +39,7 @@ pub(crate) struct RolloutFlags {
     canary: Option<Canaries>,
     /// Compare the canaries' HTTP error rate and response time with the other replicas for this
     /// long (default 2m), then promote or roll back automatically
-    #[arg(long, value_name = "DURATION", value_parser = value::duration, requires = "canary")]
+    #[arg(long = "analyze", alias = "judge", value_name = "DURATION", value_parser = value::duration, requires = "canary")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
     judge: Option<Duration>,
     #[command(flatten)]
@@ -100,7 +100,7 @@ impl RolloutFlags {
         self.rollback.apply(rollback);
         if self.judge.is_some() && mode.tasks().is_some_and(|tasks| tasks <= update.canary) {
             return Err(
-                "--judge compares the canaries with the other replicas, but all replicas would be canaries: scale the service up first"
+                "--analyze compares the canaries with the other replicas, but all replicas would be canaries: scale the service up first"
                     .to_owned(),
             );
         }

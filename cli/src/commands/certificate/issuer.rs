@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::PossibleValue;
 use clap::{Args, Subcommand};
 use cluster_api::pb;
 use cluster_client::{Client, Failure, call_with_timeout, request_id};
@@ -31,8 +32,8 @@ pub(crate) enum Issuer {
     /// Remove an issuer; without a primary issuer, Let's Encrypt is used
     #[command(visible_alias = "remove")]
     Rm {
-        /// Issuer to remove: the primary (first) or the fallback
-        #[arg(value_name = "ISSUER", value_parser = ["first", "fallback"])]
+        /// Issuer to remove: the primary or the fallback
+        #[arg(value_name = "ISSUER", value_parser = [PossibleValue::new("primary").alias("first"), PossibleValue::new("fallback")])]
         name: String,
     },
 }
@@ -43,7 +44,7 @@ pub(crate) enum Issuer {
 Examples:
   # Use Let's Encrypt with a DNS hook for wildcard certificates
   cluster certificate issuer set letsencrypt --email ops@example.com \\
-    --dns-program /usr/local/bin/dns-hook
+    --dns-hook /usr/local/bin/dns-hook
 
   # Use a private ACME server
   cluster certificate issuer set https://ca.lan/directory --ca-file root.pem
@@ -73,11 +74,11 @@ pub(crate) struct Set {
     #[arg(long, value_name = "NAME")]
     profile: Option<String>,
     /// Use only this challenge type: http-01, tls-alpn-01 or dns-01
-    #[arg(long, value_name = "CHALLENGE")]
+    #[arg(long = "challenge", alias = "proof", value_name = "CHALLENGE")]
     proof: Option<ChallengeType>,
     /// DNS-01 hook, required for wildcard certificates. It must exist on every manager, and is
     /// called as PROGRAM present|cleanup RECORD VALUE
-    #[arg(long, value_name = "PROGRAM")]
+    #[arg(long = "dns-hook", alias = "dns-program", value_name = "PROGRAM")]
     dns_program: Option<String>,
     /// Skip the check that a domain points to this cluster before ordering its certificate
     #[arg(long)]
@@ -93,10 +94,9 @@ impl Issuer {
             }
             Self::Set(set) => set.run(client).await,
             Self::Rm { name } => {
-                call_with_timeout(
-                    client.control().remove_issuer(pb::RemoveNamedRequest { reference: name.clone(), request_id: request_id() }),
-                )
-                .await?;
+                // The primary issuer is stored under the name `first`.
+                let reference = if name == "primary" { "first".to_owned() } else { name.clone() };
+                call_with_timeout(client.control().remove_issuer(pb::RemoveNamedRequest { reference, request_id: request_id() })).await?;
                 print::data(&format!("{name}\n"))
             }
         }

@@ -26,9 +26,9 @@ pub(crate) struct Define {
     chain: Chain,
 }
 
-/// Arguments of `cluster route forget`.
+/// Arguments of `cluster route rm`.
 #[derive(Debug, Args)]
-pub(crate) struct Forget {
+pub(crate) struct Rm {
     /// Name of the option set
     name: String,
 }
@@ -41,11 +41,11 @@ Examples:
   cluster route settings
 
   # Run behind load balancers that use the PROXY protocol
-  cluster route settings --trust 192.0.2.0/24 --proxy-protocol")]
+  cluster route settings --trusted-proxies 192.0.2.0/24 --proxy-protocol")]
 pub(crate) struct Settings {
     /// Addresses and subnets of the load balancers that are trusted to report the client's address,
     /// or none
-    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',')]
+    #[arg(long = "trusted-proxies", alias = "trust", value_name = "ADDRESSES", value_delimiter = ',')]
     trust: Option<Vec<String>>,
     /// Read the client's address from the PROXY protocol instead of HTTP headers
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
@@ -64,7 +64,7 @@ impl Define {
     }
 }
 
-impl Forget {
+impl Rm {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (mut routing, version) = get_routing(client).await?;
         let unknown =
@@ -91,7 +91,8 @@ impl Settings {
             set_routing(client, routing.clone(), version).await?;
         }
         let trusted = if routing.trusted.is_empty() { "none".to_owned() } else { routing.trusted.join(",") };
-        let mut rows = vec![vec!["trust".to_owned(), trusted], vec!["proxy-protocol".to_owned(), routing.proxy_protocol.to_string()]];
+        let mut rows =
+            vec![vec!["trusted-proxies".to_owned(), trusted], vec!["proxy-protocol".to_owned(), routing.proxy_protocol.to_string()]];
         rows.extend(routing.entry_points.into_iter().map(|(name, scheme)| vec![format!("entry-point {name}"), scheme]));
         rows.extend(routing.chains.into_iter().map(|(name, chain)| vec![format!("use={name}"), chain]));
         rows.sort();

@@ -24,8 +24,8 @@ pub(super) fn relative_time(at: Timestamp) -> String {
 }
 
 impl Row for CertificateView {
-    const HEADINGS: &'static [&'static str] = &["NAME", "STATE", "SIGNED BY", "ENDS", "RENEWED", "ALSO FOR"];
-    const OPTIONAL: &'static [&'static str] = &["ALSO FOR"];
+    const HEADINGS: &'static [&'static str] = &["NAME", "STATE", "SIGNED BY", "EXPIRES", "RENEWAL", "ALT NAMES"];
+    const OPTIONAL: &'static [&'static str] = &["ALT NAMES"];
 
     fn id(&self) -> String {
         self.name().to_owned()
@@ -66,20 +66,22 @@ impl Row for CertificateView {
 }
 
 impl Row for pb::Issuer {
-    const HEADINGS: &'static [&'static str] = &["NAME", "DIRECTORY", "EMAIL", "PROFILE", "PROOF", "DNS PROGRAM"];
-    const OPTIONAL: &'static [&'static str] = &["EMAIL", "PROFILE", "PROOF", "DNS PROGRAM"];
+    const HEADINGS: &'static [&'static str] = &["NAME", "DIRECTORY", "EMAIL", "PROFILE", "CHALLENGE", "DNS HOOK"];
+    const OPTIONAL: &'static [&'static str] = &["EMAIL", "PROFILE", "CHALLENGE", "DNS HOOK"];
 
     fn id(&self) -> String {
         if self.is_fallback { "fallback" } else { "first" }.to_owned()
     }
 
     fn cells(&self, _: bool) -> Vec<String> {
-        [&self.id(), &self.directory, self.email(), self.profile(), self.proof(), self.dns_program()].map(str::to_owned).into()
+        let name = if self.is_fallback { "fallback" } else { "primary" };
+        [name, &self.directory, self.email(), self.profile(), self.proof(), self.dns_program()].map(str::to_owned).into()
     }
 
     fn json(&self) -> Value {
         json!({
-            "Name": self.id(), "Directory": self.directory, "Email": self.email, "Profile": self.profile, "Proof": self.proof,
+            "Name": self.id(), "Directory": self.directory, "Email": self.email, "Profile": self.profile, "Challenge": self.proof,
+            "Proof": self.proof,
             "DNSProgram": self.dns_program, "Check": !self.skips_check,
         })
     }

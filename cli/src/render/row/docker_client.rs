@@ -9,7 +9,7 @@ use super::Row;
 use crate::render::age;
 
 impl Row for Client {
-    const HEADINGS: &'static [&'static str] = &["NAME", "HOST", "ACCESS", "CREATED", "ENDS"];
+    const HEADINGS: &'static [&'static str] = &["NAME", "HOST", "ACCESS", "CREATED", "EXPIRES"];
 
     fn id(&self) -> String {
         self.name.clone()

@@ -21,7 +21,7 @@ impl LoginRow {
 }
 
 impl Row for LoginRow {
-    const HEADINGS: &'static [&'static str] = &["REGISTRY", "USER", "SET"];
+    const HEADINGS: &'static [&'static str] = &["REGISTRY", "USER", "UPDATED"];
 
     fn id(&self) -> String {
         self.0.name.clone()

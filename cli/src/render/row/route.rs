@@ -64,7 +64,7 @@ impl Row for RouteRow<'_> {
 }
 
 impl Row for (RouteKey, RouteLoad) {
-    const HEADINGS: &'static [&'static str] = &["ROUTE", "SERVICE", "REVISION", "REQUESTS/S", "5XX", "P50", "P99", "OPEN", "IN ALL"];
+    const HEADINGS: &'static [&'static str] = &["ROUTE", "SERVICE", "REVISION", "REQUESTS/S", "5XX", "P50", "P99", "OPEN", "TOTAL"];
 
     fn id(&self) -> String {
         self.0.1.clone()

@@ -8,7 +8,7 @@ use super::{Row, short_id};
 use crate::render::age;
 
 impl Row for TokenView {
-    const HEADINGS: &'static [&'static str] = &["ID", "NAME", "ROLE", "CREATED", "ENDS"];
+    const HEADINGS: &'static [&'static str] = &["ID", "NAME", "ROLE", "CREATED", "EXPIRES"];
 
     fn id(&self) -> String {
         self.named.id.to_string()

@@ -275,7 +275,7 @@ fn why_a_task_has_no_node_is_a_table_of_verdicts() {
     n2     -      800 MiB of memory short
     n3     -      is drained
 
-    Any one of these commands would make it schedulable:
+    Any one of these changes would make it schedulable:
       cluster node update --availability active n3
       cluster service update --reserve-memory 1g web
     ");

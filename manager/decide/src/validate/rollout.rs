@@ -19,7 +19,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         problems.add(
             "update.judge",
             "canary analysis and traffic shares need a route, and the service has \
-         none: add a route, or remove --judge and the canary share",
+         none: add a route, or remove --analyze and the canary share",
         );
     }
     if spec.mode.is_job() && spec.update.canary > 0 {

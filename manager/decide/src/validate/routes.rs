@@ -147,7 +147,7 @@ pub(super) fn routing(problems: &mut Problems, routing: &RoutingConfig) {
         .filter_map(|(name, chain)| Some((name, sound(name, chain).err()?)))
         .for_each(|(name, why)| problems.add(name, why));
     if routing.proxy_protocol && routing.trusted.is_empty() {
-        problems.add("proxy_protocol", "is accepted only from trusted load balancers: list them with --trust");
+        problems.add("proxy_protocol", "is accepted only from trusted load balancers: list them with --trusted-proxies");
     }
 }
 

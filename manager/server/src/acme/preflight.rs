@@ -32,7 +32,7 @@ pub(super) async fn check_name(core: &Core, name: &str, issuer: &Issuer, proof: 
         return Err(format!("Let's Encrypt does not issue certificates for names like {name}: {ALTERNATIVES_HINT}"));
     }
     if proof == ChallengeType::Dns && issuer.dns_program.is_none() {
-        return Err("a wildcard name requires a DNS challenge: see --dns-program of `cluster certificate issuer set`".to_owned());
+        return Err("a wildcard name requires a DNS challenge: see --dns-hook of `cluster certificate issuer set`".to_owned());
     }
     if proof == ChallengeType::Dns || issuer.skips_check {
         return Ok(());

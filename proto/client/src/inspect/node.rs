@@ -60,6 +60,7 @@ impl NodeView {
         insert_nonempty(&mut object, "Addr", json!(node.description.data_address));
         object.insert("Repairs".to_owned(), json!(network.repairs));
         insert_nonempty(&mut object, "Repaired", json!(network.repaired));
+        insert_nonempty(&mut object, "Error", json!(network.trouble));
         insert_nonempty(&mut object, "Trouble", json!(network.trouble));
         insert_nonempty(&mut object, "Conflicts", network.conflicts.iter().map(conflict).collect());
         Value::Object(object)

@@ -76,6 +76,7 @@ fn run(run: &JobRun) -> Value {
         "StartedAt": rfc3339(run.started),
         "EndedAt": rfc3339(run.ended),
         "Completed": run.completed,
+        "Desired": run.wanted,
         "Wanted": run.wanted,
         "Outcome": run.outcome,
     })

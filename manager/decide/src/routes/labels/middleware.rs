@@ -26,7 +26,7 @@ const HEADERS: [(&str, &str, Option<&str>); 10] = [
 const UNSUPPORTED_SECURITY_OPTIONS: [(&str, &str); 5] = [
     ("usersfile", "copy the lines of the file into basicauth.users"),
     ("headerfield", "read the user name from the Authorization header instead"),
-    ("ipstrategy", "list the trusted load balancers instead, with `cluster route settings --trust ADDRESS`"),
+    ("ipstrategy", "list the trusted load balancers instead, with `cluster route settings --trusted-proxies ADDRESS`"),
     ("authresponseheadersregex", "list the headers in authResponseHeaders"),
     ("allowedhosts", "list the hosts in the rule"),
 ];
