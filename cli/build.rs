@@ -4,5 +4,8 @@
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
+    if std::env::var_os("CARGO_FEATURE_NODE").is_none() {
+        return;
+    }
     println!("cargo:rustc-link-arg-bins=-Wl,-z,max-page-size=2097152");
 }

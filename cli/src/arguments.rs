@@ -6,12 +6,11 @@ use clap::{Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, certificate, commit, completions, config, context, cp, daemon, doctor, events, exec, image, init, join, join_token,
+    attach, backup, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init, join, join_token,
     leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
     status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
 use crate::target::{TargetSelection, env_var};
-use cluster_install::UpgradeSupervisor;
 
 /// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
@@ -176,31 +175,13 @@ pub(crate) enum Command {
     /// Manage contexts (saved connections to clusters)
     #[command(subcommand)]
     Context(context::Context),
-    /// Run the node daemon
-    Daemon(Box<daemon::Daemon>),
     /// Generate a shell completion script
     Completions(completions::Completions),
     /// Proxy standard input and output to the daemon's socket
     #[command(hide = true)]
     Dial,
-    /// Supervise an upgrade on this host (started by the daemon)
-    #[command(hide = true)]
-    Successor(UpgradeSupervisor),
-    /// Stop the daemon and its containers, keeping their files (run when the package is removed)
-    #[command(hide = true)]
-    Halt,
-    /// Stop all containers if the host is shutting down (run by systemd)
-    #[command(hide = true)]
-    StopContainers {
-        /// Data directory of the daemon
-        data_dir: std::path::PathBuf,
-    },
-    /// Run the remote side of `init`, `node add` and `uninstall`
-    #[command(hide = true)]
-    Setup,
-    /// Run benchmarks; each prints one line of JSON
-    #[command(subcommand, hide = true)]
-    Bench(cluster_bench::Bench),
+    #[command(flatten)]
+    Host(host::HostCommand),
 }
 
 #[cfg(test)]

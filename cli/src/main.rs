@@ -25,15 +25,10 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use cluster_client::{Client, Exit, Failure};
-use cluster_daemon::router;
 use zeroizing_alloc::ZeroAlloc;
 
 use crate::arguments::{Arguments, Command};
 use crate::target::TargetSelection;
-
-/// The hidden subcommand with which the runtime starts this binary as the parent process of its
-/// containers.
-const SHIM_COMMAND: &str = "shim";
 
 /// Zeroes memory when it is freed, including memory that libraries allocate, so that secrets do not
 /// linger on the heap.
@@ -41,12 +36,8 @@ const SHIM_COMMAND: &str = "shim";
 static ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 
 fn main() -> ExitCode {
-    // The shim forks, so it must start before any thread is spawned.
-    if std::env::args_os().nth(1).is_some_and(|word| word == SHIM_COMMAND) {
-        cluster_runtime::shim::shim_main();
-    }
-    if std::env::args_os().nth(1).is_some_and(|word| word == router::SUBCOMMAND) {
-        return router::main(cluster_runtime::allocator::trim).map_or_else(|error| report_failure(&error.into()), |()| ExitCode::SUCCESS);
+    if let Some(code) = commands::host::run_helper_process() {
+        return code;
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -70,24 +61,19 @@ fn report_failure(failure: &Failure) -> ExitCode {
 /// Runs the command. Connects to the daemon or manager first if the command needs a client.
 fn run(arguments: Arguments) -> Result<Exit, Failure> {
     arguments.check()?;
-    let (said, identity) = (arguments.target_selection()?, arguments.identity);
-    let target = |said: TargetSelection| said.target(identity.as_deref());
+    let (selection, identity) = (arguments.target_selection()?, arguments.identity);
+    let target = |selection: TargetSelection| selection.target(identity.as_deref());
     match arguments.command {
-        Command::Daemon(daemon) => daemon.run()?,
+        Command::Host(command) => command.run(|| target(selection))?,
         Command::Completions(completions) => completions.run()?,
-        Command::Bench(bench) => bench.run(&target(said)?)?,
-        Command::Context(context) => context.run(&said, identity.as_deref())?,
+        Command::Context(context) => context.run(&selection, identity.as_deref())?,
         Command::Config(config) if config.prints_compose_file() => config.print()?,
-        Command::Dial => runtime()?.block_on(commands::dial::run(said))?,
-        Command::Setup => runtime()?.block_on(commands::setup::run()),
-        Command::Successor(successor) => runtime()?.block_on(successor.run())?,
-        Command::Halt => runtime()?.block_on(cluster_install::halt())?,
-        Command::StopContainers { data_dir } => runtime()?.block_on(cluster_install::stop_containers(data_dir))?,
+        Command::Dial => runtime()?.block_on(commands::dial::run(selection))?,
         Command::Uninstall(uninstall) => runtime()?.block_on(uninstall.run())?,
         Command::Init(init) if init.machine.is_some() => runtime()?.block_on(init.run_remote())?,
         command => {
             return runtime()?.block_on(async {
-                let client = Client::open(&target(said)?, print::status).await?;
+                let client = Client::open(&target(selection)?, print::status).await?;
                 match run_with_client(command, &client).await {
                     Ok(()) => Ok(client.exit()),
                     Err(failure) => Err(client.add_worker_hint(failure).await),
@@ -147,15 +133,6 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Logout(logout) => logout.run(client).await,
         Command::Registry(registry) => registry.run(client).await,
         Command::System(system) => system.run(client).await,
-        Command::Daemon(_)
-        | Command::Completions(_)
-        | Command::Context(_)
-        | Command::Bench(_)
-        | Command::Dial
-        | Command::Setup
-        | Command::Halt
-        | Command::StopContainers { .. }
-        | Command::Successor(_)
-        | Command::Uninstall(_) => Ok(()),
+        Command::Host(_) | Command::Completions(_) | Command::Context(_) | Command::Dial | Command::Uninstall(_) => Ok(()),
     }
 }

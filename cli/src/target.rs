@@ -3,11 +3,9 @@
 
 use std::path::Path;
 
-use cluster_api::Credentials;
 use cluster_api::status::code;
+use cluster_api::{Credentials, DEFAULT_DATA_DIR};
 use cluster_client::{Authentication, Exit, Failure, Host, Target};
-use cluster_host::config::DEFAULT_DATA_DIR;
-use cluster_membership::{IdentityStore, Keyring};
 use cluster_types::AccessToken;
 use cluster_types::token::InvalidToken;
 
@@ -99,10 +97,10 @@ fn credentials(directory: &Path) -> Result<Credentials, Failure> {
             )
             .fix("or use a manager's certificate: pass its data directory with --identity DATA-DIR (or CLUSTER_IDENTITY)")
     };
-    let stored = Keyring::open(directory).and_then(|keyring| IdentityStore::new(directory, &keyring).load());
-    let stored = stored.map_err(|error| failure(error.to_string()))?;
-    let stored = stored.ok_or_else(|| failure("identity.json does not exist: that daemon is not in a cluster".to_owned()))?;
-    Credentials::from_pem(&stored.certificate, &stored.key, &stored.root).map_err(|error| failure(error.to_string()))
+    let stored = crate::commands::host::load_identity(directory).map_err(|error| failure(error.to_string()))?;
+    let [certificate, key, root] =
+        stored.ok_or_else(|| failure("identity.json does not exist: that daemon is not in a cluster".to_owned()))?;
+    Credentials::from_pem(&certificate, &key, &root).map_err(|error| failure(error.to_string()))
 }
 
 #[cfg(test)]

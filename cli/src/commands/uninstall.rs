@@ -4,7 +4,7 @@ use clap::Args;
 use cluster_client::{Destination, Failure};
 
 use crate::commands::batch::BatchResults;
-use crate::print;
+use crate::commands::host;
 use crate::setup::{Machines, SshFlags};
 use cluster_client::setup::SetupRequest;
 
@@ -40,7 +40,7 @@ impl Uninstall {
             machine.link.close().await;
         }
         if !here.is_empty() {
-            each.record(cluster_install::uninstall(self.force, &|line| print::status(&line.text(""))).await);
+            each.record(host::uninstall(self.force).await);
         }
         each.finish()
     }

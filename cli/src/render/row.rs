@@ -4,6 +4,7 @@
 mod certificate;
 mod context;
 mod disk;
+#[cfg(feature = "node")]
 mod docker_client;
 mod image;
 mod image_history;

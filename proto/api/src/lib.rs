@@ -36,6 +36,8 @@ pub use status::{ApiError, ApiErrorKind};
 pub const DEFAULT_PORT: u16 = 4740;
 /// The default path of the daemon's Unix socket.
 pub const DEFAULT_SOCKET: &str = "/run/cluster/api.sock";
+/// The default directory of a daemon's state.
+pub const DEFAULT_DATA_DIR: &str = "/var/lib/cluster";
 
 /// Returns the path of the Docker API socket of the daemon that listens on `socket`. Several daemons
 /// can have their sockets in one directory.

@@ -6,15 +6,12 @@ use std::net::{IpAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use clap::Args;
-use cluster_api::status::code;
 use cluster_api::{DEFAULT_SOCKET, docker_socket};
-use cluster_client::{Exit, Failure, Host};
-use cluster_docker_api::listeners::{Client, Papers};
+use cluster_client::{Failure, Host};
 
-use super::TargetHost;
-use super::store::{self, Context};
+use super::store::{self, Context, TlsFiles};
+use super::{TargetHost, certificates};
 use crate::print;
-use crate::render::age;
 
 /// Docker's default port for TLS.
 const DEFAULT_TLS_PORT: u16 = 2376;
@@ -60,10 +57,9 @@ impl Create {
                 .fix("redirect the output to a file, or pipe it to: docker context import NAME -"));
         }
         let Some((host, port)) = &self.tls else { return self.save_or_export(docker_socket_url(&place.host)?, None) };
-        let papers = self.issue_certificate(place, host)?;
+        let tls = certificates::issue(&self.name, host, self.docker_access.as_deref() == Some("read"), self.ttl, place)?;
         let address = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        self.save_or_export(format!("tcp://{address}"), Some(papers))
-            .inspect_err(|_| drop(place.with_clients(|clients| clients.revoke(&self.name))))?;
+        self.save_or_export(format!("tcp://{address}"), Some(tls)).inspect_err(|_| drop(certificates::revoke(&self.name, place)))?;
         if !address.to_socket_addrs().into_iter().flatten().any(|address| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok()) {
             print::status(&format!(
                 "warning: cannot connect to {address} from this host; start the daemon with --docker-addr 0.0.0.0:{port}"
@@ -72,20 +68,8 @@ impl Create {
         Ok(())
     }
 
-    fn issue_certificate(&self, place: &TargetHost<'_>, host: &str) -> Result<Papers, Failure> {
-        let (name, now, read_only) = (&self.name, age::now(), self.docker_access.as_deref() == Some("read"));
-        let client =
-            Client { name: name.clone(), host: host.to_owned(), read_only, created: now, expires: self.ttl.map(|ttl| now.plus(ttl)) };
-        place.with_clients(|clients| clients.add(client))?.ok_or_else(|| {
-            let failure = Failure::new(code::NAME_TAKEN, format!("certificate `{name}` already exists")).exit(Exit::Conflict);
-            failure
-                .fix(format!("choose another name, or revoke the certificate: cluster context docker revoke {name}"))
-                .note("Nothing was changed.")
-        })
-    }
-
-    fn save_or_export(&self, host: String, papers: Option<Papers>) -> Result<(), Failure> {
-        let context = Context { name: &self.name, host, papers };
+    fn save_or_export(&self, host: String, tls: Option<TlsFiles>) -> Result<(), Failure> {
+        let context = Context { name: &self.name, host, tls };
         if self.export {
             return print::bytes(&context.archive()?);
         }

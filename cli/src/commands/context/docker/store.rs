@@ -9,17 +9,24 @@ use std::path::{Path, PathBuf};
 use aws_lc_rs::digest::{SHA256, digest};
 use cluster_api::status::code;
 use cluster_client::{Exit, Failure};
-use cluster_docker_api::listeners::Papers;
 use serde_json::json;
 
 use crate::target::env_var;
+
+/// The files with which a client connects over TLS, in PEM format.
+pub(super) struct TlsFiles {
+    /// The CA certificate that the client trusts.
+    pub(super) authority: String,
+    pub(super) certificate: String,
+    pub(super) key: String,
+}
 
 /// A context for the Docker CLI.
 pub(super) struct Context<'a> {
     pub(super) name: &'a str,
     /// The endpoint, in the form of `DOCKER_HOST`.
     pub(super) host: String,
-    pub(super) papers: Option<Papers>,
+    pub(super) tls: Option<TlsFiles>,
 }
 
 /// Returns the directory of the current user's Docker contexts.
@@ -72,7 +79,7 @@ impl Context<'_> {
     }
 
     fn pems(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.papers.iter().flat_map(|papers| [("ca.pem", &*papers.authority), ("cert.pem", &papers.certificate), ("key.pem", &papers.key)])
+        self.tls.iter().flat_map(|tls| [("ca.pem", &*tls.authority), ("cert.pem", &tls.certificate), ("key.pem", &tls.key)])
     }
 }
 

@@ -1,0 +1,44 @@
+//! Takes the place of `host.rs` in a build without the `node` feature, and explains what is missing.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use cluster_client::{Failure, Target};
+
+/// The subcommands that a user may expect, but that need the full binary.
+#[derive(Debug, Subcommand)]
+pub(crate) enum HostCommand {
+    /// Run the node daemon (not available in the client-only binary)
+    #[command(disable_help_flag = true)]
+    Daemon {
+        /// Ignored
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<OsString>,
+    },
+}
+
+impl HostCommand {
+    pub(crate) fn run(self, _: impl FnOnce() -> Result<Target, Failure>) -> Result<(), Failure> {
+        Err(unavailable("run a daemon"))
+    }
+}
+
+pub(crate) fn run_helper_process() -> Option<ExitCode> {
+    None
+}
+
+pub(crate) async fn uninstall(_force: bool) -> Result<(), Failure> {
+    Err(unavailable("uninstall a node from this host"))
+}
+
+pub(crate) fn load_identity(_data_dir: &Path) -> io::Result<Option<[String; 3]>> {
+    Err(io::Error::other("the client-only binary cannot read a node's certificate"))
+}
+
+/// Returns the error for an action that needs the full binary.
+pub(crate) fn unavailable(action: &str) -> Failure {
+    Failure::usage(format!("the client-only binary cannot {action}")).fix("use the full binary on a Linux host")
+}
