@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
@@ -12,10 +12,15 @@ use crate::commands::{
 };
 use crate::target::{TargetSelection, env_var};
 
+/// The heading of the options that every command accepts.
+const GLOBAL_OPTIONS: &str = "Global options";
+
 /// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
 #[command(name = "cluster", version, propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
 #[command(after_help = "\
+Run `cluster COMMAND --help` for the flags and examples of a command.
+
 Exit codes:
   0   Success
   1   General error
@@ -27,28 +32,36 @@ Exit codes:
   7   Tasks are failing
   8   The update was rolled back
   9   Timed out
-  75  No leader (output may be stale) or no daemon; retry later")]
+  75  No leader (output may be stale) or no daemon; retry later
+  130 Interrupted")]
 pub(crate) struct Arguments {
     /// Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
     /// unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
-    #[arg(short = 'H', value_name = "HOST", global = true)]
+    #[arg(short = 'H', value_name = "HOST", global = true, help_heading = GLOBAL_OPTIONS)]
     host: Option<Host>,
     // Not global, because `service create --host` has a different meaning.
     /// Long form of -H, as in Docker; only valid before the subcommand
     #[arg(long = "host", id = "long_host", hide = true)]
     long_host: Option<Host>,
     /// Context to use instead of the current one [env: CLUSTER_CONTEXT=]
-    #[arg(long, value_name = "NAME", global = true)]
+    #[arg(long, value_name = "NAME", global = true, help_heading = GLOBAL_OPTIONS)]
     context: Option<String>,
     /// Daemon data directory with the node certificate for authenticating to a manager [default:
     /// /var/lib/cluster]
-    #[arg(long, value_name = "DIR", env = "CLUSTER_IDENTITY", global = true)]
+    #[arg(long, value_name = "DIR", env = "CLUSTER_IDENTITY", global = true, help_heading = GLOBAL_OPTIONS)]
     pub(crate) identity: Option<PathBuf>,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
 impl Arguments {
+    /// Parses the command line of this process.
+    pub(crate) fn from_command_line() -> Result<Self, clap::Error> {
+        let mut command = crate::help::with_groups(Self::command());
+        let mut matches = command.try_get_matches_from_mut(std::env::args_os())?;
+        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    }
+
     /// Returns an error if an unsupported flag was given. Does not contact the daemon.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match &self.command {
@@ -68,7 +81,7 @@ impl Arguments {
 /// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create a cluster with this host, or a remote host, as its first manager
+    /// Create a cluster on this host or a remote host
     Init(init::Init),
     /// Join this host to a cluster
     Join(join::Join),
@@ -78,7 +91,7 @@ pub(crate) enum Command {
     Uninstall(uninstall::Uninstall),
     /// Upgrade the nodes one at a time, without stopping containers
     Upgrade(upgrade::Upgrade),
-    /// Back up the cluster state to a file (no volume data or image content)
+    /// Back up the cluster state (no volume data or image content)
     Backup(backup::Backup),
     /// Recover from a permanent loss of quorum, or restore a backup
     Recover(recover::Recover),
@@ -105,7 +118,7 @@ pub(crate) enum Command {
     /// Monitor, pause, resume and promote rolling updates
     #[command(subcommand)]
     Rollout(rollout::Rollout),
-    /// Explain why a task, service or route is not working, and how to fix it
+    /// Explain why a task, service or route is not working
     Why(why::Why),
     /// Stream cluster events, or list past events
     Events(events::Events),
@@ -113,7 +126,7 @@ pub(crate) enum Command {
     Rebalance(rebalance::Rebalance),
     /// Scale services (short for `service scale`)
     Scale(service::scale::Scale),
-    /// Show the CPU, memory, network and disk usage of nodes, services or tasks
+    /// Show the resource usage of nodes, services or tasks
     Top(top::Top),
     /// Show live resource usage of containers on all nodes
     Stats(stats::Stats),
@@ -151,7 +164,7 @@ pub(crate) enum Command {
     /// Manage secrets
     #[command(subcommand)]
     Secret(secret::Secret),
-    /// Manage configs. Without a subcommand, print the resolved Compose file
+    /// Manage configs, or print the resolved Compose file
     Config(config::Config),
     /// Manage volumes
     #[command(subcommand)]
@@ -162,11 +175,11 @@ pub(crate) enum Command {
     /// Build and manage images
     #[command(subcommand)]
     Image(image::Image),
-    /// Log the cluster in to an external registry, so that all nodes can pull from it
+    /// Log the whole cluster in to an external registry
     Login(login::Login),
     /// Log the cluster out of an external registry
     Logout(logout::Logout),
-    /// Set up access to the built-in registry, and list external registry logins
+    /// Set up access to the built-in registry, and list logins
     #[command(subcommand)]
     Registry(registry::Registry),
     /// Show disk usage

@@ -8,6 +8,7 @@ mod commands;
 mod contexts;
 mod detach;
 mod docker;
+mod help;
 mod live;
 mod print;
 mod render;
@@ -23,7 +24,6 @@ mod watch;
 use std::alloc::System;
 use std::process::ExitCode;
 
-use clap::Parser;
 use cluster_client::{Client, Exit, Failure};
 use zeroizing_alloc::ZeroAlloc;
 
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     if let Some(code) = commands::host::run_helper_process() {
         return code;
     }
-    let arguments = match Arguments::try_parse() {
+    let arguments = match Arguments::from_command_line() {
         Ok(arguments) => arguments,
         Err(error) => return usage::report(&error),
     };

@@ -1,0 +1,56 @@
+//! The top-level help, which lists the commands in groups. clap can only list them under one heading.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+/// The groups with their commands, the most used first.
+const GROUPS: [(&str, &[&str]); 7] = [
+    ("Application commands", &["deploy", "plan", "down", "stack", "service", "scale", "rollout"]),
+    ("Diagnostic commands", &["status", "logs", "why", "events", "top", "stats", "doctor", "system"]),
+    ("Container commands", &["exec", "cp", "port-forward", "attach", "commit"]),
+    ("Resource commands", &["secret", "config", "volume", "network", "route", "certificate"]),
+    ("Image commands", &["image", "login", "logout", "registry"]),
+    (
+        "Cluster commands",
+        &["init", "node", "join", "join-token", "leave", "upgrade", "update", "rebalance", "backup", "recover", "uninstall", "daemon"],
+    ),
+    ("Access and shell commands", &["context", "token", "unlock", "unlock-key", "completions"]),
+];
+
+/// Returns `root` with a help template that lists its subcommands in groups.
+pub(crate) fn with_groups(root: Command) -> Command {
+    let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in GROUPS {
+        // Writing to a string cannot fail.
+        let _ = writeln!(template, "\n{header}{heading}:{header:#}");
+        for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(template, "  {literal}{:<12}{literal:#}  {about}", command.get_name());
+        }
+    }
+    root.help_template(format!("{template}\n{header}Options:{header:#}\n{{options}}{{after-help}}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::arguments::Arguments;
+
+    #[test]
+    fn every_visible_command_is_in_exactly_one_group_and_fits_on_a_line() {
+        let root = Arguments::command();
+        let visible = || root.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut names: Vec<&str> = visible().map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+        names.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(names, grouped);
+        for command in visible() {
+            assert!(command.get_about().unwrap().to_string().len() <= 64, "the summary of {} is too long", command.get_name());
+        }
+    }
+}
