@@ -12,12 +12,14 @@ use crate::commands::{
 };
 use crate::target::{TargetSelection, env_var};
 
+/// The version that `--version` prints. `deploy/package` recognizes a client-only binary by it.
+const VERSION: &str = if cfg!(feature = "node") { env!("CARGO_PKG_VERSION") } else { concat!(env!("CARGO_PKG_VERSION"), " (client only)") };
 /// The heading of the options that every command accepts.
 const GLOBAL_OPTIONS: &str = "Global options";
 
 /// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
-#[command(name = "cluster", version, propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
+#[command(name = "cluster", version = VERSION, propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
 #[command(after_help = "\
 Run `cluster COMMAND --help` for the flags and examples of a command.
 
