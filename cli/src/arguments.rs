@@ -2,21 +2,27 @@
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, certificate, commit, completions, config, context, cp, daemon, doctor, events, exec, image, init, join, join_token,
+    attach, backup, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init, join, join_token,
     leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
     status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
 use crate::target::{TargetSelection, env_var};
-use cluster_install::UpgradeSupervisor;
+
+/// The version that `--version` prints. `deploy/package` recognizes a client-only binary by it.
+const VERSION: &str = if cfg!(feature = "node") { env!("CARGO_PKG_VERSION") } else { concat!(env!("CARGO_PKG_VERSION"), " (client only)") };
+/// The heading of the options that every command accepts.
+const GLOBAL_OPTIONS: &str = "Global options";
 
 /// Deploy, scale and manage containers on a cluster of Linux hosts
 #[derive(Debug, Parser)]
-#[command(name = "cluster", version, propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
+#[command(name = "cluster", version = VERSION, propagate_version = true, subcommand_required = true, arg_required_else_help = true)]
 #[command(after_help = "\
+Run `cluster COMMAND --help` for the flags and examples of a command.
+
 Exit codes:
   0   Success
   1   General error
@@ -28,28 +34,36 @@ Exit codes:
   7   Tasks are failing
   8   The update was rolled back
   9   Timed out
-  75  No leader (output may be stale) or no daemon; retry later")]
+  75  No leader (output may be stale) or no daemon; retry later
+  130 Interrupted")]
 pub(crate) struct Arguments {
     /// Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
     /// unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
-    #[arg(short = 'H', value_name = "HOST", global = true)]
+    #[arg(short = 'H', value_name = "HOST", global = true, help_heading = GLOBAL_OPTIONS)]
     host: Option<Host>,
     // Not global, because `service create --host` has a different meaning.
     /// Long form of -H, as in Docker; only valid before the subcommand
     #[arg(long = "host", id = "long_host", hide = true)]
     long_host: Option<Host>,
     /// Context to use instead of the current one [env: CLUSTER_CONTEXT=]
-    #[arg(long, value_name = "NAME", global = true)]
+    #[arg(long, value_name = "NAME", global = true, help_heading = GLOBAL_OPTIONS)]
     context: Option<String>,
     /// Daemon data directory with the node certificate for authenticating to a manager [default:
     /// /var/lib/cluster]
-    #[arg(long, value_name = "DIR", env = "CLUSTER_IDENTITY", global = true)]
+    #[arg(long, value_name = "DIR", env = "CLUSTER_IDENTITY", global = true, help_heading = GLOBAL_OPTIONS)]
     pub(crate) identity: Option<PathBuf>,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
 impl Arguments {
+    /// Parses the command line of this process.
+    pub(crate) fn from_command_line() -> Result<Self, clap::Error> {
+        let mut command = crate::help::with_groups(Self::command());
+        let mut matches = command.try_get_matches_from_mut(std::env::args_os())?;
+        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    }
+
     /// Returns an error if an unsupported flag was given. Does not contact the daemon.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         match &self.command {
@@ -69,7 +83,7 @@ impl Arguments {
 /// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create a cluster with this host, or a remote host, as its first manager
+    /// Create a cluster on this host or a remote host
     Init(init::Init),
     /// Join this host to a cluster
     Join(join::Join),
@@ -79,7 +93,7 @@ pub(crate) enum Command {
     Uninstall(uninstall::Uninstall),
     /// Upgrade the nodes one at a time, without stopping containers
     Upgrade(upgrade::Upgrade),
-    /// Back up the cluster state to a file (no volume data or image content)
+    /// Back up the cluster state (no volume data or image content)
     Backup(backup::Backup),
     /// Recover from a permanent loss of quorum, or restore a backup
     Recover(recover::Recover),
@@ -106,7 +120,7 @@ pub(crate) enum Command {
     /// Monitor, pause, resume and promote rolling updates
     #[command(subcommand)]
     Rollout(rollout::Rollout),
-    /// Explain why a task, service or route is not working, and how to fix it
+    /// Explain why a task, service or route is not working
     Why(why::Why),
     /// Stream cluster events, or list past events
     Events(events::Events),
@@ -114,7 +128,7 @@ pub(crate) enum Command {
     Rebalance(rebalance::Rebalance),
     /// Scale services (short for `service scale`)
     Scale(service::scale::Scale),
-    /// Show the CPU, memory, network and disk usage of nodes, services or tasks
+    /// Show the resource usage of nodes, services or tasks
     Top(top::Top),
     /// Show live resource usage of containers on all nodes
     Stats(stats::Stats),
@@ -152,7 +166,7 @@ pub(crate) enum Command {
     /// Manage secrets
     #[command(subcommand)]
     Secret(secret::Secret),
-    /// Manage configs. Without a subcommand, print the resolved Compose file
+    /// Manage configs, or print the resolved Compose file
     Config(config::Config),
     /// Manage volumes
     #[command(subcommand)]
@@ -163,11 +177,11 @@ pub(crate) enum Command {
     /// Build and manage images
     #[command(subcommand)]
     Image(image::Image),
-    /// Log the cluster in to an external registry, so that all nodes can pull from it
+    /// Log the whole cluster in to an external registry
     Login(login::Login),
     /// Log the cluster out of an external registry
     Logout(logout::Logout),
-    /// Set up access to the built-in registry, and list external registry logins
+    /// Set up access to the built-in registry, and list logins
     #[command(subcommand)]
     Registry(registry::Registry),
     /// Show disk usage
@@ -176,31 +190,13 @@ pub(crate) enum Command {
     /// Manage contexts (saved connections to clusters)
     #[command(subcommand)]
     Context(context::Context),
-    /// Run the node daemon
-    Daemon(Box<daemon::Daemon>),
     /// Generate a shell completion script
     Completions(completions::Completions),
     /// Proxy standard input and output to the daemon's socket
     #[command(hide = true)]
     Dial,
-    /// Supervise an upgrade on this host (started by the daemon)
-    #[command(hide = true)]
-    Successor(UpgradeSupervisor),
-    /// Stop the daemon and its containers, keeping their files (run when the package is removed)
-    #[command(hide = true)]
-    Halt,
-    /// Stop all containers if the host is shutting down (run by systemd)
-    #[command(hide = true)]
-    StopContainers {
-        /// Data directory of the daemon
-        data_dir: std::path::PathBuf,
-    },
-    /// Run the remote side of `init`, `node add` and `uninstall`
-    #[command(hide = true)]
-    Setup,
-    /// Run benchmarks; each prints one line of JSON
-    #[command(subcommand, hide = true)]
-    Bench(cluster_bench::Bench),
+    #[command(flatten)]
+    Host(host::HostCommand),
 }
 
 #[cfg(test)]
