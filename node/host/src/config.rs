@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use cluster_api::{DEFAULT_PORT, DEFAULT_SOCKET};
+use cluster_api::{DEFAULT_DATA_DIR, DEFAULT_PORT, DEFAULT_SOCKET};
 use cluster_image::Mirror;
 use cluster_types::{GenericPools, limits};
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,6 @@ use crate::generic_resources;
 pub const DEFAULT_FILE: &str = "/etc/cluster/config.toml";
 /// The directories with a subdirectory of certificates for each registry. Docker's is read too.
 pub const CERTIFICATE_DIRS: [&str; 2] = ["/etc/cluster/certs.d", "/etc/docker/certs.d"];
-/// The default data directory.
-pub const DEFAULT_DATA_DIR: &str = "/var/lib/cluster";
 
 /// The container runtime to use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The daemon's monitoring endpoints: `/metrics` for Prometheus and `/healthz` for health checks.
 //! They are disabled unless an address is configured
-//! (docs/decisions/0020-metrics-are-off-until-asked-for.md).
+//! (docs/decisions/0020-opt-in-metrics-endpoint.md).
 //!
 //! Metrics are collected from the current state on each scrape, and the result is cached for one
 //! second.

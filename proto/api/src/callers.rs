@@ -101,8 +101,8 @@ mod tests {
             format!("| {} |{marks}\n", path.trim_start_matches("/cluster.v1."))
         };
         let table: String = TABLE.iter().map(|(path, _)| row(path)).collect();
-        let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/access.md");
-        assert!(std::fs::read_to_string(document).unwrap().ends_with(&table), "docs/access.md should end with\n{table}");
+        let document = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/security.md");
+        assert!(std::fs::read_to_string(document).unwrap().ends_with(&table), "docs/security.md should end with\n{table}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Moves volumes to another node. Their tasks are stopped, the data is streamed between the nodes
 //! through the leader, and then the volumes are reassigned and their tasks follow. A move only
 //! continues while its client is waiting for it
-//! (docs/decisions/0026-a-volume-moves-whole-or-not-at-all.md).
+//! (docs/decisions/0026-atomic-volume-moves.md).
 //!
 //! The state records only that a volume is moving, with the id and target of the move. If the
 //! leader has no client for a move, because the client disconnected or the leader changed,

@@ -3,7 +3,7 @@
 //!
 //! A registry cannot direct the password to an arbitrary host. The token server must be in the
 //! registry's domain, well known, configured, or accepted at login. The rules are listed in
-//! docs/decisions/0003-own-registry-client.md.
+//! docs/decisions/0003-custom-registry-client.md.
 
 use std::sync::PoisonError;
 
