@@ -19,6 +19,7 @@ mod named;
 mod network;
 mod network_view;
 mod node;
+mod outcome;
 mod placement;
 mod rollout;
 mod route;

@@ -237,7 +237,8 @@ pub fn is_not_leader(status: &Status) -> bool {
 }
 
 /// Returns whether the server does not implement the method, because it is an older version.
-fn is_unknown_method(status: &Status) -> bool {
+#[must_use]
+pub fn is_unknown_method(status: &Status) -> bool {
     match status.code() {
         Code::Unimplemented => true,
         Code::PermissionDenied => status.message().contains(LEGACY_UNKNOWN_METHOD),

@@ -49,7 +49,7 @@ impl FormatVersion {
     pub const LEASED_NAMES: Self = Self(14);
     /// The cluster's node timeout, image platforms, and registry credentials with a token server or
     /// credential helper. Nodes that support this format also transfer the data of running
-    /// containers to new anonymous volumes.
+    /// containers to new anonymous volumes, and as managers they prune stacks.
     pub const SERVERS: Self = Self(15);
     /// The newest format that this binary supports.
     pub const NEWEST: Self = Self::SERVERS;

@@ -1,8 +1,9 @@
 //! The data types that all crates share.
 //!
 //! This crate defines ids, timestamps, specs, objects, task states, state changes, events and
-//! assignments, with their parsing and formatting. It is plain data: it has no policy, no clock, no
-//! I/O and no async code. `cluster-api` converts these types to and from protobuf messages.
+//! assignments, with their parsing and formatting. It is plain data, with no clock, no I/O and no
+//! async code. Its only policy is what managers and clients must agree on: a service's state and a
+//! rollout's outcome. `cluster-api` converts these types to and from protobuf messages.
 
 pub mod access;
 pub mod assignment;
@@ -33,12 +34,14 @@ pub mod network;
 pub mod network_view;
 pub mod node;
 pub mod object;
+pub mod outcome;
 pub mod placement;
 pub mod prefetch;
 pub mod privileges;
 pub mod rollout;
 pub mod route;
 pub mod service;
+pub mod service_state;
 pub mod spec;
 pub mod stack;
 pub mod state_version;
@@ -80,6 +83,7 @@ pub use network_view::{
 };
 pub use node::{Node, NodeDescription, NodeState, NodeStatus, Platform, RaftMember};
 pub use object::{Meta, Object, ObjectKey, ObjectKind, Version};
+pub use outcome::{RolloutOutcome, RolloutReport, RolloutScope};
 pub use placement::{
     Affinity, AffinityTarget, GenericGrant, GenericPool, GenericPools, GenericRequests, NodeLossPolicy, Placement, Ranking,
 };
@@ -88,11 +92,12 @@ pub use privileges::DOCKER_ACCESS_LABEL;
 pub use rollout::{Author, FailureAction, Ratio, Revision, RolloutAction, Scaling, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
 pub use route::{Route, RoutingConfig, Scheme};
 pub use service::{Service, UnschedulableReason};
+pub use service_state::{ServiceCounts, ServiceState};
 pub use spec::{
     Availability, ContainerSpec, Dependency, DependencyCondition, DrainSpec, HOST_GATEWAY, Limits, Mount, MountKind, NetworkMode, NodeSpec,
     Protocol, PublishMode, PublishedPort, Reservation, RestartCondition, RestartPolicy, Role, ServiceMode, ServiceSpec, TaskSpec, Ulimit,
 };
-pub use stack::{STACK_LABEL, stack_of};
+pub use stack::{OBSOLETE_LABEL, STACK_LABEL, obsolete_in, stack_of};
 pub use state_version::{KnownManagers, StateVersion};
 pub use subnet::{InvalidSubnet, Subnet};
 pub use sync::{SyncItem, SyncSet, SyncUpdate};

@@ -11,3 +11,13 @@ pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 pub fn stack_of(labels: &BTreeMap<String, String>) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
+
+/// The label that marks a network, secret or config that has left its stack's Compose files. The
+/// managers remove such an object once nothing needs it.
+pub const OBSOLETE_LABEL: &str = "cluster.stack.obsolete";
+
+/// Returns the stack that an object with these labels has left, if it is waiting to be removed.
+#[must_use]
+pub fn obsolete_in(labels: &BTreeMap<String, String>) -> Option<&str> {
+    stack_of(labels).filter(|_| labels.contains_key(OBSOLETE_LABEL))
+}

@@ -136,6 +136,7 @@ impl From<&Service> for pb::Service {
             port_conflicts: Vec::new(),
             progress: None,
             updated: 0,
+            state: None,
         }
     }
 }

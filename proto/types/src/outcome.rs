@@ -1,0 +1,295 @@
+//! The outcome of a change to a service: whether it has succeeded, or why it cannot. It is derived
+//! and never stored.
+//!
+//! The managers call [`RolloutReport::of`] and report the result. A client calls it only if the
+//! managers are too old to report one. A report describes one moment; a caller that waits decides
+//! how long `Succeeded` or `Unschedulable` must last before it acts on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::{
+    FailureAction, RestartCondition, Service, ServiceCounts, ServiceMode, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
+    Version,
+};
+
+/// The number of task failures in one slot after which a rollout is failing.
+const MAX_TASK_FAILURES: usize = 3;
+/// The time within which the managers are assumed to have processed a change: a global service has
+/// its tasks, and an update that replaces anything has a status.
+pub const RECONCILE_GRACE_PERIOD: Duration = Duration::from_secs(2);
+
+/// Identifies the change whose outcome is requested.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RolloutScope {
+    /// The spec version that the change created.
+    pub version: Version,
+    /// Tasks of spec versions below this do not count. Set when the task template changed.
+    pub floor: Option<Version>,
+    /// Tasks that had ended before the change, which do not count as its failures.
+    pub ended: BTreeSet<TaskId>,
+    /// Tasks that ended before this log index do not count either.
+    pub since: Version,
+    /// Whether the change is a rollback, so that a completed rollback is a success.
+    pub rollback: bool,
+    /// The first job run that counts, if the change started a run.
+    pub run: Option<u64>,
+    /// Whether the service has been [idle](Self::is_idle) for [`RECONCILE_GRACE_PERIOD`].
+    pub reconciled: bool,
+}
+
+/// The outcome of a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RolloutOutcome {
+    /// The service has not converged yet.
+    InProgress,
+    /// All desired tasks are serving with the change.
+    Succeeded,
+    /// Tasks keep failing, or have failed and are not restarted.
+    Failing,
+    /// Nothing is starting, and the remaining tasks cannot be scheduled.
+    Unschedulable,
+    /// The change was rolled back.
+    RolledBack,
+    /// The update or rollback is paused.
+    Paused,
+    /// The canaries are running and wait for a user to promote them.
+    AwaitingPromotion,
+    /// The job waits for its next scheduled run.
+    JobScheduled,
+    /// The job's run has completed.
+    JobCompleted,
+    /// The job's run ended with too few completions.
+    JobFailed,
+}
+
+/// The outcome of a change, with its reason and its progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RolloutReport {
+    /// The outcome.
+    pub outcome: RolloutOutcome,
+    /// Why the change has not succeeded, or empty if there is nothing to explain.
+    pub reason: String,
+    /// The number of serving or completed tasks that count toward the goal.
+    pub done: u64,
+    /// The number of tasks that must serve or complete.
+    pub goal: u64,
+    /// The number of tasks of the previous spec that are still serving.
+    pub old: u64,
+}
+
+impl RolloutScope {
+    /// Returns the scope of the service's latest change.
+    #[must_use]
+    pub fn latest(service: &Service, now: Timestamp) -> Self {
+        let changed = service.history.last().map(|revision| revision.scaled.as_ref().map_or(revision.at, |scaling| scaling.at));
+        Self {
+            version: service.spec_version,
+            floor: (service.history.len() > 1).then_some(service.spec_version),
+            reconciled: changed.is_some_and(|changed| now.since(changed) >= RECONCILE_GRACE_PERIOD),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the update that rolls the change out or back.
+    #[must_use]
+    pub fn update<'s>(&self, service: &'s Service) -> Option<&'s UpdateStatus> {
+        let floor = self.floor?;
+        service.update.as_ref().filter(|update| update.target >= floor)
+    }
+
+    /// Returns whether all desired tasks are serving and no update has started for the change.
+    #[must_use]
+    pub fn is_idle(&self, service: &Service, serving: u64, desired: u64) -> bool {
+        self.update(service).is_none() && serving == desired
+    }
+
+    /// Returns whether a task had ended before the change.
+    #[must_use]
+    pub fn ended_earlier(&self, task: &Task) -> bool {
+        let ended_at = if task.life.ended.is_some() { task.life.ended_at } else { task.meta.version };
+        self.ended.contains(&task.id) || task.status.state > TaskState::Running && ended_at < self.since
+    }
+
+    /// Returns whether a task counts as a failure of the change.
+    #[must_use]
+    pub fn is_failure(&self, service: &Service, task: &Task) -> bool {
+        let state = task.status.state;
+        let exited = state == TaskState::Complete && !service.spec.mode.is_job();
+        self.includes(task) && (exited || matches!(state, TaskState::Failed | TaskState::Rejected))
+    }
+
+    fn includes(&self, task: &Task) -> bool {
+        !self.ended_earlier(task) && self.floor.is_none_or(|floor| task.spec_version >= floor)
+    }
+
+    /// Returns whether a serving task counts toward the goal. After a completed update all tasks
+    /// do. During a rollback, all tasks do except those of the change being rolled back.
+    fn counts_toward_goal(&self, service: &Service, task: &Task) -> bool {
+        let Some(floor) = self.floor else { return true };
+        match self.update(service) {
+            Some(update) if update.state.is_completed() => true,
+            Some(update) if update.state.is_rollback() => task.spec_version < floor || task.spec_version >= update.target,
+            Some(_) | None => task.spec_version >= floor,
+        }
+    }
+}
+
+impl RolloutReport {
+    /// Decides the outcome of a change. `tasks` are all tasks of the service, including those that
+    /// have ended. Pending tasks must carry the reason why they are not scheduled.
+    #[must_use]
+    pub fn of(service: &Service, counts: ServiceCounts, tasks: &[&Task], scope: &RolloutScope) -> Self {
+        let wanted: Vec<&Task> = tasks.iter().copied().filter(|task| task.should_run()).collect();
+        let failures = tasks.iter().copied().filter(|task| scope.is_failure(service, task)).collect();
+        let rollout = Rollout { service, scope, tasks, wanted, failures };
+        let (done, goal, old) = rollout.count(counts);
+        let decided = if service.spec.mode.is_job() { rollout.job_outcome(done, goal) } else { rollout.update_outcome() };
+        let outcome = decided.unwrap_or_else(|| rollout.task_outcome(done, goal));
+        Self { outcome, reason: rollout.reason(outcome).unwrap_or_default(), done, goal, old }
+    }
+}
+
+/// The inputs of one decision.
+struct Rollout<'a> {
+    service: &'a Service,
+    scope: &'a RolloutScope,
+    tasks: &'a [&'a Task],
+    /// The tasks that should be running.
+    wanted: Vec<&'a Task>,
+    /// The tasks that count as failures of the change.
+    failures: Vec<&'a Task>,
+}
+
+impl Rollout<'_> {
+    /// Returns the number of tasks that are done, that must be done, and that are old.
+    fn count(&self, counts: ServiceCounts) -> (u64, u64, u64) {
+        if self.service.spec.mode.is_job() {
+            return (counts.completions.0, counts.completions.1, 0);
+        }
+        let serving = || self.wanted.iter().filter(|task| task.status.is_serving());
+        let all = serving().count() as u64;
+        // If no update has started by now, nothing needed replacing and all tasks count.
+        if self.scope.reconciled && self.scope.is_idle(self.service, all, counts.desired) {
+            return (all, counts.desired, 0);
+        }
+        let done = serving().filter(|task| self.scope.counts_toward_goal(self.service, task)).count() as u64;
+        (done, counts.desired, all - done)
+    }
+
+    /// Returns the outcome if the job's status determines it.
+    fn job_outcome(&self, done: u64, goal: u64) -> Option<RolloutOutcome> {
+        // Until the managers have processed the change, the status describes earlier runs.
+        let Some(job) = self.service.job.as_ref().filter(|job| job.cause >= self.scope.version.0) else {
+            return Some(RolloutOutcome::InProgress);
+        };
+        if self.service.spec.schedule.is_some() && self.scope.run.is_none() {
+            return Some(if job.next.is_some() { RolloutOutcome::JobScheduled } else { RolloutOutcome::InProgress });
+        }
+        if job.iteration < self.scope.run.unwrap_or(1) {
+            return Some(RolloutOutcome::InProgress);
+        }
+        job.ended.map(|_| if done < goal { RolloutOutcome::JobFailed } else { RolloutOutcome::JobCompleted })
+    }
+
+    /// Returns the outcome if the update status determines it.
+    fn update_outcome(&self) -> Option<RolloutOutcome> {
+        match self.scope.update(self.service)?.state {
+            UpdateState::Canary if self.service.awaits_canary_analysis() => None,
+            UpdateState::Canary => Some(RolloutOutcome::AwaitingPromotion),
+            UpdateState::Paused | UpdateState::RollbackPaused => Some(RolloutOutcome::Paused),
+            UpdateState::RollbackCompleted if !self.scope.rollback => Some(RolloutOutcome::RolledBack),
+            UpdateState::Updating | UpdateState::Completed | UpdateState::RollbackStarted | UpdateState::RollbackCompleted => None,
+        }
+    }
+
+    fn task_outcome(&self, done: u64, goal: u64) -> RolloutOutcome {
+        let (mode, update) = (self.service.spec.mode, self.scope.update(self.service));
+        // A global service has no desired tasks until the managers have processed it.
+        let is_goal_known = goal > 0 || self.scope.reconciled || update.is_some() || matches!(mode, ServiceMode::Replicated { .. });
+        let is_busy = mode.is_job() || update.is_some_and(|update| update.state.is_running());
+        let is_starting = |task: &&Task| (TaskState::Assigned..TaskState::Running).contains(&task.status.state);
+        if done == goal && self.wanted.len() as u64 == goal && is_goal_known && !is_busy {
+            RolloutOutcome::Succeeded
+        } else if self.has_failed_without_restart() || self.keeps_failing() && !self.has_failure_policy() {
+            RolloutOutcome::Failing
+        } else if self.unschedulable_reason().is_some() && !self.wanted.iter().any(is_starting) {
+            RolloutOutcome::Unschedulable
+        } else {
+            RolloutOutcome::InProgress
+        }
+    }
+
+    /// Returns whether tasks have ended, the service never restarts them, and no other task is
+    /// still starting.
+    fn has_failed_without_restart(&self) -> bool {
+        let never = !self.service.spec.mode.is_job() && self.service.spec.task.restart.condition == RestartCondition::None;
+        never && !self.failures.is_empty() && self.wanted.iter().all(|task| task.status.state >= TaskState::Running)
+    }
+
+    /// Returns whether a slot has failed too often and is not running, or too many tasks have
+    /// failed before any has run.
+    fn keeps_failing(&self) -> bool {
+        if self.failures.len() < MAX_TASK_FAILURES {
+            return false;
+        }
+        let slot = |task: &Task| (task.slot, task.node.filter(|_| task.slot == 0));
+        let mut by_slot = BTreeMap::new();
+        self.failures.iter().for_each(|task| *by_slot.entry(slot(task)).or_insert(0) += 1);
+        for task in self.tasks.iter().filter(|task| task.status.state == TaskState::Running) {
+            by_slot.remove(&slot(task));
+        }
+        let has_run = |task: &Task| {
+            let state = task.status.state;
+            task.life.ran.is_some() || state == TaskState::Running || state == TaskState::Complete && self.service.spec.mode.is_job()
+        };
+        by_slot.values().any(|count| *count >= MAX_TASK_FAILURES)
+            || !self.tasks.iter().any(|task| self.scope.includes(task) && has_run(task))
+    }
+
+    /// Returns whether the update's failure action or the job's attempt limit handles failures.
+    fn has_failure_policy(&self) -> bool {
+        let spec = &self.service.spec;
+        let is_updating = self.scope.update(self.service).is_some_and(|update| update.state.is_running());
+        is_updating && spec.update.failure_action != FailureAction::Continue || spec.mode.is_job() && spec.task.restart.max_attempts > 0
+    }
+
+    fn unschedulable_reason(&self) -> Option<&String> {
+        self.wanted.iter().filter(|task| task.status.state == TaskState::Pending).find_map(|task| task.status.error.as_ref())
+    }
+
+    fn reason(&self, outcome: RolloutOutcome) -> Option<String> {
+        match outcome {
+            RolloutOutcome::Failing | RolloutOutcome::JobFailed => {
+                let last = self.failures.iter().max_by_key(|task| (task.status.at, task.id))?;
+                let (name, state) = (last.name(&self.service.spec.name), last.status.state);
+                Some(last.error().map_or_else(|| format!("{name}: {state}"), |error| format!("{name}: {state}: {error}")))
+            }
+            RolloutOutcome::Unschedulable => self.unschedulable_reason().cloned(),
+            RolloutOutcome::RolledBack if !self.service.author.message.is_empty() => Some(self.service.author.message.clone()),
+            RolloutOutcome::RolledBack | RolloutOutcome::Paused | RolloutOutcome::AwaitingPromotion => {
+                self.scope.update(self.service).map(|update| update.message.clone())
+            }
+            RolloutOutcome::InProgress | RolloutOutcome::Succeeded | RolloutOutcome::JobScheduled | RolloutOutcome::JobCompleted => None,
+        }
+    }
+}
+
+impl Task {
+    /// Returns the task's error, or else describes the abnormal exit of its container.
+    #[must_use]
+    pub fn error(&self) -> Option<String> {
+        let container = self.status.container.as_ref();
+        let exit = container.and_then(|container| container.exit_code).filter(|code| *code != 0);
+        let oom = container.is_some_and(|container| container.oom_killed);
+        match (&self.status.error, exit) {
+            (Some(error), _) => Some(error.clone()),
+            (None, Some(code)) if oom => Some(format!("out of memory: exit code {code}")),
+            (None, Some(code)) if self.status.state == TaskState::Failed => Some(format!("exit code {code}")),
+            (None, _) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
