@@ -8,7 +8,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::{Event, EventKind, NamedContent, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, bug};
+use cluster_types::{Event, EventKind, NamedContent, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, bug, obsolete_in};
+
+use crate::prune;
 
 /// The objects that a pass must reconcile.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -29,6 +31,8 @@ pub struct Dirty {
     pub(crate) unnumbered: BTreeSet<NodeId>,
     /// Addresses that tasks released.
     pub(crate) freed: BTreeSet<TaskAddress>,
+    /// Whether obsolete objects of a stack may be waiting for removal.
+    pub(crate) obsolete: bool,
 }
 
 impl Dirty {
@@ -40,6 +44,7 @@ impl Dirty {
 
     /// Records an event that the next view includes.
     pub fn note(&mut self, event: &Event) {
+        self.obsolete |= prune::labels(&event.object).and_then(obsolete_in).is_some();
         match &event.object {
             // Only the creation of the cluster and its address pool matter, and the pool never
             // changes.
@@ -67,7 +72,7 @@ impl Dirty {
             }
             Object::Network(_) => self.room = true,
             // The location or removal of a volume affects which nodes can run a task. Other named
-            // objects need no reconciliation.
+            // objects do not affect scheduling.
             Object::Named(named) => {
                 if let NamedContent::Volume(volume) = &named.content {
                     self.room = true;

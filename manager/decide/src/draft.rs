@@ -168,6 +168,11 @@ impl<'a> Draft<'a> {
         self.tasks.contains_key(&task)
     }
 
+    /// Returns whether this pass changes the address blocks of a network.
+    pub(crate) fn changes_blocks(&self, network: ObjectKey) -> bool {
+        self.before.iter().any(|change| change.key() == network)
+    }
+
     /// Returns whether this is a full pass.
     pub(crate) fn is_full(&self) -> bool {
         self.dirty.all
@@ -204,6 +209,11 @@ impl<'a> Draft<'a> {
         self.nodes_due().union(&self.dirty.unnumbered).copied().collect()
     }
 
+    /// Returns whether obsolete objects of a stack may be waiting for removal.
+    pub(crate) fn is_pruning_due(&self) -> bool {
+        self.is_full() || self.dirty.obsolete
+    }
+
     /// Returns the addresses released since the last pass. Not tracked in a full pass.
     pub(crate) fn freed(&self) -> &BTreeSet<TaskAddress> {
         &self.dirty.freed
@@ -236,6 +246,11 @@ impl<'a> Draft<'a> {
     /// Marks the node for reconciliation in the next pass, whenever that runs.
     pub(crate) fn recheck_node(&mut self, node: NodeId) {
         self.carry.nodes.insert(node);
+    }
+
+    /// Marks the obsolete objects for another check in the next pass, whenever that runs.
+    pub(crate) fn recheck_pruning(&mut self) {
+        self.carry.obsolete = true;
     }
 
     /// Schedules a pass at `at` that reconciles the node.

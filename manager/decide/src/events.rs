@@ -94,7 +94,7 @@ impl UserEvent {
             Object::Named(named) => match &named.content {
                 // Only operators may see tokens, but read-only users can see events.
                 NamedContent::Token(_) => return None,
-                NamedContent::Value(_) => (named.name.clone(), versioned_file::describe(named, is_gone)),
+                NamedContent::Value(_) => (named.name.clone(), versioned_file::describe(named, before.and_then(Object::object), is_gone)),
                 // The tag's event covers the manifest.
                 NamedContent::Manifest(_) => return None,
                 NamedContent::Login(login) => {

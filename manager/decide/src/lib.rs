@@ -2,7 +2,7 @@
 //! the time and a seed. The outputs are changes, log notes and the next wake-up time. The crate
 //! does no I/O, reads no clock, has no source of randomness and uses only ordered collections.
 //!
-//! Start with [`pass()`], which runs the thirteen reconciliation steps in order. The leader loop in
+//! Start with [`pass()`], which runs the reconciliation steps in order. The leader loop in
 //! `cluster-manager` calls it and proposes the changes that it returns.
 
 pub mod admission;
@@ -31,6 +31,7 @@ mod orchestrate;
 mod pass;
 pub mod prefetch;
 pub mod preview;
+mod prune;
 pub mod reap;
 pub mod rebalance;
 mod restart;

@@ -11,7 +11,8 @@ use cluster_types::{Change, ObjectKey, Timestamp};
 use crate::draft::Draft;
 use crate::liveness::Presence;
 use crate::{
-    Dirty, allocate, encryption, enforce, job, liveness, migration, orchestrate, reap, rebalance, restart, rollout, schedule, sidecar,
+    Dirty, allocate, encryption, enforce, job, liveness, migration, orchestrate, prune, reap, rebalance, restart, rollout, schedule,
+    sidecar,
 };
 
 /// The result of a pass.
@@ -56,6 +57,7 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
     allocate::step(&mut draft);
     schedule::step(&mut draft);
     reap::step(&mut draft);
+    prune::step(&mut draft);
     encryption::step(&mut draft);
     draft.finish()
 }

@@ -6,6 +6,7 @@
 //! the state, so a plan can be applied unless a concurrent change comes first.
 
 mod anonymous;
+mod obsolete;
 mod retry;
 
 use std::sync::Arc;
@@ -40,6 +41,9 @@ pub struct StackSpec {
     pub services: Vec<StackService>,
     /// Whether to keep the stack's existing services that are not listed.
     pub keeps_others: bool,
+    /// If set, the stack's secrets and configs other than these, and its networks that are not
+    /// listed, are removed once nothing needs them. If `None`, all of them are kept.
+    pub prune_except: Option<Vec<(FileKind, String)>>,
 }
 
 impl StackSpec {
@@ -78,8 +82,10 @@ pub struct StackService {
 pub struct Plan {
     /// The changes to propose, as one log entry.
     pub changes: Vec<Change>,
-    /// A description of each change for users, in the same order.
+    /// A description of each change for users, in the same order, except for the changes to marks.
     pub steps: Vec<PlanStep>,
+    /// Whether the last changes mark or unmark objects as obsolete.
+    pub changes_marks: bool,
 }
 
 /// A change to one object.
@@ -130,7 +136,13 @@ pub fn plan(view: &View, wish: &StackSpec, author: &Author, seed: u128) -> Resul
     if draft.problems.is_empty() {
         draft.validate_references();
     }
-    if draft.problems.is_empty() { Ok(draft.plan) } else { Err(draft.problems) }
+    if !draft.problems.is_empty() {
+        return Err(draft.problems);
+    }
+    let marks = obsolete::marks(&draft.state.view(), wish);
+    draft.plan.changes_marks = !marks.is_empty();
+    draft.plan.changes.extend(marks);
+    Ok(draft.plan)
 }
 
 /// Returns the state as it will be after the named secrets and configs are written, and the steps

@@ -24,7 +24,9 @@ mod pin;
 mod preview;
 mod rebalance;
 mod reference;
+mod rollout;
 mod routing;
+mod scale;
 mod service;
 mod stack;
 mod task;
@@ -143,6 +145,14 @@ impl Control for ControlService {
 
     async fn update_service(&self, request: Request<pb::UpdateServiceRequest>) -> Result<Response<pb::UpdateServiceResponse>, Status> {
         write_by!(self, service::update, request, "UpdateService")
+    }
+
+    async fn scale_service(&self, request: Request<pb::ScaleServiceRequest>) -> Result<Response<pb::ScaleServiceResponse>, Status> {
+        write_by!(self, scale::scale, request, "ScaleService")
+    }
+
+    async fn get_rollout(&self, request: Request<pb::GetRolloutRequest>) -> Result<Response<pb::GetRolloutResponse>, Status> {
+        read!(self, rollout::get, request)
     }
 
     async fn roll_back_service(

@@ -84,6 +84,7 @@ macro_rules! keyed {
 keyed!(
     CreateServiceRequest,
     UpdateServiceRequest,
+    ScaleServiceRequest,
     RemoveServiceRequest,
     RollBackServiceRequest,
     SteerUpdateRequest,

@@ -43,3 +43,5 @@ mod usage;
 mod views;
 #[path = "manager/volumes.rs"]
 mod volumes;
+#[path = "manager/workflows.rs"]
+mod workflows;

@@ -14,7 +14,7 @@ fn stack_spec(names: &[&str]) -> StackSpec {
         StackService { spec, networks: vec![network], keeps_scale: true, image_volumes: None }
     };
     let network = NetworkSpec { name: "shop-default".to_owned(), ..NetworkSpec::default() };
-    StackSpec { name: "shop".to_owned(), networks: vec![network], services: names.iter().map(service).collect(), keeps_others: false }
+    StackSpec { name: "shop".to_owned(), networks: vec![network], services: names.iter().map(service).collect(), ..StackSpec::default() }
 }
 
 /// Scales a service manually.

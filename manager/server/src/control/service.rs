@@ -11,7 +11,10 @@ use cluster_decide::revision;
 use cluster_decide::routes::labels;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
-use cluster_types::{Author, Change, Object, ObjectKey, Revision, Service, ServiceId, ServiceSpec, ServiceStep, Task, Version};
+use cluster_types::{
+    Author, Change, Node, Object, ObjectKey, Revision, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep, Task,
+    Version,
+};
 
 use super::caller::Requester;
 use super::conflicts::Conflicts;
@@ -153,14 +156,28 @@ fn at_spec_version(view: &View, reference: &str) -> Option<Service> {
     Some(Service { spec_version, ..Service::new(id, ServiceSpec::clone(view.spec(id, spec_version)?), Author::default()) })
 }
 
-/// Builds the API message for a service, with its task counts, warnings and history.
+/// Builds the API message for a service, with its state, task counts, warnings and history.
 fn service_message(view: &View, service: &Service, conflicts: &Conflicts<'_>) -> pb::Service {
     let ServiceMetrics { wanted, serving: running, .. } = ServiceMetrics::of(view, service);
     let updated = service.update.as_ref().map_or(0, |_| updated_task_count(view, service));
     let progress = job_progress(view, service);
     let progress = progress.map(|job| pb::JobProgress { completed: job.completed, running: job.running, wanted: job.wanted });
     let port_conflicts = conflicts.of_service(service);
-    pb::Service { running, wanted, updated: updated as u64, port_conflicts, progress, history: history(view, service), ..service.into() }
+    let (updated, history) = (updated as u64, history(view, service));
+    let message = pb::Service { running, wanted, updated, port_conflicts, progress, history, ..service.into() };
+    let state = pb::ServiceState::from(ServiceState::of(service, counts(service, &message)));
+    pb::Service { state: Some(state.into()), ..message }
+}
+
+/// Returns the counts that a service's message reports.
+pub(super) fn counts(service: &Service, message: &pb::Service) -> ServiceCounts {
+    let progress = message.progress.unwrap_or_default();
+    ServiceCounts {
+        running: message.running,
+        desired: message.wanted,
+        completions: service.completions(progress.completed, progress.wanted),
+        has_failing_node: message.port_conflicts.iter().any(|warning| warning.starts_with(Node::FAULT_WARNING)),
+    }
 }
 
 /// Returns the number of serving tasks that match the current spec. Tasks created before a scaling
@@ -181,7 +198,7 @@ fn history(view: &View, service: &Service) -> Vec<pb::Revision> {
     service.history.iter().map(message).collect()
 }
 
-fn current_message(view: &View, id: ServiceId) -> Result<pb::Service, ApiError> {
+pub(super) fn current_message(view: &View, id: ServiceId) -> Result<pb::Service, ApiError> {
     let service = view.service(id).ok_or_else(|| ApiError::not_found("service", &id.to_string()))?;
     Ok(service_message(view, service, &Conflicts::of(view)))
 }

@@ -20,6 +20,8 @@ use crate::request::IdempotencyKey;
 
 /// The maximum number of services named in an error.
 const MAX_SERVICES_IN_ERROR: usize = 10;
+/// The maximum number of attempts when a plan conflicts with the leader's own changes.
+const MAX_ATTEMPTS: u32 = 4;
 
 /// Deploys a stack, or only returns the plan if the request asks for that.
 pub(super) async fn deploy(
@@ -32,7 +34,7 @@ pub(super) async fn deploy(
         return Err(FieldError::new("name", "is missing").into());
     }
     let view = core.read_current().await?;
-    if view.request(key.request()).is_some() {
+    if is_applied(&view, key) {
         return Ok(deploy_response(view.index(), &Plan::default(), Vec::new()));
     }
     let author = by.author(request.message.clone())?;
@@ -52,29 +54,43 @@ pub(super) async fn deploy(
     warnings.extend(pin_all(core, &view, &mut wish, how, &unbuilt).await?);
     warnings.extend(image_volumes::inspect(core, &mut wish, &unbuilt).await);
     warnings.extend(wish.name_volumes(&view));
-    let mut plan = if request.plan_only {
-        decide(&view, &wish)?
-    } else {
-        // Registry lookups are slow, so another deploy of the stack may have run meanwhile.
-        // Serialize deploys and plan again, because two independent plans would produce a mix of
-        // both stacks.
-        let _turn = core.deploys.lock().await;
-        let view = core.read_after_writes().await?;
-        if view.request(key.request()).is_some() {
-            return Ok(deploy_response(view.index(), &Plan::default(), warnings));
-        }
-        let plan = decide(&view, &wish)?;
-        if !plan.changes.is_empty()
-            && let Err(error) = core.propose(key, plan.changes.clone()).await
-        {
-            // Report a conflict if a service was changed after the state was read.
-            check_unchanged(&*core.read_current().await?, &request.name, view.index())?;
-            return Err(error);
-        }
-        plan
-    };
+    let mut plan =
+        if request.plan_only { decide(&view, &wish)? } else { apply(core, key, &request.name, |view| decide(view, &wish)).await? };
     plan.steps.splice(0..0, written);
     Ok(deploy_response(index, &plan, warnings))
+}
+
+/// Plans against the latest state and proposes the plan. Returns an empty plan if the request has
+/// already been applied.
+async fn apply(core: &Core, key: IdempotencyKey, name: &str, decide: impl Fn(&View) -> Result<Plan, ApiError>) -> Result<Plan, ApiError> {
+    // Registry lookups are slow, so another deploy of the stack may have run meanwhile. Serialize
+    // deploys and plan again, because two independent plans would produce a mix of both stacks.
+    let _turn = core.deploys.lock().await;
+    let mut attempt = 0;
+    loop {
+        let view = core.read_after_writes().await?;
+        if is_applied(&view, key) {
+            return Ok(Plan::default());
+        }
+        let plan = decide(&view)?;
+        if plan.changes.is_empty() {
+            return Ok(plan);
+        }
+        let Err(error) = core.propose(key.for_attempt(attempt), plan.changes.clone()).await else { return Ok(plan) };
+        // Report a conflict if a service was changed after the state was read.
+        check_unchanged(&*core.read_current().await?, name, view.index())?;
+        attempt += 1;
+        // The leader loop may have changed or pruned an object whose mark this plan changes.
+        if attempt == MAX_ATTEMPTS || !matches!(error.kind, ApiErrorKind::Conflict | ApiErrorKind::NotFound) {
+            return Err(error);
+        }
+    }
+}
+
+/// Returns whether any attempt of the request has taken effect.
+fn is_applied(view: &View, key: IdempotencyKey) -> bool {
+    let mut attempts = (0..MAX_ATTEMPTS).filter_map(|attempt| view.request(key.for_attempt(attempt).request()));
+    attempts.any(|outcomes| outcomes.iter().all(Result::is_ok))
 }
 
 /// Checks that the caller is authorized for both the existing and the requested service specs.
@@ -118,11 +134,15 @@ fn planned_files(request: &pb::DeployStackRequest) -> Result<Vec<(FileKind, Stri
     if !request.plan_only && !request.values.is_empty() {
         return Err(FieldError::new("values", "are only allowed in a plan: write the secrets and configs before deploying").into());
     }
+    parse_files("values.kind", &request.values)
+}
+
+fn parse_files(field: &str, values: &[pb::StackValue]) -> Result<Vec<(FileKind, String)>, ApiError> {
     let read = |value: &pb::StackValue| {
-        let kind = pb::ValueKind::try_from(value.kind).map_err(|_| FieldError::new("values.kind", "is not a known value"))?;
+        let kind = pb::ValueKind::try_from(value.kind).map_err(|_| FieldError::new(field, "is not a known value"))?;
         Ok((kind.into(), value.name.clone()))
     };
-    request.values.iter().map(read).collect()
+    values.iter().map(read).collect()
 }
 
 /// Checks that the stack has not changed since index `seen`, so that a deploy applies exactly the
@@ -153,12 +173,18 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         networks: request.networks.iter().map(network).collect::<Result<_, _>>()?,
         services: request.services.iter().map(service).collect::<Result<_, _>>()?,
         keeps_others: request.keep_others,
+        prune_except: request.prune.as_ref().map(|prune| parse_files("prune.keep.kind", &prune.keep)).transpose()?,
     })
 }
 
 /// Builds the response. `index` is the log index of the state that the plan is based on.
 fn deploy_response(index: Version, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
-    pb::DeployStackResponse { steps: plan.steps.iter().map(step_message).collect(), index: index.0, warnings }
+    pb::DeployStackResponse {
+        steps: plan.steps.iter().map(step_message).collect(),
+        index: index.0,
+        warnings,
+        changes_pruning: plan.changes_marks,
+    }
 }
 
 fn step_message(step: &PlanStep) -> pb::StackStep {

@@ -29,10 +29,15 @@ fn name(service: &str) -> String {
 }
 
 pub(super) fn random_deploy(view: &View, chance: &mut SeededRng) -> Operation {
-    let network = NetworkSpec { name: name("default"), ..NetworkSpec::default() };
+    let network =
+        NetworkSpec { name: name("default"), labels: [(STACK_LABEL.to_owned(), STACK.to_owned())].into(), ..NetworkSpec::default() };
     let services: Vec<&str> = if chance.percent(10) { Vec::new() } else { SERVICES.into_iter().filter(|_| chance.percent(85)).collect() };
+    // A deployment without services takes the stack down, so its network is pruned.
+    let networks = if services.is_empty() { Vec::new() } else { vec![network] };
     let services = services.into_iter().map(|service| random(service, view, chance)).collect();
-    Operation::Deploy(Box::new(StackWish { name: STACK.to_owned(), networks: vec![network], services, keeps_others: chance.percent(20) }))
+    let keeps_others = chance.percent(20);
+    let prune_except = (!keeps_others).then(Vec::new);
+    Operation::Deploy(Box::new(StackWish { name: STACK.to_owned(), networks, services, keeps_others, prune_except }))
 }
 
 fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_decide::stack::{StackSpec, belongs_to};
 use cluster_state::{Applied, View};
-use cluster_types::{Entry, EntryMode, RequestId};
+use cluster_types::{Entry, EntryMode, RequestId, obsolete_in};
 
 use super::CheckResult;
 use super::events::Events;
@@ -39,6 +39,11 @@ fn check_deployed(wish: &StackSpec, view: &View) -> CheckResult {
         let found = view.service_by_name(name).and_then(|service| service.spec.labels.get(RELEASE_LABEL));
         if found != release {
             return Err(format!("stack {} was deployed with {name} at release {release:?}, but has {found:?}", wish.name));
+        }
+    }
+    for name in wish.networks.iter().map(|network| &network.name) {
+        if view.network_by_name(name).is_none_or(|network| obsolete_in(&network.spec.labels).is_some()) {
+            return Err(format!("stack {} was deployed with network {name}, which is missing or about to be pruned", wish.name));
         }
     }
     let is_wanted = |name: &str| wish.services.iter().any(|wanted| wanted.spec.name == name);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_decide::{rebalance, revision, validate};
 use cluster_state::View;
 use cluster_types::{
-    Author, Change, EntryMode, FileKind, Node, NodeSpec, NodeStatus, NodeStep, Object, RequestId, Service, ServiceId, ServiceMode,
-    ServiceSpec, ServiceStep, TaskState,
+    Author, Change, EntryMode, FileKind, Node, NodeSpec, NodeStatus, NodeStep, Object, RequestId, Service, ServiceId, ServiceSpec,
+    ServiceStep, TaskState,
 };
 
 use super::command::Command;
@@ -106,8 +106,7 @@ fn update_spec(service: &Service, change: impl FnOnce(&mut ServiceSpec) -> Resul
 }
 
 fn scale(spec: &mut ServiceSpec, count: u64) -> Result<(), String> {
-    let ServiceMode::Replicated { replicas } = &mut spec.mode else { return Err("only replicated services can be scaled".to_owned()) };
-    *replicas = count;
+    spec.mode = spec.mode.scaled(count).ok_or("a global service cannot be scaled")?;
     Ok(())
 }
 

@@ -1,0 +1,24 @@
+//! The control method that reports the outcome of a change to a service.
+
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_api::status::ApiError;
+use cluster_types::{RolloutReport, RolloutScope, Task};
+
+use super::reference;
+use super::service::{counts, current_message};
+use crate::core::{Core, Freshness};
+
+/// Returns a service and the outcome of the requested change, both from the same state.
+pub(super) async fn get(core: &Core, request: pb::GetRolloutRequest) -> Result<(pb::GetRolloutResponse, Freshness), ApiError> {
+    let scope = request.scope.map(RolloutScope::try_from).transpose().map_err(|error| error.within("scope"))?;
+    let (view, freshness) = core.read().await;
+    let service = reference::service(&view, &request.reference)?;
+    let scope = scope.unwrap_or_else(|| RolloutScope::latest(service, core.clock.now()));
+    let message = current_message(&view, service.id)?;
+    let explained: Vec<Arc<Task>> = view.tasks_of_service(service.id).map(|task| view.with_pending_reason(task)).collect();
+    let tasks: Vec<&Task> = explained.iter().map(Arc::as_ref).collect();
+    let report = RolloutReport::of(service, counts(service, &message), &tasks, &scope);
+    Ok((pb::GetRolloutResponse { service: Some(message), report: Some((&report).into()) }, freshness))
+}

@@ -1,0 +1,67 @@
+//! The control method that sets the number of replicas of a service.
+
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_api::status::{ApiError, ApiErrorKind};
+use cluster_types::{Change, Object, Service, ServiceSpec, Version};
+
+use super::caller::Requester;
+use super::reference;
+use super::service::{current_message, prepare_spec};
+use crate::core::Core;
+use crate::request::IdempotencyKey;
+
+/// The maximum number of attempts when concurrent requests change the spec.
+const MAX_ATTEMPTS: u32 = 8;
+/// The error code for an attempt to scale a global service.
+const NOT_SCALABLE: &str = "E0202";
+
+/// Scales a service. Unless the request expects a version, a concurrent change to the spec is kept
+/// and the scaling is applied on top of it.
+pub(super) async fn scale(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::ScaleServiceRequest,
+) -> Result<pb::ScaleServiceResponse, ApiError> {
+    for attempt in 0..MAX_ATTEMPTS - 1 {
+        match scale_once(core, key.for_attempt(attempt), by, &request).await {
+            Err(error) if error.kind == ApiErrorKind::Conflict && request.expect == 0 => {}
+            response => return response,
+        }
+    }
+    scale_once(core, key.for_attempt(MAX_ATTEMPTS - 1), by, &request).await
+}
+
+async fn scale_once(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: &pb::ScaleServiceRequest,
+) -> Result<pb::ScaleServiceResponse, ApiError> {
+    let view = core.read_current().await?;
+    let service = reference::service(&view, &request.reference)?;
+    let mode = service.spec.mode.scaled(request.replicas).ok_or_else(|| not_scalable(&service.spec.name))?;
+    let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) };
+    let warnings = prepare_spec(&view, &mut spec, Some(service))?;
+    // As in an update, only a change beyond the replica count requires access to the spec.
+    if (ServiceSpec { mode: service.spec.mode, ..spec.clone() }) != *service.spec {
+        by.authorize_spec(&spec)?;
+    }
+    let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
+    let object = Object::Service(Arc::new(Service::new(service.id, spec, by.author(request.message.clone())?)));
+    let after = core.propose(key, vec![Change::Update { object, expect }]).await?;
+    let previous_replicas = service.spec.mode.tasks().unwrap_or_default();
+    Ok(pb::ScaleServiceResponse {
+        service: Some(current_message(&after, service.id)?),
+        previous_replicas,
+        warnings,
+        index: view.index().0 + 1,
+    })
+}
+
+fn not_scalable(name: &str) -> ApiError {
+    let message = format!("cannot scale {name}: it is a global service, which runs one task per node");
+    ApiError::new(ApiErrorKind::Precondition, NOT_SCALABLE, message).hint("select its nodes with labels and --constraint-add instead")
+}
