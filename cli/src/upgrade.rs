@@ -1,10 +1,16 @@
-//! Upgrades: sends a new binary to a host through the cluster, and waits until the host is healthy
-//! again.
+//! Offers the running executable for installation on hosts. The upgrade itself is in
+//! `cluster_client::upgrade`.
 
-mod binaries;
-mod binary;
-mod host;
+use std::path::Path;
 
-pub(crate) use binaries::Binaries;
-pub(crate) use binary::Binary;
-pub(crate) use host::HostUpgrade;
+use cluster_client::Failure;
+pub(crate) use cluster_client::upgrade::Binaries;
+use cluster_client::upgrade::Binary;
+
+/// Adds the running binary, unless the set already has one for its architecture.
+pub(crate) fn or_own(mut binaries: Binaries) -> Result<Binaries, Failure> {
+    if binaries.find(std::env::consts::ARCH).is_none() {
+        binaries.add_if_missing(Binary::read(Path::new("/proc/self/exe"))?);
+    }
+    Ok(binaries)
+}

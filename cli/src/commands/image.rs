@@ -7,14 +7,13 @@ mod inspect;
 mod login;
 mod ls;
 mod prune;
-mod publish;
 mod pull;
 mod push;
 mod rm;
 mod save;
 mod tag;
 
-pub(super) use publish::publish;
+pub(super) use cluster_client::build::publish;
 
 use clap::Subcommand;
 use cluster_client::{Client, Failure};

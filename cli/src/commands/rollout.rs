@@ -2,13 +2,13 @@
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
+use cluster_client::update::{current_update_goal, steer};
+use cluster_client::{Client, Failure, ServiceView};
 
 use crate::commands::batch::BatchResults;
 use crate::print;
 use crate::render::age;
 use crate::render::pretty;
-use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
 
 /// Subcommands of `cluster rollout`.
@@ -84,7 +84,7 @@ impl Pause {
     async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut each = BatchResults::default();
         for reference in &self.services {
-            if let Some(view) = each.record(send_action(client, reference, pb::Steer::PauseRollout).await) {
+            if let Some(view) = each.record(steer(client, reference, pb::Steer::PauseRollout).await) {
                 print::status(&format!("ok  paused the update of {0}. To resume it: cluster rollout resume {0}", view.name()));
             }
         }
@@ -94,30 +94,12 @@ impl Pause {
 
 impl ContinueArgs {
     async fn run(self, client: &Client, how: pb::Steer) -> Result<(), Failure> {
-        let view = send_action(client, &self.service, how).await?;
+        let view = steer(client, &self.service, how).await?;
         if self.wait.detached() { Ok(()) } else { follow(client, view, &self.wait).await }
-    }
-}
-
-async fn send_action(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
-    let request = pb::SteerUpdateRequest { reference: reference.to_owned(), steer: how.into(), request_id: request_id() };
-    match call_with_timeout(client.control().steer_update(request)).await {
-        Ok(steered) => service_from_response(steered.service),
-        Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
     }
 }
 
 /// Waits for the service's current update to finish.
 async fn follow(client: &Client, view: ServiceView, flags: &WaitFlags) -> Result<(), Failure> {
-    let ended = client.ended_task_ids(&view).await?;
-    let update = view.service.update.as_ref();
-    let goal = WaitGoal {
-        name: view.name().to_owned(),
-        version: view.service.spec_version,
-        floor: update.map(|update| update.target),
-        ended,
-        rollback: update.is_some_and(|update| update.state.is_rollback()),
-        ..WaitGoal::default()
-    };
-    wait(client, vec![goal], flags).await
+    wait(client, vec![current_update_goal(client, &view).await?], flags).await
 }

@@ -1,15 +1,12 @@
 //! `cluster stack`: manages applications that are defined by Compose files. Provides the
 //! `docker stack` subcommands and the code that they share with `deploy`, `plan` and `down`.
 
-mod build;
 pub(crate) mod deploy;
 mod disk;
 pub(crate) mod down;
 pub(crate) mod files;
-mod health;
 pub(crate) mod plan;
 pub(crate) mod print;
-mod prune;
 mod resolve;
 mod table;
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub(crate) use cluster_client::format_elapsed;
 use cluster_types::Timestamp;
 
 /// Returns the current time.
@@ -32,15 +33,6 @@ pub(crate) fn humanize(duration: Duration) -> String {
 /// Formats an age such as `5 seconds ago`. Returns an empty string for an unset timestamp.
 pub(crate) fn ago(at: Timestamp, now: Timestamp) -> String {
     if at == Timestamp::default() { String::new() } else { format!("{} ago", humanize(now.since(at))) }
-}
-
-/// Formats an elapsed time: `1.2 s`, `45 s`, `2 m 5 s`.
-pub(crate) fn format_elapsed(duration: Duration) -> String {
-    match duration.as_secs() {
-        0..10 => format!("{:.1} s", duration.as_secs_f64()),
-        seconds @ 10..60 => format!("{seconds} s"),
-        seconds => format!("{} m {} s", seconds / 60, seconds % 60),
-    }
 }
 
 #[cfg(test)]

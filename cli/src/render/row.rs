@@ -30,9 +30,9 @@ pub(crate) use node::{availability as node_availability, state as node_state};
 pub(crate) use ports::ports;
 pub(crate) use revision::{RevisionRow, scaled, short_pin};
 pub(crate) use route::RouteRow;
-pub(crate) use service::{ServiceRow, state as service_state, warning as service_warning};
+pub(crate) use service::{ServiceRow, state as service_state};
 pub(crate) use stack::StackRow;
-pub(crate) use task::{TaskRow, error as task_error};
+pub(crate) use task::TaskRow;
 pub(crate) use usage::{StatsRow, UsageRow};
 
 /// An item that can be printed in a list.

@@ -95,7 +95,16 @@ pub(crate) fn service(name: &str, mode: ServiceMode, running: u64) -> ServiceVie
         endpoint,
         ..Service::new(ServiceId::from_bits(u128::MAX / 5), spec, Author::default())
     };
-    ServiceView { service, running, wanted: 2, updated: 0, completions: (0, 2), images: BTreeMap::new(), conflicts: Vec::new() }
+    ServiceView {
+        service,
+        running,
+        wanted: 2,
+        updated: 0,
+        completions: (0, 2),
+        images: BTreeMap::new(),
+        conflicts: Vec::new(),
+        reported_state: None,
+    }
 }
 
 /// Returns a network fixture.

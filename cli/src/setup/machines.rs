@@ -10,7 +10,7 @@ use futures::future::join_all;
 
 use super::session::SetupSession;
 use crate::print;
-use crate::upgrade::Binaries;
+use crate::upgrade::{Binaries, or_own};
 use cluster_client::setup::{HostState, SetupRequest, SetupRole};
 
 /// The flags of commands that set up hosts over ssh.
@@ -48,7 +48,7 @@ impl Machines {
     /// Connects to all hosts concurrently, without prompts. On a terminal, failed hosts are then
     /// retried one at a time, so that ssh can prompt.
     pub(crate) async fn connect(wanted: &[Destination], access: &SshFlags) -> Result<Self, Failure> {
-        let (key, program) = (access.key.as_deref(), Binaries::read(&access.binaries)?.or_own()?);
+        let (key, program) = (access.key.as_deref(), or_own(Binaries::read(&access.binaries)?)?);
         let mut links = join_all(wanted.iter().map(|to| SetupSession::open(to, key, false, &program))).await;
         for (link, to) in links.iter_mut().zip(wanted).filter(|(link, _)| link.is_err()) {
             if std::io::stdin().is_terminal() {

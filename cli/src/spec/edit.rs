@@ -2,7 +2,8 @@
 
 use cluster_client::Failure;
 use cluster_client::spec::shell_split;
-use cluster_types::{ContainerSpec, FileKind, FileMount, PublishedPort, Route, ServiceMode, ServiceSpec, UpdateConfig};
+use cluster_client::update::scaled;
+use cluster_types::{ContainerSpec, FileKind, FileMount, PublishedPort, Route, ServiceSpec, UpdateConfig};
 
 use super::network::NetworkIds;
 use super::removals::{remove_items, remove_keys};
@@ -43,18 +44,6 @@ pub(crate) fn forced(old: &ServiceSpec) -> ServiceSpec {
     spec.task.force_update += 1;
     spec.update = spec.update.with_canaries_of(UpdateConfig::default());
     spec
-}
-
-/// Returns the mode with a new replica count. Fails for a global service.
-pub(crate) fn scaled(spec: &ServiceSpec, replicas: u64) -> Result<ServiceMode, Failure> {
-    match spec.mode {
-        ServiceMode::Replicated { .. } => Ok(ServiceMode::Replicated { replicas }),
-        ServiceMode::ReplicatedJob { max_concurrent, .. } => Ok(ServiceMode::ReplicatedJob { max_concurrent, total: replicas }),
-        ServiceMode::Global | ServiceMode::GlobalJob => {
-            Err(Failure::new("E0202", format!("cannot scale {}: it is a global service, which runs one task per node", spec.name))
-                .fix("select its nodes with labels and --constraint-add instead"))
-        }
-    }
 }
 
 fn ports(flags: &UpdateFlags, spec: &mut ServiceSpec) -> Result<(), Failure> {

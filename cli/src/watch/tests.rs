@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use cluster_client::{Exit, ServiceView, TaskView};
 use cluster_types::{
-    Author, FailureAction, HealthState, JobStatus, NodeId, Revision, Schedule, ServiceMode, TaskHealth, TaskState, Timestamp, UpdateState,
-    UpdateStatus, Version,
+    Author, FailureAction, HealthState, JobStatus, NodeId, Revision, RolloutOutcome, RolloutReport, Schedule, ServiceMode, TaskHealth,
+    TaskState, Timestamp, UpdateState, UpdateStatus, Version,
 };
 
 use super::drain::DrainProgress;
@@ -47,6 +47,13 @@ fn exit(step: &ProgressUpdate) -> Option<Exit> {
         WaitOutcome::Failed(failure) => Some(failure.exit),
         WaitOutcome::InProgress | WaitOutcome::Reached | WaitOutcome::Finished(..) => None,
     }
+}
+
+#[test]
+fn the_report_of_the_managers_decides_the_outcome() {
+    let (view, running) = (service("web", ServiceMode::Replicated { replicas: 1 }, 1), [task(1, 1, TaskState::Running, None)]);
+    let report = RolloutReport { outcome: RolloutOutcome::Failing, reason: String::new(), done: 0, goal: 1, old: 0 };
+    assert_eq!(exit(&Watcher::new(1, None).progress.observe_report(&view, &running, &report, Duration::ZERO)), Some(Exit::Tasks));
 }
 
 /// A change may fix a service that was already failing.
@@ -290,7 +297,7 @@ fn the_last_line_says_what_a_completed_update_could_not_keep() {
         ),
     ] {
         let step = Progress::new(goal()).observe(&updated(UpdateState::Completed, message), &both, Duration::ZERO);
-        assert_eq!(super::success_message("web", &step, Duration::from_secs(3)), end);
+        assert_eq!(step.success_message("web", Duration::from_secs(3)), end);
     }
 }
 
@@ -301,7 +308,7 @@ fn who_was_overtaken_by_another_change_is_told() {
     view.service.spec_version = Version(9);
     let step = Progress::new(goal()).observe(&view, &both, Duration::ZERO);
     let end = "web is at 2/2 after 3.0 s; another change was made after yours: see cluster service history web";
-    assert_eq!(super::success_message("web", &step, Duration::from_secs(3)), end);
+    assert_eq!(step.success_message("web", Duration::from_secs(3)), end);
 }
 
 #[test]

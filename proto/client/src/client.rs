@@ -15,7 +15,7 @@ use cluster_api::pb::images_client::ImagesClient;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_api::pb::lock_client::LockClient;
 use cluster_api::rpc_routing::STALE_HEADER;
-use cluster_api::status::code;
+use cluster_api::status::{code, is_unknown_method};
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_types::{IdStream, RequestId, TaskId, TaskState};
 use tokio::io::duplex;
@@ -281,6 +281,14 @@ pub async fn call_without_timeout<T>(call: impl Future<Output = Result<Response<
     Ok(call.await?.into_inner())
 }
 
+/// Turns the error of a manager that is too old to know the method into an empty response.
+pub(crate) async fn if_supported<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<Option<T>>, Status> {
+    match call.await {
+        Err(status) if is_unknown_method(&status) => Ok(Response::new(None)),
+        response => response.map(|response| response.map(Some)),
+    }
+}
+
 /// Awaits `call` for at most the request timeout.
 async fn with_request_timeout<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<T>, Failure> {
     match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
@@ -308,5 +316,13 @@ mod tests {
         assert_eq!(exactly_one::<u8>("node", "n1", vec![]).unwrap_err().exit, Exit::NotFound);
         assert_eq!(exactly_one("node", "n", vec![1, 2]).unwrap_err().what, "`n` matches 2 nodes: use a longer id prefix");
         assert_ne!(request_id(), request_id());
+    }
+
+    #[tokio::test]
+    async fn only_an_unknown_method_selects_the_fallback() {
+        let call = async |result: Result<Response<u8>, Status>| call_with_timeout(if_supported(std::future::ready(result))).await;
+        assert_eq!(call(Ok(Response::new(7))).await, Ok(Some(7)));
+        assert_eq!(call(Err(Status::unimplemented(""))).await, Ok(None));
+        assert_eq!(call(Err(Status::permission_denied("read-only token"))).await.unwrap_err().exit, Exit::Denied);
     }
 }

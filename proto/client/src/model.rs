@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::{Named, Network, Node, PublishMode, PublishedPort, Service, ServiceMode, Task, TokenRecord, Version};
+use cluster_types::{
+    Named, Network, Node, PublishMode, PublishedPort, Service, ServiceCounts, ServiceMode, ServiceState, Task, TokenRecord, Version,
+};
 
 /// A node.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,6 +40,8 @@ pub struct ServiceView {
     /// Warnings about ingress ports that are not open on some host, and about network failures on
     /// the nodes of its tasks.
     pub conflicts: Vec<String>,
+    /// The state that the managers reported, or `None` if they are too old to report one.
+    pub reported_state: Option<ServiceState>,
 }
 
 /// A task with the names of its service and node.
@@ -110,9 +114,10 @@ impl TryFrom<pb::Service> for ServiceView {
         let progress = service.progress.take().unwrap_or_default();
         let image = |revision: &mut pb::Revision| (Version(revision.spec_version), std::mem::take(&mut revision.image));
         let images = service.history.iter_mut().map(image).collect();
+        let reported_state = service.state.and_then(|state| pb::ServiceState::try_from(state).ok()).map(Into::into);
         let service = Service::try_from(service)?;
-        let completions = completions(&service, &progress);
-        Ok(Self { service, running, wanted, updated, completions, images, conflicts })
+        let completions = service.completions(progress.completed, progress.wanted);
+        Ok(Self { service, running, wanted, updated, completions, images, conflicts, reported_state })
     }
 }
 
@@ -180,6 +185,17 @@ impl ServiceView {
         }
     }
 
+    /// Returns the task counts that the service's state depends on.
+    pub fn counts(&self) -> ServiceCounts {
+        let has_failing_node = self.has_failing_node();
+        ServiceCounts { running: self.running, desired: self.desired_tasks(), completions: self.completions, has_failing_node }
+    }
+
+    /// Returns the state that the managers reported, or computes it if they did not.
+    pub fn state(&self) -> ServiceState {
+        self.reported_state.unwrap_or_else(|| ServiceState::of(&self.service, self.counts()))
+    }
+
     /// Returns the service's name.
     pub fn name(&self) -> &str {
         &self.service.spec.name
@@ -202,16 +218,6 @@ impl ServiceView {
     }
 }
 
-/// Returns the completed and required task counts. Before a job's first run, the required count
-/// comes from its spec.
-fn completions(service: &Service, progress: &pb::JobProgress) -> (u64, u64) {
-    let wanted = match service.spec.mode {
-        ServiceMode::ReplicatedJob { total, .. } if service.job.as_ref().is_none_or(|job| job.iteration == 0) => total,
-        _ => progress.wanted,
-    };
-    (progress.completed, wanted)
-}
-
 impl TokenView {
     /// Returns the token's name.
     #[must_use]
@@ -228,6 +234,11 @@ impl NetworkView {
 }
 
 impl TaskView {
+    /// Returns the task's error or the abnormal exit of its container, or else an empty string.
+    pub fn error(&self) -> String {
+        self.task.error().unwrap_or_default()
+    }
+
     /// Returns the task's name: `web.3`, or `web.<node id>` for a global service.
     pub fn name(&self) -> String {
         self.task.name(&self.service_name)

@@ -1,31 +1,23 @@
-//! Waits for a service to converge on its spec, showing progress and explaining why it cannot
-//! converge. This only observes: the change continues if the wait is stopped.
+//! Waits for services to converge on their specs, reporting progress and explaining why they cannot
+//! converge. This only observes: a change continues if the wait is dropped.
 
-pub(crate) mod drain;
-mod job;
-pub(crate) mod progress;
-mod rollout;
-pub(crate) mod screen;
+pub mod drain;
+pub mod progress;
 mod summary;
-#[cfg(test)]
-mod tests;
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use clap::Args;
-use cluster_api::pb;
-use cluster_client::{Client, Exit, Failure, ServiceView, TaskView};
+use cluster_api::{FieldError, pb};
+use cluster_types::RolloutReport;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use crate::commands::batch::BatchResults;
-use crate::print;
-use crate::render::age::format_elapsed;
+use crate::client::if_supported;
+use crate::{Client, Exit, Failure, ServiceView, TaskView, service_from_response};
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
-use screen::{ProgressReporter, Screen};
 
 /// How long the goal must hold before it counts, so that a container that exits immediately is not
 /// a success.
@@ -33,120 +25,95 @@ const STABLE_PERIOD: Duration = Duration::from_millis(500);
 /// The delay after a change notification, so that a burst of changes causes only one poll.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
 /// The interval of polls without a notification, in case one was missed.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval of "still at" messages when there is no live progress bar.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval of heartbeat events.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The flags of every command that waits.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Waiting")]
-pub(crate) struct WaitFlags {
-    /// Return immediately instead of waiting
-    #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", env = "CLUSTER_DETACH")]
-    detach: Option<bool>,
-    /// Maximum time to wait (0: no limit)
-    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m", env = "CLUSTER_TIMEOUT")]
-    timeout: Duration,
-    /// Do not show progress
-    #[arg(short, long)]
-    quiet: bool,
+/// The progress of a wait. The first field of each event about one service is its name.
+#[derive(Debug, Clone, Copy)]
+pub enum WaitEvent<'a> {
+    /// The wait for these goals has started.
+    Started(&'a [WaitGoal]),
+    /// A service was polled.
+    Progress(&'a str, &'a ProgressUpdate),
+    /// A service is still being waited for after this time.
+    Heartbeat(&'a str, &'a ProgressUpdate, Duration),
+    /// The wait for a service succeeded, with a final message and an optional next step.
+    Succeeded(&'a str, &'a str, Option<&'a str>),
+    /// The wait for a service failed.
+    Failed(&'a str, &'a Failure),
 }
 
-impl WaitFlags {
-    /// Returns whether the command should return without waiting.
-    pub(crate) fn detached(&self) -> bool {
-        self.detach.unwrap_or(false)
+/// Receives the events of a wait.
+pub type WaitObserver<'a> = &'a (dyn Fn(WaitEvent<'_>) + Sync);
+
+/// Waits for all goals concurrently, for at most `timeout`. Once all have finished, returns the
+/// earliest error, because later ones may only be its consequences.
+pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
+    observer(WaitEvent::Started(&goals));
+    let awaited = &Mutex::new(goals.iter().map(|goal| goal.name.clone()).collect());
+    let started = Instant::now();
+    let deadline = timeout.map(|timeout| started + timeout);
+    let each = FuturesUnordered::new();
+    for goal in goals {
+        each.push(Waiter { client, progress: Progress::new(goal), observer, awaited, started, deadline }.run());
     }
+    each.collect::<Vec<_>>().await.into_iter().collect()
 }
 
-/// Waits for the accepted changes unless `--detach` is set, then reports the rejected ones.
-pub(crate) async fn wait_for_each(client: &Client, goals: Vec<WaitGoal>, each: BatchResults, flags: &WaitFlags) -> Result<(), Failure> {
-    let waited = if flags.detached() || goals.is_empty() { Ok(()) } else { wait(client, goals, flags).await };
-    match (each.finish(), waited) {
-        (Ok(()), waited) => waited,
-        (Err(refused), Err(failed)) => {
-            print::failure(&failed);
-            Err(refused)
-        }
-        (Err(refused), Ok(())) => Err(refused),
-    }
+/// Formats a warning about a service as one line.
+pub fn service_warning(name: &str, warning: &str) -> String {
+    format!("warning: {name}: {}", warning.lines().collect::<Vec<_>>().join("; "))
 }
 
-/// Waits for all goals concurrently. Once all have finished, returns the earliest error, because
-/// later ones may only be its consequences.
-pub(crate) async fn wait(client: &Client, goals: Vec<WaitGoal>, flags: &WaitFlags) -> Result<(), Failure> {
-    let screen = Screen::choose(flags.quiet);
-    let names = goals.iter().map(|goal| goal.name.as_str()).collect::<Vec<_>>().join(" ");
-    let awaited = RefCell::new(goals.iter().map(|goal| goal.name.clone()).collect());
-    let each: FuturesUnordered<_> = goals.into_iter().map(|goal| Waiter::new(client.clone(), goal, &screen, flags).run(&awaited)).collect();
-    tokio::select! {
-        results = each.collect::<Vec<_>>() => results.into_iter().collect(),
-        _ = tokio::signal::ctrl_c() => {
-            screen.close();
-            Err(interrupted(&names))
-        }
-    }
-}
-
-fn interrupted(names: &str) -> Failure {
-    let first = names.split(' ').next().unwrap_or(names);
-    Failure::usage(format!("stopped waiting for {names}; the change continues in the background"))
-        .exit(Exit::Interrupted)
-        .fix(format!("check its progress: cluster service ps {first}"))
-}
-
-struct Waiter {
-    client: Client,
+/// Waits for one service.
+struct Waiter<'a> {
+    client: &'a Client,
     progress: Progress,
-    report: ProgressReporter,
+    observer: WaitObserver<'a>,
+    /// The services that are still being waited for.
+    awaited: &'a Mutex<BTreeSet<String>>,
     started: Instant,
     deadline: Option<Instant>,
 }
 
-impl Waiter {
-    fn new(client: Client, goal: WaitGoal, screen: &Screen, flags: &WaitFlags) -> Self {
-        let started = Instant::now();
-        let deadline = (!flags.timeout.is_zero()).then(|| started + flags.timeout);
-        Self { client, report: screen.report(&goal.name), progress: Progress::new(goal), started, deadline }
-    }
-
-    /// Waits for this service. `awaited` holds the services that are still being waited for.
-    async fn run(self, awaited: &RefCell<BTreeSet<String>>) -> Result<(), Failure> {
+impl Waiter<'_> {
+    async fn run(mut self) -> Result<(), Failure> {
         let name = self.progress.name().to_owned();
-        let result = self.follow(awaited).await;
-        awaited.borrow_mut().remove(&name);
-        result
+        let result = self.follow(&name).await;
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+        (self.observer)(match &result {
+            Ok((message, next)) => WaitEvent::Succeeded(&name, message, next.as_deref()),
+            Err(failure) => WaitEvent::Failed(&name, failure),
+        });
+        result.map(drop)
     }
 
-    async fn follow(mut self, awaited: &RefCell<BTreeSet<String>>) -> Result<(), Failure> {
-        let mut changes = ChangeWatcher::new(self.client.clone(), self.progress.name().to_owned());
+    /// Polls until the wait is over. Returns the final message and an optional next step.
+    async fn follow(&mut self, name: &str) -> Result<(String, Option<String>), Failure> {
+        let mut changes = ChangeWatcher::new(self.client.clone(), name.to_owned());
         let mut reached: Option<Duration> = None;
         let mut heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
             let elapsed = self.started.elapsed();
-            let step = self.poll(awaited, elapsed).await?;
-            self.report.step(&step);
+            let step = self.poll(name, elapsed).await?;
+            (self.observer)(WaitEvent::Progress(name, &step));
             match &step.verdict {
-                WaitOutcome::Reached
-                    if elapsed.saturating_sub(*reached.get_or_insert(elapsed)) >= STABLE_PERIOD.max(self.progress.stable_period()) =>
-                {
-                    self.report.done(&success_message(self.progress.name(), &step, reached.unwrap_or(elapsed)), None);
-                    return Ok(());
+                WaitOutcome::Reached => {
+                    let since = *reached.get_or_insert(elapsed);
+                    if elapsed.saturating_sub(since) >= STABLE_PERIOD.max(self.progress.stable_period()) {
+                        return Ok((step.success_message(name, since), None));
+                    }
                 }
-                WaitOutcome::Reached => {}
-                WaitOutcome::Finished(end, next) => {
-                    self.report.done(end, next.as_deref());
-                    return Ok(());
-                }
+                WaitOutcome::Finished(message, next) => return Ok((message.clone(), next.clone())),
                 WaitOutcome::InProgress => reached = None,
-                WaitOutcome::Failed(failure) => return self.give_up(failure.clone()),
+                WaitOutcome::Failed(failure) => return Err(failure.clone()),
             }
             if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                let failure = self.progress.timeout_failure(&step, elapsed);
-                return self.give_up(failure);
+                return Err(self.progress.timeout_failure(&step, elapsed));
             }
             if Instant::now() >= heartbeat {
-                self.report.heartbeat(&step, elapsed);
+                (self.observer)(WaitEvent::Heartbeat(name, &step, elapsed));
                 heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
             }
             let pause = if reached.is_some() { STABLE_PERIOD } else { POLL_INTERVAL };
@@ -161,56 +128,56 @@ impl Waiter {
     }
 
     /// Polls the service once. A temporarily unavailable cluster is not an error.
-    async fn poll(&mut self, awaited: &RefCell<BTreeSet<String>>, elapsed: Duration) -> Result<ProgressUpdate, Failure> {
-        match self.fetch().await {
-            Ok((service, tasks)) => {
-                self.progress
-                    .set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| awaited.borrow().contains(&other.service)));
-                Ok(self.progress.observe(&service, &tasks, elapsed))
+    async fn poll(&mut self, name: &str, elapsed: Duration) -> Result<ProgressUpdate, Failure> {
+        match self.fetch(name, elapsed).await {
+            Ok((service, tasks, report)) => {
+                let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+                self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| awaited.contains(&other.service)));
+                Ok(match report {
+                    Some(report) => self.progress.observe_report(&service, &tasks, &report, elapsed),
+                    None => self.progress.observe(&service, &tasks, elapsed),
+                })
             }
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),
             Err(failure) if failure.exit == Exit::NotFound => {
-                self.report.close();
-                Err(Failure::new("E0304", format!("{} was removed before it was ready", self.progress.name())).exit(Exit::NotFound))
+                Err(Failure::new("E0304", format!("{name} was removed before it was ready")).exit(Exit::NotFound))
             }
-            Err(failure) => {
-                self.report.close();
-                Err(failure)
-            }
+            Err(failure) => Err(failure),
         }
     }
 
-    async fn fetch(&self) -> Result<(ServiceView, Vec<TaskView>), Failure> {
-        let service = self.client.one::<ServiceView>(self.progress.name()).await?;
+    /// Fetches the service, its tasks and the managers' report, which older managers do not have.
+    /// The tasks come last, so that they include those that explain the report.
+    async fn fetch(&self, name: &str, elapsed: Duration) -> Result<(ServiceView, Vec<TaskView>, Option<RolloutReport>), Failure> {
+        let request = pb::GetRolloutRequest { reference: name.to_owned(), scope: Some((&self.progress.scope(elapsed)).into()) };
+        let (service, report) = match self.client.read(if_supported(self.client.control().get_rollout(request))).await? {
+            Some(response) => {
+                let report = response.report.ok_or_else(|| FieldError::new("report", "is missing"))?;
+                (service_from_response(response.service)?, Some(report.try_into()?))
+            }
+            None => (self.client.one::<ServiceView>(name).await?, None),
+        };
         let tasks = self.client.tasks_of(&service).await?;
-        Ok((service, tasks))
+        Ok((service, tasks, report))
     }
-
-    fn give_up(self, failure: Failure) -> Result<(), Failure> {
-        self.report.close();
-        Err(failure)
-    }
-}
-
-/// Formats the final line, such as `web is at 5/5 after 1.2 s`, followed by any remark.
-fn success_message(name: &str, step: &ProgressUpdate, after: Duration) -> String {
-    format!("{name} is at {}/{} after {}{}", step.running, step.goal, format_elapsed(after), step.remark)
 }
 
 /// Notifications of changes to a service. Falls back to polling while the stream is broken.
-pub(crate) struct ChangeWatcher {
+#[derive(Debug)]
+pub struct ChangeWatcher {
     client: Client,
     service: String,
     stream: Option<tonic::Streaming<pb::WatchResponse>>,
 }
 
 impl ChangeWatcher {
-    pub(crate) fn new(client: Client, service: String) -> Self {
+    /// Watches the named service.
+    pub fn new(client: Client, service: String) -> Self {
         Self { client, service, stream: None }
     }
 
     /// Waits for a change, until `until` at the latest.
-    pub(crate) async fn next(&mut self, until: Instant) {
+    pub async fn next(&mut self, until: Instant) {
         if self.stream.is_none() {
             let request = pb::WatchRequest { service: self.service.clone() };
             let opened = timeout_at(until, self.client.control().watch(request)).await;

@@ -1,31 +1,19 @@
 //! `cluster image build`: builds an image from a directory, on the local daemon or on another node.
 
-mod context;
 mod progress;
 mod secret;
 mod stdin;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::local_client::LocalClient;
+use cluster_client::build::{BuildInput, build, build_on_node, check_platform};
 use cluster_client::spec::value;
-use cluster_client::{Client, Connection, Failure};
-use cluster_types::ImageRef;
-use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
-use tokio_stream::wrappers::ReceiverStream;
+use cluster_client::{Client, Failure};
 
-use super::publish;
 use crate::print;
 pub(crate) use progress::{Progress, ProgressPrinter};
-
-/// The number of messages that can be queued for the daemon.
-const MAX_QUEUED_MESSAGES: usize = 4;
-
-/// The environment variable that sets the timestamps in an image.
-const SOURCE_DATE_EPOCH: &str = "SOURCE_DATE_EPOCH";
 
 /// Arguments of `cluster image build`.
 #[derive(Debug, Args)]
@@ -96,16 +84,6 @@ pub(crate) struct Build {
     quiet: bool,
 }
 
-/// A build request and the local paths of its files.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct BuildInput {
-    pub(crate) folder: PathBuf,
-    /// The path of the Dockerfile, which may have its own `.dockerignore` next to it.
-    pub(crate) file: PathBuf,
-    /// The request, without the contents of these files.
-    pub(crate) order: pb::BuildOrder,
-}
-
 impl Build {
     /// Builds the image and prints its ID to stdout.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
@@ -117,20 +95,11 @@ impl Build {
             None => folder.join("Dockerfile"),
         };
         self.platform.iter().try_for_each(|platform| check_platform(platform))?;
-        let mut order = self.build_request()?;
+        let input = BuildInput { folder: folder.to_owned(), file, order: self.build_request()? };
         let mut show = ProgressPrinter::new(self.progress, self.quiet);
         let image = match &self.node {
-            None => build(client.local()?, BuildInput { folder: folder.to_owned(), file, order }, &mut show).await?,
-            Some(node) => {
-                order.offered = std::mem::take(&mut order.names);
-                let names = order.offered.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<Vec<_>, _>>();
-                let names = names.map_err(|error| Failure::usage(error.to_string()))?;
-                let image = build(client.daemon_of(node).await?, BuildInput { folder: folder.to_owned(), file, order }, &mut show).await?;
-                for name in &names {
-                    publish(client, name, &image.digest).await?;
-                }
-                image
-            }
+            None => build(client.local()?, input, |event| show.event(event)).await?,
+            Some(node) => build_on_node(client, node, input, |event| show.event(event)).await?,
         };
         if let Some(file) = &self.iidfile {
             std::fs::write(file, &image.id).map_err(|error| Failure::usage(format!("cannot write {}: {error}", file.display())))?;
@@ -157,60 +126,6 @@ impl Build {
             ..pb::BuildOrder::default()
         })
     }
-}
-
-/// Runs a build on a daemon, uploads the context when the daemon requests it, and displays the
-/// progress.
-pub(crate) async fn build(mut daemon: LocalClient<Connection>, plan: BuildInput, show: &mut ProgressPrinter) -> Result<pb::Image, Failure> {
-    let BuildInput { folder, file, mut order } = plan;
-    // With a fixed timestamp, the same files produce the same digest, as in BuildKit.
-    if let Ok(time) = std::env::var(SOURCE_DATE_EPOCH) {
-        order.arguments.entry(SOURCE_DATE_EPOCH.to_owned()).or_insert(time);
-    }
-    let order = context::complete_request(order, &folder, &file)?;
-    let ignored = order.ignored.clone();
-    let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
-    let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
-    let mut said = daemon.build_image(ReceiverStream::new(pieces)).await.map_err(Failure::from)?.into_inner();
-    let (mut sender, mut kept) = (Some(sender), None);
-    let mut sending: Option<JoinHandle<Result<(), Failure>>> = None;
-    loop {
-        let message = tokio::select! {
-            message = said.message() => message.map_err(Failure::from)?,
-            failure = async { sending.as_mut()?.await.ok()?.err() }, if sending.is_some() => match failure {
-                Some(failure) => return Err(failure),
-                None => {
-                    sending = None;
-                    continue;
-                }
-            },
-        };
-        let Some(message) = message else { return Err(Failure::new("E0503", "the daemon closed the build stream without a result")) };
-        if message.event() == pb::BuildEvent::Kept {
-            kept.get_or_insert_with(Vec::new).extend(message.kept);
-        } else if message.event() == pb::BuildEvent::Files {
-            let (folder, ignored, sender, kept) = (folder.clone(), ignored.clone(), sender.take(), kept.take());
-            sending = sender.map(|to| tokio::task::spawn_blocking(move || context::send(&folder, &ignored, kept.as_deref(), &to)));
-        } else if let Some(image) = message.image {
-            return Ok(image);
-        } else {
-            show.event(&message)?;
-        }
-    }
-}
-
-/// Checks that `platform` matches this host, on which the RUN instructions execute.
-pub(crate) fn check_platform(platform: &str) -> Result<(), Failure> {
-    let here = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
-    if cluster_dockerfile::is_platform(platform, here) {
-        return Ok(());
-    }
-    let what = format!("cannot build for {platform} on this linux/{here} host: cross-platform builds are not supported");
-    Err(Failure::usage(what).fix(format!("build the image on a {platform} host")))
-}
-
-fn unreadable_dockerfile(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::usage(format!("cannot read {}: {error}", path.display())).fix("specify the Dockerfile: cluster image build -f FILE DIR")
 }
 
 impl ProgressPrinter {

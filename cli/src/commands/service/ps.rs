@@ -2,13 +2,14 @@
 
 use clap::Args;
 use cluster_api::pb;
+use cluster_client::wait::service_warning;
 use cluster_client::{Client, Failure, ServiceView, TaskView};
 
 use crate::commands::batch::BatchResults;
 use crate::print;
 use crate::render::age;
 use crate::render::output::ListFlags;
-use crate::render::row::{TaskRow, service_warning};
+use crate::render::row::TaskRow;
 
 /// Arguments of `cluster service ps`.
 #[derive(Debug, Args)]

@@ -3,10 +3,11 @@
 
 use clap::Args;
 use cluster_api::pb;
+use cluster_client::update::UpdateOptions;
 use cluster_client::{Client, Failure};
 
 use super::message::MessageFlag;
-use super::update::{UpdateOptions, update_spec};
+use super::update::submit;
 use crate::commands::batch::BatchResults;
 use crate::spec::edit::forced;
 use crate::watch::{WaitFlags, wait_for_each};
@@ -29,7 +30,7 @@ impl Restart {
         let how = UpdateOptions { message: &self.note.message, check: None, resolve: pb::Resolve::Changed };
         let (mut each, mut goals) = (BatchResults::default(), Vec::with_capacity(self.services.len()));
         for reference in &self.services {
-            goals.extend(each.record(update_spec(client, reference, how, |old| Ok(forced(old))).await));
+            goals.extend(each.record(submit(client, reference, how, |old| Ok(forced(old))).await));
         }
         wait_for_each(client, goals, each, &self.wait).await
     }

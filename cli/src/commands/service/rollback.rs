@@ -1,12 +1,11 @@
 //! `cluster service rollback`: restores an earlier spec as a new revision.
 
 use clap::Args;
-use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
+use cluster_client::update::{self, RollbackStarted};
+use cluster_client::{Client, Failure};
 
 use super::message::MessageFlag;
 use crate::print;
-use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
 
 /// Arguments of `cluster service rollback`.
@@ -46,28 +45,10 @@ pub(super) async fn roll_back(
     message: String,
     flags: &WaitFlags,
 ) -> Result<(), Failure> {
-    let service = client.one::<ServiceView>(reference).await?;
-    let ended = client.ended_task_ids(&service).await?;
-    let reference = service.service.id.to_string();
-    let request = pb::RollBackServiceRequest { reference, to: to.unwrap_or(0), message, request_id: request_id() };
-    let changed = service_from_response(call_with_timeout(client.control().roll_back_service(request)).await?.service)?;
-    let (old, new) = (service.service.history.last(), changed.service.history.last());
-    if let (Some(old), Some(new)) = (old, new) {
+    let RollbackStarted { goal, from, to } = update::roll_back(client, reference, to, message).await?;
+    if let (Some(old), Some(new)) = (from, to) {
         let restores = new.restores.map(|number| format!(" (restores revision {number})")).unwrap_or_default();
-        print::status(&format!("{}  revision {} -> {}{restores}", changed.name(), old.number, new.number));
+        print::status(&format!("{}  revision {} -> {}{restores}", goal.name, old.number, new.number));
     }
-    if flags.detached() {
-        return Ok(());
-    }
-    let version = changed.service.spec_version;
-    let rolled = changed.spec().task != service.spec().task || changed.spec().ports != service.spec().ports;
-    let goal = WaitGoal {
-        name: changed.name().to_owned(),
-        version,
-        floor: rolled.then_some(version),
-        ended,
-        rollback: true,
-        ..WaitGoal::default()
-    };
-    wait(client, vec![goal], flags).await
+    if flags.detached() { Ok(()) } else { wait(client, vec![goal], flags).await }
 }

@@ -2,15 +2,15 @@
 
 use clap::Args;
 use cluster_api::pb;
+use cluster_client::update::{scale, scaled};
 use cluster_client::{Client, Failure, ServiceView};
-use cluster_types::{ServiceMode, ServiceSpec};
+use cluster_types::ServiceSpec;
 
 use super::message::MessageFlag;
 use super::preview::{CheckedUpdateFlags, preview};
-use super::update::{UpdateOptions, update_spec};
+use super::update::print_warnings;
 use crate::commands::batch::BatchResults;
 use crate::print;
-use crate::spec::edit::scaled;
 use crate::watch::{WaitFlags, wait_for_each};
 
 /// Arguments of `cluster service scale`.
@@ -50,14 +50,12 @@ impl Scale {
         if self.checked.dry.dry_run {
             return self.preview(client).await;
         }
-        let how = UpdateOptions { message: &self.note.message, check: self.checked.check_version, resolve: pb::Resolve::Changed };
         let (mut each, mut goals) = (BatchResults::default(), Vec::with_capacity(self.targets.len()));
         for (reference, replicas) in &self.targets {
-            let goal = update_spec(client, reference, how, |old| {
-                print::status(&format!("{}  {} -> {replicas} replicas", old.name, replica_count(old)));
-                Ok(ServiceSpec { mode: scaled(old, *replicas)?, ..old.clone() })
-            });
-            goals.extend(each.record(goal.await));
+            if let Some(accepted) = each.record(scale(client, reference, *replicas, &self.note.message, self.checked.check_version).await) {
+                print::status(&format!("{}  {} -> {replicas} replicas", accepted.goal.name, accepted.previous_replicas));
+                goals.push(print_warnings(accepted));
+            }
         }
         wait_for_each(client, goals, each, &self.wait).await
     }
@@ -71,13 +69,5 @@ impl Scale {
             preview(client, Some(&service), &spec, pb::Resolve::Changed, self.checked.dry.format).await?;
         }
         Ok(())
-    }
-}
-
-fn replica_count(spec: &ServiceSpec) -> String {
-    match spec.mode {
-        ServiceMode::Replicated { replicas } => replicas.to_string(),
-        ServiceMode::ReplicatedJob { total, .. } => total.to_string(),
-        mode @ (ServiceMode::Global | ServiceMode::GlobalJob) => mode.as_str().to_owned(),
     }
 }

@@ -1,9 +1,8 @@
-//! `cluster service update`, and the read-modify-write of a spec that `scale` and `restart` also
-//! use.
+//! `cluster service update`: changes the spec of a service.
 
 use clap::Args;
-use cluster_api::pb;
-use cluster_client::{Client, Exit, Failure, NetworkView, ServiceView, call_with_timeout, request_id, service_from_response};
+use cluster_client::update::{Accepted, UpdateOptions, update_spec};
+use cluster_client::{Client, Failure, NetworkView, ServiceView};
 use cluster_types::ServiceSpec;
 
 use super::message::MessageFlag;
@@ -16,9 +15,6 @@ use crate::spec::network::NetworkIds;
 use crate::spec::update::UpdateFlags;
 use crate::watch::progress::WaitGoal;
 use crate::watch::{WaitFlags, wait};
-
-/// The maximum number of attempts when an update conflicts with a concurrent one.
-const MAX_ATTEMPTS: usize = 3;
 
 /// Arguments of `cluster service update`.
 #[derive(Debug, Args)]
@@ -69,7 +65,7 @@ impl Update {
             return preview(client, Some(&service), &spec, self.flags.resolve(), self.checked.dry.format).await;
         }
         let how = UpdateOptions { message: &self.note.message, check: self.checked.check_version, resolve: self.flags.resolve() };
-        let goal = update_spec(client, &self.service, how, |old| edit(&self.flags, &networks, old)).await?;
+        let goal = submit(client, &self.service, how, |old| edit(&self.flags, &networks, old)).await?;
         if self.wait.detached() { Ok(()) } else { wait(client, vec![goal], &self.wait).await }
     }
 }
@@ -84,66 +80,18 @@ impl Update {
     }
 }
 
-/// Options for submitting an update.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct UpdateOptions<'a> {
-    /// The reason for the change, recorded in the history.
-    pub(super) message: &'a str,
-    /// The version that the service must still have.
-    pub(super) check: Option<u64>,
-    /// Whether to resolve the image tag to a digest.
-    pub(super) resolve: pb::Resolve,
-}
-
-/// Applies `edit` to the service's current spec and submits the result. After a conflict, retries
-/// with the latest spec.
-pub(super) async fn update_spec(
+/// Submits an update, prints its warnings, and returns the goal to wait for.
+pub(super) async fn submit(
     client: &Client,
     reference: &str,
     how: UpdateOptions<'_>,
     edit: impl Fn(&ServiceSpec) -> Result<ServiceSpec, Failure>,
 ) -> Result<WaitGoal, Failure> {
-    // With `--check-version`, only that version may be changed, so a conflict is final.
-    let mut tries = if how.check.is_some() { 1 } else { MAX_ATTEMPTS };
-    loop {
-        let service = client.one::<ServiceView>(reference).await?;
-        let ended = client.ended_task_ids(&service).await?;
-        let spec = edit(service.spec())?;
-        tries -= 1;
-        match send(client, &service, &spec, how).await {
-            Err(failure) if failure.exit == Exit::Conflict && tries > 0 => {}
-            Err(failure) => return Err(failure),
-            Ok(changed) => {
-                // Compare the spec that the managers stored, because a tag may resolve to the same
-                // digest as before.
-                let rolled = changed.spec().task != service.spec().task || spec.ports != service.spec().ports;
-                let version = changed.service.spec_version;
-                let forced = spec.task.force_update != service.spec().task.force_update;
-                let run = forced.then(|| service.service.job.as_ref().map_or(0, |job| job.iteration) + 1);
-                return Ok(WaitGoal {
-                    name: spec.name,
-                    version,
-                    floor: rolled.then_some(version),
-                    ended,
-                    rollback: false,
-                    run,
-                    ..WaitGoal::default()
-                });
-            }
-        }
-    }
+    Ok(print_warnings(update_spec(client, reference, how, edit).await?))
 }
 
-async fn send(client: &Client, service: &ServiceView, spec: &ServiceSpec, how: UpdateOptions<'_>) -> Result<ServiceView, Failure> {
-    let request = pb::UpdateServiceRequest {
-        reference: service.service.id.to_string(),
-        expect: how.check.unwrap_or(service.service.meta.version.0),
-        spec: Some(spec.into()),
-        request_id: request_id(),
-        message: how.message.to_owned(),
-        resolve: how.resolve.into(),
-    };
-    let changed = call_with_timeout(client.control().update_service(request)).await?;
-    changed.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
-    service_from_response(changed.service)
+/// Prints the warnings of an accepted change, and returns the goal to wait for.
+pub(super) fn print_warnings(accepted: Accepted) -> WaitGoal {
+    accepted.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
+    accepted.goal
 }

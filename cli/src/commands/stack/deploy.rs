@@ -1,22 +1,17 @@
-//! `cluster deploy` and `cluster stack deploy`. Shows the plan, asks for confirmation, writes the
-//! secrets and configs, and then updates all services and networks in one step.
-
-use std::collections::BTreeSet;
+//! `cluster deploy` and `cluster stack deploy`: show the plan, ask for confirmation, and display
+//! the progress of `cluster_client::deploy`.
 
 use clap::Args;
-use cluster_api::pb;
-use cluster_client::{
-    Client, Config, Exit, Failure, Secret, ServiceView, VersionedFileResource, VersionedFileView, VolumeView, call_with_timeout, request_id,
-};
-use cluster_compose::stack::{Stack, StackFile, StackService};
-use cluster_types::{FileKind, STACK_LABEL, stack_of};
+use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images};
+use cluster_client::{Client, Exit, Failure};
+use cluster_compose::stack::Stack;
 
 use super::files::ComposeFiles;
-use super::health::{Changed, await_healthy};
 use super::resolve::ResolveImage;
-use super::{build, prune, table};
+use super::table;
+use crate::commands::image::build::{Progress, ProgressPrinter};
 use crate::render::stack as render;
-use crate::watch::WaitFlags;
+use crate::watch::{WaitDisplay, WaitFlags};
 use crate::{print, terminal};
 
 /// Arguments of `cluster deploy`.
@@ -72,145 +67,44 @@ pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &DeployOption
     if how.no_build {
         stack.services.iter_mut().for_each(|service| service.build = None);
     }
-    build::build(client, &mut stack).await?;
-    let stack = &stack;
-    let values = changed_secrets_and_configs(client, stack).await?;
-    let planned = plan(client, stack, &values, how.no_prune, how.resolve).await?;
-    print::status(render::plan(&stack.name, &planned).trim_end());
-    planned.warnings.iter().for_each(|warning| warn(warning));
-    let changed = if planned.steps.is_empty() { Changed::new() } else { apply(client, stack, &values, &planned, how).await? };
-    if !how.wait.detached() {
-        await_healthy(client, stack, changed, &how.wait).await?;
-    }
-    // Obsolete objects can only be removed after the tasks that use them have stopped.
-    if !how.no_prune && (planned.steps.is_empty() || !how.wait.detached()) {
-        prune::prune(client, stack).await?;
-    }
-    if planned.steps.is_empty() || how.wait.detached() { Ok(()) } else { table::services(client, &stack.name).await }
-}
-
-/// Asks for confirmation on a terminal, then applies the plan.
-async fn apply(
-    client: &Client,
-    stack: &Stack,
-    values: &[(&StackFile, bool)],
-    planned: &pb::DeployStackResponse,
-    how: &DeployOptions,
-) -> Result<Changed, Failure> {
-    if !how.yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
+    let mut printer = ProgressPrinter::new(Progress::Auto, false);
+    build_images(client, &mut stack, |event| show_build(&mut printer, event)).await?;
+    let plan = DeployPlan::new(client, &stack, PlanOptions { prune: !how.no_prune, resolve: how.resolve.mode() }, &show).await?;
+    print::status(render::plan(&stack.name, plan.response()).trim_end());
+    plan.response().warnings.iter().for_each(|warning| show(DeployEvent::Warning(warning)));
+    let has_steps = !plan.response().steps.is_empty();
+    if has_steps && !how.yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
         return Err(Failure::usage("deploy canceled").exit(Exit::Error).note("Nothing was changed."));
     }
-    let mut ended = Changed::new();
-    for view in client.all::<ServiceView>().await?.iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name)) {
-        ended.insert(view.name().to_owned(), client.ended_task_ids(view).await?);
+    let deployment = plan.apply(&how.message, &show).await?;
+    if how.wait.detached() {
+        return deployment.detach(&show).await;
     }
-    for (value, is_there) in values {
-        write_secret_or_config(client, &stack.name, value, *is_there, &how.message).await?;
-    }
-    let request = pb::DeployStackRequest { seen: planned.index, message: how.message.clone(), ..request(stack, how.no_prune, how.resolve) };
-    let done = call_with_timeout(client.control().deploy_stack(request)).await?;
-    done.warnings.iter().filter(|warning| !planned.warnings.contains(warning)).for_each(|warning| warn(warning));
-    // Include the planned steps, because the response to a retried request contains no steps.
-    let steps = planned.steps.iter().chain(&done.steps).filter(|step| step.noun == "service");
-    Ok(steps.map(|step| (step.name.clone(), ended.get(&step.name).cloned().unwrap_or_default())).collect())
+    let display = WaitDisplay::new(&how.wait);
+    display.until_interrupted(deployment.wait(how.wait.timeout(), &|event| display.show(event))).await?;
+    deployment.prune(&show).await?;
+    if has_steps { table::services(client, &stack.name).await } else { Ok(()) }
 }
 
-fn warn(warning: &str) {
-    print::status(&format!("warning: {warning}"));
-}
-
-/// Requests the plan, as if the changed secrets and configs had already been written.
-pub(crate) async fn plan(
-    client: &Client,
-    stack: &Stack,
-    values: &[(&StackFile, bool)],
-    keep_others: bool,
-    resolve: ResolveImage,
-) -> Result<pb::DeployStackResponse, Failure> {
-    let values = values.iter().map(|(value, _)| pb::StackValue { kind: pb::ValueKind::from(value.kind).into(), name: value.name.clone() });
-    let request = pb::DeployStackRequest { plan_only: true, values: values.collect(), ..request(stack, keep_others, resolve) };
-    call_with_timeout(client.control().deploy_stack(request)).await
-}
-
-fn request(stack: &Stack, keep_others: bool, resolve: ResolveImage) -> pb::DeployStackRequest {
-    pb::DeployStackRequest {
-        name: stack.name.clone(),
-        networks: stack.networks.iter().map(Into::into).collect(),
-        services: stack.services.iter().map(service).collect(),
-        keep_others,
-        resolve: Some(resolve.mode().into()),
-        request_id: request_id(),
-        ..pb::DeployStackRequest::default()
+fn show_build(printer: &mut ProgressPrinter, event: StackBuildEvent<'_>) -> Result<(), Failure> {
+    match event {
+        StackBuildEvent::Started(image) => print::status(&format!("building {image}")),
+        StackBuildEvent::Progress(event) => printer.event(event)?,
+        StackBuildEvent::Finished(_) => printer.close(),
     }
+    Ok(())
 }
 
-fn service(service: &StackService) -> pb::StackService {
-    pb::StackService {
-        spec: Some((&service.spec).into()),
-        networks: service.networks.iter().map(Into::into).collect(),
-        keep_scale: service.keeps_scale,
-        is_built: service.build.is_some(),
-    }
-}
-
-/// Returns the secrets and configs that are new or whose content has changed, each with whether it
-/// already exists.
-pub(crate) async fn changed_secrets_and_configs<'s>(client: &Client, stack: &'s Stack) -> Result<Vec<(&'s StackFile, bool)>, Failure> {
-    let known = [names::<Secret>(client).await?, names::<Config>(client).await?].concat();
-    let volumes: BTreeSet<String> = client.all::<VolumeView>().await?.into_iter().map(|view| view.named.name).collect();
-    let (mut changed, mut kept) = (Vec::new(), BTreeSet::new());
-    for value in &stack.values {
-        let is_there = known.contains(&(value.kind, value.name.clone()));
-        let ask = pb::WriteValueRequest { plan_only: true, ..write_request(value, "") };
-        if is_there && !call_with_timeout(client.control().write_value(ask)).await?.is_new {
-            continue;
-        }
-        let volume = value.volume.as_ref().filter(|volume| volumes.contains(*volume));
-        kept.extend(volume);
-        if volume.is_none() || !is_there {
-            changed.push((value, is_there));
-        }
-    }
-    for volume in kept {
-        print::status(&format!(
+/// Prints an event of a deploy or a removal.
+pub(super) fn show(event: DeployEvent<'_>) {
+    print::status(&match event {
+        DeployEvent::Warning(warning) => format!("warning: {warning}"),
+        DeployEvent::VolumeNotInitialized(volume) => format!(
             "note: volume {volume} already exists and keeps its data; to reinitialize it from \
              the local files, remove it first: cluster volume rm {volume}"
-        ));
-    }
-    Ok(changed)
-}
-
-async fn names<K: VersionedFileResource>(client: &Client) -> Result<Vec<(FileKind, String)>, Failure> {
-    Ok(client.all::<VersionedFileView<K>>().await?.into_iter().map(|view| (K::KIND, view.named.name)).collect())
-}
-
-fn write_request(value: &StackFile, message: &str) -> pb::WriteValueRequest {
-    pb::WriteValueRequest {
-        kind: pb::ValueKind::from(value.kind).into(),
-        reference: value.name.clone(),
-        data: value.data.clone(),
-        only_write: true,
-        message: message.to_owned(),
-        request_id: request_id(),
-        plan_only: false,
-    }
-}
-
-/// Creates a secret or config, or writes a new version. Services switch to the new version in the
-/// deploy step.
-async fn write_secret_or_config(client: &Client, stack: &str, value: &StackFile, is_there: bool, message: &str) -> Result<(), Failure> {
-    if is_there {
-        return call_with_timeout(client.control().write_value(write_request(value, message))).await.map(drop);
-    }
-    let mut labels = value.labels.clone();
-    labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
-    let request = pb::CreateValueRequest {
-        kind: pb::ValueKind::from(value.kind).into(),
-        name: value.name.clone(),
-        labels: labels.into_iter().collect(),
-        data: value.data.clone(),
-        is_template: value.is_template,
-        request_id: request_id(),
-    };
-    call_with_timeout(client.control().create_value(request)).await.map(drop)
+        ),
+        DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
+        DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),
+        DeployEvent::VolumeKept(name) => format!("kept volume {name}; to delete its data: cluster volume rm {name}"),
+    });
 }

@@ -1,9 +1,10 @@
 //! `cluster plan`: previews the changes that a deploy would make.
 
 use clap::Args;
+use cluster_client::deploy::{DeployPlan, PlanOptions};
 use cluster_client::{Client, Failure};
 
-use super::deploy::{changed_secrets_and_configs, plan};
+use super::deploy::show;
 use super::files::ComposeFiles;
 use super::resolve::ResolveImage;
 use crate::print;
@@ -32,12 +33,12 @@ impl Plan {
     /// Prints the plan without changing anything.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let stack = self.files.stack()?;
-        let values = changed_secrets_and_configs(client, &stack).await?;
-        let planned = plan(client, &stack, &values, self.no_prune, self.resolve).await?;
+        let plan = DeployPlan::new(client, &stack, PlanOptions { prune: !self.no_prune, resolve: self.resolve.mode() }, &show).await?;
+        let planned = plan.response();
         planned.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
         for service in stack.services.iter().filter(|service| service.build.is_some()) {
             print::status(&format!("note: {} would be built first; this plan assumes that its image does not change", service.key));
         }
-        print::data(&render::plan(&stack.name, &planned))
+        print::data(&render::plan(&stack.name, planned))
     }
 }

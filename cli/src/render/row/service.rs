@@ -2,7 +2,7 @@
 
 use cluster_client::ServiceView;
 use cluster_types::image::without_pin;
-use cluster_types::{ServiceMode, UpdateState};
+use cluster_types::{ServiceMode, ServiceState};
 use serde_json::{Value, json};
 
 use super::{Row, ports, short_id};
@@ -11,40 +11,14 @@ use super::{Row, ports, short_id};
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceRow(pub(crate) ServiceView);
 
-/// Formats a warning about a service as one line.
-pub(crate) fn warning(name: &str, trouble: &str) -> String {
-    format!("warning: {name}: {}", trouble.lines().collect::<Vec<_>>().join("; "))
-}
-
 /// Returns the service's state, including the progress of a running update.
 pub(crate) fn state(view: &ServiceView) -> String {
     let places = view.service.update.as_ref().map(|update| update.places).filter(|places| *places > 0);
     let all = places.unwrap_or_else(|| view.desired_tasks());
     let done = view.updated.min(all);
-    match view.service.update.as_ref().map(|update| update.state) {
-        _ if view.spec().mode.is_job() => job(view).to_owned(),
-        Some(UpdateState::Updating) => format!("updating {done}/{all}"),
-        Some(UpdateState::RollbackStarted) => format!("rolling back {done}/{all}"),
-        Some(UpdateState::Canary) => "canary".to_owned(),
-        Some(UpdateState::Paused) => "paused".to_owned(),
-        Some(UpdateState::RollbackPaused) => "rollback paused".to_owned(),
-        _ if view.running < view.desired_tasks() || view.has_failing_node() => "degraded".to_owned(),
-        Some(UpdateState::RollbackCompleted) => "rolled back".to_owned(),
-        Some(UpdateState::Completed) | None => "ok".to_owned(),
-    }
-}
-
-fn job(view: &ServiceView) -> &'static str {
-    let Some(job) = view.service.job.as_ref() else { return "waiting" };
-    let (completed, wanted) = view.completions;
-    let failed = job.iteration > 0 && completed < wanted;
-    match (job.ended.is_some(), job.next.is_some()) {
-        _ if job.is_running() => "running",
-        (true, true) if failed => "failed, scheduled",
-        (true, false) if failed => "failed",
-        (_, true) => "scheduled",
-        (true, false) => "completed",
-        (false, false) => "waiting",
+    match view.state() {
+        state @ (ServiceState::Updating | ServiceState::RollingBack) => format!("{} {done}/{all}", state.as_str()),
+        state => state.as_str().to_owned(),
     }
 }
 

@@ -53,7 +53,7 @@ impl TaskRow {
     }
 
     fn error(&self) -> String {
-        error(&self.view)
+        self.view.error()
     }
 }
 
@@ -61,20 +61,6 @@ impl TaskRow {
 fn slot_key(view: &TaskView) -> (String, u64, String) {
     let node = if view.task.slot == 0 { view.task.node.map(|node| node.to_string()).unwrap_or_default() } else { String::new() };
     (view.service_name.clone(), view.task.slot, node)
-}
-
-/// Returns a task's error, or else describes the abnormal exit of its container.
-pub(crate) fn error(view: &TaskView) -> String {
-    let status = &view.task.status;
-    let container = status.container.as_ref();
-    let exit = container.and_then(|container| container.exit_code).filter(|code| *code != 0);
-    let oom = container.is_some_and(|container| container.oom_killed);
-    match (&status.error, exit) {
-        (Some(error), _) => error.clone(),
-        (None, Some(code)) if oom => format!("out of memory: exit code {code}"),
-        (None, Some(code)) if status.state == TaskState::Failed => format!("exit code {code}"),
-        (None, _) => String::new(),
-    }
 }
 
 impl Row for TaskRow {

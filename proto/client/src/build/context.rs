@@ -8,10 +8,11 @@ use std::time::SystemTime;
 
 use cluster_api::pb;
 use cluster_archive::{self as archive, Listing};
-use cluster_client::Failure;
 use cluster_dockerfile::IgnorePatterns;
 use tar::Builder;
 use tokio::sync::mpsc;
+
+use crate::Failure;
 
 /// The size of one chunk.
 const CHUNK_BYTES: usize = 512 << 10;

@@ -1,12 +1,13 @@
 //! Publishes an image that was built or committed on another node under a name.
 
 use cluster_api::pb;
-use cluster_client::{Client, Failure, call_with_timeout};
 use cluster_types::ImageRef;
+
+use crate::{Client, Failure, call_with_timeout};
 
 /// Points `name` at the image with `digest`. The node has already stored the content in the
 /// cluster, but only users may set tags.
-pub(crate) async fn publish(client: &Client, name: &ImageRef, digest: &str) -> Result<(), Failure> {
+pub async fn publish(client: &Client, name: &ImageRef, digest: &str) -> Result<(), Failure> {
     let repository = name.cluster_repository();
     let request = pb::FindImageRequest { repository: repository.clone(), digest: digest.to_owned(), ..Default::default() };
     let found = client.read(client.images().find_image(request)).await?.manifest;

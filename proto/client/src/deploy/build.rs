@@ -4,17 +4,30 @@
 use std::path::Path;
 
 use cluster_api::pb;
-use cluster_client::{Client, Failure};
 use cluster_compose::stack::{Stack, StackBuild};
 use cluster_types::ImageRef;
 
-use crate::commands::image::build::{BuildInput, Progress, ProgressPrinter, build as build_image, check_platform};
-use crate::print;
+use crate::build::{BuildInput, build as build_image, check_platform};
+use crate::{Client, Failure};
+
+/// The progress of the builds of a stack.
+#[derive(Debug, Clone, Copy)]
+pub enum StackBuildEvent<'a> {
+    /// The build of the image with this name has started.
+    Started(&'a str),
+    /// The builder reported progress.
+    Progress(&'a pb::BuildImageResponse),
+    /// The build has produced this image.
+    Finished(&'a pb::Image),
+}
 
 /// Builds the images in turn, running identical builds only once. Pins each service to the digest
 /// of the built manifest, by which the cluster's registry identifies the image.
-pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
-    let mut show = ProgressPrinter::new(Progress::Auto, false);
+pub async fn build_images(
+    client: &Client,
+    stack: &mut Stack,
+    mut on_event: impl FnMut(StackBuildEvent<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut done: Vec<(String, StackBuild, String)> = Vec::new();
     for service in &mut stack.services {
         let Some(build) = service.build.take() else { continue };
@@ -24,9 +37,11 @@ pub(super) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Fail
         let digest = match done.iter().find(|(other, how, _)| other == name && *how == build) {
             Some((.., digest)) => digest.clone(),
             None => {
-                print::status(&format!("building {name}"));
-                let built = build_image(client.local()?, build_input(build.clone(), name)?, &mut show).await?;
-                show.close();
+                on_event(StackBuildEvent::Started(name))?;
+                let built =
+                    build_image(client.local()?, build_input(build.clone(), name)?, |event| on_event(StackBuildEvent::Progress(event)))
+                        .await?;
+                on_event(StackBuildEvent::Finished(&built))?;
                 done.push((name.clone(), build, built.digest.clone()));
                 built.digest
             }

@@ -2,15 +2,14 @@
 //! the deploy did not change.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster_client::{Client, Exit, Failure, ServiceView, TaskView};
 use cluster_compose::stack::Stack;
 use cluster_types::{TaskId, Timestamp};
 
-use crate::render::age;
-use crate::watch::progress::WaitGoal;
-use crate::watch::{WaitFlags, wait};
+use crate::wait::progress::WaitGoal;
+use crate::wait::{WaitObserver, wait};
+use crate::{Client, Exit, Failure, ServiceView, TaskView};
 
 /// How long the replacement for a failed task must run before it counts as healthy.
 const PROBATION: Duration = Duration::from_secs(10);
@@ -24,25 +23,37 @@ pub(super) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 ///
 /// A service with tasks on a node that has a network failure is unhealthy, even though its tasks
 /// are running.
-pub(super) async fn await_healthy(client: &Client, stack: &Stack, changed: Changed, flags: &WaitFlags) -> Result<(), Failure> {
-    await_tasks(client, stack, changed, flags).await?;
+pub(super) async fn await_healthy(
+    client: &Client,
+    stack: &Stack,
+    changed: Changed,
+    timeout: Option<Duration>,
+    observer: WaitObserver<'_>,
+) -> Result<(), Failure> {
+    await_tasks(client, stack, changed, timeout, observer).await?;
     let is_cut_off = |view: &ServiceView| view.has_failing_node() && stack.services.iter().any(|service| service.spec.name == view.name());
     let Some(view) = client.all::<ServiceView>().await?.into_iter().find(is_cut_off) else { return Ok(()) };
     let failure = Failure::new("E0301", format!("{} is deployed, but has tasks on a node with a network failure", view.name()));
     Err(view.warnings().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
 }
 
-async fn await_tasks(client: &Client, stack: &Stack, changed: Changed, flags: &WaitFlags) -> Result<(), Failure> {
+async fn await_tasks(
+    client: &Client,
+    stack: &Stack,
+    changed: Changed,
+    timeout: Option<Duration>,
+    observer: WaitObserver<'_>,
+) -> Result<(), Failure> {
     let first = goals(client, stack, changed).await?;
     if first.is_empty() {
         return Ok(());
     }
     let awaited: BTreeSet<String> = first.iter().map(|goal| goal.name.clone()).collect();
-    wait(client, first, flags).await?;
+    wait(client, first, timeout, observer).await?;
     let mut second = goals(client, stack, Changed::new()).await?;
     // The first wait already covered the probation period of these services.
     second.retain(|goal| !awaited.contains(&goal.name) || goal.settle.is_zero());
-    if second.is_empty() { Ok(()) } else { wait(client, second, flags).await }
+    if second.is_empty() { Ok(()) } else { wait(client, second, timeout, observer).await }
 }
 
 async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<Vec<WaitGoal>, Failure> {
@@ -60,7 +71,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
             continue;
         }
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
-        let is_on_probation = tasks.iter().any(|task| is_on_probation(task, age::now()));
+        let is_on_probation = tasks.iter().any(|task| is_on_probation(task, now()));
         if is_on_probation || !is_healthy(&view) {
             // The last update shows how the current spec performed. Earlier failures count, so a
             // crash loop is reported without waiting for another restart.
@@ -89,4 +100,8 @@ fn is_healthy(view: &ServiceView) -> bool {
 /// task runs briefly.
 fn is_on_probation(view: &TaskView, now: Timestamp) -> bool {
     view.task.should_run() && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
+}
+
+fn now() -> Timestamp {
+    Timestamp::default().plus(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }

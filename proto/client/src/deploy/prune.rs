@@ -1,76 +1,97 @@
-//! Removes the networks, secrets and configs that are no longer part of a stack. They can only be
-//! removed after the tasks that used them have stopped.
+//! Ensures that the networks, secrets and configs that have left a stack are gone.
+//!
+//! The managers prune these objects themselves once all nodes support it. A client that waits also
+//! requests the removal, so that the result is the same in a cluster that is not fully upgraded.
 
 use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_api::status::code;
-use cluster_client::{
-    Client, Config, Failure, NetworkView, Secret, VersionedFileResource, VersionedFileView, call_with_timeout, request_id,
-};
 use cluster_compose::stack::Stack;
 use cluster_types::{FileKind, stack_of};
 use tokio::time::Instant;
 
-use crate::print;
+use super::{DeployEvent, DeployObserver};
+use crate::{Client, Config, Exit, Failure, NetworkView, Secret, VersionedFileResource, VersionedFileView, call_with_timeout, request_id};
 
 /// How long to wait for tasks to stop. Their default grace period is ten seconds.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Removes the objects that have the stack's label but are no longer in the stack.
-pub(crate) async fn prune(client: &Client, stack: &Stack) -> Result<(), Failure> {
-    let is_gone = |name: &str| stack.networks.iter().all(|network| network.name != name);
-    for view in client.all::<NetworkView>().await? {
-        let name = &view.network.spec.name;
-        if stack_of(&view.network.spec.labels) == Some(&stack.name)
-            && is_gone(name)
-            && !is_still_used("network", name, &view.services, stack)
-        {
-            let remove = async || {
-                let request = pb::RemoveNetworkRequest { reference: name.clone(), request_id: request_id() };
-                call_with_timeout(client.control().remove_network(request)).await.map(drop)
-            };
-            retry_while_in_use(remove).await?;
-            print::status(&format!("removed network {name}"));
-        }
-    }
-    prune_secrets_or_configs::<Secret>(client, stack).await?;
-    prune_secrets_or_configs::<Config>(client, stack).await
+/// An object that has the stack's label but is no longer in the stack.
+#[derive(Debug)]
+pub(super) struct Leftover {
+    /// The kind of file, or `None` for a network.
+    kind: Option<FileKind>,
+    id: String,
+    name: String,
+    /// The services that use it.
+    users: Vec<String>,
 }
 
-async fn prune_secrets_or_configs<K: VersionedFileResource>(client: &Client, stack: &Stack) -> Result<(), Failure> {
-    let is_gone = |kind: FileKind, name: &str| stack.values.iter().all(|value| (value.kind, value.name.as_str()) != (kind, name));
-    for view in client.all::<VersionedFileView<K>>().await? {
-        let name = &view.named.name;
-        let users: Vec<String> = view.users.iter().map(|(service, _)| service.clone()).collect();
-        if stack_of(&view.named.labels) == Some(&stack.name) && is_gone(K::KIND, name) && !is_still_used(K::NOUN, name, &users, stack) {
-            let remove = async || {
-                let kind = pb::ValueKind::from(K::KIND).into();
-                let request = pb::RemoveValueRequest { kind, reference: name.clone(), request_id: request_id() };
-                call_with_timeout(client.control().remove_value(request)).await.map(drop)
-            };
-            retry_while_in_use(remove).await?;
-            print::status(&format!("removed {} {name}", K::NOUN));
+/// Lists the objects that have the stack's label but are no longer in the stack.
+pub(super) async fn leftovers(client: &Client, stack: &Stack) -> Result<Vec<Leftover>, Failure> {
+    let mut found = Vec::new();
+    for NetworkView { network, services, .. } in client.all::<NetworkView>().await? {
+        if stack_of(&network.spec.labels) == Some(&stack.name) && stack.networks.iter().all(|listed| listed.name != network.spec.name) {
+            found.push(Leftover { kind: None, id: network.id.to_string(), name: network.spec.name, users: services });
         }
+    }
+    found.extend(leftover_files::<Secret>(client, stack).await?);
+    found.extend(leftover_files::<Config>(client, stack).await?);
+    Ok(found)
+}
+
+async fn leftover_files<K: VersionedFileResource>(client: &Client, stack: &Stack) -> Result<Vec<Leftover>, Failure> {
+    let mut views = client.all::<VersionedFileView<K>>().await?;
+    let is_listed = |name: &str| stack.values.iter().any(|file| file.kind == K::KIND && file.name == name);
+    views.retain(|view| stack_of(&view.named.labels) == Some(&stack.name) && !is_listed(&view.named.name));
+    let leftover = |view: VersionedFileView<K>| {
+        let users = view.users.iter().map(|(service, _)| service.clone()).collect();
+        Leftover { kind: Some(K::KIND), id: view.named.id.to_string(), name: view.named.name, users }
+    };
+    Ok(views.into_iter().map(leftover).collect())
+}
+
+/// Removes the unused objects among `before`, the leftovers from before the deploy. Those that the
+/// managers have removed since are reported as removed too.
+pub(super) async fn prune(client: &Client, stack: &Stack, before: &[Leftover], observer: DeployObserver<'_>) -> Result<(), Failure> {
+    let remaining = if before.is_empty() { Vec::new() } else { leftovers(client, stack).await? };
+    for leftover in before {
+        let (noun, name) = (leftover.kind.map_or("network", FileKind::noun), leftover.name.as_str());
+        match remaining.iter().find(|other| other.id == leftover.id) {
+            Some(used) if !used.users.is_empty() => {
+                // The stack's own services can still use a config that initialized a volume.
+                let is_outside = |user: &&String| stack.services.iter().all(|service| service.spec.name != **user);
+                let users: Vec<String> = used.users.iter().filter(is_outside).cloned().collect();
+                if !users.is_empty() {
+                    observer(DeployEvent::Kept { noun, name, users: &users });
+                }
+                continue;
+            }
+            Some(_) => retry_while_in_use(|| remove(client, leftover)).await?,
+            None => {}
+        }
+        observer(DeployEvent::Removed { noun, name });
     }
     Ok(())
 }
 
-/// Returns true if a service still uses the object, and prints a note if that service is outside
-/// the stack. The stack's own services can still use a config that initialized one of their
-/// volumes.
-fn is_still_used(noun: &str, name: &str, users: &[String], stack: &Stack) -> bool {
-    let is_own = |user: &&String| stack.services.iter().any(|service| service.spec.name == **user);
-    let others: Vec<&str> = users.iter().filter(|user| !is_own(user)).map(String::as_str).collect();
-    if !others.is_empty() {
-        print::status(&format!("kept {noun} {name}: it is used by {}", others.join(", ")));
-    }
-    !users.is_empty()
+async fn remove(client: &Client, leftover: &Leftover) -> Result<(), Failure> {
+    let (reference, request_id) = (leftover.id.clone(), request_id());
+    let removed = match leftover.kind {
+        None => call_with_timeout(client.control().remove_network(pb::RemoveNetworkRequest { reference, request_id })).await.map(drop),
+        Some(kind) => {
+            let request = pb::RemoveValueRequest { kind: pb::ValueKind::from(kind).into(), reference, request_id };
+            call_with_timeout(client.control().remove_value(request)).await.map(drop)
+        }
+    };
+    // The managers may have pruned it first.
+    removed.or_else(|failure| if failure.exit == Exit::NotFound { Ok(()) } else { Err(failure) })
 }
 
 /// Retries a removal while the tasks that use the object are stopping.
-pub(crate) async fn retry_while_in_use(remove: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
+pub(super) async fn retry_while_in_use<F: Future<Output = Result<(), Failure>>>(remove: impl Fn() -> F) -> Result<(), Failure> {
     let deadline = Instant::now() + IN_USE_TIMEOUT;
     loop {
         match remove().await {

@@ -1,18 +1,17 @@
 //! The binaries that a command installs on hosts, at most one per architecture.
 
-use std::path::{Path, PathBuf};
-
-use cluster_client::{Exit, Failure};
+use std::path::PathBuf;
 
 use super::Binary;
+use crate::{Exit, Failure};
 
 /// A set of binaries, at most one per architecture.
 #[derive(Debug, Default)]
-pub(crate) struct Binaries(Vec<Binary>);
+pub struct Binaries(Vec<Binary>);
 
 impl Binaries {
     /// Loads the files that the user passed.
-    pub(crate) fn read(files: &[PathBuf]) -> Result<Self, Failure> {
+    pub fn read(files: &[PathBuf]) -> Result<Self, Failure> {
         let mut builds = Self::default();
         for file in files {
             let build = Binary::read(file)?;
@@ -25,26 +24,25 @@ impl Binaries {
         Ok(builds)
     }
 
-    /// Adds the running binary, unless the set already has one for its architecture.
-    pub(crate) fn or_own(mut self) -> Result<Self, Failure> {
-        if self.find(std::env::consts::ARCH).is_none() {
-            self.0.push(Binary::read(Path::new("/proc/self/exe"))?);
+    /// Adds a binary, unless the set already has one for its architecture.
+    pub fn add_if_missing(&mut self, binary: Binary) {
+        if self.find(&binary.processor).is_none() {
+            self.0.push(binary);
         }
-        Ok(self)
     }
 
     /// Returns the binary for an architecture, named as by `uname -m`.
-    pub(crate) fn find(&self, architecture: &str) -> Option<&Binary> {
+    pub fn find(&self, architecture: &str) -> Option<&Binary> {
         self.0.iter().find(|build| build.processor == architecture)
     }
 
     /// Lists the architectures, for use in a message.
-    pub(crate) fn architectures(&self) -> String {
+    pub fn architectures(&self) -> String {
         self.0.iter().map(|build| build.processor.as_str()).collect::<Vec<_>>().join(" and ")
     }
 
     /// Lists the shortened digests, for use in a message.
-    pub(crate) fn digests(&self) -> String {
+    pub fn digests(&self) -> String {
         self.0.iter().map(|build| &build.digest[..12]).collect::<Vec<_>>().join(" and ")
     }
 }
@@ -61,7 +59,8 @@ mod tests {
             std::fs::write(&path, [b"\x7fELF".as_slice(), &[0; 14], &[machine], name.as_bytes()].concat()).unwrap();
             path
         };
-        let builds = Binaries::read(&[elf("arm", 0xb7), elf("amd", 0x3e)]).unwrap().or_own().unwrap();
+        let mut builds = Binaries::read(&[elf("arm", 0xb7), elf("amd", 0x3e)]).unwrap();
+        builds.add_if_missing(Binary::read(&elf("own", 0x3e)).unwrap());
         assert!(builds.find("aarch64").unwrap().program.ends_with(b"arm") && builds.find("x86_64").unwrap().program.ends_with(b"amd"));
         assert_eq!((builds.architectures().as_str(), builds.find("riscv64")), ("aarch64 and x86_64", None));
         assert!(Binaries::read(&[elf("one", 0xb7), elf("two", 0xb7)]).unwrap_err().what.contains("second binary for aarch64"));

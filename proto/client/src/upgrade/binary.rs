@@ -5,9 +5,10 @@ use std::io::Read;
 use std::path::Path;
 
 use bytes::Bytes;
-use cluster_client::setup::sha256_hex;
-use cluster_client::{Exit, Failure};
 use flate2::read::GzDecoder;
+
+use crate::setup::sha256_hex;
+use crate::{Exit, Failure};
 
 /// Limits decompression, so that a wrong file cannot exhaust memory.
 const MAX_UNPACKED_BYTES: u64 = 1 << 30;
@@ -19,17 +20,18 @@ const ELF_ARCHITECTURES: [(u8, &str); 2] = [(0x3e, "x86_64"), (0xb7, "aarch64")]
 
 /// A `cluster` binary, loaded into memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Binary {
-    pub(crate) program: Bytes,
+pub struct Binary {
+    /// The contents of the executable.
+    pub program: Bytes,
     /// The SHA-256 of the binary, in hexadecimal.
-    pub(crate) digest: String,
+    pub digest: String,
     /// The CPU architecture, as nodes report it.
-    pub(crate) processor: String,
+    pub processor: String,
 }
 
 impl Binary {
     /// Loads the binary from an executable, a .deb or a .tar.gz.
-    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
+    pub fn read(path: &Path) -> Result<Self, Failure> {
         let bytes = std::fs::read(path).map_err(|error| unreadable_file(path, &error))?;
         let program = extract_binary(&bytes).ok().flatten().ok_or_else(|| {
             let failure = Failure::new("E0211", format!("{} does not contain a `cluster` binary", path.display())).exit(Exit::Usage);

@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{Client, Exit, Failure, MAX_CHUNK_BYTES, NodeView, RelayMessage, RelayStream, TaskView};
 use cluster_types::{NodeState, TaskId, TaskState};
 
-use super::Binary;
-use crate::print;
-use crate::render::age::format_elapsed;
-use cluster_client::setup::{MAX_STARTUP_TIME, RunningBinary};
+use super::{Binary, UpgradeEvent, UpgradeObserver};
+use crate::format_elapsed;
+use crate::setup::{MAX_STARTUP_TIME, RunningBinary};
+use crate::{Client, Exit, Failure, MAX_CHUNK_BYTES, NodeView, RelayMessage, RelayStream, TaskView};
 
 /// How long a host may take to become ready again. The host's upgrade supervisor rolls back before
 /// this expires.
@@ -29,23 +28,24 @@ const UPLOAD_RETRY_DELAY: Duration = Duration::from_secs(5);
 const FAILED_STATES: [TaskState; 3] = [TaskState::Failed, TaskState::Rejected, TaskState::Orphaned];
 
 /// The upgrade of one host.
-pub(crate) struct HostUpgrade<'a> {
+pub(super) struct HostUpgrade<'a> {
     client: &'a Client,
     node: NodeView,
+    observer: UpgradeObserver<'a>,
 }
 
 impl<'a> HostUpgrade<'a> {
-    pub(crate) fn new(client: &'a Client, node: NodeView) -> Self {
-        Self { client, node }
+    pub(super) fn new(client: &'a Client, node: NodeView, observer: UpgradeObserver<'a>) -> Self {
+        Self { client, node, observer }
     }
 
     /// Upgrades the host to `build`, unless it already runs that binary.
-    pub(crate) async fn upgrade(&self, build: &Binary) -> Result<(), Failure> {
+    pub(super) async fn upgrade(&self, build: &Binary) -> Result<(), Failure> {
         let runs = |view: &TaskView| view.task.status.state == TaskState::Running;
         let begun = Instant::now();
         let tasks: BTreeSet<TaskId> = self.tasks().await?.into_iter().filter(runs).map(|view| view.task.id).collect();
         if self.running_binary().await.map_err(explain_old_version)?.digest == build.digest {
-            self.report_ok("already up to date");
+            (self.observer)(UpgradeEvent::UpToDate { node: self.name() });
             return Ok(());
         }
         self.upload(build).await?;
@@ -58,7 +58,7 @@ impl<'a> HostUpgrade<'a> {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.report_ok(&format!("upgraded; tasks still running: {} (took {})", tasks.len(), format_elapsed(begun.elapsed())));
+        (self.observer)(UpgradeEvent::Upgraded { node: self.name(), running_tasks: tasks.len(), took: begun.elapsed() });
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl<'a> HostUpgrade<'a> {
         let mut sent = self.call(build.digest.clone(), Some(build)).await;
         for _ in 0..MAX_UPLOAD_RETRIES {
             let Err(failure) = &sent else { break };
-            print::status(&format!("  warn  {:<12} {}; retrying", self.name(), failure.what));
+            (self.observer)(UpgradeEvent::RetryingUpload { node: self.name(), failure });
             tokio::time::sleep(UPLOAD_RETRY_DELAY).await;
             // The connection may have broken because the daemon has already switched.
             if self.running_binary().await.is_ok_and(|running| running.digest == build.digest) {
@@ -145,10 +145,6 @@ impl<'a> HostUpgrade<'a> {
 
     fn name(&self) -> &str {
         &self.node.node.description.hostname
-    }
-
-    fn report_ok(&self, what: &str) {
-        print::status(&format!("  ok    {:<12} {what}", self.name()));
     }
 }
 

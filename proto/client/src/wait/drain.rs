@@ -4,16 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_client::{Exit, Failure, TaskView};
 use cluster_types::{NodeId, TaskState};
 
 use super::progress::{ProgressUpdate, WaitOutcome};
-use crate::render::age::format_elapsed;
-use crate::render::row::task_error;
+use crate::format_elapsed;
+use crate::{Exit, Failure, TaskView};
 
 /// The progress of a drain so far.
 #[derive(Debug, Clone)]
-pub(crate) struct DrainProgress {
+pub struct DrainProgress {
     node: NodeId,
     hostname: String,
     /// The last reported status of each slot that had a task on the node, or `None` once it has
@@ -22,13 +21,14 @@ pub(crate) struct DrainProgress {
 }
 
 impl DrainProgress {
-    pub(crate) fn new(node: NodeId, hostname: &str) -> Self {
+    /// Starts tracking the drain of a node.
+    pub fn new(node: NodeId, hostname: &str) -> Self {
         Self { node, hostname: hostname.to_owned(), places: BTreeMap::new() }
     }
 
     /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
     /// why they cannot move.
-    pub(crate) fn observe(&mut self, tasks: &[TaskView], stuck: &BTreeMap<String, String>, elapsed: Duration) -> ProgressUpdate {
+    pub fn observe(&mut self, tasks: &[TaskView], stuck: &BTreeMap<String, String>, elapsed: Duration) -> ProgressUpdate {
         let here = |view: &&TaskView| view.task.node == Some(self.node) && view.task.holds_resources();
         let left: BTreeMap<String, String> =
             tasks.iter().filter(here).map(|view| (view.name(), self.move_status(view, tasks, stuck))).collect();
@@ -55,7 +55,7 @@ impl DrainProgress {
     }
 
     /// Returns the timeout error, which lists the remaining tasks.
-    pub(crate) fn timeout_failure(&self, elapsed: Duration) -> Failure {
+    pub fn timeout_failure(&self, elapsed: Duration) -> Failure {
         let left = self.remaining();
         let tasks = if left.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", left.len()) };
         let failure =
@@ -93,7 +93,7 @@ impl DrainProgress {
             _ if view.task.slot == 0 => "stopping (global services are not moved)".to_owned(),
             None if view.task.should_run() => "waiting for its turn".to_owned(),
             None => "stopping".to_owned(),
-            Some(next) if next.task.status.state <= TaskState::Pending => match task_error(next) {
+            Some(next) if next.task.status.state <= TaskState::Pending => match next.error() {
                 error if error.is_empty() => "its replacement is waiting for a node".to_owned(),
                 error => format!("cannot move: {}", error.lines().collect::<Vec<_>>().join("; ")),
             },

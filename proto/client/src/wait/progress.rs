@@ -1,55 +1,48 @@
-//! Tracks a service's progress from successive polls, without I/O. Decides which changes to report
-//! and whether the service can still converge. The `rollout` and `job` modules interpret the update
-//! and job statuses.
+//! Tracks a service's progress from successive polls, without I/O. Decides which changes to report,
+//! and turns the managers' report of the rollout into the result of the wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_client::{Failure, ServiceView, TaskView};
-use cluster_types::{FailureAction, RestartCondition, ServiceMode, TaskId, TaskState, UpdateState, Version};
+use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
+use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, UpdateState, Version};
 
-use super::summary;
-use super::{job, rollout};
-use crate::render::row::{service_warning as warning, task_error};
+use super::{service_warning as warning, summary};
+use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
 
-/// The number of task failures in one slot after which the wait fails.
-const MAX_TASK_FAILURES: usize = 3;
 /// How long tasks may stay unschedulable before the wait fails.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time within which the managers are assumed to have processed a change: a global service has
-/// its tasks, and an update that replaces anything has a status.
-const RECONCILE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Above this number of tasks, only errors and counts are reported.
 const MAX_TASKS_WITH_DETAIL: u64 = 20;
 
 /// The change to wait for.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct WaitGoal {
+pub struct WaitGoal {
     /// The service's name.
-    pub(crate) name: String,
+    pub name: String,
     /// The spec version that the command created.
-    pub(crate) version: Version,
+    pub version: Version,
     /// Tasks of spec versions below this do not count. Set when the task template changed.
-    pub(crate) floor: Option<Version>,
+    pub floor: Option<Version>,
     /// Tasks that had ended before the command, which do not count as its failures.
-    pub(crate) ended: BTreeSet<TaskId>,
+    pub ended: BTreeSet<TaskId>,
+    /// Tasks that ended before this log index do not count either.
+    pub since: Version,
     /// Whether the command requested a rollback, so that a completed rollback is a success.
-    pub(crate) rollback: bool,
+    pub rollback: bool,
     /// The first job run that counts, if the command started a run.
-    pub(crate) run: Option<u64>,
+    pub run: Option<u64>,
     /// How long the goal must hold before it counts, if longer than the default.
-    pub(crate) settle: Duration,
+    pub settle: Duration,
 }
 
 /// The progress observed so far.
 #[derive(Debug, Clone)]
-pub(crate) struct Progress {
+pub struct Progress {
     goal: WaitGoal,
     seen: BTreeMap<TaskId, (TaskState, String)>,
     /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
-    /// Whether any new task has reached the running state.
-    ran: bool,
     /// When the only remaining work became tasks that cannot be scheduled.
     stuck: Option<Duration>,
     /// Whether a dependency of this service is still being waited for.
@@ -68,24 +61,25 @@ pub(crate) struct Progress {
 
 /// The result of one poll.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ProgressUpdate {
+pub struct ProgressUpdate {
     /// The number of running or completed tasks that count toward the goal.
-    pub(crate) running: u64,
+    pub running: u64,
     /// The desired number of tasks.
-    pub(crate) goal: u64,
+    pub goal: u64,
     /// The label of the count: `running`, `updated` or `completed`.
-    pub(crate) unit: &'static str,
+    pub unit: &'static str,
     /// The number of tasks of the previous spec that are still serving.
-    pub(crate) old: u64,
+    pub old: u64,
     /// The changes to report, one per line.
-    pub(crate) lines: Vec<String>,
+    pub lines: Vec<String>,
     /// Problems that do not block the wait.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// The status shown next to the count in the progress bar.
-    pub(crate) now: String,
+    pub now: String,
     /// The remark appended to the final line.
-    pub(crate) remark: String,
-    pub(crate) verdict: WaitOutcome,
+    pub remark: String,
+    /// Whether the wait is over.
+    pub verdict: WaitOutcome,
     /// The reasons why tasks are not scheduled.
     pub(super) pending: Vec<String>,
     /// Descriptions of the tasks that ended.
@@ -96,8 +90,13 @@ pub(crate) struct ProgressUpdate {
 
 impl ProgressUpdate {
     /// Creates an update that counts something other than tasks.
-    pub(crate) fn from_count(running: u64, goal: u64, unit: &'static str, now: &str) -> Self {
+    pub fn from_count(running: u64, goal: u64, unit: &'static str, now: &str) -> Self {
         Self { running, goal, unit, now: now.to_owned(), ..Self::default() }
+    }
+
+    /// Formats the final line, such as `web is at 5/5 after 1.2 s`, followed by any remark.
+    pub fn success_message(&self, name: &str, after: Duration) -> String {
+        format!("{name} is at {}/{} after {}{}", self.running, self.goal, format_elapsed(after), self.remark)
     }
 
     /// Describes the count: `is at 3/5`, or `has 3/5 updated, with 2 old tasks still serving`.
@@ -116,23 +115,26 @@ fn old_tasks_serving(old: u64) -> String {
 
 /// The state of a wait.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) enum WaitOutcome {
+pub enum WaitOutcome {
+    /// The wait continues.
     #[default]
     InProgress,
+    /// All tasks are serving. The wait succeeds if this lasts.
     Reached,
     /// The wait succeeded in some other way than all tasks running. Holds the final message and an
     /// optional next step.
     Finished(String, Option<String>),
+    /// The change cannot succeed.
     Failed(Failure),
 }
 
 impl Progress {
-    pub(crate) fn new(goal: WaitGoal) -> Self {
+    /// Starts tracking a change.
+    pub fn new(goal: WaitGoal) -> Self {
         Self {
             goal,
             seen: BTreeMap::new(),
             failures: BTreeMap::new(),
-            ran: false,
             stuck: None,
             waits: false,
             idle: None,
@@ -144,78 +146,95 @@ impl Progress {
         }
     }
 
-    pub(crate) fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.goal.name
     }
 
-    pub(crate) fn stable_period(&self) -> Duration {
+    pub(super) fn stable_period(&self) -> Duration {
         self.goal.settle
     }
 
     /// Sets whether a dependency is still being waited for. While it is, unscheduled tasks do not
     /// time out.
-    pub(crate) fn set_waiting_on_dependency(&mut self, waits: bool) {
+    pub fn set_waiting_on_dependency(&mut self, waits: bool) {
         self.waits = waits;
     }
 
-    /// Records a poll of the service and its tasks.
-    pub(crate) fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
-        let is_job = service.spec().mode.is_job();
+    /// Returns the scope to request the outcome for, in a poll at `elapsed`.
+    pub fn scope(&self, elapsed: Duration) -> RolloutScope {
+        let WaitGoal { version, floor, since, rollback, run, .. } = self.goal;
+        let reconciled = self.idle.is_some_and(|idle| elapsed.saturating_sub(idle) >= RECONCILE_GRACE_PERIOD);
+        RolloutScope { version, floor, ended: self.goal.ended.clone(), since, rollback, run, reconciled }
+    }
+
+    /// Records a poll of managers that are too old to report the outcome, and computes it instead.
+    pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
+        let stored: Vec<&Task> = tasks.iter().map(|view| &view.task).collect();
+        let report = RolloutReport::of(&service.service, service.counts(), &stored, &self.scope(elapsed));
+        self.observe_report(service, tasks, &report, elapsed)
+    }
+
+    /// Records a poll of the service, its tasks and the outcome of the change.
+    pub fn observe_report(
+        &mut self,
+        service: &ServiceView,
+        tasks: &[TaskView],
+        report: &RolloutReport,
+        elapsed: Duration,
+    ) -> ProgressUpdate {
+        let scope = self.scope(elapsed);
         let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.should_run()).collect();
-        let (running, goal) = if is_job { service.completions } else { (self.running(service, &wanted, elapsed), service.desired_tasks()) };
-        let serving = wanted.iter().filter(|view| view.task.status.is_serving()).count() as u64;
-        let old = if is_job { 0 } else { serving.saturating_sub(running) };
-        let unit = if is_job {
-            "completed"
-        } else if old > 0 {
-            "updated"
-        } else {
-            "running"
+        let (running, goal, old) = (report.done, report.goal, report.old);
+        self.idle = scope.is_idle(&service.service, running + old, goal).then(|| self.idle.unwrap_or(elapsed));
+        let unit = match old {
+            _ if service.spec().mode.is_job() => "completed",
+            0 => "running",
+            _ => "updated",
         };
-        let lines = self.changes(service, tasks, (running, goal), (unit, old));
+        let lines = self.changes(service, tasks, &scope, (running, goal), (unit, old));
         let warnings = self.warnings(service);
         let (pending, ended) = (summary::pending(&wanted), summary::ended(tasks, &self.failures));
-        let (now, remark) = (summary::current_activity(&wanted, &pending), rollout::remark(service, &self.goal));
+        let (now, remark) = (summary::current_activity(&wanted, &pending), summary::remark(&service.service, &scope));
         let wrote = summary::may_have_logs(tasks, &self.failures);
         let mut step =
             ProgressUpdate { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..ProgressUpdate::default() };
-        step.verdict = self.verdict(service, tasks, &wanted, &step, elapsed);
+        let is_stuck = report.outcome == RolloutOutcome::Unschedulable && !self.waits;
+        self.stuck = is_stuck.then(|| self.stuck.unwrap_or(elapsed));
+        step.verdict = self.verdict(service, report, &step, elapsed).unwrap_or_default();
         self.blind = false;
         step
     }
 
-    fn verdict(
-        &mut self,
-        service: &ServiceView,
-        tasks: &[TaskView],
-        wanted: &[&TaskView],
-        step: &ProgressUpdate,
-        elapsed: Duration,
-    ) -> WaitOutcome {
-        let name = self.goal.name.clone();
-        let said = if service.spec().mode.is_job() {
-            job::verdict(service, &self.goal, step, elapsed)
-        } else {
-            rollout::verdict(service, &self.goal, step)
-        };
-        if let Some(verdict) = said {
-            return verdict;
-        }
-        let (running, goal) = (step.running, step.goal);
-        let first = goal > 0 || elapsed >= RECONCILE_GRACE_PERIOD || matches!(service.spec().mode, ServiceMode::Replicated { .. });
-        let is_waited =
-            service.spec().mode.is_job() || rollout::update_for_goal(service, &self.goal).is_some_and(|update| update.state.is_running());
-        if running == goal && wanted.len() as u64 == goal && first && !is_waited {
-            WaitOutcome::Reached
-        } else if !service.spec().mode.is_job() && self.has_failed_without_restart(service, wanted) {
-            WaitOutcome::Failed(summary::failing(&name, step))
-        } else {
-            self.check_stalled(service, tasks, wanted, step, elapsed)
-        }
+    /// Returns the result of the wait with its message, or `None` if the wait continues.
+    fn verdict(&self, view: &ServiceView, report: &RolloutReport, step: &ProgressUpdate, elapsed: Duration) -> Option<WaitOutcome> {
+        let (name, service) = (&self.goal.name, &view.service);
+        Some(match report.outcome {
+            RolloutOutcome::InProgress => return None,
+            RolloutOutcome::Succeeded => WaitOutcome::Reached,
+            RolloutOutcome::Failing => WaitOutcome::Failed(summary::failing(name, step)),
+            RolloutOutcome::Unschedulable => {
+                self.stuck.filter(|since| elapsed.saturating_sub(*since) >= SCHEDULING_TIMEOUT)?;
+                WaitOutcome::Failed(summary::unplaceable(name, (step.running, step.goal), &step.pending))
+            }
+            RolloutOutcome::RolledBack => WaitOutcome::Failed(summary::rolled_back(service, &report.reason, step)),
+            RolloutOutcome::Paused => WaitOutcome::Failed(summary::paused(name, service.update.as_ref()?, step)),
+            RolloutOutcome::AwaitingPromotion => WaitOutcome::Finished(
+                format!("the canaries of {name} are running: {}", report.reason),
+                Some(format!("continue: cluster rollout promote {name}     or roll back: cluster service rollback {name}")),
+            ),
+            RolloutOutcome::JobScheduled => WaitOutcome::Finished(
+                format!("{name} is next scheduled to run at {}", rfc3339(service.job.as_ref()?.next?)),
+                Some(format!("run it now: cluster service restart {name}")),
+            ),
+            RolloutOutcome::JobCompleted => {
+                WaitOutcome::Finished(format!("{name} has completed {0}/{0} after {1}", step.goal, format_elapsed(elapsed)), None)
+            }
+            RolloutOutcome::JobFailed => WaitOutcome::Failed(summary::run_failed(name, step)),
+        })
     }
 
     /// Records a poll that failed because the cluster is unavailable.
-    pub(crate) fn observe_unavailable(&mut self, failure: &Failure) -> ProgressUpdate {
+    pub fn observe_unavailable(&mut self, failure: &Failure) -> ProgressUpdate {
         let lines = if self.blind { Vec::new() } else { vec![format!("{}: {}; retrying", self.goal.name, failure.what)] };
         (self.blind, self.idle) = (true, None);
         let (running, goal) = self.counted.unwrap_or_default();
@@ -224,7 +243,7 @@ impl Progress {
 
     /// Returns the error for an expired deadline: unschedulable tasks, failing tasks, or a plain
     /// timeout.
-    pub(crate) fn timeout_failure(&self, step: &ProgressUpdate, elapsed: Duration) -> Failure {
+    pub fn timeout_failure(&self, step: &ProgressUpdate, elapsed: Duration) -> Failure {
         let name = &self.goal.name;
         if !step.pending.is_empty() {
             summary::unplaceable(name, (step.running, step.goal), &step.pending)
@@ -233,27 +252,6 @@ impl Progress {
         } else {
             summary::timeout(name, (step.running, step.goal), &step.now, elapsed)
         }
-    }
-
-    /// Returns whether tasks have ended, the service never restarts them, and no other task is
-    /// still starting.
-    fn has_failed_without_restart(&self, service: &ServiceView, wanted: &[&TaskView]) -> bool {
-        let never = service.spec().task.restart.condition == RestartCondition::None;
-        never && !self.failures.is_empty() && wanted.iter().all(|view| view.task.status.state >= TaskState::Running)
-    }
-
-    /// Counts the serving tasks that belong to the awaited change. If all tasks are serving and no
-    /// update starts, nothing needed replacing and all of them count.
-    fn running(&mut self, service: &ServiceView, wanted: &[&TaskView], elapsed: Duration) -> u64 {
-        let serving = || wanted.iter().filter(|view| view.task.status.is_serving());
-        let all = serving().count() as u64;
-        let quiet = rollout::update_for_goal(service, &self.goal).is_none() && all == service.desired_tasks();
-        let since = if quiet { *self.idle.get_or_insert(elapsed) } else { elapsed };
-        self.idle = self.idle.filter(|_| quiet);
-        if quiet && elapsed.saturating_sub(since) >= RECONCILE_GRACE_PERIOD {
-            return all;
-        }
-        serving().filter(|view| rollout::counts_toward_goal(service, &self.goal, view)).count() as u64
     }
 
     /// Returns new warnings about the service, each only once. A warning must appear in two
@@ -267,25 +265,31 @@ impl Progress {
     }
 
     /// Records the changes since the last poll and returns the lines to report.
-    fn changes(&mut self, service: &ServiceView, tasks: &[TaskView], (running, goal): (u64, u64), (unit, old): (&str, u64)) -> Vec<String> {
+    fn changes(
+        &mut self,
+        service: &ServiceView,
+        tasks: &[TaskView],
+        scope: &RolloutScope,
+        (running, goal): (u64, u64),
+        (unit, old): (&str, u64),
+    ) -> Vec<String> {
         let first = self.counted.is_none();
         let mut lines = Vec::new();
         for view in tasks {
-            let now = (view.task.status.state, task_error(view));
+            let now = (view.task.status.state, view.error());
             let before = self.seen.insert(view.task.id, now.clone());
-            if before.as_ref() == Some(&now) || self.goal.ended.contains(&view.task.id) {
+            if before.as_ref() == Some(&now) || scope.ended_earlier(&view.task) {
                 continue;
             }
-            let older = self.goal.floor.is_some_and(|floor| view.task.spec_version < floor);
-            if !older {
-                self.record_task(view, service.spec().mode.is_job());
+            if scope.is_failure(&service.service, &view.task) {
+                self.failures.entry(view.name()).or_default().push(view.task.id);
             }
             let known = first && view.task.status.is_serving();
             if !known && (goal <= MAX_TASKS_WITH_DETAIL || !now.1.is_empty()) {
                 lines.extend(summary::line(view));
             }
         }
-        let update = rollout::update_for_goal(service, &self.goal);
+        let update = scope.update(&service.service);
         if update.is_some_and(|update| self.update.replace(update.state) != Some(update.state)) {
             lines.extend(update.and_then(|update| summary::update(&self.goal, update)));
         }
@@ -301,51 +305,5 @@ impl Progress {
     fn should_report_count(&self, running: u64, goal: u64) -> bool {
         let Some((last, last_goal)) = self.counted else { return true };
         goal <= MAX_TASKS_WITH_DETAIL || last_goal != goal || running == goal || running.abs_diff(last) >= goal / 10
-    }
-
-    fn record_task(&mut self, view: &TaskView, is_job: bool) {
-        match view.task.status.state {
-            TaskState::Running => self.ran = true,
-            TaskState::Complete if is_job => self.ran = true,
-            TaskState::Failed | TaskState::Rejected | TaskState::Complete => {
-                let ended = self.failures.entry(view.name()).or_default();
-                if !ended.contains(&view.task.id) {
-                    ended.push(view.task.id);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Fails the wait if tasks have failed too often, or if nothing is starting and tasks have been
-    /// unschedulable for too long.
-    fn check_stalled(
-        &mut self,
-        service: &ServiceView,
-        tasks: &[TaskView],
-        wanted: &[&TaskView],
-        step: &ProgressUpdate,
-        elapsed: Duration,
-    ) -> WaitOutcome {
-        let (name, count) = (&self.goal.name, (step.running, step.goal));
-        let running = |place: &String| tasks.iter().any(|view| view.task.status.state == TaskState::Running && view.name() == *place);
-        let given_up = self.failures.iter().any(|(place, ended)| ended.len() >= MAX_TASK_FAILURES && !running(place));
-        let none_ever_ran = !self.ran && self.failures.values().map(Vec::len).sum::<usize>() >= MAX_TASK_FAILURES;
-        // An update with its own failure action, or a job with limited attempts, is left to decide
-        // for itself.
-        let judged = rollout::update_for_goal(service, &self.goal).is_some_and(|update| update.state.is_running())
-            && service.spec().update.failure_action != FailureAction::Continue
-            || service.spec().mode.is_job() && service.spec().task.restart.max_attempts > 0;
-        if (given_up || none_ever_ran) && !judged {
-            return WaitOutcome::Failed(summary::failing(name, step));
-        }
-        let on_their_way = wanted.iter().any(|view| (TaskState::Assigned..TaskState::Running).contains(&view.task.status.state));
-        if step.pending.is_empty() || on_their_way || self.waits {
-            self.stuck = None;
-            return WaitOutcome::InProgress;
-        }
-        let since = *self.stuck.get_or_insert(elapsed);
-        let over = elapsed.saturating_sub(since) >= SCHEDULING_TIMEOUT;
-        if over { WaitOutcome::Failed(summary::unplaceable(name, count, &step.pending)) } else { WaitOutcome::InProgress }
     }
 }

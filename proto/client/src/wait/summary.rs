@@ -3,19 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_client::{Exit, Failure, TaskView};
-use cluster_types::{Service, TaskId, TaskState, UpdateState, UpdateStatus};
+use cluster_types::{RolloutScope, Service, TaskId, TaskState, UpdateState, UpdateStatus, Version};
 
 use super::progress::{ProgressUpdate, WaitGoal};
-use crate::render::age::format_elapsed;
-use crate::render::row::task_error;
+use crate::format_elapsed;
+use crate::{Exit, Failure, TaskView};
 
 /// The maximum number of causes listed in an error.
 const MAX_CAUSES: usize = 5;
 
 /// Formats a task's status, such as `web.3 on n2: running`. Returns `None` for short-lived states.
 pub(super) fn line(view: &TaskView) -> Option<String> {
-    let error = task_error(view).lines().collect::<Vec<_>>().join("; ");
+    let error = view.error().lines().collect::<Vec<_>>().join("; ");
     let state = view.task.status.state;
     match state {
         TaskState::New | TaskState::Assigned | TaskState::Accepted | TaskState::Ready | TaskState::Remove => None,
@@ -73,7 +72,7 @@ pub(super) fn pending(wanted: &[&TaskView]) -> Vec<String> {
 pub(super) fn ended(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>) -> Vec<String> {
     let mut ways: BTreeMap<String, (usize, Option<&str>)> = BTreeMap::new();
     for view in tasks.iter().filter(|view| failures.get(&view.name()).is_some_and(|ended| ended.contains(&view.task.id))) {
-        let error = task_error(view);
+        let error = view.error();
         let how = if error.is_empty() { view.task.status.state.to_string() } else { format!("{}: {error}", view.task.status.state) };
         let way = ways.entry(format!("{}: {how}", task_on_node(view))).or_default();
         *way = (way.0 + 1, view.task.status.output.as_deref().or(way.1));
@@ -164,10 +163,8 @@ pub(super) fn paused(name: &str, update: &UpdateStatus, step: &ProgressUpdate) -
 }
 
 /// Returns the error for a change that was rolled back.
-pub(super) fn rolled_back(service: &Service, update: &UpdateStatus, step: &ProgressUpdate) -> Failure {
+pub(super) fn rolled_back(service: &Service, why: &str, step: &ProgressUpdate) -> Failure {
     let name = &service.spec.name;
-    let why = service.author.message.as_str();
-    let why = if why.is_empty() { &update.message } else { why };
     let failure = Failure::new("E0305", format!("{name} was rolled back: {why}")).exit(Exit::RolledBack);
     let now = service.history.last().and_then(|revision| Some((revision.number, revision.restores?)));
     let now = now.map(|(number, restores)| format!(" with the spec of revision {restores}, as revision {number}")).unwrap_or_default();
@@ -184,4 +181,18 @@ pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapse
     failure
         .fix(format!("check its progress: cluster service ps {name}     or wait longer with --timeout"))
         .note("Stopped waiting. The change continues in the background.")
+}
+
+/// Returns the remark for the final line: any caveats of a completed update (an order that it could
+/// not keep, or slots that are not running), and whether another change has superseded this one.
+pub(super) fn remark(service: &Service, scope: &RolloutScope) -> String {
+    let completed = scope.update(service).filter(|update| update.state == UpdateState::Completed);
+    let remark = completed.and_then(|update| update.message.strip_prefix("update completed")).unwrap_or_default();
+    let newer = scope.version > Version::default() && service.spec_version > scope.version;
+    let by_rollout = scope.update(service).is_some_and(|update| update.state.is_rollback());
+    if newer && !by_rollout {
+        format!("{remark}; another change was made after yours: see cluster service history {}", service.spec.name)
+    } else {
+        remark.to_owned()
+    }
 }

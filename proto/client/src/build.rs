@@ -1,0 +1,109 @@
+//! Builds an image on a daemon: sends the request, uploads the build context, and passes on the
+//! builder's events.
+
+mod context;
+mod publish;
+
+use std::path::{Path, PathBuf};
+
+use cluster_api::pb;
+use cluster_api::pb::local_client::LocalClient;
+use cluster_types::ImageRef;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::{Client, Connection, Failure};
+pub use publish::publish;
+
+/// The number of messages that can be queued for the daemon.
+const MAX_QUEUED_MESSAGES: usize = 4;
+
+/// The environment variable that sets the timestamps in an image.
+const SOURCE_DATE_EPOCH: &str = "SOURCE_DATE_EPOCH";
+
+/// A build request and the local paths of its files.
+#[derive(Debug, Clone, Default)]
+pub struct BuildInput {
+    /// The directory of the build context.
+    pub folder: PathBuf,
+    /// The path of the Dockerfile, which may have its own `.dockerignore` next to it.
+    pub file: PathBuf,
+    /// The request, without the contents of these files.
+    pub order: pb::BuildOrder,
+}
+
+/// Builds on another node, then names the image in the cluster.
+pub async fn build_on_node(
+    client: &Client,
+    node: &str,
+    mut input: BuildInput,
+    on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
+) -> Result<pb::Image, Failure> {
+    input.order.offered = std::mem::take(&mut input.order.names);
+    let names = input.order.offered.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<Vec<_>, _>>();
+    let names = names.map_err(|error| Failure::usage(error.to_string()))?;
+    let image = build(client.daemon_of(node).await?, input, on_event).await?;
+    for name in &names {
+        publish(client, name, &image.digest).await?;
+    }
+    Ok(image)
+}
+
+/// Runs a build on a daemon and uploads the context when the daemon requests it. An error from
+/// `on_event` cancels the build.
+pub async fn build(
+    mut daemon: LocalClient<Connection>,
+    plan: BuildInput,
+    mut on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
+) -> Result<pb::Image, Failure> {
+    let BuildInput { folder, file, mut order } = plan;
+    // With a fixed timestamp, the same files produce the same digest, as in BuildKit.
+    if let Ok(time) = std::env::var(SOURCE_DATE_EPOCH) {
+        order.arguments.entry(SOURCE_DATE_EPOCH.to_owned()).or_insert(time);
+    }
+    let order = context::complete_request(order, &folder, &file)?;
+    let ignored = order.ignored.clone();
+    let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
+    let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
+    let mut said = daemon.build_image(ReceiverStream::new(pieces)).await.map_err(Failure::from)?.into_inner();
+    let (mut sender, mut kept) = (Some(sender), None);
+    let mut sending: Option<JoinHandle<Result<(), Failure>>> = None;
+    loop {
+        let message = tokio::select! {
+            message = said.message() => message.map_err(Failure::from)?,
+            failure = async { sending.as_mut()?.await.ok()?.err() }, if sending.is_some() => match failure {
+                Some(failure) => return Err(failure),
+                None => {
+                    sending = None;
+                    continue;
+                }
+            },
+        };
+        let Some(message) = message else { return Err(Failure::new("E0503", "the daemon closed the build stream without a result")) };
+        if message.event() == pb::BuildEvent::Kept {
+            kept.get_or_insert_with(Vec::new).extend(message.kept);
+        } else if message.event() == pb::BuildEvent::Files {
+            let (folder, ignored, sender, kept) = (folder.clone(), ignored.clone(), sender.take(), kept.take());
+            sending = sender.map(|to| tokio::task::spawn_blocking(move || context::send(&folder, &ignored, kept.as_deref(), &to)));
+        } else if let Some(image) = message.image {
+            return Ok(image);
+        } else {
+            on_event(&message)?;
+        }
+    }
+}
+
+/// Checks that `platform` matches this host, on which the RUN instructions execute.
+pub fn check_platform(platform: &str) -> Result<(), Failure> {
+    let here = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    if cluster_dockerfile::is_platform(platform, here) {
+        return Ok(());
+    }
+    let what = format!("cannot build for {platform} on this linux/{here} host: cross-platform builds are not supported");
+    Err(Failure::usage(what).fix(format!("build the image on a {platform} host")))
+}
+
+fn unreadable_dockerfile(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::usage(format!("cannot read {}: {error}", path.display())).fix("specify the Dockerfile: cluster image build -f FILE DIR")
+}

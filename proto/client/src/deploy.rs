@@ -1,0 +1,178 @@
+//! Deploys and removes stacks.
+//!
+//! A deploy has stages, so that a front end can ask for confirmation or stop between them:
+//! [`build_images`], [`DeployPlan::new`], [`DeployPlan::apply`], and then either
+//! [`Deployment::wait`] and [`Deployment::prune`], or [`Deployment::detach`]. Once the plan is
+//! applied, the managers finish the deploy on their own.
+
+mod build;
+mod files;
+mod health;
+mod prune;
+mod remove;
+
+use std::time::Duration;
+
+use cluster_api::pb;
+use cluster_compose::stack::{Stack, StackFile, StackService};
+use cluster_types::stack_of;
+
+use crate::wait::WaitObserver;
+use crate::{Client, Failure, ServiceView, call_with_timeout, request_id};
+pub use build::{StackBuildEvent, build_images};
+use health::Changed;
+use prune::Leftover;
+pub use remove::{plan_removal, remove_stack, remove_volumes};
+
+/// The progress of a deploy or a removal.
+#[derive(Debug, Clone, Copy)]
+pub enum DeployEvent<'a> {
+    /// The managers sent a warning that was not part of the plan.
+    Warning(&'a str),
+    /// This volume already exists, so the local files are not copied into it.
+    VolumeNotInitialized(&'a str),
+    /// This volume of a removed stack keeps its data.
+    VolumeKept(&'a str),
+    /// An object that is no longer part of the stack was removed.
+    Removed {
+        /// The kind of object.
+        noun: &'a str,
+        /// The object's name.
+        name: &'a str,
+    },
+    /// An object that is no longer part of the stack is still in use.
+    Kept {
+        /// The kind of object.
+        noun: &'a str,
+        /// The object's name.
+        name: &'a str,
+        /// The services outside the stack that use it.
+        users: &'a [String],
+    },
+}
+
+/// Receives the events of a deploy or a removal.
+pub type DeployObserver<'a> = &'a (dyn Fn(DeployEvent<'_>) + Sync);
+
+/// The options that affect a plan.
+#[derive(Debug, Clone, Copy)]
+pub struct PlanOptions {
+    /// Whether to remove the services, networks, secrets and configs that have left the stack.
+    pub prune: bool,
+    /// When to resolve image tags in external registries.
+    pub resolve: pb::Resolve,
+}
+
+/// The changes that a deploy would make.
+#[derive(Debug)]
+pub struct DeployPlan<'a> {
+    client: &'a Client,
+    stack: &'a Stack,
+    options: PlanOptions,
+    /// The secrets and configs to write, each with whether it already exists.
+    files: Vec<(&'a StackFile, bool)>,
+    response: pb::DeployStackResponse,
+}
+
+/// A deploy that the managers have accepted.
+#[derive(Debug)]
+pub struct Deployment<'a> {
+    client: &'a Client,
+    stack: &'a Stack,
+    changed: Changed,
+    has_steps: bool,
+    /// The objects to prune, or `None` if pruning is disabled.
+    leftovers: Option<Vec<Leftover>>,
+}
+
+impl<'a> DeployPlan<'a> {
+    /// Requests the plan, as if the changed secrets and configs had already been written.
+    pub async fn new(client: &'a Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
+        let files = files::changed(client, stack, observer).await?;
+        let values = files.iter().map(|(file, _)| file_name(file)).collect();
+        let request = pb::DeployStackRequest { plan_only: true, values, ..request(stack, options) };
+        let response = call_with_timeout(client.control().deploy_stack(request)).await?;
+        Ok(Self { client, stack, options, files, response })
+    }
+
+    /// Returns the steps and warnings of the plan.
+    pub fn response(&self) -> &pb::DeployStackResponse {
+        &self.response
+    }
+
+    /// Writes the secrets and configs, then updates all services and networks in one step. Fails if
+    /// the stack has changed since the plan was made.
+    pub async fn apply(self, message: &str, observer: DeployObserver<'_>) -> Result<Deployment<'a>, Failure> {
+        let (client, stack, has_steps) = (self.client, self.stack, !self.response.steps.is_empty());
+        let leftovers = if self.options.prune { Some(prune::leftovers(client, stack).await?) } else { None };
+        let changed = if has_steps || self.response.changes_pruning { self.send(message, observer).await? } else { Changed::new() };
+        Ok(Deployment { client, stack, changed, has_steps, leftovers })
+    }
+
+    async fn send(&self, message: &str, observer: DeployObserver<'_>) -> Result<Changed, Failure> {
+        let (client, stack, planned) = (self.client, self.stack, &self.response);
+        let mut services = client.all::<ServiceView>().await?;
+        services.retain(|view| stack_of(&view.spec().labels) == Some(&stack.name));
+        let mut ended = Changed::new();
+        for view in &services {
+            ended.insert(view.name().to_owned(), client.ended_task_ids(view).await?);
+        }
+        for (file, exists) in &self.files {
+            files::write(client, &stack.name, file, *exists, message).await?;
+        }
+        let request = pb::DeployStackRequest { seen: planned.index, message: message.to_owned(), ..request(stack, self.options) };
+        let done = call_with_timeout(client.control().deploy_stack(request)).await?;
+        done.warnings
+            .iter()
+            .filter(|warning| !planned.warnings.contains(warning))
+            .for_each(|warning| observer(DeployEvent::Warning(warning)));
+        // Include the planned steps, because the response to a retried request contains no steps.
+        let steps = planned.steps.iter().chain(&done.steps).filter(|step| step.noun == "service");
+        Ok(steps.map(|step| (step.name.clone(), ended.get(&step.name).cloned().unwrap_or_default())).collect())
+    }
+}
+
+impl Deployment<'_> {
+    /// Waits until all services of the stack are healthy.
+    pub async fn wait(&self, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
+        health::await_healthy(self.client, self.stack, self.changed.clone(), timeout, observer).await
+    }
+
+    /// Ensures that the objects that have left the stack are gone. Call it after a successful wait.
+    pub async fn prune(self, observer: DeployObserver<'_>) -> Result<(), Failure> {
+        let Some(leftovers) = &self.leftovers else { return Ok(()) };
+        prune::prune(self.client, self.stack, leftovers, observer).await
+    }
+
+    /// Leaves the rest of the deploy to the managers. If nothing changed, no task has to stop, so
+    /// this prunes right away, which also covers managers that are too old to prune.
+    pub async fn detach(self, observer: DeployObserver<'_>) -> Result<(), Failure> {
+        if self.has_steps { Ok(()) } else { self.prune(observer).await }
+    }
+}
+
+fn request(stack: &Stack, options: PlanOptions) -> pb::DeployStackRequest {
+    pb::DeployStackRequest {
+        name: stack.name.clone(),
+        networks: stack.networks.iter().map(Into::into).collect(),
+        services: stack.services.iter().map(service).collect(),
+        keep_others: !options.prune,
+        prune: options.prune.then(|| pb::StackPrune { keep: stack.values.iter().map(file_name).collect() }),
+        resolve: Some(options.resolve.into()),
+        request_id: request_id(),
+        ..pb::DeployStackRequest::default()
+    }
+}
+
+fn file_name(file: &StackFile) -> pb::StackValue {
+    pb::StackValue { kind: pb::ValueKind::from(file.kind).into(), name: file.name.clone() }
+}
+
+fn service(service: &StackService) -> pb::StackService {
+    pb::StackService {
+        spec: Some((&service.spec).into()),
+        networks: service.networks.iter().map(Into::into).collect(),
+        keep_scale: service.keeps_scale,
+        is_built: service.build.is_some(),
+    }
+}

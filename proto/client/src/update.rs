@@ -1,0 +1,153 @@
+//! Changes to a service: updates, scaling, rollbacks and actions on a rollout. Each returns as soon
+//! as the managers have accepted the change, with the goal to pass to [`crate::wait::wait`].
+
+use cluster_api::pb;
+use cluster_types::{Revision, ServiceMode, ServiceSpec, Version};
+
+use crate::client::if_supported;
+use crate::wait::progress::WaitGoal;
+use crate::{Client, Exit, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
+
+/// The maximum number of attempts when an update conflicts with a concurrent one.
+const MAX_ATTEMPTS: usize = 3;
+
+/// Options for submitting an update.
+#[derive(Debug, Clone, Copy)]
+pub struct UpdateOptions<'a> {
+    /// The reason for the change, recorded in the history.
+    pub message: &'a str,
+    /// The version that the service must still have.
+    pub check: Option<u64>,
+    /// Whether to resolve the image tag to a digest.
+    pub resolve: pb::Resolve,
+}
+
+/// A change that the managers have accepted.
+#[derive(Debug, Clone)]
+pub struct Accepted {
+    /// What to wait for.
+    pub goal: WaitGoal,
+    /// The number of replicas before the change, or 0 for a global service.
+    pub previous_replicas: u64,
+    /// Warnings about parts of the change that were not applied as specified.
+    pub warnings: Vec<String>,
+}
+
+/// A rollback that the managers have accepted.
+#[derive(Debug, Clone)]
+pub struct RollbackStarted {
+    /// What to wait for.
+    pub goal: WaitGoal,
+    /// The revision before the rollback.
+    pub from: Option<Revision>,
+    /// The revision that the rollback created.
+    pub to: Option<Revision>,
+}
+
+/// Applies `edit` to the service's current spec and submits the result. After a conflict, retries
+/// with the latest spec.
+pub async fn update_spec(
+    client: &Client,
+    reference: &str,
+    how: UpdateOptions<'_>,
+    edit: impl Fn(&ServiceSpec) -> Result<ServiceSpec, Failure>,
+) -> Result<Accepted, Failure> {
+    // If a version is expected, only that version may be changed, so a conflict is final.
+    let mut tries = if how.check.is_some() { 1 } else { MAX_ATTEMPTS };
+    loop {
+        let service = client.one::<ServiceView>(reference).await?;
+        let ended = client.ended_task_ids(&service).await?;
+        let spec = edit(service.spec())?;
+        let request = pb::UpdateServiceRequest {
+            reference: service.service.id.to_string(),
+            expect: how.check.unwrap_or(service.service.meta.version.0),
+            spec: Some((&spec).into()),
+            request_id: request_id(),
+            message: how.message.to_owned(),
+            resolve: how.resolve.into(),
+        };
+        tries -= 1;
+        let response = match call_with_timeout(client.control().update_service(request)).await {
+            Err(failure) if failure.exit == Exit::Conflict && tries > 0 => continue,
+            response => response?,
+        };
+        let forced = spec.task.force_update != service.spec().task.force_update;
+        let run = forced.then(|| service.service.job.as_ref().map_or(0, |job| job.iteration) + 1);
+        let goal = WaitGoal { ended, run, ..goal_of_change(&service, &service_from_response(response.service)?) };
+        return Ok(Accepted { goal, previous_replicas: service.spec().mode.tasks().unwrap_or_default(), warnings: response.warnings });
+    }
+}
+
+/// Returns the goal of a change. It compares the specs that the managers stored, because a tag may
+/// resolve to the same digest as before.
+fn goal_of_change(before: &ServiceView, after: &ServiceView) -> WaitGoal {
+    let replaces_tasks = after.spec().task != before.spec().task || after.spec().ports != before.spec().ports;
+    let version = after.service.spec_version;
+    WaitGoal { name: after.name().to_owned(), version, floor: replaces_tasks.then_some(version), ..WaitGoal::default() }
+}
+
+/// Sets the number of replicas in one request. With older managers, updates the whole spec instead.
+/// `check` is the version that the service must still have.
+pub async fn scale(client: &Client, reference: &str, replicas: u64, message: &str, check: Option<u64>) -> Result<Accepted, Failure> {
+    let request = pb::ScaleServiceRequest {
+        reference: reference.to_owned(),
+        replicas,
+        expect: check.unwrap_or_default(),
+        message: message.to_owned(),
+        request_id: request_id(),
+    };
+    match call_with_timeout(if_supported(client.control().scale_service(request))).await {
+        Ok(Some(response)) => {
+            let view = service_from_response(response.service)?;
+            let (version, since) = (view.service.spec_version, Version(response.index));
+            let goal = WaitGoal { name: view.name().to_owned(), version, since, ..WaitGoal::default() };
+            Ok(Accepted { goal, previous_replicas: response.previous_replicas, warnings: response.warnings })
+        }
+        Ok(None) => {
+            let how = UpdateOptions { message, check, resolve: pb::Resolve::Changed };
+            update_spec(client, reference, how, |old| Ok(ServiceSpec { mode: scaled(old, replicas)?, ..old.clone() })).await
+        }
+        Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
+    }
+}
+
+/// Returns a spec's mode with another number of replicas, or an error for a global service.
+pub fn scaled(spec: &ServiceSpec, replicas: u64) -> Result<ServiceMode, Failure> {
+    spec.mode.scaled(replicas).ok_or_else(|| {
+        Failure::new("E0202", format!("cannot scale {}: it is a global service, which runs one task per node", spec.name))
+            .fix("select its nodes with labels and --constraint-add instead")
+    })
+}
+
+/// Rolls a service back to revision `to`, or to the previous revision.
+pub async fn roll_back(client: &Client, reference: &str, to: Option<u64>, message: String) -> Result<RollbackStarted, Failure> {
+    let mut before = client.one::<ServiceView>(reference).await?;
+    let ended = client.ended_task_ids(&before).await?;
+    let reference = before.service.id.to_string();
+    let request = pb::RollBackServiceRequest { reference, to: to.unwrap_or(0), message, request_id: request_id() };
+    let mut after = service_from_response(call_with_timeout(client.control().roll_back_service(request)).await?.service)?;
+    let goal = WaitGoal { ended, rollback: true, ..goal_of_change(&before, &after) };
+    Ok(RollbackStarted { goal, from: before.service.history.pop(), to: after.service.history.pop() })
+}
+
+/// Pauses, resumes or promotes the update in progress.
+pub async fn steer(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
+    let request = pb::SteerUpdateRequest { reference: reference.to_owned(), steer: how.into(), request_id: request_id() };
+    match call_with_timeout(client.control().steer_update(request)).await {
+        Ok(steered) => service_from_response(steered.service),
+        Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
+    }
+}
+
+/// Returns the goal of the service's current update. Earlier failures do not count toward it.
+pub async fn current_update_goal(client: &Client, view: &ServiceView) -> Result<WaitGoal, Failure> {
+    let update = view.service.update.as_ref();
+    Ok(WaitGoal {
+        name: view.name().to_owned(),
+        version: view.service.spec_version,
+        floor: update.map(|update| update.target),
+        ended: client.ended_task_ids(view).await?,
+        rollback: update.is_some_and(|update| update.state.is_rollback()),
+        ..WaitGoal::default()
+    })
+}
