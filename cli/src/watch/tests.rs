@@ -56,6 +56,14 @@ fn the_report_of_the_managers_decides_the_outcome() {
     assert_eq!(exit(&Watcher::new(1, None).progress.observe_report(&view, &running, &report, Duration::ZERO)), Some(Exit::Tasks));
 }
 
+#[test]
+fn replicas_that_ran_and_crashed_once_get_another_chance() {
+    let all = |state| [1, 2, 3].map(|slot| task(u128::from(slot), slot, state, None));
+    let mut follow = Watcher::new(3, None);
+    follow.observe(0, &all(TaskState::Running));
+    assert_eq!(follow.observe(1, &all(TaskState::Failed)).verdict, WaitOutcome::InProgress);
+}
+
 /// A change may fix a service that was already failing.
 #[test]
 fn failures_of_the_spec_before_do_not_count() {

@@ -2,7 +2,7 @@
 
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind};
-use cluster_types::{FileKind, STACK_LABEL};
+use cluster_types::{FileKind, STACK_LABEL, limits};
 
 use crate::agent::Agent;
 use crate::testbed::{TestBed, spec};
@@ -37,7 +37,7 @@ async fn scaling_is_validated_like_an_update() {
     bed.control.clone().create_service(pb::CreateServiceRequest { spec: Some(global), ..Default::default() }).await.unwrap();
     bed.control.clone().scale_service(scale(2, "")).await.unwrap();
     let error = async |request: pb::ScaleServiceRequest| ApiError::from(bed.control.clone().scale_service(request).await.unwrap_err());
-    assert_eq!(error(scale(u64::MAX, "")).await.kind, ApiErrorKind::Invalid);
+    assert_eq!(error(scale(limits::MAX_REPLICAS + 1, "")).await.kind, ApiErrorKind::Invalid);
     assert_eq!(error(pb::ScaleServiceRequest { expect: created.spec_version, ..scale(3, "") }).await.kind, ApiErrorKind::Conflict);
     assert_eq!(error(pb::ScaleServiceRequest { reference: "missing".into(), ..scale(3, "") }).await.kind, ApiErrorKind::NotFound);
     assert_eq!(error(pb::ScaleServiceRequest { reference: "agent".into(), ..scale(3, "") }).await.code, "E0202");

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
-use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, UpdateState, Version};
+use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, Timestamp, UpdateState, Version};
 
 use super::{service_warning as warning, summary};
 use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
@@ -43,6 +43,8 @@ pub struct Progress {
     seen: BTreeMap<TaskId, (TaskState, String)>,
     /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
+    /// When each task was first seen running, which the task list does not say.
+    ran: BTreeMap<TaskId, Timestamp>,
     /// When the only remaining work became tasks that cannot be scheduled.
     stuck: Option<Duration>,
     /// Whether a dependency of this service is still being waited for.
@@ -135,6 +137,7 @@ impl Progress {
             goal,
             seen: BTreeMap::new(),
             failures: BTreeMap::new(),
+            ran: BTreeMap::new(),
             stuck: None,
             waits: false,
             idle: None,
@@ -169,7 +172,14 @@ impl Progress {
 
     /// Records a poll of managers that are too old to report the outcome, and computes it instead.
     pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
-        let stored: Vec<&Task> = tasks.iter().map(|view| &view.task).collect();
+        let mut known: Vec<Task> = tasks.iter().map(|view| view.task.clone()).collect();
+        for task in &mut known {
+            if task.status.state == TaskState::Running {
+                self.ran.entry(task.id).or_insert(task.status.at);
+            }
+            task.life.ran = self.ran.get(&task.id).copied();
+        }
+        let stored: Vec<&Task> = known.iter().collect();
         let report = RolloutReport::of(&service.service, service.counts(), &stored, &self.scope(elapsed));
         self.observe_report(service, tasks, &report, elapsed)
     }

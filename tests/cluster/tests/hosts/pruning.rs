@@ -24,7 +24,7 @@ networks:
 
 /// Returns how many of the secret and the network with this name exist.
 fn count(lab: &Lab, host: &str, name: &str) -> usize {
-    let has = |kind: &&str| lab.list(host, &[kind, "ls"]).iter().any(|row| row["Name"].as_str().is_some_and(|own| own.ends_with(name)));
+    let has = |kind: &&str| lab.list(host, &[*kind, "ls"]).iter().any(|row| row["Name"].as_str().is_some_and(|own| own.ends_with(name)));
     ["secret", "network"].into_iter().filter(has).count()
 }
 
@@ -49,7 +49,9 @@ fn a_detached_deploy_is_pruned_by_the_next_leader_and_a_rollback_finds_its_secre
     shop.must(&lab, host, "deploy --detach");
     assert_eq!(count(&lab, host, "first"), 2);
     lab.kill_daemon(&leader, "KILL");
-    lab.until("a new leader accepts the label", || (lab.ask(host, &["node", "update", "--label-add", "ready=yes", host]).code == 0).then_some(()));
+    lab.until("a new leader accepts the label", || {
+        (lab.ask(host, &["node", "update", "--label-add", "ready=yes", host]).code == 0).then_some(())
+    });
     lab.until("the leftovers are gone", || (count(&lab, host, "first") == 0).then_some(()));
     assert_eq!(count(&lab, host, "second"), 2);
     assert_eq!(lab.must(host, &["exec", "shop-web", "cat", "/run/secrets/second"]).out, "hunter2");
