@@ -1,0 +1,200 @@
+//! Waits for services to converge on their specs, reporting progress and explaining why they cannot
+//! converge. This only observes: a change continues if the wait is dropped.
+
+pub mod drain;
+pub mod progress;
+mod summary;
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use cluster_api::{FieldError, pb};
+use cluster_types::RolloutReport;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, timeout_at};
+
+use crate::client::if_supported;
+use crate::{Client, Exit, Failure, ServiceView, TaskView, service_from_response};
+use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
+
+/// How long the goal must hold before it counts, so that a container that exits immediately is not
+/// a success.
+const STABLE_PERIOD: Duration = Duration::from_millis(500);
+/// The delay after a change notification, so that a burst of changes causes only one poll.
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
+/// The interval of polls without a notification, in case one was missed.
+pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval of heartbeat events.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The progress of a wait. The first field of each event about one service is its name.
+#[derive(Debug, Clone, Copy)]
+pub enum WaitEvent<'a> {
+    /// The wait for these goals has started.
+    Started(&'a [WaitGoal]),
+    /// A service was polled.
+    Progress(&'a str, &'a ProgressUpdate),
+    /// A service is still being waited for after this time.
+    Heartbeat(&'a str, &'a ProgressUpdate, Duration),
+    /// The wait for a service succeeded, with a final message and an optional next step.
+    Succeeded(&'a str, &'a str, Option<&'a str>),
+    /// The wait for a service failed.
+    Failed(&'a str, &'a Failure),
+}
+
+/// Receives the events of a wait.
+pub type WaitObserver<'a> = &'a (dyn Fn(WaitEvent<'_>) + Sync);
+
+/// Waits for all goals concurrently, for at most `timeout`. Once all have finished, returns the
+/// earliest error, because later ones may only be its consequences.
+pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
+    observer(WaitEvent::Started(&goals));
+    let awaited = &Mutex::new(goals.iter().map(|goal| goal.name.clone()).collect());
+    let started = Instant::now();
+    let deadline = timeout.map(|timeout| started + timeout);
+    let each = FuturesUnordered::new();
+    for goal in goals {
+        each.push(Waiter { client, progress: Progress::new(goal), observer, awaited, started, deadline }.run());
+    }
+    each.collect::<Vec<_>>().await.into_iter().collect()
+}
+
+/// Formats a warning about a service as one line.
+pub fn service_warning(name: &str, warning: &str) -> String {
+    format!("warning: {name}: {}", warning.lines().collect::<Vec<_>>().join("; "))
+}
+
+/// Waits for one service.
+struct Waiter<'a> {
+    client: &'a Client,
+    progress: Progress,
+    observer: WaitObserver<'a>,
+    /// The services that are still being waited for.
+    awaited: &'a Mutex<BTreeSet<String>>,
+    started: Instant,
+    deadline: Option<Instant>,
+}
+
+impl Waiter<'_> {
+    async fn run(mut self) -> Result<(), Failure> {
+        let name = self.progress.name().to_owned();
+        let result = self.follow(&name).await;
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+        (self.observer)(match &result {
+            Ok((message, next)) => WaitEvent::Succeeded(&name, message, next.as_deref()),
+            Err(failure) => WaitEvent::Failed(&name, failure),
+        });
+        result.map(drop)
+    }
+
+    /// Polls until the wait is over. Returns the final message and an optional next step.
+    async fn follow(&mut self, name: &str) -> Result<(String, Option<String>), Failure> {
+        let mut changes = ChangeWatcher::new(self.client.clone(), name.to_owned());
+        let mut reached: Option<Duration> = None;
+        let mut heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+        loop {
+            let elapsed = self.started.elapsed();
+            let step = self.poll(name, elapsed).await?;
+            (self.observer)(WaitEvent::Progress(name, &step));
+            match &step.verdict {
+                WaitOutcome::Reached => {
+                    let since = *reached.get_or_insert(elapsed);
+                    if elapsed.saturating_sub(since) >= STABLE_PERIOD.max(self.progress.stable_period()) {
+                        return Ok((step.success_message(name, since), None));
+                    }
+                }
+                WaitOutcome::Finished(message, next) => return Ok((message.clone(), next.clone())),
+                WaitOutcome::InProgress => reached = None,
+                WaitOutcome::Failed(failure) => return Err(failure.clone()),
+            }
+            if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Err(self.progress.timeout_failure(&step, elapsed));
+            }
+            if Instant::now() >= heartbeat {
+                (self.observer)(WaitEvent::Heartbeat(name, &step, elapsed));
+                heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
+            }
+            let pause = if reached.is_some() { STABLE_PERIOD } else { POLL_INTERVAL };
+            changes.next(self.next_poll_at(pause)).await;
+        }
+    }
+
+    /// Returns the time of the next poll: after `pause`, or at the deadline if that is earlier.
+    fn next_poll_at(&self, pause: Duration) -> Instant {
+        let next = Instant::now() + pause;
+        self.deadline.map_or(next, |deadline| deadline.min(next))
+    }
+
+    /// Polls the service once. A temporarily unavailable cluster is not an error.
+    async fn poll(&mut self, name: &str, elapsed: Duration) -> Result<ProgressUpdate, Failure> {
+        match self.fetch(name, elapsed).await {
+            Ok((service, tasks, report)) => {
+                let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
+                self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| awaited.contains(&other.service)));
+                Ok(match report {
+                    Some(report) => self.progress.observe_report(&service, &tasks, &report, elapsed),
+                    None => self.progress.observe(&service, &tasks, elapsed),
+                })
+            }
+            Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),
+            Err(failure) if failure.exit == Exit::NotFound => {
+                Err(Failure::new("E0304", format!("{name} was removed before it was ready")).exit(Exit::NotFound))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Fetches the service, its tasks and the managers' report, which older managers do not have.
+    /// The tasks come last, so that they include those that explain the report.
+    async fn fetch(&self, name: &str, elapsed: Duration) -> Result<(ServiceView, Vec<TaskView>, Option<RolloutReport>), Failure> {
+        let request = pb::GetRolloutRequest { reference: name.to_owned(), scope: Some((&self.progress.scope(elapsed)).into()) };
+        let (service, report) = match self.client.read(if_supported(self.client.control().get_rollout(request))).await? {
+            Some(response) => {
+                let report = response.report.ok_or_else(|| FieldError::new("report", "is missing"))?;
+                (service_from_response(response.service)?, Some(report.try_into()?))
+            }
+            None => (self.client.one::<ServiceView>(name).await?, None),
+        };
+        let tasks = self.client.tasks_of(&service).await?;
+        Ok((service, tasks, report))
+    }
+}
+
+/// Notifications of changes to a service. Falls back to polling while the stream is broken.
+#[derive(Debug)]
+pub struct ChangeWatcher {
+    client: Client,
+    service: String,
+    stream: Option<tonic::Streaming<pb::WatchResponse>>,
+}
+
+impl ChangeWatcher {
+    /// Watches the named service.
+    pub fn new(client: Client, service: String) -> Self {
+        Self { client, service, stream: None }
+    }
+
+    /// Waits for a change, until `until` at the latest.
+    pub async fn next(&mut self, until: Instant) {
+        if self.stream.is_none() {
+            let request = pb::WatchRequest { service: self.service.clone() };
+            let opened = timeout_at(until, self.client.control().watch(request)).await;
+            self.stream = opened.ok().and_then(Result::ok).map(tonic::Response::into_inner);
+            if self.stream.is_some() {
+                // Return immediately, so that the caller sees changes from before the stream was
+                // opened.
+                return;
+            }
+        }
+        let Some(stream) = &mut self.stream else {
+            return tokio::time::sleep_until(until.min(Instant::now() + Duration::from_millis(300))).await;
+        };
+        match timeout_at(until, stream.next()).await {
+            Ok(Some(Ok(_))) => tokio::time::sleep(DEBOUNCE_DELAY).await,
+            Ok(Some(Err(_)) | None) => self.stream = None,
+            Err(_) => {}
+        }
+    }
+}

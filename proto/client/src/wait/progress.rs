@@ -1,0 +1,319 @@
+//! Tracks a service's progress from successive polls, without I/O. Decides which changes to report,
+//! and turns the managers' report of the rollout into the result of the wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
+use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, Timestamp, UpdateState, Version};
+
+use super::{service_warning as warning, summary};
+use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
+
+/// How long tasks may stay unschedulable before the wait fails.
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Above this number of tasks, only errors and counts are reported.
+const MAX_TASKS_WITH_DETAIL: u64 = 20;
+
+/// The change to wait for.
+#[derive(Debug, Clone, Default)]
+pub struct WaitGoal {
+    /// The service's name.
+    pub name: String,
+    /// The spec version that the command created.
+    pub version: Version,
+    /// Tasks of spec versions below this do not count. Set when the task template changed.
+    pub floor: Option<Version>,
+    /// Tasks that had ended before the command, which do not count as its failures.
+    pub ended: BTreeSet<TaskId>,
+    /// Tasks that ended before this log index do not count either.
+    pub since: Version,
+    /// Whether the command requested a rollback, so that a completed rollback is a success.
+    pub rollback: bool,
+    /// The first job run that counts, if the command started a run.
+    pub run: Option<u64>,
+    /// How long the goal must hold before it counts, if longer than the default.
+    pub settle: Duration,
+}
+
+/// The progress observed so far.
+#[derive(Debug, Clone)]
+pub struct Progress {
+    goal: WaitGoal,
+    seen: BTreeMap<TaskId, (TaskState, String)>,
+    /// The tasks that have ended, by slot.
+    failures: BTreeMap<String, Vec<TaskId>>,
+    /// When each task was first seen running, which the task list does not say.
+    ran: BTreeMap<TaskId, Timestamp>,
+    /// When the only remaining work became tasks that cannot be scheduled.
+    stuck: Option<Duration>,
+    /// Whether a dependency of this service is still being waited for.
+    waits: bool,
+    /// When all tasks were first seen running without an update for this change.
+    idle: Option<Duration>,
+    /// The last reported count, or `None` before the first poll.
+    counted: Option<(u64, u64)>,
+    blind: bool,
+    /// The last reported update state.
+    update: Option<UpdateState>,
+    /// The warnings seen in the last poll, and those already reported.
+    troubles: BTreeSet<String>,
+    warned: BTreeSet<String>,
+}
+
+/// The result of one poll.
+#[derive(Debug, Clone, Default)]
+pub struct ProgressUpdate {
+    /// The number of running or completed tasks that count toward the goal.
+    pub running: u64,
+    /// The desired number of tasks.
+    pub goal: u64,
+    /// The label of the count: `running`, `updated` or `completed`.
+    pub unit: &'static str,
+    /// The number of tasks of the previous spec that are still serving.
+    pub old: u64,
+    /// The changes to report, one per line.
+    pub lines: Vec<String>,
+    /// Problems that do not block the wait.
+    pub warnings: Vec<String>,
+    /// The status shown next to the count in the progress bar.
+    pub now: String,
+    /// The remark appended to the final line.
+    pub remark: String,
+    /// Whether the wait is over.
+    pub verdict: WaitOutcome,
+    /// The reasons why tasks are not scheduled.
+    pub(super) pending: Vec<String>,
+    /// Descriptions of the tasks that ended.
+    pub(super) ended: Vec<String>,
+    /// Whether any of the ended tasks had a container, and so may have logs.
+    pub(super) wrote: bool,
+}
+
+impl ProgressUpdate {
+    /// Creates an update that counts something other than tasks.
+    pub fn from_count(running: u64, goal: u64, unit: &'static str, now: &str) -> Self {
+        Self { running, goal, unit, now: now.to_owned(), ..Self::default() }
+    }
+
+    /// Formats the final line, such as `web is at 5/5 after 1.2 s`, followed by any remark.
+    pub fn success_message(&self, name: &str, after: Duration) -> String {
+        format!("{name} is at {}/{} after {}{}", self.running, self.goal, format_elapsed(after), self.remark)
+    }
+
+    /// Describes the count: `is at 3/5`, or `has 3/5 updated, with 2 old tasks still serving`.
+    pub(super) fn describe_count(&self) -> String {
+        let Self { running, goal, unit, old, .. } = self;
+        match old {
+            0 => format!("is at {running}/{goal}"),
+            old => format!("has {running}/{goal} {unit}, with {}", old_tasks_serving(*old)),
+        }
+    }
+}
+
+fn old_tasks_serving(old: u64) -> String {
+    if old == 1 { "1 old task still serving".to_owned() } else { format!("{old} old tasks still serving") }
+}
+
+/// The state of a wait.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub enum WaitOutcome {
+    /// The wait continues.
+    #[default]
+    InProgress,
+    /// All tasks are serving. The wait succeeds if this lasts.
+    Reached,
+    /// The wait succeeded in some other way than all tasks running. Holds the final message and an
+    /// optional next step.
+    Finished(String, Option<String>),
+    /// The change cannot succeed.
+    Failed(Failure),
+}
+
+impl Progress {
+    /// Starts tracking a change.
+    pub fn new(goal: WaitGoal) -> Self {
+        Self {
+            goal,
+            seen: BTreeMap::new(),
+            failures: BTreeMap::new(),
+            ran: BTreeMap::new(),
+            stuck: None,
+            waits: false,
+            idle: None,
+            counted: None,
+            blind: false,
+            update: None,
+            troubles: BTreeSet::new(),
+            warned: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.goal.name
+    }
+
+    pub(super) fn stable_period(&self) -> Duration {
+        self.goal.settle
+    }
+
+    /// Sets whether a dependency is still being waited for. While it is, unscheduled tasks do not
+    /// time out.
+    pub fn set_waiting_on_dependency(&mut self, waits: bool) {
+        self.waits = waits;
+    }
+
+    /// Returns the scope to request the outcome for, in a poll at `elapsed`.
+    pub fn scope(&self, elapsed: Duration) -> RolloutScope {
+        let WaitGoal { version, floor, since, rollback, run, .. } = self.goal;
+        let reconciled = self.idle.is_some_and(|idle| elapsed.saturating_sub(idle) >= RECONCILE_GRACE_PERIOD);
+        RolloutScope { version, floor, ended: self.goal.ended.clone(), since, rollback, run, reconciled }
+    }
+
+    /// Records a poll of managers that are too old to report the outcome, and computes it instead.
+    pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
+        let mut known: Vec<Task> = tasks.iter().map(|view| view.task.clone()).collect();
+        for task in &mut known {
+            if task.status.state == TaskState::Running {
+                self.ran.entry(task.id).or_insert(task.status.at);
+            }
+            task.life.ran = self.ran.get(&task.id).copied();
+        }
+        let stored: Vec<&Task> = known.iter().collect();
+        let report = RolloutReport::of(&service.service, service.counts(), &stored, &self.scope(elapsed));
+        self.observe_report(service, tasks, &report, elapsed)
+    }
+
+    /// Records a poll of the service, its tasks and the outcome of the change.
+    pub fn observe_report(
+        &mut self,
+        service: &ServiceView,
+        tasks: &[TaskView],
+        report: &RolloutReport,
+        elapsed: Duration,
+    ) -> ProgressUpdate {
+        let scope = self.scope(elapsed);
+        let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.should_run()).collect();
+        let (running, goal, old) = (report.done, report.goal, report.old);
+        self.idle = scope.is_idle(&service.service, running + old, goal).then(|| self.idle.unwrap_or(elapsed));
+        let unit = match old {
+            _ if service.spec().mode.is_job() => "completed",
+            0 => "running",
+            _ => "updated",
+        };
+        let lines = self.changes(service, tasks, &scope, (running, goal), (unit, old));
+        let warnings = self.warnings(service);
+        let (pending, ended) = (summary::pending(&wanted), summary::ended(tasks, &self.failures));
+        let (now, remark) = (summary::current_activity(&wanted, &pending), summary::remark(&service.service, &scope));
+        let wrote = summary::may_have_logs(tasks, &self.failures);
+        let mut step =
+            ProgressUpdate { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..ProgressUpdate::default() };
+        let is_stuck = report.outcome == RolloutOutcome::Unschedulable && !self.waits;
+        self.stuck = is_stuck.then(|| self.stuck.unwrap_or(elapsed));
+        step.verdict = self.verdict(service, report, &step, elapsed).unwrap_or_default();
+        self.blind = false;
+        step
+    }
+
+    /// Returns the result of the wait with its message, or `None` if the wait continues.
+    fn verdict(&self, view: &ServiceView, report: &RolloutReport, step: &ProgressUpdate, elapsed: Duration) -> Option<WaitOutcome> {
+        let (name, service) = (&self.goal.name, &view.service);
+        Some(match report.outcome {
+            RolloutOutcome::InProgress => return None,
+            RolloutOutcome::Succeeded => WaitOutcome::Reached,
+            RolloutOutcome::Failing => WaitOutcome::Failed(summary::failing(name, step)),
+            RolloutOutcome::Unschedulable => {
+                self.stuck.filter(|since| elapsed.saturating_sub(*since) >= SCHEDULING_TIMEOUT)?;
+                WaitOutcome::Failed(summary::unplaceable(name, (step.running, step.goal), &step.pending))
+            }
+            RolloutOutcome::RolledBack => WaitOutcome::Failed(summary::rolled_back(service, &report.reason, step)),
+            RolloutOutcome::Paused => WaitOutcome::Failed(summary::paused(name, service.update.as_ref()?, step)),
+            RolloutOutcome::AwaitingPromotion => WaitOutcome::Finished(
+                format!("the canaries of {name} are running: {}", report.reason),
+                Some(format!("continue: cluster rollout promote {name}     or roll back: cluster service rollback {name}")),
+            ),
+            RolloutOutcome::JobScheduled => WaitOutcome::Finished(
+                format!("{name} is next scheduled to run at {}", rfc3339(service.job.as_ref()?.next?)),
+                Some(format!("run it now: cluster service restart {name}")),
+            ),
+            RolloutOutcome::JobCompleted => {
+                WaitOutcome::Finished(format!("{name} has completed {0}/{0} after {1}", step.goal, format_elapsed(elapsed)), None)
+            }
+            RolloutOutcome::JobFailed => WaitOutcome::Failed(summary::run_failed(name, step)),
+        })
+    }
+
+    /// Records a poll that failed because the cluster is unavailable.
+    pub fn observe_unavailable(&mut self, failure: &Failure) -> ProgressUpdate {
+        let lines = if self.blind { Vec::new() } else { vec![format!("{}: {}; retrying", self.goal.name, failure.what)] };
+        (self.blind, self.idle) = (true, None);
+        let (running, goal) = self.counted.unwrap_or_default();
+        ProgressUpdate { running, goal, unit: "running", lines, now: failure.what.clone(), ..ProgressUpdate::default() }
+    }
+
+    /// Returns the error for an expired deadline: unschedulable tasks, failing tasks, or a plain
+    /// timeout.
+    pub fn timeout_failure(&self, step: &ProgressUpdate, elapsed: Duration) -> Failure {
+        let name = &self.goal.name;
+        if !step.pending.is_empty() {
+            summary::unplaceable(name, (step.running, step.goal), &step.pending)
+        } else if !step.ended.is_empty() {
+            summary::failing(name, step)
+        } else {
+            summary::timeout(name, (step.running, step.goal), &step.now, elapsed)
+        }
+    }
+
+    /// Returns new warnings about the service, each only once. A warning must appear in two
+    /// consecutive polls, because the first may refer to the previous spec.
+    fn warnings(&mut self, service: &ServiceView) -> Vec<String> {
+        let now: BTreeSet<String> = service.warnings().map(str::to_owned).collect();
+        let before = std::mem::replace(&mut self.troubles, now);
+        let lasting: Vec<String> = self.troubles.intersection(&before).filter(|trouble| !self.warned.contains(*trouble)).cloned().collect();
+        self.warned.extend(lasting.iter().cloned());
+        lasting.iter().map(|trouble| warning(&self.goal.name, trouble)).collect()
+    }
+
+    /// Records the changes since the last poll and returns the lines to report.
+    fn changes(
+        &mut self,
+        service: &ServiceView,
+        tasks: &[TaskView],
+        scope: &RolloutScope,
+        (running, goal): (u64, u64),
+        (unit, old): (&str, u64),
+    ) -> Vec<String> {
+        let first = self.counted.is_none();
+        let mut lines = Vec::new();
+        for view in tasks {
+            let now = (view.task.status.state, view.error());
+            let before = self.seen.insert(view.task.id, now.clone());
+            if before.as_ref() == Some(&now) || scope.ended_earlier(&view.task) {
+                continue;
+            }
+            if scope.is_failure(&service.service, &view.task) {
+                self.failures.entry(view.name()).or_default().push(view.task.id);
+            }
+            let known = first && view.task.status.is_serving();
+            if !known && (goal <= MAX_TASKS_WITH_DETAIL || !now.1.is_empty()) {
+                lines.extend(summary::line(view));
+            }
+        }
+        let update = scope.update(&service.service);
+        if update.is_some_and(|update| self.update.replace(update.state) != Some(update.state)) {
+            lines.extend(update.and_then(|update| summary::update(&self.goal, update)));
+        }
+        if self.counted != Some((running, goal)) && self.should_report_count(running, goal) {
+            let old = if old == 0 { String::new() } else { format!(", {}", old_tasks_serving(old)) };
+            lines.push(format!("{}: {running}/{goal} {unit}{old}", self.goal.name));
+            self.counted = Some((running, goal));
+        }
+        lines
+    }
+
+    /// Returns whether to report a new count. A large service reports it in steps of 10%.
+    fn should_report_count(&self, running: u64, goal: u64) -> bool {
+        let Some((last, last_goal)) = self.counted else { return true };
+        goal <= MAX_TASKS_WITH_DETAIL || last_goal != goal || running == goal || running.abs_diff(last) >= goal / 10
+    }
+}
