@@ -3,9 +3,9 @@
 
 #![expect(clippy::print_stdout, reason = "the table is part of the test's output")]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::many::run_seeds;
+use crate::many::{for_each_parallel, run_seeds};
 use crate::{Config, Simulator};
 
 impl Simulator {
@@ -19,15 +19,15 @@ impl Simulator {
         assert!(table.unfired_faults().is_empty(), "never fired: {:?}", table.unfired_faults());
     }
 
-    /// Runs `seeds` seeds twice each. Panics unless each seed produces the same trace both times,
-    /// and a different trace from all other seeds.
+    /// Runs `seeds` seeds twice each: in sequence on this thread, and concurrently on new threads.
+    /// Panics unless each seed produces the same trace both times, and a different trace from all
+    /// other seeds.
     pub fn assert_deterministic(&self, seeds: u64, seconds: u64) {
         let live = |seed| (self.run)(seed, Config { seconds, aloud: false }).trace.hash();
-        let mut lives = BTreeSet::new();
-        for seed in 1..=seeds {
-            let hash = live(seed);
+        let hashes: BTreeMap<u64, u64> = (1..=seeds).map(|seed| (seed, live(seed))).collect();
+        assert_eq!(hashes.values().collect::<BTreeSet<_>>().len(), hashes.len(), "two seeds produced the same trace: {hashes:?}");
+        for_each_parallel(hashes.into_iter(), |(seed, hash)| {
             assert_eq!(hash, live(seed), "seed {seed} produced a different trace on the second run");
-            assert!(lives.insert(hash), "seed {seed} produced the same trace as another seed");
-        }
+        });
     }
 }

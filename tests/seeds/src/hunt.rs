@@ -1,4 +1,4 @@
-//! Checks that a simulator finds most planted bugs within a fixed number of seeds. Otherwise its
+//! Checks that a simulator finds the planted bugs within a fixed number of seeds. Otherwise its
 //! passing runs would prove little.
 
 #![expect(clippy::print_stdout, reason = "the results are part of the test's output")]
@@ -16,18 +16,25 @@ pub(crate) fn bug(name: &str) -> Option<Bug> {
 }
 
 impl Simulator {
-    /// Panics unless at least `least` of `bugs` are found within `seeds` seeds of `seconds` virtual
-    /// seconds each.
-    pub fn assert_finds_bugs(&self, bugs: &[Bug], seeds: u64, seconds: u64, least: usize) {
+    /// Panics unless each of `bugs` is found within `seeds` seeds of `seconds` virtual seconds each.
+    /// The bugs in `known_misses`, each listed with the reason, are not searched for.
+    ///
+    /// The result does not depend on timing or the number of threads, because each search runs its
+    /// seeds in order on one thread, in virtual time.
+    pub fn assert_finds_bugs(&self, bugs: &[Bug], seeds: u64, seconds: u64, known_misses: &[(Bug, &str)]) {
+        known_misses.iter().for_each(|(bug, reason)| println!("{bug:?}: known miss: {reason}"));
+        let expected = bugs.iter().filter(|bug| known_misses.iter().all(|(known, _)| known != *bug));
         let missed = Mutex::new(Vec::new());
-        for_each_parallel(bugs.iter(), |bug| match self.find(*bug, seeds, Config { seconds, aloud: false }) {
+        for_each_parallel(expected, |bug| match self.find(*bug, seeds, Config { seconds, aloud: false }) {
             Some(found) => println!("{bug:?}: {found}"),
             None => missed.lock().unwrap_or_else(PoisonError::into_inner).push(bug),
         });
-        let missed = missed.into_inner().unwrap_or_default();
-        println!("not found within {seeds} seeds: {missed:?}");
-        let found = bugs.len() - missed.len();
-        assert!(found >= least, "{found} of {} bugs were found within {seeds} seeds; missed: {missed:?}", bugs.len());
+        let mut missed = missed.into_inner().unwrap_or_else(PoisonError::into_inner);
+        missed.sort();
+        assert!(
+            missed.is_empty(),
+            "not found within {seeds} seeds: {missed:?}; improve the simulator, or add them to KNOWN_MISSES with a reason"
+        );
     }
 
     /// Describes the first seed that has a violation with `bug` planted and none without it.

@@ -1,5 +1,5 @@
 //! Runs the Raft simulator on a few seeds, checks that it is deterministic, and checks that it
-//! finds most bugs planted in the log.
+//! finds the bugs planted in the log.
 //!
 //! `tests/run sims` runs these tests with optimizations and the `bugs` feature. Use the simulator's
 //! binary to run more seeds.
@@ -8,6 +8,13 @@
 
 use cluster_sim_raft::SIMULATOR;
 use cluster_types::bug::Bug;
+
+/// The planted bugs that these seeds do not find. Any other miss fails the test.
+const KNOWN_MISSES: &[(Bug, &str)] = &[(
+    Bug::ReadNotSynced,
+    "a process must be killed with unsynced writes and then lose power before its next sync, which takes longer runs; \
+     a unit test in manager/raft/src/log/tests.rs covers the rule",
+)];
 
 #[test]
 fn nothing_is_violated_and_every_fault_fires() {
@@ -21,5 +28,5 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn planted_bugs_are_found() {
-    SIMULATOR.assert_finds_bugs(Bug::LOG, 10, 40, 8);
+    SIMULATOR.assert_finds_bugs(Bug::LOG, 10, 40, KNOWN_MISSES);
 }

@@ -1,5 +1,5 @@
 //! Runs the cluster simulator on many seeds, checks that it is deterministic, and checks that it
-//! finds most planted bugs within a fixed number of seeds.
+//! finds the planted bugs within a fixed number of seeds.
 //!
 //! `tests/run sims` runs these tests with optimizations and the `bugs` feature. No bug is active
 //! until a test plants it.
@@ -12,6 +12,10 @@ use cluster_types::bug::Bug;
 /// The default number of seeds. Each has 3 virtual minutes of faults (the command's default is 8),
 /// followed by the time to converge.
 const SEEDS: u64 = 300;
+
+/// The planted bugs that these seeds do not find. Any other miss fails the test.
+const KNOWN_MISSES: &[(Bug, &str)] =
+    &[(Bug::NodeBelieved, "a node must push a manifest that a user pushed before, which is rare among the simulated operations")];
 
 #[test]
 fn whole_clusters_survive_their_faults() {
@@ -26,5 +30,5 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn planted_bugs_are_found() {
-    SIMULATOR.assert_finds_bugs(Bug::ALL, 25, 3 * 60, 29);
+    SIMULATOR.assert_finds_bugs(Bug::ALL, 25, 3 * 60, KNOWN_MISSES);
 }
