@@ -6,6 +6,8 @@
 //! - a pass on a full cluster after a single task has exited or been created;
 //! - a scheduling explanation and a preview;
 //! - a node's network view and the prefetch plan.
+//!
+//! `cargo bench` uses these sizes. As a test, each benchmark runs once on a much smaller cluster.
 
 #![expect(clippy::expect_used, reason = "a benchmark that cannot set up its cluster has nothing to measure")]
 
@@ -30,9 +32,14 @@ use cluster_types::{
 use criterion::measurement::{Measurement, ValueFormatter, WallTime};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 
-const NODES: u128 = 1_000;
+const NODES: u64 = 1_000;
 const TASKS: u64 = 100_000;
 const NOW: Timestamp = Timestamp(1_000_000);
+
+/// Returns `count` under `cargo bench`, which passes `--bench`, and a small fraction of it in a test.
+fn scaled(count: u64) -> u64 {
+    if std::env::args().any(|argument| argument == "--bench") { count } else { count.div_ceil(250) }
+}
 
 /// Measures CPU time, because benchmark machines are shared. It is read from the kernel's scheduler
 /// statistics, as of the last tick.
@@ -172,11 +179,12 @@ fn cluster_objects() -> Vec<Change> {
 
 fn cluster(services: u64) -> State {
     let (mut state, mut dirty) = (State::new(), Dirty::default());
+    let (services, replicas) = (scaled(services), scaled(TASKS) / scaled(services));
     apply(&mut state, &mut dirty, cluster_objects());
-    apply(&mut state, &mut dirty, (1..=NODES).map(node).collect());
-    apply(&mut state, &mut dirty, (1..=services).map(|number| service(number, TASKS / services)).collect());
+    apply(&mut state, &mut dirty, (1..=scaled(NODES).into()).map(node).collect());
+    apply(&mut state, &mut dirty, (1..=services).map(|number| service(number, replicas)).collect());
     for number in 1..=services {
-        let tasks = tasks(&state, number, TASKS / services);
+        let tasks = tasks(&state, number, replicas);
         apply(&mut state, &mut dirty, tasks);
     }
     state
@@ -221,7 +229,7 @@ fn end_one(state: &mut State) -> Dirty {
 /// generic resources.
 fn beside_2000(running: &State) -> (State, Dirty) {
     let (mut state, mut dirty) = (running.clone(), Dirty::default());
-    apply(&mut state, &mut dirty, vec![create(1_001, constrained_spec(1_001, 2_000))]);
+    apply(&mut state, &mut dirty, vec![create(1_001, constrained_spec(1_001, scaled(2_000)))]);
     let view = state.view();
     let plan = pass(&view, NOW, 1, &dirty, &presence(&view));
     let mut dirty = Dirty::default();
@@ -236,7 +244,7 @@ fn passes(bench: &mut Criterion<CpuTime>) {
     let mut running = running(1_000);
     let dirty = end_one(&mut running);
     let mut few = running.clone();
-    let waiting = tasks(&few, 1, 1_000);
+    let waiting = tasks(&few, 1, scaled(1_000));
     let mut thousand = Dirty::default();
     apply(&mut few, &mut thousand, waiting);
     let all = cluster(1_000);
@@ -311,7 +319,7 @@ fn ahead(bench: &mut Criterion<CpuTime>) {
     let events = state.apply(index, &entry).events;
     let view = state.view();
     let mut ahead = PrefetchPlan::of(&view);
-    assert!((1..=NODES).any(|node| !ahead.images_for(NodeId::from_bits(node)).is_empty()), "no node prefetches the image");
+    assert!(view.nodes().any(|node| !ahead.images_for(node.id).is_empty()), "no node prefetches the image");
     group.bench_function("entry_in_an_update_of_5000", |bench| bench.iter(|| black_box(ahead.apply_events(&view, &events))));
     group.finish();
 }

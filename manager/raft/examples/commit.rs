@@ -3,6 +3,8 @@
 //! Everything runs in this process, over loopback and on real disks (`TMPDIR`).
 //!
 //! `cargo run --release -p cluster-raft --example commit`
+//!
+//! With `--quick`, the run is only long enough to test the benchmark itself.
 
 #![expect(clippy::expect_used, reason = "a failed benchmark has no result to report")]
 
@@ -15,8 +17,6 @@ use std::time::{Duration, Instant};
 
 use group::{Group, node};
 
-/// The duration of each measurement.
-const MEASUREMENT_DURATION: Duration = Duration::from_secs(3);
 /// The approximate size of a command in bytes.
 const PADDING: usize = 256;
 
@@ -31,16 +31,18 @@ struct Measurement {
 #[expect(clippy::print_stdout, reason = "the benchmark prints its result")]
 #[tokio::main]
 async fn main() {
+    let quick = std::env::args().any(|argument| argument == "--quick");
+    let (duration, failovers) = if quick { (Duration::from_millis(50), 1) } else { (Duration::from_secs(3), 5) };
     let mut figures = Vec::new();
     let numbers = Arc::new(AtomicU64::new(1));
     for managers in [1, 3] {
         let group = Group::new(managers).await;
         for clients in [1, 64] {
-            figures.push(measure(&group, managers, clients, &numbers).await);
+            figures.push(measure(&group, managers, clients, duration, &numbers).await);
         }
     }
     let commits: Vec<String> = figures.iter().map(Measurement::json).collect();
-    let stall = measure_failover(&numbers).await;
+    let stall = measure_failover(failovers, &numbers).await;
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = load.split(' ').next().unwrap_or("0");
     println!("{{\"commits\":[{}],\"failover_ms\":{stall:?},\"padding_bytes\":{PADDING},\"load\":{load}}}", commits.join(","));
@@ -56,7 +58,7 @@ impl Measurement {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "the results are only for display")]
-async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<AtomicU64>) -> Measurement {
+async fn measure(group: &Group, managers: u64, clients: u64, duration: Duration, numbers: &Arc<AtomicU64>) -> Measurement {
     let raft = group.leader().await.raft().clone();
     let before = raft.progress().syncs;
     let began = Instant::now();
@@ -65,7 +67,7 @@ async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<Atomi
         let (raft, numbers) = (raft.clone(), numbers.clone());
         tasks.spawn(async move {
             let mut done = 0_u64;
-            while began.elapsed() < MEASUREMENT_DURATION {
+            while done == 0 || began.elapsed() < duration {
                 let number = numbers.fetch_add(1, Ordering::Relaxed);
                 raft.propose(&node(number, PADDING)).await.expect("committed");
                 done += 1;
@@ -84,12 +86,12 @@ async fn measure(group: &Group, managers: u64, clients: u64, numbers: &Arc<Atomi
     }
 }
 
-/// Kills the leader five times, and returns the milliseconds from each kill to the next committed
-/// write.
-async fn measure_failover(numbers: &Arc<AtomicU64>) -> Vec<u128> {
+/// Kills the leader `rounds` times, and returns the milliseconds from each kill to the next
+/// committed write.
+async fn measure_failover(rounds: u32, numbers: &Arc<AtomicU64>) -> Vec<u128> {
     let mut group = Group::new(3).await;
     let mut stalls = Vec::new();
-    for _ in 0..5 {
+    for _ in 0..rounds {
         let leader = group.leader().await.id;
         group.propose(&node(numbers.fetch_add(1, Ordering::Relaxed), PADDING)).await;
         let began = Instant::now();
