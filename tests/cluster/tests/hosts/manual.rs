@@ -1,0 +1,113 @@
+//! Runs the examples of the README and the getting-started page as they are written, on fresh hosts.
+//!
+//! All `sh` blocks of a page run in order in one shell, which stops at the first failure. A block
+//! after `<!-- not run: REASON -->` is skipped, and a block after `<!-- file: NAME -->` is written
+//! to that file. The addresses `10.0.0.N` are replaced with those of the lab's hosts.
+
+#![expect(clippy::expect_used, reason = "a failed setup step fails the test")]
+
+use std::fs;
+use std::path::Path;
+
+use cluster_lab::{Answer, Lab};
+
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+
+/// Serves the image archive `$1` as `nginx:1.27` and `nginx:1.28` from a registry on port 5000.
+const SERVE_MIRROR: &str = r#"
+mkdir /run/mirror && cd /run/mirror
+echo '{version: 0.1, storage: {filesystem: {rootdirectory: /run/mirror/data}}, http: {addr: ":5000"}}' >registry.yml
+docker-registry serve registry.yml >registry.log 2>&1 </dev/null &
+tar -xf "$1"
+original=$(jq -r '.[0].Config' manifest.json) repository=http://127.0.0.1:5000/v2/library/nginx
+digest() { echo "sha256:$(sha256sum <"$1" | cut -d' ' -f1)"; }
+descriptor() { printf '{"mediaType":"application/vnd.oci.image.%s","digest":"%s","size":%s}' "$2" "$(digest "$1")" "$(stat -c %s "$1")"; }
+upload() {
+    location=$(curl -fsS --retry 20 --retry-connrefused --retry-delay 1 -X POST -w '%header{location}' "$repository/blobs/uploads/")
+    curl -fsS -X PUT -H 'Content-Type: application/octet-stream' --data-binary "@$1" "$location&digest=$(digest "$1")"
+}
+upload layer.tar
+for tag in 1.27 1.28; do
+    jq ".config.Env += [\"NGINX_VERSION=$tag\"]" "$original" >config
+    upload config
+    curl -fsS -X PUT -H 'Content-Type: application/vnd.oci.image.manifest.v1+json' "$repository/manifests/$tag" \
+        --data "{\"schemaVersion\":2,\"config\":$(descriptor config config.v1+json),\"layers\":[$(descriptor layer.tar layer.v1.tar)]}"
+done
+"#;
+
+/// Converts the examples of a Markdown page to one shell script.
+fn script(page: &str) -> String {
+    let (mut script, mut previous, mut lines) = (String::new(), "", page.lines());
+    while let Some(line) = lines.next() {
+        if let Some(language) = line.trim_start().strip_prefix("```") {
+            let block: String = lines.by_ref().take_while(|line| line.trim() != "```").flat_map(|line| [line, "\n"]).collect();
+            let marker = previous.trim().strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->")).unwrap_or_default();
+            if let Some(name) = marker.strip_prefix("file: ") {
+                script += &format!("cat >'{name}' <<'END_OF_FILE'\n{block}END_OF_FILE\n");
+            } else if language == "sh" && !marker.starts_with("not run: ") {
+                script += &block;
+            }
+        }
+        previous = line;
+    }
+    script
+}
+
+fn read_page(path: &str) -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)).expect("the page exists")
+}
+
+/// Runs a script in an empty directory on the user's machine, and asserts that it succeeds.
+fn run_script(lab: &Lab, name: &str, script: &str) -> Answer {
+    let directory = lab.folder().join(name);
+    fs::create_dir(&directory).and_then(|()| fs::write(directory.with_extension("sh"), script)).expect("the script is written");
+    let (directory, tools, image) = (directory.display(), lab.folder().join("ssh"), lab.image().display());
+    let ran = lab.shell("admin", &format!("cd {directory} && PATH={}:$PATH timeout 600 sh -eux {directory}.sh {image}", tools.display()));
+    assert!(ran.code == 0, "{name} exited with code {}:\n{}\n{}", ran.code, ran.out, ran.err);
+    ran
+}
+
+/// Runs the examples of a page on hosts that have only an ssh server.
+fn run_examples(page: &str) -> (Lab, Answer) {
+    let lab = Lab::bare(&HOSTS);
+    run_script(&lab, "mirror", SERVE_MIRROR);
+    // Docker Hub is mirrored. The name server refuses all queries, so no external name resolves.
+    let admin = lab.ip("admin");
+    let configure = format!(
+        "mkdir -p /etc/cluster && echo 'registry-mirrors = [\"http://{admin}:5000\"]' >/etc/cluster/config.toml && \
+         rm -f /etc/resolv.conf && echo 'nameserver {admin}' >/etc/resolv.conf"
+    );
+    let mut examples = script(page);
+    for (number, host) in (1..).zip(HOSTS) {
+        let configured = lab.shell(host, &configure);
+        assert_eq!(configured.code, 0, "{configured:?}");
+        examples = examples.replace(&format!("10.0.0.{number}"), &lab.ip(host));
+    }
+    let ran = run_script(&lab, "examples", &examples);
+    (lab, ran)
+}
+
+#[test]
+fn the_readme_examples_work() {
+    let (lab, ran) = run_examples(&read_page("README.md"));
+    assert_eq!((lab.list("h1", &["node", "ls"]).len(), lab.running("h1", "web").len()), (3, 5), "{ran:?}");
+}
+
+#[test]
+fn the_getting_started_examples_work() {
+    let page = read_page("docs/getting-started.md");
+    let (lab, ran) = run_examples(&page);
+    assert!(ran.out.contains("second-password"), "the container did not get the new secret: {ran:?}");
+
+    let prose = page.replace('\n', " ");
+    let promised = |phrase: &str| prose.split_once(phrase).and_then(|(_, rest)| rest.split(['`', '.']).next()).expect("the page states it");
+    assert!(ran.err.contains(&format!("error[{}]", promised("reports error `"))), "{ran:?}");
+    assert!(ran.out.contains(&format!("exit code {}\n", promised("exits with code "))), "{ran:?}");
+    assert_eq!(lab.must("h1", &["service", "ls", "-q"]).out, "", "the last example removes all services");
+}
+
+#[test]
+fn markers_skip_a_block_or_write_it_to_a_file() {
+    let page = "```sh\none\n```\n<!-- not run: slow -->\n```sh\ntwo\n```\n```text\nthree\n```\n<!-- file: a -->\n```yaml\nb: $c\n```\n";
+    assert_eq!(script(page), "one\ncat >'a' <<'END_OF_FILE'\nb: $c\nEND_OF_FILE\n");
+}
