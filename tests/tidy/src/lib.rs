@@ -1,9 +1,12 @@
-//! Reads the project's own source for the checks beside it: which files there are, and how long their functions are.
+//! Reads the project's own files for the checks in this crate's tests.
+
+pub mod imports;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The project's root. Cargo says it when the checks run: a build that was copied from another work tree must look at its own.
+/// Returns the project's root. It is read at run time if possible, so that a build copied from
+/// another worktree checks the current one.
 #[must_use]
 pub fn root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
@@ -13,9 +16,9 @@ pub fn root() -> PathBuf {
 /// A source file.
 #[derive(Debug, Clone)]
 pub struct Source {
-    /// Path below the root.
+    /// The path relative to the root.
     pub path: String,
-    /// Its text.
+    /// The file's contents.
     pub text: String,
 }
 
@@ -29,51 +32,52 @@ impl Source {
             || self.path.contains("/benches/")
     }
 
-    /// The part before the tests at its end.
+    /// Returns the text before the file's test module.
     #[must_use]
     pub fn code(&self) -> &str {
         self.text.split("#[cfg(test)]\nmod tests {").next().unwrap_or(&self.text)
     }
 }
 
-/// Every Rust file of the project.
+/// Returns all Rust files of the project.
 #[must_use]
 pub fn sources() -> Vec<Source> {
     files(&["rs"])
 }
 
-/// Every file with one of the endings that git knows or would take.
+/// Returns all files with one of the extensions, except those in `target` and `.git`.
 #[must_use]
-pub fn files(endings: &[&str]) -> Vec<Source> {
+pub fn files(extensions: &[&str]) -> Vec<Source> {
     let mut found = Vec::new();
-    walk(&root(), &root(), endings, &mut found);
+    walk(&root(), &root(), extensions, &mut found);
     found.sort_by(|one, other| one.path.cmp(&other.path));
     found
 }
 
-fn walk(root: &Path, dir: &Path, endings: &[&str], found: &mut Vec<Source>) {
+fn walk(root: &Path, dir: &Path, extensions: &[&str], found: &mut Vec<Source>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().into_owned();
         if path.is_dir() && name != "target" && name != ".git" {
-            walk(root, &path, endings, found);
-        } else if path.extension().and_then(|ending| ending.to_str()).is_some_and(|ending| endings.contains(&ending)) {
+            walk(root, &path, extensions, found);
+        } else if path.extension().and_then(|extension| extension.to_str()).is_some_and(|extension| extensions.contains(&extension)) {
             let relative = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();
             found.extend(fs::read_to_string(&path).ok().map(|text| Source { path: relative, text }));
         }
     }
 }
 
-/// A function's name and how many lines it has, from its signature to its closing brace.
+/// The name and length of a function.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Function {
-    /// Its name.
+    /// The function's name.
     pub name: String,
-    /// Its length in lines.
+    /// The number of lines from the signature to the closing brace.
     pub lines: usize,
 }
 
-/// The functions of a file that rustfmt has formatted: a body ends at the first `}` as far to the left as the signature.
+/// Returns the functions of a file formatted by rustfmt. A body ends at the first `}` that has the
+/// same indentation as the signature.
 #[must_use]
 pub fn functions(text: &str) -> Vec<Function> {
     let lines: Vec<&str> = text.lines().collect();

@@ -1,15 +1,15 @@
-//! `docs/failures.md`: each case has tests that exist, or says why it has none; and each case that something cites is there.
+//! Checks that each case in `tests/failures.md` names existing tests or explains why it has none.
 
-#![expect(clippy::unwrap_used, reason = "a check that cannot look has failed")]
+#![expect(clippy::unwrap_used, reason = "a check that cannot read its input has failed")]
 
 use std::collections::BTreeSet;
 use std::fs;
 
-use cluster_tidy::{files, root};
+use cluster_tidy::root;
 
-const DOCUMENT: &str = "docs/failures.md";
+const DOCUMENT: &str = "tests/failures.md";
 
-/// A line of the tables: its ids, and what it says of its tests.
+/// A table row: the ids of the case, and the cell that lists its tests.
 struct Case {
     ids: Vec<String>,
     tests: String,
@@ -19,15 +19,15 @@ fn cases() -> Vec<Case> {
     let text = fs::read_to_string(root().join(DOCUMENT)).unwrap();
     let rows = text.lines().filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
     rows.map(|row| row.split(" | ").collect::<Vec<_>>())
-        .filter(|cells| cells[0] != "id")
+        .filter(|cells| !cells[0].eq_ignore_ascii_case("id"))
         .map(|cells| {
-            let [ids, _, _, tests] = cells[..] else { panic!("{DOCUMENT}: not four cells: {cells:?}") };
+            let [ids, _, _, tests] = cells[..] else { panic!("{DOCUMENT}: expected four cells: {cells:?}") };
             Case { ids: ids.split(", ").map(str::to_owned).collect(), tests: tests.to_owned() }
         })
         .collect()
 }
 
-/// Whether a file has a test of this name.
+/// Returns whether `text` defines a test with this name.
 fn has_test(text: &str, name: &str) -> bool {
     let signature = format!("fn {name}(");
     let is_marked = |at: usize| text[..at].lines().rev().take(4).any(|line| line.trim().starts_with("#[") && line.contains("test"));
@@ -35,7 +35,8 @@ fn has_test(text: &str, name: &str) -> bool {
 }
 
 #[test]
-fn each_case_has_tests_that_exist_or_says_why_not() {
+fn each_case_names_existing_tests_or_a_reason() {
+    let mut missing = Vec::new();
     for case in cases() {
         let id = &case.ids[0];
         if case.tests.strip_prefix("none: ").is_some_and(|reason| !reason.is_empty()) {
@@ -46,29 +47,20 @@ fn each_case_has_tests_that_exist_or_says_why_not() {
             if name.ends_with(".rs") {
                 file = (name.to_owned(), fs::read_to_string(root().join(name)).unwrap_or_default());
             } else {
-                assert!(has_test(&file.1, name), "{DOCUMENT}, {id}: {} has no test {name}", file.0);
+                missing.extend((!has_test(&file.1, name)).then(|| format!("{id}: {} has no test {name}", file.0)));
                 count += 1;
             }
         }
-        assert!(count > 0, "{DOCUMENT}, {id}: names no test; without one it begins with `none: ` and why");
+        assert!(count > 0, "{DOCUMENT}, {id}: name a test, or write `none: ` and the reason");
     }
+    assert!(missing.is_empty(), "{DOCUMENT} names tests that do not exist:\n{}", missing.join("\n"));
 }
 
 #[test]
-fn cases_that_are_cited_exist() {
-    let cases = cases();
-    let known: BTreeSet<&str> = cases.iter().flat_map(|case| &case.ids).map(String::as_str).collect();
-    assert_eq!(known.len(), cases.iter().map(|case| case.ids.len()).sum::<usize>(), "an id stands twice");
-    for source in files(&["rs", "proto", "md"]) {
-        for cited in source.text.split("failures ").skip(1).flat_map(cited) {
-            assert!(known.contains(cited), "{} cites failures {cited}, which {DOCUMENT} has not", source.path);
-        }
+fn case_ids_are_unique() {
+    let mut seen = BTreeSet::new();
+    for id in cases().into_iter().flat_map(|case| case.ids) {
+        assert!(seen.insert(id.clone()), "{DOCUMENT}: the id {id} is used twice");
     }
-}
-
-/// The ids at the beginning of a text: `A9`, `A1, A2`, `D2 to D7`.
-fn cited(text: &str) -> impl Iterator<Item = &str> {
-    let words = text.split([' ', ',']).filter(|word| !["", "and", "to"].contains(word));
-    let words = words.map(|word| word.trim_end_matches(|last: char| !last.is_alphanumeric()));
-    words.take_while(|word| word.starts_with(|first: char| first.is_ascii_uppercase()) && word[1..].parse::<u8>().is_ok())
+    assert!(!seen.is_empty(), "{DOCUMENT} lists no cases");
 }

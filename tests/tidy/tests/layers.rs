@@ -1,55 +1,84 @@
-//! The floors of the managers' shell: a module uses those on the floors below its own, and none beside or above it. So there is no ring, and
-//! who reads a module need not know what is over it.
+//! Checks that dependencies point in one direction: between the top-level directories, and between
+//! the modules of the larger crates. `edges.rs` checks the dependencies between crates.
 
-use cluster_tidy::{Source, sources};
+use std::path::Path;
+use std::process::Command;
 
-/// The crate that has them.
-const BUILDING: &str = "manager/server/src/";
+use cluster_tidy::imports::{Graph, find_cycle, module_graph};
+use cluster_tidy::{root, sources};
 
-/// Its modules from the roof down.
-const FLOORS: &[&[&str]] = &[
+const TOP_LEVEL_DIRECTORIES: [&str; 7] = ["cli", "deploy", "docs", "manager", "node", "proto", "tests"];
+
+/// The crates in `node/` whose top-level modules must not form an import cycle.
+const ACYCLIC_CRATES: [&str; 7] = ["daemon", "host", "membership", "distribution", "metrics", "install", "docker-api"];
+
+/// The modules of `manager/server` from top to bottom. A module may only use lower layers.
+const MANAGER_LAYERS: &[&[&str]] = &[
     &["manager"],
     &["leader"],
     &["control", "dispatcher"],
-    &["acme", "ca", "forward", "logs", "register", "relay", "seat", "usage"],
+    &["acme", "ca", "forward", "identities", "logs", "membership", "relay", "usage"],
     &["core"],
-    &["chronicle", "looks", "reports"],
-    &["config", "questions", "sessions"],
-    &["clock", "described", "dial", "prober", "request", "tags", "tally"],
+    &["event_history", "reports", "view_rounds"],
+    &["config", "pending_requests", "sessions"],
+    &["clock", "dial", "metrics", "node_description", "prober", "request", "tag_resolver"],
 ];
 
-/// The floor of a module; the roof is 0.
-fn floor(module: &str, path: &str) -> usize {
-    let found = FLOORS.iter().position(|floor| floor.contains(&module));
-    found.unwrap_or_else(|| panic!("{path}: `{module}` has no floor: give it one in floors.rs and in the crate's lib.rs"))
-}
-
-/// The modules of the crate that code names as `crate::…`. One by one, and by their own names: a re-export would hide whose it is.
-fn used(code: &str) -> impl Iterator<Item = &str> {
-    let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
-    let after = lines.flat_map(|line| line.split("crate::").skip(1));
-    after.map(|rest| rest.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap_or_default())
-}
-
-/// What a file uses that is not below it.
-fn upward(source: &Source) -> Vec<String> {
-    let inside = source.path.trim_start_matches(BUILDING).trim_end_matches(".rs");
-    let own = inside.split('/').next().unwrap_or_default();
-    let is_upward = |module: &&str| *module != own && floor(module, &source.path) <= floor(own, &source.path);
-    used(source.code()).filter(is_upward).map(str::to_owned).collect()
+#[test]
+fn manager_modules_use_only_lower_layers() {
+    let layer = |module: &str| {
+        let found = MANAGER_LAYERS.iter().position(|layer| layer.contains(&module));
+        found.unwrap_or_else(|| panic!("`{module}` has no layer; add it to MANAGER_LAYERS and to the list in the crate's lib.rs"))
+    };
+    let graph = module_graph(&sources(), "manager/server/src/");
+    for (module, imports) in &graph {
+        let own = layer(module);
+        for import in imports {
+            assert!(layer(import) > own, "manager/server: `{module}` uses `{import}`, which is not in a lower layer");
+        }
+    }
+    assert_eq!(graph.len(), MANAGER_LAYERS.concat().len(), "MANAGER_LAYERS lists a module that does not exist");
 }
 
 #[test]
-fn a_manager_is_a_building_and_no_ring() {
-    let inside = |source: &Source| source.path.starts_with(BUILDING) && !source.path.ends_with("/lib.rs") && !source.is_test();
-    for source in sources().into_iter().filter(inside) {
-        assert_eq!(upward(&source), Vec::<String>::new(), "{} uses what is not below it", source.path);
+fn node_crates_have_no_module_cycle() {
+    let sources = sources();
+    let cycles = ACYCLIC_CRATES.iter().filter_map(|name| {
+        let graph = module_graph(&sources, &format!("node/{name}/src/"));
+        assert!(!graph.is_empty(), "node/{name} has no modules");
+        Some(format!("node/{name}: {}", find_cycle(&graph)?.join(" -> ")))
+    });
+    let cycles: Vec<String> = cycles.collect();
+    assert!(cycles.is_empty(), "these modules import each other:\n{}", cycles.join("\n"));
+}
+
+#[test]
+fn sources_are_only_in_the_known_top_level_directories() {
+    for source in cluster_tidy::files(&["rs", "proto", "toml", "md", "sh", "py"]) {
+        let Some((directory, _)) = source.path.split_once('/') else { continue };
+        let is_known = directory.starts_with('.') || TOP_LEVEL_DIRECTORIES.contains(&directory);
+        assert!(is_known, "{} must be in one of {TOP_LEVEL_DIRECTORIES:?}", source.path);
     }
 }
 
+/// Development dependencies are exempt, because any crate's tests may use the crates in `tests/`.
 #[test]
-fn a_use_of_what_is_above_or_beside_is_found() {
-    let text = "// crate::leader\nuse crate::core::Core;\nuse crate::dispatcher::routes;\nfn f() { crate::manager::g() }\n".to_owned();
-    let found = upward(&Source { path: format!("{BUILDING}control/node.rs"), text });
-    assert_eq!(found, ["dispatcher", "manager"]);
+fn top_level_directories_have_no_dependency_cycle() {
+    let arguments = ["metadata", "--no-deps", "--format-version", "1", "--offline"];
+    let output = Command::new(env!("CARGO")).args(arguments).current_dir(root()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let directory = |path: &serde_json::Value| {
+        let relative = Path::new(path.as_str()?).strip_prefix(metadata["workspace_root"].as_str()?).ok()?;
+        Some(relative.iter().next()?.to_str()?.to_owned())
+    };
+    let mut graph = Graph::new();
+    for package in metadata["packages"].as_array().unwrap() {
+        let own = directory(&package["manifest_path"]).unwrap();
+        let dependencies = package["dependencies"].as_array().unwrap().iter().filter(|dependency| dependency["kind"] != "dev");
+        let others = dependencies.filter_map(|dependency| directory(&dependency["path"])).filter(|other| *other != own);
+        graph.entry(own.clone()).or_default().extend(others);
+    }
+    assert!(graph["manager"].contains("proto"), "no dependencies were found: {graph:?}");
+    assert_eq!(find_cycle(&graph), None, "these directories depend on each other");
 }
