@@ -7,7 +7,7 @@ use cluster_tidy::sources;
 const REPORTED_BY_NODES: [&str; 8] =
     ["ContainerStatus", "NodeDescription", "NodeNetwork", "NodeStatus", "Platform", "PortBinding", "TaskHealth", "TaskStatus"];
 /// Modules whose types are only sent between managers and nodes, or stored on a single node.
-const NOT_REPLICATED: [&str; 7] = ["assignment", "constraint", "container", "image", "network_view", "state_version", "sync"];
+const NOT_REPLICATED: [&str; 8] = ["assignment", "constraint", "container", "image", "network_view", "state_version", "sync", "traffic"];
 
 #[test]
 fn replicated_types_reject_unknown_fields() {
