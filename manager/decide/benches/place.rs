@@ -181,7 +181,7 @@ fn cluster(services: u64) -> State {
     let (mut state, mut dirty) = (State::new(), Dirty::default());
     let (services, replicas) = (scaled(services), scaled(TASKS) / scaled(services));
     apply(&mut state, &mut dirty, cluster_objects());
-    apply(&mut state, &mut dirty, (1..=scaled(NODES).into()).map(node).collect());
+    apply(&mut state, &mut dirty, (1..=u128::from(scaled(NODES))).map(node).collect());
     apply(&mut state, &mut dirty, (1..=services).map(|number| service(number, replicas)).collect());
     for number in 1..=services {
         let tasks = tasks(&state, number, replicas);
