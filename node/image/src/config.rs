@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use cluster_oci::Digest;
 use serde::Deserialize;
 
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::ImageConfig;
 use crate::limits::{MAX_CONFIG_BYTES, MAX_LAYERS};
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_docker_configuration_is_read() {
-        let layer = Digest::of(b"layer");
+        let layer = Digest::sha256(b"layer");
         let parsed = parse(&text("linux", std::slice::from_ref(&layer))).unwrap();
         assert_eq!(parsed.diff_ids, [layer]);
         assert_eq!((parsed.config.cmd, parsed.config.exposed_ports), (vec!["/bin/sh".to_owned()], vec!["80/tcp".to_owned()]));
@@ -117,9 +117,9 @@ mod tests {
 
     #[test]
     fn other_platforms_and_empty_images_are_refused() {
-        assert!(matches!(parse(&text("windows", &[Digest::of(b"")])), Err(ImageError::Platform { .. })));
+        assert!(matches!(parse(&text("windows", &[Digest::sha256(b"")])), Err(ImageError::Platform { .. })));
         assert!(matches!(parse(&text("linux", &[])), Err(ImageError::Manifest { .. })));
-        let many: Vec<_> = (0..=MAX_LAYERS).map(|n| Digest::of(&n.to_le_bytes())).collect();
+        let many: Vec<_> = (0..=MAX_LAYERS).map(|n| Digest::sha256(&n.to_le_bytes())).collect();
         assert!(matches!(parse(&text("linux", &many)), Err(ImageError::Manifest { .. })));
     }
 

@@ -2,9 +2,9 @@
 
 use std::io::Write;
 
+use cluster_oci::Digest;
 use serde_json::{Value, json};
 
-use crate::digest::Digest;
 use crate::platform;
 
 /// A tar builder that writes names without validating them.
@@ -83,7 +83,7 @@ pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 /// Creates an image configuration for layers that are given as uncompressed tars.
 pub(crate) fn config(layers: &[Vec<u8>]) -> Value {
-    let diff_ids: Vec<_> = layers.iter().map(|layer| Digest::of(layer)).collect();
+    let diff_ids: Vec<_> = layers.iter().map(|layer| Digest::sha256(layer)).collect();
     json!({
         "architecture": platform::architecture(), "os": "linux", "created": "2026-01-02T03:04:05Z",
         "config": {"Cmd": ["/bin/true"], "Env": ["A=b"], "ExposedPorts": {"80/tcp": {}}},
@@ -94,7 +94,7 @@ pub(crate) fn config(layers: &[Vec<u8>]) -> Value {
 /// Creates a `docker save` archive of one image.
 pub(crate) fn docker_archive(tag: &str, layers: &[Vec<u8>]) -> Vec<u8> {
     let config = config(layers).to_string();
-    let config_name = format!("{}.json", Digest::of(config.as_bytes()).hex());
+    let config_name = format!("{}.json", Digest::sha256(config.as_bytes()).hex());
     let mut tar = Tar::new().file(&config_name, &config);
     let mut names = Vec::new();
     for (number, layer) in layers.iter().enumerate() {
@@ -114,7 +114,7 @@ pub(crate) struct ImageBlobs {
 }
 
 pub(crate) fn descriptor(media_type: &str, bytes: &[u8]) -> Value {
-    json!({"mediaType": media_type, "digest": Digest::of(bytes), "size": bytes.len()})
+    json!({"mediaType": media_type, "digest": Digest::sha256(bytes), "size": bytes.len()})
 }
 
 pub(crate) fn image_blobs(layers: &[Vec<u8>]) -> ImageBlobs {
@@ -135,7 +135,7 @@ pub(crate) fn oci_archive(annotations: &Value, pieces: &ImageBlobs) -> Vec<u8> {
     let index = json!({"schemaVersion": 2, "manifests": [entry]}).to_string();
     let mut tar = Tar::new().file("oci-layout", r#"{"imageLayoutVersion":"1.0.0"}"#).file("index.json", index);
     for blob in pieces.blobs.iter().chain([&pieces.manifest]) {
-        tar = tar.file(&format!("blobs/sha256/{}", Digest::of(blob).hex()), blob);
+        tar = tar.file(&format!("blobs/sha256/{}", Digest::sha256(blob).hex()), blob);
     }
     tar.finish()
 }

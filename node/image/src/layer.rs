@@ -13,11 +13,11 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use cluster_oci::Digest;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, lgetxattr, utimensat};
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
 
-use crate::digest::Digest;
 use crate::limits::MAX_LAYER_BYTES;
 
 /// The name of the file capabilities attribute, on disk and in a tar.
@@ -41,7 +41,7 @@ pub(crate) struct LayerInfo {
 /// `latest` are clamped to `latest`.
 pub(crate) fn measure(folder: &Path, below: &[PathBuf], latest: Option<i64>) -> io::Result<LayerInfo> {
     let (hasher, size, uses_lower) = walk(folder, below, latest, Hasher { hash: Sha256::new(), length: 0 })?;
-    Ok(LayerInfo { digest: Digest::from_hash(hasher.hash), packed: hasher.length, size, uses_lower })
+    Ok(LayerInfo { digest: Digest::from_sha256(hasher.hash), packed: hasher.length, size, uses_lower })
 }
 
 /// Writes the tar of a layer that has already been passed to [`measure`].
@@ -165,7 +165,7 @@ impl<W: Write> TarWriter<'_, W> {
         };
         let known = |what: &Metadata| (what.mode(), what.uid(), what.gid(), what.len(), what.mtime());
         Ok(known(&fs::symlink_metadata(&other)?) == known(what)
-            && Digest::of(&fs::read(other)?) == Digest::of(&fs::read(self.folder.join(path))?))
+            && Digest::sha256(&fs::read(other)?) == Digest::sha256(&fs::read(self.folder.join(path))?))
     }
 
     fn add_whiteout(&mut self, path: PathBuf) -> io::Result<()> {

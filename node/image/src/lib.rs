@@ -9,7 +9,6 @@
 mod archive;
 mod compression;
 mod config;
-mod digest;
 mod disk_usage;
 mod error;
 #[cfg(test)]

@@ -8,9 +8,9 @@ use std::cell::{Cell, RefCell};
 use std::io::{self, Read};
 use std::rc::Rc;
 
+use cluster_oci::Digest;
 use sha2::{Digest as _, Sha256};
 
-use crate::digest::Digest;
 use crate::limits::MAX_ENTRY_HEADER_BYTES;
 
 /// Counts, hashes and limits an uncompressed stream.
@@ -63,7 +63,7 @@ impl<R: Read> LimitedReader<R> {
     pub(crate) fn finish(mut self) -> io::Result<Digest> {
         self.allowance.begin_content();
         io::copy(&mut self, &mut io::sink())?;
-        Ok(Digest::from_hash(self.hash))
+        Ok(Digest::from_sha256(self.hash))
     }
 }
 

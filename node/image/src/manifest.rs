@@ -1,21 +1,19 @@
-//! Parses OCI and Docker manifests and indexes. A document that could be read as both a manifest
-//! and an index is rejected (CVE-2021-41190).
+//! Checks that a manifest or an index describes images that can be run, and selects the one for
+//! this host. A document that could be read as both is rejected (CVE-2021-41190).
 
-use serde::Deserialize;
+use cluster_oci::media_type::{DOCKER_CONFIG, DOCKER_INDEX, DOCKER_MANIFEST, OCI_CONFIG, OCI_INDEX, OCI_MANIFEST};
+pub(crate) use cluster_oci::{Descriptor, Platform};
 
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::limits::{MAX_INDEX_ENTRIES, MAX_INDEXES, MAX_LAYERS, MAX_MANIFEST_BYTES, MAX_PLATFORMS};
 use crate::platform;
 
 /// The media types of an image manifest.
-pub(crate) const MANIFEST_TYPES: [&str; 2] =
-    ["application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json"];
+pub(crate) const MANIFEST_TYPES: [&str; 2] = [OCI_MANIFEST, DOCKER_MANIFEST];
 /// The media types of an image index.
-pub(crate) const INDEX_TYPES: [&str; 2] =
-    ["application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json"];
+pub(crate) const INDEX_TYPES: [&str; 2] = [OCI_INDEX, DOCKER_INDEX];
 /// The media types of an image configuration.
-const CONFIG_TYPES: [&str; 2] = ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
+const CONFIG_TYPES: [&str; 2] = [OCI_CONFIG, DOCKER_CONFIG];
 
 /// A parsed manifest or index.
 #[derive(Debug)]
@@ -34,49 +32,17 @@ pub(crate) struct Manifest {
     pub(crate) layers: Vec<Descriptor>,
 }
 
-/// An OCI content descriptor.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Descriptor {
-    #[serde(default)]
-    pub(crate) media_type: String,
-    pub(crate) digest: Digest,
-    pub(crate) size: u64,
-    pub(crate) platform: Option<Platform>,
-    #[serde(default)]
-    urls: Vec<String>,
-    #[serde(default)]
-    pub(crate) annotations: std::collections::BTreeMap<String, String>,
-}
-
-/// The platform of an index entry.
-#[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Platform {
-    #[serde(default)]
-    architecture: String,
-    #[serde(default)]
-    os: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawDocument {
-    schema_version: u32,
-    media_type: Option<String>,
-    config: Option<Descriptor>,
-    layers: Option<Vec<Descriptor>>,
-    manifests: Option<Vec<Descriptor>>,
-    fs_layers: Option<serde_json::Value>,
-}
-
 /// Parses a manifest or an index.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
     if bytes.len() as u64 > MAX_MANIFEST_BYTES {
         return Err(invalid_manifest(format!("it is larger than {MAX_MANIFEST_BYTES} bytes")));
     }
-    let raw: RawDocument = serde_json::from_slice(bytes).map_err(|error| invalid_manifest(error.to_string()))?;
-    if raw.schema_version != 2 || raw.fs_layers.is_some() {
+    let raw = cluster_oci::Document::<Descriptor>::parse(bytes).map_err(|error| invalid_manifest(error.to_string()))?;
+    if raw.schema_version != Some(2) || raw.has_legacy_layers() {
         return Err(invalid_manifest("only schema version 2 is supported; push the image again with a current tool"));
+    }
+    if raw.is_ambiguous() {
+        return Err(invalid_manifest("it is ambiguous: it has `manifests` and also `config` or `layers`"));
     }
     let media_type = raw.media_type.unwrap_or_default();
     match (raw.config, raw.layers, raw.manifests) {
@@ -92,8 +58,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
             Ok(Document::Index(manifests))
         }
         (None, None, None) => Err(invalid_manifest("it has neither `layers` nor `manifests`")),
-        (_, _, Some(_)) => Err(invalid_manifest("it is ambiguous: it has `manifests` and also `config` or `layers`")),
-        (_, _, None) => Err(invalid_manifest("it needs both `config` and `layers`")),
+        _ => Err(invalid_manifest("it needs both `config` and `layers`")),
     }
 }
 
@@ -182,13 +147,6 @@ pub(crate) fn platforms(named: impl IntoIterator<Item = Option<Platform>>) -> Ve
         Vec::new()
     } else {
         found.into_iter().map(|(os, arch)| cluster_types::Platform { os, arch }).collect()
-    }
-}
-
-impl Platform {
-    /// Returns whether images for this platform run on this host.
-    pub(crate) fn matches_host(&self) -> bool {
-        platform::matches_host(&self.os, &self.architecture)
     }
 }
 

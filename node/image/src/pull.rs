@@ -23,12 +23,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use futures::future::{BoxFuture, FutureExt, Shared, WeakShared};
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 
 use crate::config;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
 use crate::limits::MAX_CONFIG_BYTES;
@@ -265,7 +265,7 @@ async fn select_manifest(inner: &Inner, registry: &Registry) -> Result<(Vec<u8>,
             Document::Manifest(manifest) => return Ok((bytes, index, manifest)),
             Document::Index(listed) => search.next(&listed)?,
         };
-        index.get_or_insert_with(|| Digest::of(&bytes));
+        index.get_or_insert_with(|| Digest::sha256(&bytes));
         bytes = manifests::by_digest(inner, registry, next.digest.as_str()).await?;
     }
 }

@@ -22,10 +22,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 
 use crate::archive;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
 use crate::pull::{self, Clients, CompressedLayers, LoginProvider, ManifestCache, Mirror, PullProgress, Pulls};

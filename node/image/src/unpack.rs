@@ -19,9 +19,9 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use crate::compression;
-use crate::digest::Digest;
 use crate::limited_reader::LimitedReader;
 use crate::limits::{MAX_COMPRESSION_RATIO, MAX_LAYER_BYTES, MAX_LAYER_ENTRIES, RATIO_EXEMPT_BYTES};
+use cluster_oci::Digest;
 use entry::{UnpackBudget, Unpacker};
 use pax::Extensions;
 

@@ -20,10 +20,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use cluster_types::time::Timestamp;
 use futures::Stream;
 
-use crate::digest::Digest;
 pub use blob::Blob;
 use disk::Disk;
 use download::Downloads;

@@ -4,8 +4,7 @@
 use std::fmt;
 
 use async_trait::async_trait;
-
-use crate::digest::Digest;
+use cluster_oci::Digest;
 
 /// The cluster-wide operations that the registry depends on.
 #[async_trait]

@@ -9,7 +9,6 @@
 
 pub mod blob_store;
 pub mod cluster;
-pub mod digest;
 pub mod listener;
 mod manifest;
 pub mod peers;
@@ -18,5 +17,5 @@ mod timeouts;
 
 pub use blob_store::{Blob, BlobStore, BlobStoreError, GcStats};
 pub use cluster::{Action, Caller, Cluster, ClusterError, Manifest, ManifestRef, Repository};
-pub use digest::{Algorithm, Digest, InvalidDigest};
+pub use cluster_oci::{Algorithm, Digest, InvalidDigest};
 pub use registry::{Clock, Registry};

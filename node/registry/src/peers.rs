@@ -11,11 +11,11 @@ use axum::Router;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use cluster_oci::Digest;
 use futures::future::BoxFuture;
 use http::{Method, StatusCode, header};
 
 use crate::blob_store::{BlobStore, BlobStoreError};
-use crate::digest::Digest;
 use crate::registry::Clock;
 use crate::registry::content::{OCTET_STREAM, blob_response};
 use crate::registry::error::RegistryError;

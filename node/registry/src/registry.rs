@@ -22,6 +22,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
+use cluster_oci::Digest;
 use cluster_types::time::Timestamp;
 use http::request::Parts;
 use http::uri::Scheme;
@@ -30,7 +31,6 @@ use tokio::sync::Semaphore;
 
 use crate::blob_store::{Blob, BlobStore};
 use crate::cluster::{Action, Cluster, Repository};
-use crate::digest::Digest;
 use error::RegistryError;
 use request::RequestInfo;
 use route::{Resource, Route};

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use cluster_listener::{ConnectionLimiter, ConnectionSlot};
 use cluster_types::{AccessLevel, NamedId, NodeId, Role};
 use futures::future::BoxFuture;
 use http::{Request, Response};
@@ -22,7 +23,6 @@ use tower::{BoxError, Layer, Service};
 
 use crate::caller::{Caller, FORWARDED_HEADER, TOKEN_HEADER};
 use crate::callers::CallerKind;
-use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use crate::identity::Identity;
 use claim::Claim;
 use stream_recheck::Recheck;

@@ -2,8 +2,8 @@
 //! [`Peer`] to each request.
 //!
 //! For clients without a certificate, the handshake has a deadline, the connection lasts at most a
-//! minute, and each address gets only a few connections (`connection_limit`). An idle or abusive
-//! client therefore cannot delay other clients.
+//! minute, and each address gets only a few connections. An idle or abusive client therefore
+//! cannot delay other clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use cluster_listener::{ConnectionLimiter, ConnectionSlot, Limits, Listener};
 use cluster_types::Timestamp;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -24,14 +25,16 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
-use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use crate::flow_control::MAX_FRAME_BYTES;
 use crate::identity::Identity;
 
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
-/// The maximum number of concurrent handshakes, per address and in total. A thousand agents behind
-/// one address may reconnect at the same time.
-const MAX_HANDSHAKES: (usize, usize) = (1_024, 8_192);
+/// The limits of the TLS port. A thousand agents behind one address may reconnect at the same time.
+const LIMITS: Limits = Limits {
+    handshakes: Some((1_024, 8_192)),
+    handshake_timeout: Some(Duration::from_secs(20)),
+    retry_delay: Duration::from_millis(50),
+    ..Limits::NONE
+};
 /// The maximum number of established connections without a certificate, per address and in total. A
 /// joining node uses one.
 const MAX_ANONYMOUS_CONNECTIONS: (usize, usize) = (64, 512);
@@ -127,27 +130,17 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
     let (ready, incoming) = mpsc::channel(ACCEPT_QUEUE_LENGTH);
     tokio::spawn(async move {
         let acceptor = TlsAcceptor::from(config);
-        let [greeting, strangers] = [MAX_HANDSHAKES, MAX_ANONYMOUS_CONNECTIONS].map(|(each, all)| ConnectionLimiter::new(each, all));
+        let mut listener = Listener::new("manager", listener, LIMITS);
+        let strangers = ConnectionLimiter::new(MAX_ANONYMOUS_CONNECTIONS.0, MAX_ANONYMOUS_CONNECTIONS.1);
         loop {
-            let accepted = tokio::select! {
+            let (stream, address, mut admission) = tokio::select! {
                 biased;
                 () = ready.closed() => return,
                 accepted = listener.accept() => accepted,
             };
-            let Ok((stream, address)) = accepted else {
-                // The process is probably out of file descriptors. The loop must survive that
-                // (RUSTSEC-2024-0376).
-                tokio::time::sleep(Duration::from_millis(50)).await;
-                continue;
-            };
             let (acceptor, ready, strangers) = (acceptor.clone(), ready.clone(), Arc::clone(&strangers));
-            let mut guest = greeting.admit(address.ip());
             tokio::spawn(async move {
-                let shaken = tokio::select! {
-                    shaken = handshake(acceptor, stream, address, &strangers) => shaken,
-                    () = guest.evicted() => Err(io::Error::other("too many concurrent handshakes from this address")),
-                };
-                match shaken {
+                match admission.handshake(handshake(acceptor, stream, address, &strangers)).await {
                     Ok(connection) => drop(ready.send(Ok(connection)).await),
                     Err(error) => tracing::debug!(%address, %error, "TLS handshake failed"),
                 }
@@ -164,7 +157,7 @@ async fn handshake(
     strangers: &Arc<ConnectionLimiter>,
 ) -> io::Result<TlsConnection> {
     stream.set_nodelay(true)?;
-    let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await??;
+    let stream = acceptor.accept(stream).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let identity = certificate.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
     let now = Timestamp::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());

@@ -14,7 +14,6 @@ pub mod authz;
 pub mod caller;
 pub mod callers;
 pub mod chunking;
-mod connection_limit;
 pub mod convert;
 pub mod envelope;
 pub mod flow_control;

@@ -8,7 +8,9 @@ use std::process::Command;
 /// Crate to the crates of the project that it may depend on.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-types", &[]),
-    ("cluster-api", &["cluster-types"]),
+    ("cluster-listener", &[]),
+    ("cluster-oci", &[]),
+    ("cluster-api", &["cluster-types", "cluster-listener"]),
     ("cluster-state", &["cluster-types"]),
     ("cluster-task", &["cluster-types"]),
     ("cluster-decide", &["cluster-types", "cluster-state"]),
@@ -16,9 +18,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("cluster-raft", &["cluster-types", "cluster-api", "cluster-state"]),
     ("cluster-manager", &["cluster-types", "cluster-api", "cluster-state", "cluster-decide", "cluster-raft"]),
-    ("cluster-image", &["cluster-types"]),
+    ("cluster-image", &["cluster-types", "cluster-oci"]),
     // Content and the API over it. What the cluster knows reaches it through a trait.
-    ("cluster-registry", &["cluster-types"]),
+    ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-network", &["cluster-types"]),
     // Requests of the world. It gets the network view, and needs nothing of the kernel's part in it.
     ("cluster-router", &["cluster-types"]),
@@ -38,6 +40,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-dockerfile",
             "cluster-image",
             "cluster-network",
+            "cluster-oci",
             "cluster-registry",
             "cluster-runtime",
         ],
@@ -60,6 +63,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "cluster-metrics",
         &[
             "cluster-types",
+            "cluster-listener",
             "cluster-host",
             "cluster-membership",
             "cluster-raft",
@@ -106,6 +110,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-build",
             "cluster-dockerfile",
             "cluster-image",
+            "cluster-listener",
+            "cluster-oci",
             "cluster-standalone",
             "cluster-runtime",
         ],
@@ -163,7 +169,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Decide, but never act: these reach no clock, disk, network or runtime, not even through a library.
-const PURE: [&str; 6] = ["cluster-types", "cluster-state", "cluster-decide", "cluster-task", "cluster-compose", "cluster-dockerfile"];
+const PURE: [&str; 7] =
+    ["cluster-types", "cluster-oci", "cluster-state", "cluster-decide", "cluster-task", "cluster-compose", "cluster-dockerfile"];
 const IMPURE_LIBRARIES: [&str; 9] = ["tokio", "tonic", "openraft", "rand", "rustix", "nix", "libc", "tracing", "futures"];
 
 /// Crate to its dependencies, build and development ones left out.

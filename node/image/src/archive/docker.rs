@@ -4,13 +4,13 @@
 //! The format has no OCI manifest, so one is generated. The layers are verified against the
 //! configuration when they are unpacked.
 
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::members::Members;
 use crate::compression;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::limits::{MAX_CONFIG_BYTES, MAX_INDEX_ENTRIES, MAX_LAYERS, MAX_MANIFEST_BYTES};
 use crate::manifest::MANIFEST_TYPES;
@@ -75,7 +75,7 @@ fn candidate(inner: &Inner, members: &Members, pins: &mut Pins, saved: &SavedIma
 fn check_name(name: &str, found: &Digest) -> Result<(), ImageError> {
     let last = name.rsplit('/').next().unwrap_or(name);
     let hex = last.strip_suffix(".json").unwrap_or(last);
-    match Digest::parse(&format!("sha256:{hex}")) {
+    match Digest::parse_sha256(&format!("sha256:{hex}")) {
         Ok(expected) if expected != *found => Err(ImageError::Digest {
             what: "the image's configuration".to_owned(),
             expected: expected.to_string(),

@@ -6,12 +6,12 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use cluster_oci::Digest;
 use sha2::{Digest as _, Sha256};
 use tar::EntryType;
 use tempfile::TempDir;
 
 use crate::compression;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::limited_reader::LimitedReader;
 use crate::limits::{MAX_ARCHIVE_BYTES, MAX_ARCHIVE_ENTRIES, MAX_ARCHIVE_LINKS};
@@ -151,7 +151,7 @@ fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Resu
     if size != expected {
         return Err(invalid_member(name, &format!("is truncated: got {size} of {expected} bytes")));
     }
-    Ok(StagedFile { path: path.to_owned(), digest: Digest::from_hash(hash), size })
+    Ok(StagedFile { path: path.to_owned(), digest: Digest::from_sha256(hash), size })
 }
 
 /// Resolves `path` against `base` within the archive. Returns its directory and full name, or

@@ -1,12 +1,12 @@
 //! Reads the OCI image layout, in which `index.json` points to manifests and all other content is
 //! stored as blobs by digest.
 
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use serde::Deserialize;
 
 use super::docker;
 use super::members::Members;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::limits::MAX_MANIFEST_BYTES;
 use crate::manifest::{self, Descriptor, Document, IndexSearch};
@@ -31,7 +31,8 @@ pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> R
     let Document::Index(listed) = manifest::parse(&members.bytes("index.json", MAX_MANIFEST_BYTES)?)? else {
         return Err(ImageError::Archive("index.json is not an image index".to_owned()));
     };
-    let fitting: Vec<_> = listed.iter().filter(|entry| entry.platform.as_ref().is_none_or(manifest::Platform::matches_host)).collect();
+    let matches_host = |platform: &manifest::Platform| crate::platform::matches_host(&platform.os, &platform.architecture);
+    let fitting: Vec<_> = listed.iter().filter(|entry| entry.platform.as_ref().is_none_or(matches_host)).collect();
     if fitting.is_empty() {
         // This fails with an error that lists the available platforms.
         manifest::select_for_host(&listed)?;

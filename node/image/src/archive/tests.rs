@@ -45,7 +45,7 @@ async fn an_oci_archive_is_imported_under_its_name_or_the_one_given() {
         let dir = tempfile::tempdir().unwrap();
         let images = import(dir.path(), oci_archive(&annotations, &pieces), name).await.unwrap();
         assert_eq!((images[0].names.clone(), motd(&images[0])), (expected.into_iter().map(str::to_owned).collect(), "hello".to_owned()));
-        assert_eq!(images[0].digest, crate::digest::Digest::of(&pieces.manifest).to_string());
+        assert_eq!(images[0].digest, cluster_oci::Digest::sha256(&pieces.manifest).to_string());
     }
 }
 

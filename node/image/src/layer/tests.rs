@@ -15,7 +15,7 @@ fn the_tar_matches_the_digest_and_keeps_file_capabilities() {
     let measure = measure(folder.path(), &[], None).unwrap();
     let mut packed = Vec::new();
     write_tar(folder.path(), &[], &mut packed).unwrap();
-    assert_eq!((Digest::of(&packed), packed.len() as u64), (measure.digest, measure.packed));
+    assert_eq!((Digest::sha256(&packed), packed.len() as u64), (measure.digest, measure.packed));
     assert_eq!(measure.size, 9);
     let mut archive = tar::Archive::new(packed.as_slice());
     let rights = archive.entries().unwrap().filter_map(|entry| {
@@ -42,5 +42,5 @@ fn a_file_copied_up_for_a_hard_link_is_removed_without_changing_its_directory() 
     assert!(!folder.path().join("bin/true").exists());
     let mut packed = Vec::new();
     write_tar(folder.path(), &below, &mut packed).unwrap();
-    assert_eq!(Digest::of(&packed), measure.digest);
+    assert_eq!(Digest::sha256(&packed), measure.digest);
 }

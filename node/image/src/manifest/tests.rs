@@ -1,12 +1,13 @@
 //! Tests for manifest validation.
 
+use cluster_oci::Digest;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
 
 fn descriptor(media_type: &str) -> Value {
-    json!({"mediaType": media_type, "digest": Digest::of(media_type.as_bytes()), "size": 7})
+    json!({"mediaType": media_type, "digest": Digest::sha256(media_type.as_bytes()), "size": 7})
 }
 
 fn image() -> Value {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use futures::{Stream, stream};
 use reqwest::header::{CONTENT_RANGE, RANGE};
 use reqwest::{Method, Response, StatusCode};
@@ -12,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::registry::Registry;
 use super::retry::Failure;
-use crate::digest::Digest;
 use crate::error::ImageError;
 
 /// The number of bytes that must arrive within the stall timeout. Otherwise a slow registry could

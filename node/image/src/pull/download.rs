@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 use tokio::sync::mpsc;
@@ -12,7 +13,6 @@ use super::ProgressCallback;
 use super::blob::BlobReader;
 use super::progress::PullProgress;
 use super::registry::Registry;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::manifest::Descriptor;
 use crate::store::{Inner, blocking};
@@ -71,7 +71,7 @@ fn write(mut file: NamedTempFile, content: &Descriptor, mut queue: mpsc::Receive
         size += chunk.len() as u64;
         file.write_all(&chunk).map_err(failed)?;
     }
-    let found = Digest::from_hash(hash);
+    let found = Digest::from_sha256(hash);
     if size < content.size || found != content.digest {
         let what = format!("the downloaded blob ({size} of {} bytes)", content.size);
         return Err(ImageError::Digest { what, expected: content.digest.to_string(), found: found.to_string() });

@@ -8,11 +8,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use cluster_oci::Digest;
 use reqwest::Method;
 use reqwest::header::ACCEPT;
 
 use super::registry::{Registry, Request};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::limits::{MAX_CONFIG_BYTES, MAX_MANIFEST_BYTES};
 use crate::manifest::{self, INDEX_TYPES, MANIFEST_TYPES};
@@ -92,7 +92,7 @@ pub(super) async fn resolve(inner: &Inner, registry: &Registry) -> Result<Digest
     let bytes = match registry.call(&request(registry, Method::HEAD, tag(registry))).await {
         Ok(response) => {
             let header = response.headers().get("docker-content-digest").and_then(|header| header.to_str().ok());
-            match header.and_then(|digest| Digest::parse(digest).ok()) {
+            match header.and_then(|digest| Digest::parse_sha256(digest).ok()) {
                 Some(digest) => return Ok(digest),
                 None => registry.read(&get, MANIFEST_DESCRIPTION, MAX_MANIFEST_BYTES).await?,
             }
@@ -109,14 +109,14 @@ pub(super) async fn resolve(inner: &Inner, registry: &Registry) -> Result<Digest
         Err(error) => return Err(error),
     };
     manifest::parse(&bytes)?;
-    let digest = Digest::of(&bytes);
+    let digest = Digest::sha256(&bytes);
     inner.manifests.insert(key(registry, digest.as_str()), bytes);
     Ok(digest)
 }
 
 /// Checks that `bytes` have the digest `expected`.
 fn verify(what: &str, bytes: &[u8], expected: &str) -> Result<(), ImageError> {
-    let found = Digest::of(bytes);
+    let found = Digest::sha256(bytes);
     if found.as_str() == expected {
         return Ok(());
     }

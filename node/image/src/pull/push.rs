@@ -8,6 +8,7 @@ use std::io::{self, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -27,7 +28,6 @@ use super::registry::Registry;
 use super::retry::Failure;
 use super::sources::Purpose;
 use crate::config;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::limits::MAX_CONFIG_BYTES;
 use crate::manifest::{self, Descriptor, Document, MANIFEST_TYPES};
@@ -131,7 +131,7 @@ pub(crate) async fn push(
     let bytes = Bytes::from(with_compressed_layers(&push.outgoing, &compressed)?);
     let request = push.registry.request(Method::PUT, &format!("manifests/{}", image.tag.as_deref().unwrap_or("latest")));
     push.registry.call(&request.header(CONTENT_TYPE, &push.outgoing.media_type).body(bytes.clone())).await?;
-    Ok(PushedContent { digest: Digest::of(&bytes).to_string(), size: bytes.len() as u64 })
+    Ok(PushedContent { digest: Digest::sha256(&bytes).to_string(), size: bytes.len() as u64 })
 }
 
 struct Push<'a> {
@@ -258,7 +258,7 @@ fn gzip(content: BlobStream, file: NamedTempFile) -> io::Result<(PushedContent, 
     encoder.finish()?.flush()?;
     let mut hash = Sha256::new();
     let size = io::copy(&mut file.reopen()?, &mut hash)?;
-    Ok((PushedContent { digest: Digest::from_hash(hash).to_string(), size }, file))
+    Ok((PushedContent { digest: Digest::from_sha256(hash).to_string(), size }, file))
 }
 
 /// Returns the manifest with the given layers replaced, or the original bytes if there are none.

@@ -1,12 +1,12 @@
 //! Resolves an image reference to its manifest and configuration without downloading layers. As in
 //! a pull, the cluster registry is tried before the registry in the image's name.
 
+use cluster_oci::Digest;
 use cluster_types::{ImageRef, Platform};
 
 use super::registry::Registry;
 use super::sources::{self, Purpose};
 use super::{Credentials, manifests};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::manifest::{self, Document};
 use crate::store::Inner;
@@ -54,5 +54,5 @@ async fn resolve_in(inner: &Inner, registry: Registry) -> Result<ResolvedImage, 
         Document::Index(_) => None,
         Document::Manifest(manifest) => Some(manifests::configuration(inner, &registry, manifest.config.digest.as_str()).await?),
     };
-    Ok(ResolvedImage { digest: Digest::of(&manifest).to_string(), manifest, config })
+    Ok(ResolvedImage { digest: Digest::sha256(&manifest).to_string(), manifest, config })
 }

@@ -55,7 +55,7 @@ async fn an_image_is_pulled_once_and_then_used_without_a_call() {
         store.pull(&server.image(":1"), None, move |step| steps.lock().unwrap().push(step)).await.unwrap()
     };
     assert_eq!(image.names, [server.image(":1").to_string()]);
-    assert_eq!(image.digest, Digest::of(&pieces.manifest).to_string());
+    assert_eq!(image.digest, Digest::sha256(&pieces.manifest).to_string());
     assert_eq!(std::fs::read_to_string(image.layers[1].join("etc/motd")).unwrap(), "top");
     let steps = steps.lock().unwrap().clone();
     assert_eq!((steps.first(), steps.last()), (Some(&PullProgress::Manifest), Some(&PullProgress::Unpacking)));
@@ -213,7 +213,7 @@ async fn tampered_registry(pieces: &ImageBlobs, part: String, change: impl Fn(Re
 #[tokio::test]
 async fn content_that_is_not_what_its_digest_promises_is_refused() {
     let pieces = two_layers();
-    let last = Digest::of(&pieces.blobs[2]).to_string();
+    let last = Digest::sha256(&pieces.blobs[2]).to_string();
     let flip = |mut reply: Reply| {
         reply.body[20] ^= 1;
         reply
@@ -232,7 +232,7 @@ async fn content_that_is_not_what_its_digest_promises_is_refused() {
     };
     let server = tampered_registry(&pieces, last, long).await;
     assert!(pull_error(&server, ":1", None).await.to_string().contains("more than"));
-    let other = format!("@{}", Digest::of(b"another"));
+    let other = format!("@{}", Digest::sha256(b"another"));
     let (manifest, honest) = (pieces.manifest.clone(), registry(&pieces));
     let server =
         Server::start(move |request| if request.path.contains("/manifests/") { ok(manifest.clone()) } else { honest(request) }).await;
@@ -242,7 +242,7 @@ async fn content_that_is_not_what_its_digest_promises_is_refused() {
 #[tokio::test]
 async fn a_pull_that_was_cut_off_continues_with_what_is_missing() {
     let pieces = two_layers();
-    let last = Digest::of(&pieces.blobs[2]).to_string();
+    let last = Digest::sha256(&pieces.blobs[2]).to_string();
     let cuts = Mutex::new(5);
     let cut = move |mut reply: Reply| {
         let mut left = cuts.lock().unwrap();
@@ -295,7 +295,7 @@ async fn layers_that_another_image_brought_are_not_downloaded_again() {
 #[tokio::test]
 async fn a_slow_registry_times_out() {
     let pieces = two_layers();
-    for part in ["/manifests/".to_owned(), Digest::of(&pieces.blobs[2]).to_string()] {
+    for part in ["/manifests/".to_owned(), Digest::sha256(&pieces.blobs[2]).to_string()] {
         let server = tampered_registry(&pieces, part, |reply| Reply { drips: true, ..reply }).await;
         let (_dir, store) = store(StoreConfig { stall_timeout: std::time::Duration::from_millis(300), ..server.config() });
         let error = store.pull(&server.image(":1"), None, |_| {}).await.unwrap_err();
@@ -365,7 +365,7 @@ async fn the_image_of_this_host_is_taken_from_an_index() {
     };
     let here = entry("linux", crate::platform::architecture(), &pieces.manifest);
     let index = json!({"schemaVersion": 2, "manifests": [entry("linux", "s390x", b"other"), here]}).to_string();
-    let (honest, text, digest) = (registry(&pieces), index.clone(), Digest::of(index.as_bytes()).to_string());
+    let (honest, text, digest) = (registry(&pieces), index.clone(), Digest::sha256(index.as_bytes()).to_string());
     let serves = format!("/manifests/{digest}");
     let server = Server::start(move |request| {
         if request.path.ends_with("/manifests/1") || request.path.ends_with(&serves) { ok(text.clone()) } else { honest(request) }
@@ -373,7 +373,7 @@ async fn the_image_of_this_host_is_taken_from_an_index() {
     .await;
     let (_dir, store) = store(server.config());
     let image = store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
-    assert_eq!((image.digest.as_str(), image.index.as_deref()), (Digest::of(&pieces.manifest).as_str(), Some(digest.as_str())));
+    assert_eq!((image.digest.as_str(), image.index.as_deref()), (Digest::sha256(&pieces.manifest).as_str(), Some(digest.as_str())));
     let pinned = server.image(&format!(":1@{digest}")).to_string();
     assert_eq!(store.resolve(&pinned).map(|found| found.id), Some(image.id.clone()), "the index digest also resolves to the image");
     let image = store.pull(&pinned.parse().unwrap(), None, |_| {}).await.unwrap();
@@ -396,10 +396,10 @@ async fn a_name_of_the_cluster_is_the_clusters_and_others_are_asked_for_the_rest
     let (_dir, store) = store(world.config());
     store.set_cluster_registry(cluster.image("").registry);
     let ours = store.pull(&world.image(":1"), ann(), |_| {}).await.unwrap();
-    assert_eq!((ours.digest, world.requests().len()), (Digest::of(&own.manifest).to_string(), 0));
+    assert_eq!((ours.digest, world.requests().len()), (Digest::sha256(&own.manifest).to_string(), 0));
     assert!(cluster.requests().iter().all(|request| request.authorization.is_none()));
     let other = ImageRef { repository: "web2".to_owned(), ..world.image(":1") };
-    assert_eq!(store.pull(&other, None, |_| {}).await.unwrap().digest, Digest::of(&outside.manifest).to_string());
+    assert_eq!(store.pull(&other, None, |_| {}).await.unwrap().digest, Digest::sha256(&outside.manifest).to_string());
 }
 
 #[tokio::test]
@@ -408,7 +408,7 @@ async fn a_manifest_is_fetched_once_and_tags_are_resolved_by_head() {
     let server = Server::start(registry(&pieces)).await;
     let (_dir, store) = store(server.config());
     let digest = store.resolve_tag(&server.image(":1")).await.unwrap();
-    assert_eq!((digest.as_str(), server.manifests("GET")), (Digest::of(&pieces.manifest).as_str(), 0));
+    assert_eq!((digest.as_str(), server.manifests("GET")), (Digest::sha256(&pieces.manifest).as_str(), 0));
     let pinned = server.image(&format!("@{digest}"));
     let platforms = store.platforms(&pinned).await.unwrap();
     assert_eq!(platforms, [cluster_types::Platform { os: "linux".to_owned(), arch: crate::platform::architecture().to_owned() }]);
@@ -443,8 +443,8 @@ async fn nested_indexes_are_searched_up_to_a_limit() {
     let server = Server::start(registry(&nested)).await;
     let (_dir, store) = store(server.config());
     let pulled = store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
-    assert_eq!((&pulled.digest, pulled.index), (&Digest::of(&image.manifest).to_string(), Some(Digest::of(&top).to_string())));
-    let at = |document: &[u8]| format!("@{}", Digest::of(document));
+    assert_eq!((&pulled.digest, pulled.index), (&Digest::sha256(&image.manifest).to_string(), Some(Digest::sha256(&top).to_string())));
+    let at = |document: &[u8]| format!("@{}", Digest::sha256(document));
     assert!(pull_error(&server, &at(&chain[8]), None).await.to_string().contains("nests more than 8 indexes"));
 
     let platforms = store.platforms(&server.image(&at(&foreign))).await.unwrap();

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use futures::Stream;
 
 use super::index::LayerRef;
 use super::{ImageStore, Inner, blocking};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
 use crate::layer;
@@ -136,7 +136,7 @@ impl ImageStore {
     /// # Errors
     /// Fails if no pulled image contains the layer, or the registry does not return it.
     pub async fn fetch_again(&self, digest: &str) -> Result<impl Stream<Item = Result<Bytes, ImageError>> + Send + use<>, ImageError> {
-        let digest = Digest::parse(digest).map_err(|_| ImageError::Missing(digest.to_owned()))?;
+        let digest = Digest::parse_sha256(digest).map_err(|_| ImageError::Missing(digest.to_owned()))?;
         let image = self.inner.origin(&digest).ok_or_else(|| ImageError::Missing(digest.to_string()))?;
         pull::stream_layer(&self.inner, image, &digest).await
     }

@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
+use cluster_oci::Digest;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::index::{ImageRecord, Index, LayerRecord, LayerRef};
 use super::{ImageStore, Inner, Layer, blocking};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
 use crate::limits::{MAX_CONFIG_BYTES, MAX_LAYERS};
@@ -167,11 +167,11 @@ impl Inner {
             config["author"] = json!(author);
         }
         let config = config.to_string().into_bytes();
-        let id = Digest::of(&config);
+        let id = Digest::sha256(&config);
         let pointer = json!({ "mediaType": "application/vnd.oci.image.config.v1+json", "digest": id, "size": config.len() });
         let manifest = json!({ "schemaVersion": 2, "mediaType": MANIFEST_TYPES[0], "config": pointer, "layers": has.layers });
         let manifest = manifest.to_string().into_bytes();
-        let digest = Digest::of(&manifest);
+        let digest = Digest::sha256(&manifest);
         if let Ok(record) = known.find(digest.as_str())
             && built.names.iter().all(|name| known.find(name).is_ok_and(|named| named.digest == digest))
         {

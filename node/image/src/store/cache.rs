@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
+use cluster_oci::Digest;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -16,7 +17,6 @@ use super::index::{Index, LayerRecord};
 use super::ingest::chain_id;
 use super::reclaim::{self, Removed};
 use super::{ImageStore, Inner, State, blocking, release};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::layer::{self, LayerInfo};
 
@@ -143,7 +143,7 @@ impl ImageStore {
     /// Returns the cached layer of a step, if any.
     #[must_use]
     pub fn cached_step(&self, key: &str) -> Option<Layer> {
-        let key = Digest::parse(key).ok()?;
+        let key = Digest::parse_sha256(key).ok()?;
         let mut state = self.inner.state();
         let turn = state.cache.tick();
         let step = state.cache.steps.get_mut(&key)?;
@@ -161,7 +161,7 @@ impl ImageStore {
 
     /// Adds a step's layer to the cache.
     pub fn cache_step(&self, key: &str, layer: &Layer) {
-        let Ok(key) = Digest::parse(key) else { return };
+        let Ok(key) = Digest::parse_sha256(key) else { return };
         let mut state = self.inner.state();
         let (used, Layer { digest, folder, created, .. }) = (state.cache.tick(), layer.clone());
         state.cache.steps.insert(key, CachedStep { digest, folder, created, used });

@@ -10,11 +10,11 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use cluster_oci::Digest;
 use rustix::fs::FlockOperation;
 use tempfile::{NamedTempFile, TempDir, TempPath};
 
 use super::unsynced;
-use crate::digest::Digest;
 use crate::error::ImageError;
 
 /// The directory of an open store.
@@ -91,7 +91,7 @@ impl Disk {
 
     /// Stores a small blob and returns its digest.
     pub(crate) fn put(&self, bytes: &[u8]) -> Result<Digest, ImageError> {
-        let digest = Digest::of(bytes);
+        let digest = Digest::sha256(bytes);
         let mut file = self.temp_file()?;
         file.write_all(bytes).map_err(|error| ImageError::io(format!("failed to store {digest}"), error))?;
         self.move_blob(file.path(), &digest)?;
@@ -103,7 +103,7 @@ impl Disk {
         let failed = |error| ImageError::io(format!("failed to read {digest} from the image store"), error);
         let mut bytes = Vec::new();
         File::open(self.blob(digest)).map_err(failed)?.take(limit + 1).read_to_end(&mut bytes).map_err(failed)?;
-        let found = Digest::of(&bytes);
+        let found = Digest::sha256(&bytes);
         if found != *digest {
             return Err(ImageError::Digest { what: "stored content".to_owned(), expected: digest.to_string(), found: found.to_string() });
         }
@@ -190,7 +190,7 @@ impl Disk {
         let mut found = Vec::new();
         for entry in fs::read_dir(self.root.join(folder)).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();
-            found.extend(name.to_str().and_then(|hex| Digest::parse(&format!("sha256:{hex}")).ok()));
+            found.extend(name.to_str().and_then(|hex| Digest::parse_sha256(&format!("sha256:{hex}")).ok()));
         }
         Ok(found)
     }

@@ -4,9 +4,10 @@
 //! first, then the least recently used images. Imported images are never removed, because they
 //! cannot be pulled again.
 
+use cluster_oci::Digest;
+
 use super::reclaim::{self, Removed};
 use super::{Inner, State};
-use crate::digest::Digest;
 use crate::error::ImageError;
 
 /// The free space target is the disk size divided by this number, up to [`MAX_RESERVE_BYTES`].

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use cluster_oci::Digest;
 use cluster_types::{ImageRef, is_digest};
 use serde::{Deserialize, Serialize};
 
 use super::Disk;
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::{Image, ImageConfig};
 

@@ -4,10 +4,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cluster_oci::Digest;
+
 use super::index::{ImageRecord, Index, LayerRecord, LayerRef};
 use super::{Inner, Lease};
 use crate::config::{self, ParsedConfig};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::image::Image;
 use crate::limits::{MAX_CONFIG_BYTES, RATIO_EXEMPT_BYTES};
@@ -167,5 +168,5 @@ fn reusable(known: &Index, chain: &Digest, diff_id: &Digest) -> Option<Digest> {
 
 /// Computes the OCI chain ID, which identifies a layer together with all layers below it.
 pub(super) fn chain_id(below: Option<&Digest>, diff_id: &Digest) -> Digest {
-    below.map_or_else(|| diff_id.clone(), |below| Digest::of(format!("{below} {diff_id}").as_bytes()))
+    below.map_or_else(|| diff_id.clone(), |below| Digest::sha256(format!("{below} {diff_id}").as_bytes()))
 }

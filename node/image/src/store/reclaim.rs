@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use tempfile::TempDir;
 
 use super::index::Index;
 use super::{Inner, State};
-use crate::digest::Digest;
 use crate::error::ImageError;
 
 /// The result of a removal.

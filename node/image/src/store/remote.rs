@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use cluster_types::{ImageRef, Platform};
 use futures::stream::{self, BoxStream, StreamExt as _};
 
 use super::{ImageStore, Inner, blocking};
-use crate::digest::Digest;
 use crate::error::ImageError;
 use crate::manifest;
 use crate::pull::{self, Credentials, LoginProvider, ResolvedImage};
@@ -51,7 +51,7 @@ impl ImageStore {
             let bytes = self.fetch_manifest(&ImageRef { digest: Some(digest.to_owned()), ..image }).await?;
             return Ok(stream::iter([Ok(bytes.into())]).boxed());
         }
-        let digest = Digest::parse(digest).map_err(|_| ImageError::Missing(digest.to_owned()))?;
+        let digest = Digest::parse_sha256(digest).map_err(|_| ImageError::Missing(digest.to_owned()))?;
         Ok(pull::stream_layer(&self.inner, image, &digest).await?.boxed())
     }
 
@@ -102,7 +102,7 @@ impl Inner {
         let file = self.disk.temp_file()?;
         std::fs::write(file.path(), content)
             .map_err(|error| ImageError::io("failed to write a temporary file in the image store", error))?;
-        heir(Digest::of(content).as_str(), file.path());
+        heir(Digest::sha256(content).as_str(), file.path());
         Ok(())
     }
 }

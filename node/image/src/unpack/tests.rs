@@ -96,7 +96,7 @@ fn owners_modes_times_links_and_attributes_are_kept() {
     for form in [tar.clone(), gzip(&tar), zstd::encode_all(&tar[..], 1).unwrap()] {
         let mut bench = Fixture::new();
         let done = bench.unpack(form).unwrap();
-        assert_eq!((done.size, done.uses_lower, done.diff_id.clone()), (3, false, Digest::of(&tar)));
+        assert_eq!((done.size, done.uses_lower, done.diff_id.clone()), (3, false, Digest::sha256(&tar)));
         let su = fs::metadata(bench.top("bin/su")).unwrap();
         assert_eq!((su.uid(), su.gid(), su.mode() & 0o7777, su.mtime(), su.nlink()), (7, 8, 0o4755, 1_000_000_000, 2));
         assert_eq!(fs::metadata(bench.top("bin")).unwrap().mtime(), 1_000_000_000);

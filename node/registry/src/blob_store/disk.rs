@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::digest::{Algorithm, Digest};
+use cluster_oci::{Algorithm, Digest};
 
 /// Blobs must leave free the disk size divided by this number, up to [`MAX_RESERVE_BYTES`], because
 /// a manager's Raft log may be on the same disk.

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use cluster_types::time::Timestamp;
 use futures::{Stream, StreamExt as _};
 use tokio::sync::{Notify, watch};
@@ -16,7 +17,6 @@ use super::disk::Disk;
 use super::error::BlobStoreError;
 use super::partial::PartialBlob;
 use super::run_blocking;
-use crate::digest::Digest;
 
 /// The progress of a download.
 #[derive(Debug, Clone, Default)]

@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::digest::Digest;
+use cluster_oci::Digest;
 
 /// An error from the blob store.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -12,10 +12,10 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use cluster_oci::{Algorithm, Digest};
 use cluster_types::time::Timestamp;
 
 use super::disk::Disk;
-use crate::digest::{Algorithm, Digest};
 
 /// The duration of a lease.
 pub const LEASE_DURATION: Duration = Duration::from_secs(60 * 60);

@@ -4,15 +4,16 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
+use cluster_oci::{Algorithm, Digest, Hasher};
+
 use super::disk::Disk;
-use crate::digest::{Algorithm, Digest, Hash};
 
 /// The size of each read.
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The length and hash of the data written so far.
 pub(super) struct PartialBlob {
-    hash: Hash,
+    hash: Hasher,
     length: u64,
 }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use cluster_oci::{Algorithm, Digest};
 use cluster_types::time::Timestamp;
 use futures::{Stream, StreamExt as _};
 use tokio::sync::OwnedMutexGuard;
@@ -18,7 +19,6 @@ use super::disk::Disk;
 use super::error::BlobStoreError;
 use super::partial::PartialBlob;
 use super::run_blocking;
-use crate::digest::{Algorithm, Digest};
 
 /// The maximum number of concurrent uploads. At the limit, idle uploads are evicted.
 const MAX_UPLOADS: usize = 4096;

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_oci::Digest;
 use futures::stream::{BoxStream, unfold};
 use futures::{Stream, StreamExt as _};
 use http::{StatusCode, header};
@@ -13,7 +14,6 @@ use tokio::time::timeout;
 
 use crate::blob_store::Blob;
 use crate::cluster::Repository;
-use crate::digest::Digest;
 use crate::timeouts::with_timeouts;
 
 /// The timeout for a node's response headers.

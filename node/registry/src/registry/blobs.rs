@@ -1,6 +1,7 @@
 //! The endpoints that read and delete blobs, such as layers and configurations.
 
 use axum::response::{IntoResponse, Response};
+use cluster_oci::Digest;
 use http::{Method, StatusCode};
 
 use super::content::{OCTET_STREAM, blob_response, head_response};
@@ -8,7 +9,6 @@ use super::error::RegistryError;
 use super::request::RequestInfo;
 use super::{Registry, unsupported};
 use crate::cluster::Repository;
-use crate::digest::Digest;
 
 impl Registry {
     pub(super) async fn blob(&self, call: &RequestInfo, at: &Repository, digest: &Digest) -> Result<Response, RegistryError> {

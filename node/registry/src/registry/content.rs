@@ -2,13 +2,13 @@
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use cluster_oci::Digest;
 use http::request::Parts;
 use http::{HeaderName, StatusCode, header};
 use serde_json::Value;
 
 use super::range::ByteRange;
 use crate::blob_store::Blob;
-use crate::digest::Digest;
 
 /// The header that contains the content's digest.
 pub(crate) const DIGEST_HEADER: HeaderName = HeaderName::from_static("docker-content-digest");

@@ -3,6 +3,8 @@
 
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use cluster_oci::Digest;
+use cluster_oci::media_type::OCI_INDEX;
 use futures::TryStreamExt as _;
 use http::{HeaderValue, Method, StatusCode, header};
 use serde_json::{Value, json};
@@ -12,8 +14,7 @@ use super::content::json;
 use super::error::RegistryError;
 use super::request::RequestInfo;
 use crate::cluster::{Action, Manifest, Repository};
-use crate::digest::Digest;
-use crate::manifest::{INDEX_MEDIA_TYPE, MAX_MANIFEST_BYTES, Referrer};
+use crate::manifest::{MAX_MANIFEST_BYTES, Referrer};
 
 /// The maximum number of names on a page.
 const MAX_PAGE_SIZE: usize = 10_000;
@@ -52,8 +53,8 @@ impl Registry {
             last = Some(manifest.digest.to_string());
             page.push(self.referrer(at, manifest).await?);
         }
-        let index = json!({ "schemaVersion": 2, "mediaType": INDEX_MEDIA_TYPE, "manifests": page });
-        let mut response = ([(header::CONTENT_TYPE, INDEX_MEDIA_TYPE)], index.to_string()).into_response();
+        let index = json!({ "schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": page });
+        let mut response = ([(header::CONTENT_TYPE, OCI_INDEX)], index.to_string()).into_response();
         if wanted.is_some() {
             response.headers_mut().insert("oci-filters-applied", HeaderValue::from_static("artifactType"));
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use cluster_oci::{Algorithm, Digest};
 use futures::StreamExt as _;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use tokio::time::timeout;
@@ -17,7 +18,6 @@ use super::route::parse_tag;
 use super::{Registry, unsupported};
 use crate::blob_store::Blob;
 use crate::cluster::{Manifest, ManifestRef, Repository};
-use crate::digest::{Algorithm, Digest};
 use crate::manifest::{self, MAX_MANIFEST_BYTES, ParsedManifest};
 
 /// The timeout for receiving a manifest.

@@ -1,11 +1,11 @@
 //! Parses request paths. Repository names can contain slashes, so a path is matched from its end.
 
+use cluster_oci::Digest;
 use http::StatusCode;
 
 use super::error::RegistryError;
 use super::login::TOKEN_PATH;
 use crate::cluster::ManifestRef;
-use crate::digest::Digest;
 
 /// The maximum length of a repository name.
 const MAX_NAME_LEN: usize = 255;

@@ -2,6 +2,7 @@
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use cluster_oci::Digest;
 use http::{HeaderName, Method, StatusCode, header};
 
 use super::content::DIGEST_HEADER;
@@ -12,7 +13,6 @@ use super::route::{parse_digest, parse_name};
 use super::{Registry, unsupported};
 use crate::blob_store::{BlobStore, BlobStoreError};
 use crate::cluster::{Action, Repository};
-use crate::digest::Digest;
 use crate::timeouts::with_timeouts;
 
 impl Registry {

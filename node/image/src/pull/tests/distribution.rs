@@ -105,7 +105,7 @@ async fn what_another_client_pushed_is_pulled() {
     registry.push(&layers, None).await;
     let (_dir, store) = registry.store();
     let (image, _) = store.ensure(&registry.image().to_string()).await.unwrap();
-    assert_eq!(image.id, Digest::of(config(&layers).to_string().as_bytes()).to_string());
+    assert_eq!(image.id, Digest::sha256(config(&layers).to_string().as_bytes()).to_string());
     assert_eq!(std::fs::metadata(image.layers[1].join("etc/motd")).unwrap().len(), 3 << 20);
     let absent = ImageRef { tag: Some("absent".to_owned()), ..registry.image() };
     assert!(matches!(store.pull(&absent, None, |_| {}).await, Err(ImageError::NotFound { .. })));
@@ -166,7 +166,7 @@ async fn a_push_compresses_layers_and_continues_while_it_makes_progress() {
         let (tar, config, steps, opened) = (tar.clone(), store.configuration("web").unwrap().0, Arc::clone(&steps), Arc::clone(&opened));
         let open = move |digest: String| {
             *opened.lock().unwrap() += 1;
-            let content: BlobStream = match (digest == Digest::of(&tar).as_str(), *opened.lock().unwrap()) {
+            let content: BlobStream = match (digest == Digest::sha256(&tar).as_str(), *opened.lock().unwrap()) {
                 (true, _) => stream::iter([Ok(tar.clone().into())]).boxed(),
                 (false, 2) => stream::iter([Err(std::io::Error::other("cut"))]).boxed(),
                 (false, _) => {

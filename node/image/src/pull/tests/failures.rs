@@ -48,7 +48,7 @@ async fn every_request_of_a_pull_survives_transient_failures() {
 #[tokio::test]
 async fn an_interrupted_layer_is_resumed_with_or_without_range_support() {
     let pieces = image_blobs(&[Tar::new().file("big", noise(1, 5_000)).finish()]);
-    let layer = Digest::of(&pieces.blobs[1]).to_string();
+    let layer = Digest::sha256(&pieces.blobs[1]).to_string();
     for supports_ranges in [true, false] {
         let (inside, wanted, attempts) = (registry(&pieces), layer.clone(), AtomicUsize::new(0));
         let server = Server::start(move |request| {

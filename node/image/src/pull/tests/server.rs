@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use cluster_oci::Digest;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-use crate::digest::Digest;
 use crate::fixture::ImageBlobs;
 use crate::store::StoreConfig;
 
@@ -156,7 +156,7 @@ async fn serve(
 /// Returns the handler of a well-behaved registry that serves one image under every tag.
 pub(super) fn registry(pieces: &ImageBlobs) -> impl Fn(&Request) -> Reply + Send + Sync + Clone + use<> {
     let blobs: HashMap<_, _> =
-        pieces.blobs.iter().chain([&pieces.manifest]).map(|blob| (Digest::of(blob).to_string(), blob.clone())).collect();
+        pieces.blobs.iter().chain([&pieces.manifest]).map(|blob| (Digest::sha256(blob).to_string(), blob.clone())).collect();
     let manifest = pieces.manifest.clone();
     move |request| {
         let last = request.path.split('?').next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
@@ -166,7 +166,7 @@ pub(super) fn registry(pieces: &ImageBlobs) -> impl Fn(&Request) -> Reply + Send
             None if last == "missing" => {
                 Reply { status: 404, body: json!({"errors": [{"code": "MANIFEST_UNKNOWN"}]}).to_string().into(), ..Reply::default() }
             }
-            None => Reply { headers: vec![("Docker-Content-Digest", Digest::of(&manifest).to_string())], ..ok(manifest.clone()) },
+            None => Reply { headers: vec![("Docker-Content-Digest", Digest::sha256(&manifest).to_string())], ..ok(manifest.clone()) },
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Limits the connections and requests of unauthenticated clients, per address and in total.
 //!
 //! A new one is always admitted, and the oldest is evicted to make space. A host that floods a
-//! manager's port therefore blocks only itself.
+//! port therefore blocks only itself.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,7 +12,7 @@ use futures::FutureExt as _;
 use tokio::sync::oneshot;
 
 /// Limits one kind of connection or request.
-pub(crate) struct ConnectionLimiter {
+pub struct ConnectionLimiter {
     /// The limit per source address.
     each: usize,
     /// The total limit.
@@ -24,41 +24,43 @@ pub(crate) struct ConnectionLimiter {
 struct Table {
     next: u64,
     /// The entries, oldest first. Dropping a sender evicts its entry.
-    inside: BTreeMap<u64, (IpAddr, oneshot::Sender<()>)>,
+    entries: BTreeMap<u64, (IpAddr, oneshot::Sender<()>)>,
     /// The entries of each address, oldest first.
     by_address: HashMap<IpAddr, VecDeque<u64>>,
 }
 
 /// The slot of one admitted connection or request. Dropping it frees the slot.
-pub(crate) struct ConnectionSlot {
+pub struct ConnectionSlot {
     number: u64,
-    crowd: Arc<ConnectionLimiter>,
-    sent_away: oneshot::Receiver<()>,
-    is_over: bool,
+    limiter: Arc<ConnectionLimiter>,
+    eviction: oneshot::Receiver<()>,
+    is_evicted: bool,
 }
 
 impl ConnectionLimiter {
-    pub(crate) fn new(each: usize, all: usize) -> Arc<Self> {
+    /// Creates a limiter with a limit for each address and one for all addresses together.
+    #[must_use]
+    pub fn new(each: usize, all: usize) -> Arc<Self> {
         Arc::new(Self { each, all, table: Mutex::default() })
     }
 
     /// Admits a connection or request, and evicts an older one if a limit is exceeded.
-    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> ConnectionSlot {
+    pub fn admit(self: &Arc<Self>, address: IpAddr) -> ConnectionSlot {
         let address = source_key(address);
-        let (sender, sent_away) = oneshot::channel();
+        let (sender, eviction) = oneshot::channel();
         let mut table = self.table();
         let number = table.next;
         table.next += 1;
-        table.inside.insert(number, (address, sender));
+        table.entries.insert(number, (address, sender));
         let of_address = table.by_address.entry(address).or_default();
         of_address.push_back(number);
         let too_many = of_address.len() > self.each;
         let oldest = if too_many { of_address.front().copied() } else { None };
-        let oldest = oldest.or_else(|| (table.inside.len() > self.all).then(|| table.inside.keys().next().copied()).flatten());
+        let oldest = oldest.or_else(|| (table.entries.len() > self.all).then(|| table.entries.keys().next().copied()).flatten());
         if let Some(oldest) = oldest {
             table.remove(oldest);
         }
-        ConnectionSlot { number, crowd: Arc::clone(self), sent_away, is_over: false }
+        ConnectionSlot { number, limiter: Arc::clone(self), eviction, is_evicted: false }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -68,7 +70,7 @@ impl ConnectionLimiter {
 
 impl Table {
     fn remove(&mut self, number: u64) {
-        let Some((address, _)) = self.inside.remove(&number) else { return };
+        let Some((address, _)) = self.entries.remove(&number) else { return };
         if let Some(numbers) = self.by_address.get_mut(&address) {
             numbers.retain(|other| *other != number);
             if numbers.is_empty() {
@@ -80,20 +82,20 @@ impl Table {
 
 impl ConnectionSlot {
     /// Completes when this slot is evicted. It may be called again afterwards.
-    pub(crate) async fn evicted(&mut self) {
+    pub async fn evicted(&mut self) {
         std::future::poll_fn(|cx| self.poll_evicted(cx)).await;
     }
 
     /// The polling form of [`ConnectionSlot::evicted`].
-    pub(crate) fn poll_evicted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        self.is_over = self.is_over || self.sent_away.poll_unpin(cx).is_ready();
-        if self.is_over { Poll::Ready(()) } else { Poll::Pending }
+    pub fn poll_evicted(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.is_evicted = self.is_evicted || self.eviction.poll_unpin(cx).is_ready();
+        if self.is_evicted { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.crowd.table().remove(self.number);
+        self.limiter.table().remove(self.number);
     }
 }
 
@@ -110,14 +112,14 @@ fn source_key(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn is_admitted(guest: &mut ConnectionSlot) -> bool {
-        guest.evicted().now_or_never().is_none()
+    fn is_admitted(slot: &mut ConnectionSlot) -> bool {
+        slot.evicted().now_or_never().is_none()
     }
 
     #[test]
     fn an_address_at_its_limit_evicts_its_own_oldest_entry() {
-        let crowd = ConnectionLimiter::new(2, 100);
-        let enter = |address: &str| crowd.admit(address.parse().unwrap());
+        let limiter = ConnectionLimiter::new(2, 100);
+        let enter = |address: &str| limiter.admit(address.parse().unwrap());
         let mut other = enter("10.0.0.2");
         let [mut first, mut second, mut third] = ["10.0.0.1"; 3].map(enter);
         assert!(!is_admitted(&mut first) && is_admitted(&mut second) && is_admitted(&mut third) && is_admitted(&mut other));
@@ -128,12 +130,12 @@ mod tests {
 
     #[test]
     fn the_total_limit_applies_across_addresses() {
-        let crowd = ConnectionLimiter::new(2, 3);
-        let mut guests: Vec<ConnectionSlot> =
-            (1..=4).map(|host| crowd.admit(Ipv6Addr::new(0xfd00, 0, 0, host, 0, 0, 0, 1).into())).collect();
-        let there: Vec<bool> = guests.iter_mut().map(is_admitted).collect();
-        assert_eq!(there, [false, true, true, true]);
-        guests.clear();
-        assert!(crowd.table().inside.is_empty() && crowd.table().by_address.is_empty());
+        let limiter = ConnectionLimiter::new(2, 3);
+        let mut slots: Vec<ConnectionSlot> =
+            (1..=4).map(|host| limiter.admit(Ipv6Addr::new(0xfd00, 0, 0, host, 0, 0, 0, 1).into())).collect();
+        let admitted: Vec<bool> = slots.iter_mut().map(is_admitted).collect();
+        assert_eq!(admitted, [false, true, true, true]);
+        slots.clear();
+        assert!(limiter.table().entries.is_empty() && limiter.table().by_address.is_empty());
     }
 }
