@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cluster_image::{ImageError, ImageStore};
+use cluster_oci::{Descriptor, Document};
 use cluster_types::ImageRef;
 use serde_json::Value;
 
@@ -62,21 +63,23 @@ fn declared(config: &[u8]) -> Vec<String> {
 /// Selects the index entry to inspect: the one for this host's architecture, which is likely to be
 /// fetched anyway, or else any Linux entry.
 fn representative(index: &[u8]) -> Option<String> {
-    let index: Value = serde_json::from_slice(index).ok()?;
+    let entries = Document::<Descriptor>::parse(index).ok()?.manifests?;
     let own = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
-    let linux = index["manifests"].as_array()?.iter().filter(|entry| entry["platform"].is_null() || entry["platform"]["os"] == "linux");
-    Some(linux.min_by_key(|entry| entry["platform"]["architecture"] != own)?["digest"].as_str()?.to_owned())
+    let linux = entries.iter().filter(|entry| entry.platform.as_ref().is_none_or(|platform| platform.os == "linux"));
+    Some(linux.min_by_key(|entry| entry.platform.as_ref().is_none_or(|platform| platform.architecture != own))?.digest.to_string())
 }
 
 #[cfg(test)]
 mod tests {
+    use cluster_oci::Digest;
     use serde_json::json;
 
     use super::*;
 
     #[test]
     fn an_index_is_represented_by_a_linux_image() {
-        let entry = |os: &str, architecture: &str| json!({ "digest": format!("{os}/{architecture}"), "platform": { "os": os, "architecture": architecture } });
+        let digest = |platform: &str| Digest::sha256(platform.as_bytes()).to_string();
+        let entry = |os: &str, architecture: &str| json!({ "digest": digest(&format!("{os}/{architecture}")), "size": 1, "platform": { "os": os, "architecture": architecture } });
         let chosen = |entries: &[Value]| representative(json!({ "manifests": entries }).to_string().as_bytes());
         let all = [
             entry("unknown", "unknown"),
@@ -85,8 +88,8 @@ mod tests {
             entry("linux", "amd64"),
             entry("linux", "arm64"),
         ];
-        assert_eq!(chosen(&all).as_deref(), Some(if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" }));
-        assert_eq!(chosen(&all[..3]).as_deref(), Some("linux/s390x"));
+        assert_eq!(chosen(&all), Some(digest(if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" })));
+        assert_eq!(chosen(&all[..3]), Some(digest("linux/s390x")));
         assert_eq!(chosen(&all[..2]), None);
     }
 

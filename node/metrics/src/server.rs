@@ -5,6 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_listener::{Limits, Listener};
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
@@ -12,7 +13,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::Monitor;
@@ -28,19 +28,15 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Serves connections until the daemon exits.
 pub(crate) async fn serve(listener: TcpListener, monitor: Arc<Monitor>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
-    while let Ok(held) = Arc::clone(&room).acquire_owned().await {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let monitor = Arc::clone(&monitor);
-                tokio::spawn(async move {
-                    // A slow or disconnected client is dropped silently.
-                    let _ = timeout(PATIENCE, answer(stream, &monitor)).await;
-                    drop(held);
-                });
-            }
-            Err(_) => tokio::time::sleep(PAUSE).await,
-        }
+    let mut listener = Listener::new("metrics", listener, Limits { connections: Some(CONNECTIONS), retry_delay: PAUSE, ..Limits::NONE });
+    loop {
+        let (stream, _, admission) = listener.accept().await;
+        let monitor = Arc::clone(&monitor);
+        tokio::spawn(async move {
+            // Ignore errors from slow or disconnected clients, which cannot receive a response.
+            let _ = timeout(PATIENCE, answer(stream, &monitor)).await;
+            drop(admission);
+        });
     }
 }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use cluster_api::{ApiError, pb};
 use cluster_image::{BlobStream, Image, PushProgress, PushSource, PushedContent};
+use cluster_oci::{ArtifactDescriptor, Document, media_type};
 use cluster_registry::{BlobStore, BlobStoreError, Digest};
 use cluster_types::{DEFAULT_REGISTRY, ImageRef};
 use futures::future::BoxFuture;
@@ -91,7 +92,7 @@ impl OwnRegistry {
                 }
             }
         }
-        let index = json!({ "schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": listed });
+        let index = json!({ "schemaVersion": 2, "mediaType": media_type::OCI_INDEX, "manifests": listed });
         for (name, text) in
             [("index.json", index), ("manifest.json", json!(named)), ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }))]
         {
@@ -111,9 +112,8 @@ async fn read(depot: &BlobStore, digest: &Digest) -> Result<impl Stream<Item = R
 
 /// Returns the layer digests of a manifest, in order.
 fn layers(manifest: &[u8]) -> Vec<String> {
-    let manifest: serde_json::Value = serde_json::from_slice(manifest).unwrap_or_default();
-    let layers = manifest["layers"].as_array().cloned().unwrap_or_default();
-    layers.iter().filter_map(|layer| layer["digest"].as_str().map(str::to_owned)).collect()
+    let layers = Document::<ArtifactDescriptor>::parse(manifest).ok().and_then(|manifest| manifest.layers);
+    layers.into_iter().flatten().map(|layer| layer.digest).collect()
 }
 
 fn path(digest: &str) -> String {
