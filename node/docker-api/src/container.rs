@@ -6,7 +6,8 @@ mod archive;
 mod attach;
 mod commit;
 mod create;
-pub(crate) mod create_request;
+mod create_request;
+pub(crate) mod exec;
 mod inspect;
 mod lifecycle;
 pub(crate) mod list;
@@ -18,8 +19,8 @@ use std::sync::Arc;
 
 use cluster_standalone::{Container, StandaloneEngine};
 
-use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
+use crate::handler::{Endpoint, endpoints};
 use crate::wire::{ApiError, Call};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {

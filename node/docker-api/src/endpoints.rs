@@ -1,52 +1,21 @@
-//! Routes requests to handlers, and defines the access level that each requires. Each resource
-//! module has its own endpoint table.
+//! Combines the endpoint tables of all resource modules, and routes a request to its endpoint.
 
-use std::sync::Arc;
-
-use futures::future::BoxFuture;
-
-use crate::engine::Engine;
-use crate::wire::{ApiResult, Call};
-use crate::{container, exec, image, network, swarm, system, volume};
-
-/// A caller's access level.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Access {
-    /// May list and inspect objects and follow events, but not read files, contents or keys.
-    Read,
-    /// May do everything, which is equivalent to root on every host.
-    Full,
-}
-
-/// One API endpoint.
-pub(crate) struct Endpoint {
-    pub(crate) method: &'static str,
-    /// The path pattern. `{id}` matches one segment, and `{name}` matches an image name, which may
-    /// contain slashes.
-    pub(crate) path: &'static str,
-    pub(crate) needs: Access,
-    pub(crate) answer: fn(Arc<Engine>, Call) -> BoxFuture<'static, ApiResult>,
-}
-
-/// Defines a table of endpoints: `GET "/containers/{id}/json" Read => inspect,` with
-/// `async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult`.
-macro_rules! endpoints {
-    ($($method:ident $path:literal $needs:ident => $answer:path,)*) => {
-        &[$($crate::endpoints::Endpoint {
-            method: stringify!($method),
-            path: $path,
-            needs: $crate::endpoints::Access::$needs,
-            answer: |engine, call| Box::pin(async move { $answer(&engine, call).await }),
-        }),*]
-    };
-}
-pub(crate) use endpoints;
+use crate::handler::Endpoint;
+use crate::{container, image, network, swarm, system, volume};
 
 /// Returns all endpoints.
 pub(crate) fn all() -> impl Iterator<Item = &'static Endpoint> {
-    [system::ENDPOINTS, container::ENDPOINTS, exec::ENDPOINTS, network::ENDPOINTS, volume::ENDPOINTS, image::ENDPOINTS, swarm::ENDPOINTS]
-        .into_iter()
-        .flatten()
+    [
+        system::ENDPOINTS,
+        container::ENDPOINTS,
+        container::exec::ENDPOINTS,
+        network::ENDPOINTS,
+        volume::ENDPOINTS,
+        image::ENDPOINTS,
+        swarm::ENDPOINTS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Returns the first matching endpoint and the value of its path parameter.

@@ -2,16 +2,18 @@
 //! containers, and in-memory caches.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::pb;
 use cluster_api::pb::local_client::LocalClient;
+use cluster_build::Builder;
 use cluster_client::{Client, Connection};
+use cluster_image::ImageStore;
 use cluster_standalone::{EventLog, StandaloneEngine};
 use cluster_types::TaskId;
 use futures::future::BoxFuture;
+use http::Extensions;
 
-use crate::exec::Execs;
 use crate::wire::ApiError;
 
 /// A callback that creates an image from a container.
@@ -21,10 +23,11 @@ pub type CommitFn = Box<dyn Fn(TaskId, pb::Commit) -> BoxFuture<'static, Result<
 pub struct Engine {
     /// The client for this host's daemon, which forwards requests to the managers.
     pub(crate) client: Client,
-    pub(crate) swarm: crate::swarm::SwarmState,
-    pub(crate) images: crate::image::Images,
+    /// `None` with the fake runtime.
+    pub(crate) builder: Option<Builder>,
     pub(crate) journal: EventLog,
-    pub(crate) execs: Execs,
+    /// The in-memory state of the resource modules, by type.
+    states: Mutex<Extensions>,
     /// `None` with the fake runtime.
     plain: Option<Arc<StandaloneEngine>>,
     commit: CommitFn,
@@ -35,19 +38,33 @@ impl Engine {
     #[must_use]
     pub fn new(client: Client, plain: Option<Arc<StandaloneEngine>>, commit: CommitFn) -> Self {
         let journal = plain.as_ref().map(|plain| plain.event_log().clone()).unwrap_or_default();
-        Self { client, swarm: Default::default(), images: Default::default(), journal, execs: Execs::default(), plain, commit }
+        Self { client, builder: None, journal, states: Mutex::default(), plain, commit }
     }
 
     /// Sets the builder, which provides the host's images. A daemon with the fake runtime has none.
     #[must_use]
-    pub fn with_builder(mut self, builder: Option<cluster_build::Builder>) -> Self {
-        self.images.builder = builder;
+    pub fn with_builder(mut self, builder: Option<Builder>) -> Self {
+        self.builder = builder;
         self
     }
 
     /// Returns a client for this host's daemon.
     pub(crate) fn local(&self) -> Result<LocalClient<Connection>, ApiError> {
         Ok(self.client.local()?)
+    }
+
+    /// Returns the single instance of a resource module's state, and creates it on first use. The
+    /// type stays private to its module, so the engine does not depend on the resources.
+    pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        Arc::clone(self.states.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default::<Arc<T>>())
+    }
+
+    pub(crate) fn builder(&self) -> Result<&Builder, ApiError> {
+        self.builder.as_ref().ok_or_else(|| ApiError::not_implemented("this daemon has no image store; start it without `--runtime fake`"))
+    }
+
+    pub(crate) fn image_store(&self) -> Result<&ImageStore, ApiError> {
+        Ok(&self.builder()?.images)
     }
 
     pub(crate) fn standalone(&self) -> Result<&Arc<StandaloneEngine>, ApiError> {

@@ -20,14 +20,14 @@ mod upload;
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_build::Builder;
-use cluster_image::{ImageError, ImageStore};
+use cluster_image::ImageError;
 use cluster_types::ImageRef;
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
+use crate::handler::{Endpoint, endpoints};
+use crate::host::ARCHITECTURE;
 use crate::wire::{ApiError, ApiResult, Call, reply};
 use catalog::Catalog;
 
@@ -52,28 +52,9 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     POST "/session" Full => buildkit::session,
 };
 
-/// The state that the image endpoints share.
-#[derive(Default)]
-pub(crate) struct Images {
-    /// `None` with the fake runtime.
-    pub(crate) builder: Option<Builder>,
-    configurations: catalog::ConfigCache,
-    sessions: buildkit::Sessions,
-}
-
-impl Images {
-    fn builder(&self) -> Result<&Builder, ApiError> {
-        self.builder.as_ref().ok_or_else(|| ApiError::not_implemented("this daemon has no image store; start it without `--runtime fake`"))
-    }
-
-    fn store(&self) -> Result<&ImageStore, ApiError> {
-        Ok(&self.builder()?.images)
-    }
-}
-
 /// Returns all items of the image list.
 pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, ApiError> {
-    if engine.images.builder.is_none() {
+    if engine.builder.is_none() {
         return Ok(Vec::new());
     }
     Ok(Catalog::read_with_details(engine).await?.entries.iter().map(show::item).collect())
@@ -151,9 +132,6 @@ fn repository(name: &ImageRef) -> String {
 fn short_id(id: &str) -> String {
     id.trim_start_matches("sha256:").chars().take(12).collect()
 }
-
-/// The OCI name of this host's CPU architecture.
-const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 fn check_platform(platform: &str) -> Result<(), ApiError> {
     if ["", "linux"].contains(&platform) || cluster_dockerfile::is_platform(platform, ARCHITECTURE) {

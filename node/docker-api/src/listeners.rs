@@ -14,9 +14,9 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 
-use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::serve;
+use crate::server::serve;
+use crate::wire::Access;
 use cluster_runtime::DockerSockets;
 use futures::future::OptionFuture;
 use tokio::net::{TcpListener, UnixListener};
@@ -40,7 +40,8 @@ pub async fn open(
     engine: Arc<Engine>,
     operator: UnixListener,
 ) -> Result<impl Future<Output = ()> + use<>, DaemonError> {
-    let listen = |access| listen(&sockets(config), access).map_err(DaemonError::host("failed to open the Docker API socket for containers"));
+    let listen =
+        |access| listen(&sockets(config), access).map_err(DaemonError::host("failed to open the Docker API socket for containers"));
     let (read, full) = (listen("read")?, listen("full")?);
     let port = OptionFuture::from(config.docker.map(TcpListener::bind)).await.transpose();
     let port = port.map_err(DaemonError::host("failed to open the Docker API port (--docker-addr)"))?;

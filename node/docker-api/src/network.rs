@@ -11,8 +11,9 @@ use cluster_standalone::{BRIDGE, now_ns};
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::endpoints::{Endpoint, endpoints};
+use crate::builtin_network::mode_of;
 use crate::engine::Engine;
+use crate::handler::{Endpoint, endpoints};
 use crate::swarm;
 use crate::wire::{ApiError, ApiResult, Call, Filters, go, reply};
 
@@ -93,12 +94,6 @@ async fn find(engine: &Engine, reference: &str, scope: &str) -> Result<Value, Ap
             found => found,
         };
     found.ok_or_else(|| ApiError::not_found(format!("network {reference} not found")))
-}
-
-/// Returns `host` or `none` if `id` is the ID of that built-in network. Services accept these IDs
-/// too.
-pub(crate) fn mode_of(id: &str) -> Option<&'static str> {
-    ["host", "none"].into_iter().find(|name| local::built_in(name).id() == id)
 }
 
 async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {

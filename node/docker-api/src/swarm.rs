@@ -21,7 +21,7 @@ mod tasks;
 
 use cluster_client::{Config, Secret};
 
-use crate::endpoints::{Endpoint, endpoints};
+use crate::handler::{Endpoint, endpoints};
 pub(crate) use info::{info, state};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
@@ -61,10 +61,3 @@ pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     POST "/configs/{id}/update" Full => secrets::update::<Config>,
     DELETE "/configs/{id}" Full => secrets::remove::<Config>,
 };
-
-/// The state that the swarm endpoints share.
-#[derive(Default)]
-pub(crate) struct SwarmState {
-    memory: cache::ResponseCache,
-    events: events::EventHub,
-}

@@ -9,9 +9,9 @@ use cluster_standalone::{ANONYMOUS_VOLUME_LABEL, Container, StandaloneEngine, St
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::endpoints::{Endpoint, endpoints};
 use crate::engine::Engine;
-use crate::wire::{ApiError, ApiResult, Call, Version, go, reply};
+use crate::handler::{Endpoint, endpoints};
+use crate::wire::{Access, ApiError, ApiResult, Call, Version, go, reply};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/volumes" Read => list,
@@ -106,7 +106,7 @@ async fn size(plain: &StandaloneEngine, volume: &Volume) -> u64 {
 /// network share.
 fn to_json(plain: &StandaloneEngine, volume: &Volume, call: &Call) -> Value {
     let given = |map: &BTreeMap<String, String>| if map.is_empty() { Value::Null } else { json!(map) };
-    let options = if call.access == crate::Access::Full { given(&volume.options) } else { Value::Null };
+    let options = if call.access == Access::Full { given(&volume.options) } else { Value::Null };
     json!({
         "Name": volume.name, "Driver": "local", "Scope": "local", "CreatedAt": go::time(volume.created_ns), "Labels": given(&volume.labels), "Options": options,
         "Mountpoint": plain.volume_path(&volume.name).to_str(),

@@ -7,7 +7,7 @@ use cluster_runtime::{LogOptions, Runtime as _};
 use futures::StreamExt as _;
 use http::StatusCode;
 
-use super::{find_container, logs};
+use super::{exec, find_container, logs};
 use crate::engine::Engine;
 use crate::wire::hijack::{self, AttachOptions};
 use crate::wire::{ApiError, ApiResult, Call, DetachKeys, reply};
@@ -44,6 +44,6 @@ pub(super) async fn websocket(_: &Arc<Engine>, _: Call) -> ApiResult {
 
 pub(super) async fn resize(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
-    plain.resize(&container, crate::exec::size(&call)?).await?;
+    plain.resize(&container, exec::size(&call)?).await?;
     reply::empty(StatusCode::OK)
 }

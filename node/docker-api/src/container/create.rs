@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use super::create_request::{self, CreateRequest, HostConfig, Resources};
 use super::find_container;
 use crate::engine::Engine;
+use crate::host::ARCHITECTURE;
 use crate::network::endpoint;
 use crate::wire::{ApiError, ApiResult, Call, go, reply};
 
@@ -55,11 +56,8 @@ async fn image(engine: &Engine, reference: &str, platform: &str) -> Result<Image
     if reference.is_empty() {
         return Err(ApiError::bad_request("config cannot be empty in order to create a container"));
     }
-    if !platform.is_empty() && platform.split('/').take(2).ne(["linux", crate::system::ARCHITECTURE]) && platform != "linux" {
-        return Err(ApiError::bad_request(format!(
-            "platform {platform} is not supported: this host is linux/{}",
-            crate::system::ARCHITECTURE
-        )));
+    if !platform.is_empty() && platform.split('/').take(2).ne(["linux", ARCHITECTURE]) && platform != "linux" {
+        return Err(ApiError::bad_request(format!("platform {platform} is not supported: this host is linux/{ARCHITECTURE}")));
     }
     let current = call_without_timeout(engine.local()?.inspect_image(pb::InspectImageRequest { reference: reference.to_owned() })).await;
     let digest = current.ok().and_then(|current| current.image).map(|image| image.digest);

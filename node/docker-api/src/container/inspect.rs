@@ -7,6 +7,7 @@ use cluster_standalone::{BRIDGE, Container, Health, Phase, RestartPolicy, Standa
 use cluster_types::{MountKind, NetworkMode, PublishedPort};
 use serde_json::{Map, Value, json};
 
+use super::exec::Execs;
 use super::{find_container, list};
 use crate::engine::Engine;
 use crate::network::endpoint;
@@ -20,7 +21,7 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
         "Path": line.first(), "Args": line.get(1..), "Image": container.wish.image_id, "State": state(&container.state),
         "RestartCount": container.state.restarts, "Driver": "overlay2", "GraphDriver": { "Name": "overlay2", "Data": {} }, "Platform": "linux",
         "ResolvConfPath": "", "HostnamePath": "", "HostsPath": "", "LogPath": "", "MountLabel": "", "ProcessLabel": "", "AppArmorProfile": "",
-        "ExecIDs": engine.execs.running_in(&container.id), "Mounts": mounts(plain, &container),
+        "ExecIDs": engine.state::<Execs>().running_in(&container.id), "Mounts": mounts(plain, &container),
         "Config": config(&container), "HostConfig": host_config(&container), "NetworkSettings": network_settings(plain, &container),
     });
     if call.flag("size") {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::find_container;
 use crate::engine::Engine;
-use crate::system::HostResources;
+use crate::host::HostResources;
 use crate::wire::{ApiResult, Call, go, reply};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);

@@ -24,7 +24,7 @@ use hyper_util::rt::TokioExecutor;
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, reply};
 use control::Control;
-pub(super) use session::Sessions;
+use session::Sessions;
 
 /// The maximum number of concurrent RPCs on one connection. A build uses three, and Compose builds
 /// all its services at once.
@@ -52,7 +52,7 @@ pub(super) async fn session(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (names, upgrade, engine) = (session::SessionHeaders::parse(&call.headers)?, upgrade(&mut call)?, Arc::clone(engine));
     tokio::spawn(async move {
         if let Ok(connection) = upgrade.await {
-            engine.images.sessions.register(names, connection, call.gone).await;
+            engine.state::<Sessions>().register(names, connection, call.gone).await;
         }
     });
     switching_protocols()

@@ -46,7 +46,7 @@ pub(super) struct Entry {
 /// A cache of the configurations of images that only the cluster has, by ID. Configurations are
 /// immutable.
 #[derive(Default)]
-pub(super) struct ConfigCache(Mutex<BTreeMap<String, Arc<Value>>>);
+struct ConfigCache(Mutex<BTreeMap<String, Arc<Value>>>);
 
 impl ConfigCache {
     fn known(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Value>>> {
@@ -58,11 +58,11 @@ impl Catalog {
     /// Reads enough of the catalog to look up images. If no manager is reachable, it only contains
     /// this host's images.
     pub(super) async fn read(engine: &Engine) -> Result<Self, ApiError> {
-        let store = engine.images.store()?;
+        let store = engine.image_store()?;
         let kept = engine.local()?.list_images(pb::ListImagesRequest {}).await?.into_inner().kept;
         let catalog = Self::merged(&store.list(), &kept);
         let afar: BTreeSet<&String> = catalog.entries.iter().filter(|entry| entry.here.is_empty()).map(|entry| &entry.id).collect();
-        engine.images.configurations.known().retain(|id, _| afar.contains(id));
+        engine.state::<ConfigCache>().known().retain(|id, _| afar.contains(id));
         Ok(catalog)
     }
 
@@ -157,13 +157,13 @@ impl Entry {
     /// available.
     pub(super) async fn remote_config(&self, engine: &Engine) -> Option<Arc<Value>> {
         let name = self.digests.first().filter(|_| self.here.is_empty())?;
-        if let Some(known) = engine.images.configurations.known().get(&self.id) {
+        if let Some(known) = engine.state::<ConfigCache>().known().get(&self.id) {
             return Some(Arc::clone(known));
         }
         let own = ImageRef { registry: cluster_registry(), repository: name.cluster_repository(), ..name.clone() };
-        let config = engine.images.store().ok()?.resolve_remote(&own, None).await.ok()?.config?;
+        let config = engine.image_store().ok()?.resolve_remote(&own, None).await.ok()?.config?;
         let config: Arc<Value> = Arc::new(serde_json::from_slice(&config).ok()?);
-        engine.images.configurations.known().insert(self.id.clone(), Arc::clone(&config));
+        engine.state::<ConfigCache>().known().insert(self.id.clone(), Arc::clone(&config));
         Some(config)
     }
 }

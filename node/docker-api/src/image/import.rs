@@ -33,7 +33,7 @@ pub(super) async fn import(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
         cluster_dockerfile::apply_changes(ImageConfig::default(), &changes).map_err(|problem| ApiError::bad_request(problem.what))?;
     let comment = Some(if call.param("message").is_empty() { "Imported from -" } else { call.param("message") }.to_owned());
 
-    let (store, files) = (engine.images.store()?, UnpackedUpload::from_tar(engine, call.body()).await?);
+    let (store, files) = (engine.image_store()?, UnpackedUpload::from_tar(engine, call.body()).await?);
     let created = jiff::Timestamp::now().to_string();
     let layer = store.add_layer(files.path().to_owned(), Vec::new(), None, created.clone()).await.map_err(image_error)?;
     let history = vec![HistoryEntry { what: String::new(), is_layer: true, created: created.clone(), comment }];

@@ -71,7 +71,7 @@ pub(super) async fn check(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let login: RegistryAuth = call.json().await?;
     let credentials = login.credentials()?.ok_or_else(|| ApiError::bad_request("a user name and password are required"))?;
     let registry = registry(login.serveraddress.as_deref().unwrap_or_default());
-    engine.images.store()?.check_login(&registry, credentials).await.map_err(|error| match error {
+    engine.image_store()?.check_login(&registry, credentials).await.map_err(|error| match error {
         cluster_image::ImageError::NotAuthorized { reason, .. } => {
             ApiError::new(http::StatusCode::UNAUTHORIZED, format!("login attempt to {registry} failed: {reason}"))
         }

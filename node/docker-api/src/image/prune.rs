@@ -15,7 +15,7 @@ use crate::wire::{ApiError, ApiResult, Call, Filters, nanoseconds, reply};
 pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let filters = call.filters(&["dangling", "label", "label!", "until"])?;
     let (is_all, until) = (filters.flag("dangling")? == Some(false), until(&filters)?.unwrap_or(i64::MAX));
-    let (catalog, used) = (Catalog::read(engine).await?, remove::used_image_ids(engine.images.store()?));
+    let (catalog, used) = (Catalog::read(engine).await?, remove::used_image_ids(engine.image_store()?));
     let is_free = |entry: &&Entry| !entry.here.is_empty() && !used.contains(&entry.id) && (is_all || entry.tags.is_empty());
     let (mut done, mut freed) = (Vec::new(), 0);
     for entry in catalog.entries.iter().filter(is_free).filter(|entry| entry.created < until && filters.allows_labels(&entry.labels)) {
@@ -55,7 +55,7 @@ pub(super) fn size_limit_unsupported() -> ApiError {
 /// Prunes the whole build cache, or only the steps created before `until`. Returns the ID and size
 /// of each removed entry.
 pub(super) async fn prune_build_cache(engine: &Engine, until: Option<i64>) -> Result<Vec<(String, u64)>, ApiError> {
-    let builder = engine.images.builder()?;
+    let builder = engine.builder()?;
     let before = build_cache_entries(engine).await?;
     builder.images.prune_build_cache(move |made| until.is_some_and(|until| unix_seconds(made) >= until)).await.map_err(image_error)?;
     // Cache mounts have no last-used time, so only a full prune removes them.
@@ -68,7 +68,7 @@ pub(super) async fn prune_build_cache(engine: &Engine, until: Option<i64>) -> Re
 
 /// Returns the cached layers that belong to no image, and the cache mounts.
 pub(super) async fn build_cache_entries(engine: &Engine) -> Result<Vec<cluster_image::DiskUsageItem>, ApiError> {
-    let builder = engine.images.builder()?;
+    let builder = engine.builder()?;
     Ok([builder.images.build_cache_usage().things, builder.cache_mounts().await.map_err(ApiError::internal)?.things].concat())
 }
 

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_image::{Credentials, ImageError, PullProgress};
+use cluster_oci::Document;
 use cluster_types::ImageRef;
 use futures::{StreamExt as _, stream};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
@@ -43,7 +45,7 @@ pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> ApiResult {
 }
 
 async fn fetch(engine: &Engine, name: &ImageRef, credentials: Option<Credentials>, say: &mpsc::Sender<Line>) -> Result<(), ApiError> {
-    let store = engine.images.store()?;
+    let store = engine.image_store()?;
     let before = store.resolve(&name.to_string()).map(|image| image.id);
     let (report, mut steps) = mpsc::channel(PROGRESS_CAPACITY);
     let mut pulling = std::pin::pin!(store.pull(name, credentials, move |step| drop(report.try_send(step))));
@@ -106,21 +108,28 @@ fn pull_error(name: &ImageRef, error: ImageError) -> ApiError {
     }
 }
 
+/// An index entry whose platform is passed to the client with all its fields.
+#[derive(Deserialize)]
+struct IndexEntry {
+    #[serde(default)]
+    platform: Value,
+}
+
 /// Returns the current digest and platforms of a reference. Clients use this to pin a service's
 /// image.
 pub(super) async fn distribution(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let name = parse_reference(&call.object)?;
     let found =
-        engine.images.store()?.resolve_remote(&name, RegistryAuth::from_request(&call)?).await.map_err(|error| pull_error(&name, error))?;
-    let manifest: Value = serde_json::from_slice(&found.manifest).map_err(ApiError::internal)?;
-    let (platforms, usual): (Vec<Value>, _) = match found.config {
-        None => (manifest["manifests"].as_array().into_iter().flatten().map(|one| one["platform"].clone()).collect(), "index"),
+        engine.image_store()?.resolve_remote(&name, RegistryAuth::from_request(&call)?).await.map_err(|error| pull_error(&name, error))?;
+    let manifest = Document::<IndexEntry>::parse(&found.manifest).map_err(ApiError::internal)?;
+    let media_type = manifest.media_type.as_deref().unwrap_or(manifest.implied_media_type()).to_owned();
+    let platforms: Vec<Value> = match found.config {
+        None => manifest.manifests.into_iter().flatten().map(|entry| entry.platform).collect(),
         Some(config) => {
             let config: Value = serde_json::from_slice(&config).map_err(ApiError::internal)?;
-            (vec![json!({ "architecture": config["architecture"], "os": config["os"] })], "manifest")
+            vec![json!({ "architecture": config["architecture"], "os": config["os"] })]
         }
     };
-    let media_type = manifest["mediaType"].as_str().map_or_else(|| format!("application/vnd.oci.image.{usual}.v1+json"), str::to_owned);
     let descriptor = json!({ "mediaType": media_type, "digest": found.digest, "size": found.manifest.len() });
     reply::json(&json!({ "Descriptor": descriptor, "Platforms": Vec::from_iter(platforms.iter().filter(|one| one.is_object())) }))
 }

@@ -18,7 +18,7 @@ use crate::wire::{ApiError, ApiResult, Call, reply};
 pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
-    let is_used = used_image_ids(engine.images.store()?).contains(&entry.id);
+    let is_used = used_image_ids(engine.image_store()?).contains(&entry.id);
     let (names, goes) = plan_removal(entry, &call.object, is_used, call.flag("force"))?;
     let mut done = Vec::new();
     for name in &names {
@@ -57,7 +57,7 @@ pub(super) fn used_image_ids(store: &ImageStore) -> BTreeSet<String> {
 }
 
 async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), ApiError> {
-    engine.images.store()?.untag(name).await.map_err(image_error)?;
+    engine.image_store()?.untag(name).await.map_err(image_error)?;
     // The name no longer exists locally, so the daemon only removes it from the cluster. Skip
     // digests, which would still resolve to the local image.
     if name.digest.is_none() {
@@ -74,7 +74,7 @@ async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), Ap
 pub(super) async fn delete(engine: &Engine, entry: &Entry) -> Result<(Value, u64), ApiError> {
     let mut freed = 0;
     for digest in &entry.here {
-        freed += engine.images.store()?.remove(digest).await.map_err(image_error)?.freed;
+        freed += engine.image_store()?.remove(digest).await.map_err(image_error)?.freed;
     }
     emit_event(engine, "delete", &entry.id, &entry.id);
     Ok((json!({ "Deleted": entry.id }), freed))

@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 
 use super::catalog::{Catalog, Entry, unix_seconds};
 use super::{image_error, prune, repository};
-use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{ApiError, ApiResult, Call, Version, reply};
+use crate::wire::{Access, ApiError, ApiResult, Call, Version, reply};
 
 pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let filters = call.filters(&["before", "dangling", "label", "label!", "reference", "since", "until"])?;
@@ -115,7 +114,7 @@ fn config_section(said: &Value, access: Access) -> Value {
 /// necessary.
 async fn fetch_config(engine: &Engine, entry: &Entry) -> Result<(String, Value, Vec<u64>), ApiError> {
     let (id, (config, layers)) = match entry.here.first() {
-        Some(digest) => (entry.id.clone(), engine.images.store()?.configuration(digest).map_err(image_error)?),
+        Some(digest) => (entry.id.clone(), engine.image_store()?.configuration(digest).map_err(image_error)?),
         None => {
             let found = engine.local()?.inspect_image(pb::InspectImageRequest { reference: entry.reference() }).await?.into_inner();
             (found.image.unwrap_or_default().id, (found.config, found.layers))

@@ -49,7 +49,7 @@ pub(super) struct UnpackedUpload {
 impl UnpackedUpload {
     /// Creates an empty directory.
     pub(super) fn empty(engine: &Engine) -> Result<Self, ApiError> {
-        let workshop = engine.images.store()?.build_dir().map_err(image_error)?;
+        let workshop = engine.image_store()?.build_dir().map_err(image_error)?;
         let folder = workshop.path().join("files");
         std::fs::create_dir(&folder).map_err(ApiError::internal)?;
         Ok(Self { folder, workshop: Some(workshop) })

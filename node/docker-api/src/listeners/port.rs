@@ -4,24 +4,24 @@
 //! An unauthenticated client has a few seconds to complete the handshake. If too many handshakes
 //! are pending, the oldest is canceled, so slow clients cannot block fast ones.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{ClientLimits, ConnectionPermit, raw_error_response, serve_connection};
+use crate::server::{ClientLimits, ConnectionPermit, raw_error_response, serve_connection};
+use crate::wire::Access;
+use cluster_listener::{Admission, Limits, Listener};
 use cluster_types::Timestamp;
 use http::StatusCode;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::clients::{Client, Clients};
 use super::{authority, connection};
@@ -34,8 +34,10 @@ const STRANGERS: (usize, usize) = (128, 512);
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// The delay after a failed accept, which may mean that the process is out of file descriptors.
 const PAUSE: Duration = Duration::from_millis(100);
+const LIMITS: Limits = Limits { handshakes: Some(STRANGERS), handshake_timeout: Some(HANDSHAKE), retry_delay: PAUSE, ..Limits::NONE };
 
-const UNKNOWN: &str = "this certificate was revoked or has expired: run `cluster context docker create` on the server's host to get a new one";
+const UNKNOWN: &str =
+    "this certificate was revoked or has expired: run `cluster context docker create` on the server's host to get a new one";
 const TOO_MANY: &str = "too many connections from read-only clients: close some and try again";
 
 struct Port {
@@ -53,15 +55,11 @@ struct Known {
     acceptor: Option<TlsAcceptor>,
 }
 
-/// The pending handshakes, oldest first.
-#[derive(Default)]
-struct Strangers(VecDeque<(IpAddr, CancellationToken)>);
-
 /// Serves connections until the future is dropped.
 pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: Clients) {
     let port = Arc::new(Port { engine, readers: ClientLimits::default(), welcome: watch::Sender::default() });
-    let (mut known, mut strangers, mut ticks) =
-        (Known { clients, edition: None, acceptor: None }, Strangers::default(), interval(LOOK_AGAIN));
+    let mut listener = Listener::new("Docker API port", listener, LIMITS);
+    let (mut known, mut ticks) = (Known { clients, edition: None, acceptor: None }, interval(LOOK_AGAIN));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let accepted = tokio::select! {
@@ -69,12 +67,8 @@ pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: C
             _ = ticks.tick() => None,
         };
         known.look(&port.welcome);
-        match (accepted, &known.acceptor) {
-            (Some(Ok((stream, from))), Some(acceptor)) => {
-                tokio::spawn(Arc::clone(&port).receive(acceptor.clone(), stream, from, strangers.enter(from.ip())));
-            }
-            (Some(Err(_)), _) => sleep(PAUSE).await,
-            (None | Some(Ok(_)), _) => {}
+        if let (Some((stream, from, admission)), Some(acceptor)) = (accepted, &known.acceptor) {
+            tokio::spawn(Arc::clone(&port).receive(acceptor.clone(), stream, from, admission));
         }
     }
 }
@@ -85,8 +79,9 @@ impl Known {
     fn look(&mut self, welcome: &watch::Sender<BTreeMap<String, Client>>) {
         let edition = self.clients.edition();
         if edition != self.edition {
-            let read =
-                self.read().inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
+            let read = self
+                .read()
+                .inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
             // Retry on the next poll after an OS error, such as running out of file descriptors.
             self.edition = edition.filter(|_| read.as_ref().err().is_none_or(|error| error.raw_os_error().is_none()));
             let (acceptor, clients) = read.ok().flatten().unzip();
@@ -104,27 +99,11 @@ impl Known {
     }
 }
 
-impl Strangers {
-    /// Registers a handshake. Its token is canceled if it is evicted to make room for a newer one.
-    fn enter(&mut self, address: IpAddr) -> DropGuard {
-        self.0.retain(|(_, place)| !place.is_cancelled());
-        let own = || self.0.iter().filter(|(other, _)| *other == address);
-        let oldest = if own().count() >= STRANGERS.0 { own().next() } else { self.0.front().filter(|_| self.0.len() >= STRANGERS.1) };
-        oldest.inspect(|(_, place)| place.cancel());
-        let place = CancellationToken::new();
-        self.0.push_back((address, place.clone()));
-        place.drop_guard()
-    }
-}
-
 impl Port {
-    async fn receive(self: Arc<Self>, acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, place: DropGuard) {
-        let greeted = place.token().run_until_cancelled(timeout(HANDSHAKE, self.greet(acceptor, stream))).await;
-        drop(place);
-        let (stream, digest, seat) = match greeted {
-            Some(Ok(Ok(greeted))) => greeted,
-            Some(Ok(Err(error))) => return tracing::debug!(%from, %error, "rejected a Docker API client"),
-            Some(Err(_)) | None => return,
+    async fn receive(self: Arc<Self>, acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, mut admission: Admission) {
+        let (stream, digest, seat) = match admission.handshake(self.greet(acceptor, stream)).await {
+            Ok(greeted) => greeted,
+            Err(error) => return tracing::debug!(%from, %error, "rejected a Docker API client"),
         };
         let (Ok((line, watch)), mut welcome) = (connection::watched(stream), self.welcome.subscribe()) else { return };
         tokio::select! {
@@ -155,16 +134,21 @@ impl Port {
 
 #[cfg(test)]
 mod tests {
+    use cluster_listener::{ConnectionLimiter, ConnectionSlot};
+    use futures::FutureExt as _;
+
     use super::*;
 
     #[test]
     fn who_fills_the_port_pushes_his_own_out_first() {
-        let mut strangers = Strangers::default();
-        let other = strangers.enter([10, 0, 0, 2].into());
-        let own: Vec<DropGuard> = (0..1000).map(|_| strangers.enter([10, 0, 0, 1].into())).collect();
-        let inside = |places: &[DropGuard]| places.iter().filter(|place| !place.token().is_cancelled()).count();
-        assert!(inside(&own) == STRANGERS.0 && !other.token().is_cancelled());
-        let many: Vec<DropGuard> = (0..1000_u32).map(|host| strangers.enter(host.to_be_bytes().into())).collect();
-        assert_eq!((inside(&own), inside(&many)), (0, STRANGERS.1));
+        let (per_address, total) = LIMITS.handshakes.unwrap();
+        let limiter = ConnectionLimiter::new(per_address, total);
+        let admitted =
+            |slots: &mut [ConnectionSlot]| slots.iter_mut().map(|slot| slot.evicted().now_or_never()).filter(Option::is_none).count();
+        let mut other = [limiter.admit([10, 0, 0, 2].into())];
+        let mut own: Vec<ConnectionSlot> = (0..1000).map(|_| limiter.admit([10, 0, 0, 1].into())).collect();
+        assert_eq!((admitted(&mut own), admitted(&mut other)), (STRANGERS.0, 1));
+        let mut many: Vec<ConnectionSlot> = (0..1000_u32).map(|host| limiter.admit(host.to_be_bytes().into())).collect();
+        assert_eq!((admitted(&mut own), admitted(&mut many)), (0, STRANGERS.1));
     }
 }

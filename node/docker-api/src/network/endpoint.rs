@@ -5,7 +5,7 @@ use cluster_types::{NetworkId, NetworkMode, Subnet};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::local;
+use crate::builtin_network;
 use crate::engine::Engine;
 use crate::wire::{ApiError, go};
 
@@ -52,7 +52,8 @@ async fn resolve_cluster_network(engine: &Engine, reference: &str) -> Result<(Ne
 
 /// Returns a container's endpoints, by network name.
 pub(crate) fn all(plain: &StandaloneEngine, container: &Container) -> Map<String, Value> {
-    let built_in = |name: &str| vec![(name.to_owned(), to_json(container, NetworkId::from_bits(0), local::built_in(name).id(), None))];
+    let built_in =
+        |name: &str| vec![(name.to_owned(), to_json(container, NetworkId::from_bits(0), builtin_network::built_in(name).id(), None))];
     let own = container.wish.endpoints.iter().map(|endpoint| {
         let network = plain.network(&endpoint.name).ok().filter(|network| network.key == endpoint.network);
         let of_cluster = || plain.cluster_network(endpoint.network).map(|view| (view.id.to_string(), Some(view.subnet)));

@@ -10,6 +10,7 @@ use cluster_types::{NetworkId, NetworkView, Subnet};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::builtin_network::built_in;
 use crate::engine::Engine;
 use crate::wire::{ApiError, go};
 
@@ -126,11 +127,6 @@ pub(super) async fn cluster_networks(engine: &Engine) -> Vec<Value> {
         go::overlaid(to_json(&network, &containers), &other)
     };
     ids.into_iter().filter_map(|id| plain.cluster_network(id)).map(one).collect()
-}
-
-/// Returns the built-in network `host` or `none`.
-pub(super) fn built_in(name: &str) -> Network {
-    Network { key: NetworkId::from_bits(u128::from(name == "host") + 2), created_ns: 0, ..Network::named(name) }
 }
 
 fn to_json(network: &Network, containers: &[Arc<Container>]) -> Value {

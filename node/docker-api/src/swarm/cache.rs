@@ -43,7 +43,7 @@ type Specs = OnceCache<(ServiceId, Version), Option<Arc<DockerSpec>>>;
 
 /// The channel to the task that queries the leader.
 #[derive(Default)]
-pub(super) struct ResponseCache(OnceLock<mpsc::Sender<Reader>>);
+struct ResponseCache(OnceLock<mpsc::Sender<Reader>>);
 
 /// The cluster at one log position. Data that is fetched for it may be newer, but never older.
 pub(super) struct Snapshot {
@@ -57,7 +57,8 @@ pub(super) struct Snapshot {
 
 /// Returns an up-to-date snapshot of the cluster.
 pub(super) async fn snapshot(engine: &Engine) -> Result<Arc<Snapshot>, ApiError> {
-    let readers = engine.swarm.memory.0.get_or_init(|| {
+    let cache = engine.state::<ResponseCache>();
+    let readers = cache.0.get_or_init(|| {
         let (readers, waiting) = mpsc::channel(MAX_BATCH_READERS);
         tokio::spawn(serve(engine.client.clone(), waiting));
         readers

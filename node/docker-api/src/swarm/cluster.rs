@@ -11,9 +11,8 @@ use serde_json::{Value, json};
 
 use super::cache::{self, Snapshot};
 use super::fields::{self, Fields};
-use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{ApiError, ApiResult, Call, reply};
+use crate::wire::{Access, ApiError, ApiResult, Call, reply};
 
 /// The name that Docker gives every swarm.
 const DEFAULT_SWARM_NAME: &str = "default";

@@ -31,7 +31,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shared stream, which exists while there are subscribers.
 #[derive(Default)]
-pub(super) struct EventHub(Mutex<Option<WeakSender<SharedEvent>>>);
+struct EventHub(Mutex<Option<WeakSender<SharedEvent>>>);
 
 #[derive(Clone)]
 struct SharedEvent {
@@ -52,7 +52,7 @@ pub(crate) async fn follow(engine: &Engine, since_ns: Option<u64>, until_ns: Opt
     // Without a leader, a manager sends the events that it has and continues once a leader is
     // elected.
     let (client, now_ms) = (engine.client.allow_stale(), now_ms());
-    let Some(live) = engine.swarm.events.subscribe(&client, now_ms).await else { return stream::empty().boxed() };
+    let Some(live) = engine.state::<EventHub>().subscribe(&client, now_ms).await else { return stream::empty().boxed() };
     let is_behind = since_ns.is_some() || until_ns.is_some();
     let since_ms = if is_behind { since_ns.unwrap_or_default() / 1_000_000 } else { now_ms };
     let until_ms = until_ns.map(|until| until / 1_000_000);

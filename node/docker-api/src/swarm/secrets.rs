@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 
 use super::fields::{self, Fields};
 use super::{cache, cluster, removal};
-use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
+use crate::wire::{Access, ApiError, ApiResult, Call, Filters, reply};
 
 /// The client's spec of a secret or config.
 struct Spec {

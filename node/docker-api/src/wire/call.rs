@@ -16,8 +16,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::drain_body::DrainOnDrop;
-use super::{ApiError, Filters, Version};
-use crate::endpoints::Access;
+use super::{Access, ApiError, Filters, Version};
 
 /// The maximum size of a JSON body. A config can be one megabyte, plus a third for base64.
 const MAX_JSON_BYTES: usize = 4 << 20;
@@ -41,7 +40,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    pub(super) fn new(
+    pub(crate) fn new(
         (mut head, body): (Parts, DrainOnDrop),
         version: Version,
         object: &str,

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// A request body that is drained when dropped, unless an endpoint has taken it.
-pub(super) struct DrainOnDrop(pub(super) Option<Incoming>);
+pub(crate) struct DrainOnDrop(pub(super) Option<Incoming>);
 
 impl From<Incoming> for DrainOnDrop {
     fn from(body: Incoming) -> Self {

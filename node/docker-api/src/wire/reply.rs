@@ -67,7 +67,7 @@ pub(crate) fn switching(protocol: &'static str, media_type: &'static str) -> Api
     Ok(reply)
 }
 
-pub(super) fn error_response(fault: &ApiError) -> Reply {
+pub(crate) fn error_response(fault: &ApiError) -> Reply {
     with(fault.status, &json!({ "message": fault.message }))
 }
 

@@ -10,8 +10,9 @@ use futures::future::BoxFuture;
 
 use super::Progress;
 use crate::engine::Engine;
+use crate::host::ARCHITECTURE;
 use crate::image::catalog::Catalog;
-use crate::image::{ARCHITECTURE, image_error, parse_reference};
+use crate::image::{image_error, parse_reference};
 use crate::wire::ApiError;
 
 /// Returns the client's credentials for a registry.
@@ -110,7 +111,7 @@ impl BuildDependencies {
 
     /// Makes sure that an image is present and leased, and returns its configuration.
     async fn ensure_image(&mut self, supply: &ImageFetcher<'_>, name: &str) -> Result<ImageConfig, ApiError> {
-        let store = supply.engine.images.store()?;
+        let store = supply.engine.image_store()?;
         if !self.images.contains_key(name) {
             supply.progress.step(&format!("load metadata for {name}"), supply.fetch(name)).await?;
             self.images.insert(name.to_owned(), store.lease(name).map_err(image_error)?);
@@ -126,7 +127,7 @@ impl ImageFetcher<'_> {
     /// Pulls an image if it is missing, a pull was requested, or its name points to a different
     /// image in the cluster.
     async fn fetch(&self, name: &str) -> Result<(), ApiError> {
-        let store = self.engine.images.store()?;
+        let store = self.engine.image_store()?;
         let is_here = store.resolve(name).is_some_and(|here| self.catalog.find(name).ok().is_none_or(|meant| meant.id == here.id));
         if is_here && !self.is_anew {
             return Ok(());

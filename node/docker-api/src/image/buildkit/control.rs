@@ -19,8 +19,9 @@ use super::messages::{
 };
 use super::session::{SessionHeaders, tunnel_session};
 use crate::engine::Engine;
+use crate::host::ARCHITECTURE;
 use crate::image::build::unsupported;
-use crate::image::{ARCHITECTURE, prune};
+use crate::image::prune;
 use crate::wire::ApiError;
 
 /// The advertised capabilities. With these, a client returns the build result without reading its

@@ -16,6 +16,7 @@ use super::messages::{
     Empty, GatewaySolveRequest, GatewaySolveResponse, Return, SolveRequest, SolveResponse, SolveResult, StatusResponse, StringMap, Text,
 };
 use super::request::BuildOptions;
+use super::session::Sessions;
 use super::source::ContextSource;
 use super::{policy, status};
 use crate::engine::Engine;
@@ -127,13 +128,13 @@ async fn build_image(
     if order.names_caches {
         progress.step("--cache-from was ignored: each host uses its own build cache", async { Ok(()) }).await?;
     }
-    let session = engine.images.sessions.find(&solve.session).await?;
+    let session = engine.state::<Sessions>().find(&solve.session).await?;
     let source = ContextSource::open(engine, &order, &session, progress).await?;
     let (dockerfile, ignored) = progress.step(&format!("load build definition from {}", order.file), source.dockerfile()).await?;
     let mut built = pb::BuildOrder { dockerfile, ..order.built.clone() };
     let needs = BuildDependencies::resolve(engine, &built, &|registry| session.clone().login(registry).boxed(), progress).await?;
     if !solve.policy_session.is_empty() {
-        policy::check(&engine.images.sessions.find(&solve.policy_session).await?, &needs).await?;
+        policy::check(&engine.state::<Sessions>().find(&solve.policy_session).await?, &needs).await?;
     }
     for id in &needs.secrets {
         built.secrets.extend(session.secret(id).await?.map(|secret| (id.clone(), secret)));

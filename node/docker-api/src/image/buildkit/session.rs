@@ -37,7 +37,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 
 /// The open sessions, by ID.
 #[derive(Default)]
-pub(in crate::image) struct Sessions(watch::Sender<BTreeMap<String, Session>>);
+pub(super) struct Sessions(watch::Sender<BTreeMap<String, Session>>);
 
 /// A gRPC channel to a client.
 #[derive(Clone)]
@@ -67,7 +67,7 @@ pub(super) fn tunnel_session(engine: Arc<Engine>, names: SessionHeaders, incomin
     let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER_BYTES), CancellationToken::new());
     let (outgoing, mut inwards) = tokio::io::split(theirs);
     let (over, ends) = (gone.clone(), gone.drop_guard());
-    tokio::spawn(async move { engine.images.sessions.register(names, TokioIo::new(ours), over).await });
+    tokio::spawn(async move { engine.state::<Sessions>().register(names, TokioIo::new(ours), over).await });
     let passing = async move {
         let _ends = ends;
         let mut incoming = StreamReader::new(incoming.map_ok(|Data { data }| Bytes::from(data)).map_err(io::Error::other));

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use super::request::BuildOptions;
-use super::session::Session;
+use super::session::{Session, Sessions};
 use super::transfer::FileSelection;
 use crate::engine::Engine;
 use crate::image::build::{self, BuildDependencies, Progress, unsupported};
@@ -45,7 +45,7 @@ impl<'a> ContextSource<'a> {
     /// separate session.
     async fn session_for(&self, folder: &str) -> Result<Session, ApiError> {
         match self.order.sessions.get(folder) {
-            Some(id) => self.engine.images.sessions.find(id).await,
+            Some(id) => self.engine.state::<Sessions>().find(id).await,
             None => Ok(self.session.clone()),
         }
     }

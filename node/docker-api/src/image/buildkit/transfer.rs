@@ -73,12 +73,8 @@ impl FileSelection {
     /// Fetches the files that changed since the last build from this directory. Returns the synced
     /// directory and a guard that keeps it alive.
     pub(super) async fn fetch_incremental(&self, engine: &Engine, session: &Session) -> Result<(PathBuf, RemoteContext), ApiError> {
-        let sent = engine
-            .images
-            .builder()?
-            .remote_context(&format!("{} {}", session.key, self.paths.join(" ")))
-            .await
-            .map_err(ApiError::internal)?;
+        let sent =
+            engine.builder()?.remote_context(&format!("{} {}", session.key, self.paths.join(" "))).await.map_err(ApiError::internal)?;
         let transfer = Transfer::start(self, session).await?;
         let listing: Vec<u8> =
             transfer.files.iter().flat_map(|file| [fingerprint(file).as_bytes(), b" ", &file.path, b"\0"].concat()).collect();

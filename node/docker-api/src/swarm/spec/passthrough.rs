@@ -11,7 +11,7 @@ use cluster_types::ServiceSpec;
 use serde_json::{Map, Value};
 
 use super::{docker_json, translate};
-use crate::network::mode_of;
+use crate::builtin_network::mode_of;
 use crate::swarm::fields::is_zero;
 
 /// The label's value is a JSON object that maps paths to the client's values.

@@ -9,7 +9,7 @@ use cluster_types::{
 };
 
 use super::{container, passthrough};
-use crate::network::mode_of;
+use crate::builtin_network::mode_of;
 use crate::swarm::fields::Fields;
 
 pub(super) fn read(spec: &Fields<'_>, networks: &[NetworkView]) -> ServiceSpec {

@@ -7,11 +7,12 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use cluster_listener::{ClientQuota, QuotaPermit};
 use futures::FutureExt as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::endpoints::Access;
+use crate::wire::Access;
 
 /// The maximum number of connections of one reader. A log collector needs one for each container on
 /// its host.
@@ -29,25 +30,21 @@ const COOLDOWN_FACTOR: u32 = 3;
 
 /// The limits for the readers of one socket or port.
 pub(crate) struct ClientLimits {
-    seats: Arc<Semaphore>,
-    readers: Mutex<HashMap<String, Weak<ReaderQuota>>>,
-}
-
-/// The quota of one reader.
-struct ReaderQuota {
-    seats: Arc<Semaphore>,
-    turns: Arc<Semaphore>,
+    connections: Arc<ClientQuota<String>>,
+    /// The request slots of each reader that has a connection or a slot in its cooldown.
+    request_slots: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
 /// A permit for one connection.
 pub(crate) struct ConnectionPermit {
     pub(super) access: Access,
-    reader: Option<(Arc<ReaderQuota>, [OwnedSemaphorePermit; 2])>,
+    /// A reader's request slots, and the permit that counts this connection.
+    reader: Option<(Arc<Semaphore>, QuotaPermit<String>)>,
 }
 
 impl Default for ClientLimits {
     fn default() -> Self {
-        Self { seats: Arc::new(Semaphore::new(MAX_READER_CONNECTIONS)), readers: Mutex::default() }
+        Self { connections: ClientQuota::new(MAX_CONNECTIONS_PER_READER, MAX_READER_CONNECTIONS), request_slots: Mutex::default() }
     }
 }
 
@@ -58,34 +55,27 @@ impl ClientLimits {
         if access == Access::Full {
             return Some(ConnectionPermit { access, reader: None });
         }
-        let (seat, who) = (Arc::clone(&self.seats).try_acquire_owned().ok()?, who());
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
-        readers.retain(|_, reader| reader.strong_count() > 0);
-        let new = || {
-            Arc::new(ReaderQuota {
-                seats: Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER)),
-                turns: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)),
-            })
-        };
-        let reader = readers.get(&who).and_then(Weak::upgrade).unwrap_or_else(new);
-        readers.insert(who, Arc::downgrade(&reader));
-        let own = Arc::clone(&reader.seats).try_acquire_owned().ok()?;
-        Some(ConnectionPermit { access, reader: Some((reader, [seat, own])) })
+        let connection = self.connections.try_acquire(who)?;
+        let mut readers = self.request_slots.lock().unwrap_or_else(PoisonError::into_inner);
+        readers.retain(|_, slots| slots.strong_count() > 0);
+        let slots = readers.get(connection.client()).and_then(Weak::upgrade);
+        let slots = slots.unwrap_or_else(|| Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)));
+        readers.insert(connection.client().clone(), Arc::downgrade(&slots));
+        Some(ConnectionPermit { access, reader: Some((slots, connection)) })
     }
 }
 
 impl ConnectionPermit {
     /// Runs a request handler once the caller has a free slot.
     pub(super) async fn throttle<T>(&self, answer: impl Future<Output = T>) -> T {
-        let Some((reader, _)) = &self.reader else { return answer.await };
-        let (turn, begun, mut answer) = (Arc::clone(&reader.turns).acquire_owned().await, Instant::now(), pin!(answer));
+        let Some((slots, _)) = &self.reader else { return answer.await };
+        let (turn, begun, mut answer) = (Arc::clone(slots).acquire_owned().await, Instant::now(), pin!(answer));
         let Ok(made) = timeout(SLOT_TIMEOUT, &mut answer).await else {
             drop(turn);
             return answer.await;
         };
-        // Keep the quota alive during the cooldown, so that reconnecting does not reset it.
-        let held = (turn, Arc::clone(reader));
-        tokio::spawn(sleep(begun.elapsed() * COOLDOWN_FACTOR).map(|()| drop(held)));
+        // The permit keeps the slots alive during the cooldown, so reconnecting does not reset it.
+        tokio::spawn(sleep(begun.elapsed() * COOLDOWN_FACTOR).map(|()| drop(turn)));
         made
     }
 }

@@ -1,11 +1,16 @@
 //! Accepts connections, checks the caller's access level and dispatches each request to its
 //! endpoint.
 
+mod hangups;
+mod header_limits;
+mod limits;
+
 use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_listener::{Limits, Listener};
 use futures::FutureExt as _;
 use http::{HeaderValue, Method, Request, StatusCode};
 use hyper::body::Incoming;
@@ -18,21 +23,19 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::drain_body::DrainOnDrop;
-use super::hangups::HangupWatcher;
-use super::header_limits::HeaderTimer;
-use super::limits::{ClientLimits, ConnectionPermit, MAX_CONNECTIONS_PER_READER, MAX_READER_CONNECTIONS};
-use super::reply::{self, ApiResult, Reply};
-use super::{ApiError, Call, Version};
-use crate::endpoints::{self, Access};
+use crate::endpoints;
 use crate::engine::Engine;
+use crate::wire::reply::{self, Reply};
+use crate::wire::{Access, ApiError, ApiResult, Call, DrainOnDrop, Version};
+use hangups::HangupWatcher;
+use header_limits::HeaderTimer;
+pub(crate) use limits::{ClientLimits, ConnectionPermit};
+use limits::{MAX_CONNECTIONS_PER_READER, MAX_READER_CONNECTIONS};
 
 /// The size of a connection's read and write buffers.
 const BUFFER_BYTES: usize = 128 << 10;
 /// How long to drain a client's input after its connection has ended.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The delay after a failed accept, which may mean that the process is out of file descriptors.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns a future that serves the API on a socket forever.
 ///
@@ -40,15 +43,17 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Fails if the process is out of file descriptors.
 pub(crate) fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access) -> io::Result<impl Future<Output = ()>> {
     let hangups = HangupWatcher::new()?;
-    Ok(async move { tokio::join!(hangups.run(), accept(&engine, &listener, access, &hangups)).0 })
+    Ok(async move { tokio::join!(hangups.run(), accept(&engine, listener, access, &hangups)).0 })
 }
 
-async fn accept(engine: &Arc<Engine>, listener: &UnixListener, access: Access, hangups: &Arc<HangupWatcher>) {
+async fn accept(engine: &Arc<Engine>, listener: UnixListener, access: Access, hangups: &Arc<HangupWatcher>) {
     let room = ClientLimits::default();
+    // `room` limits the clients, because it identifies them by container and not by address.
+    let mut listener = Listener::new("Docker API socket", listener, Limits::NONE);
     loop {
-        if let Err(error) = listener.accept().await.and_then(|(stream, _)| spawn_connection(engine, stream, access, &room, hangups)) {
-            tracing::warn!(%error, "failed to accept a Docker API connection");
-            tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+        let (stream, ..) = listener.accept().await;
+        if let Err(error) = spawn_connection(engine, stream, access, &room, hangups) {
+            listener.back_off(&error).await;
         }
     }
 }

@@ -14,9 +14,10 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::container::{create_request::CommandLine, find_container};
-use crate::endpoints::{Endpoint, endpoints};
+use super::create_request::CommandLine;
+use super::find_container;
 use crate::engine::Engine;
+use crate::handler::{Endpoint, endpoints};
 use crate::wire::hijack::{self, AttachOptions, HijackedConnection};
 use crate::wire::{ApiError, ApiResult, Call, DetachKeys, go, reply};
 
@@ -34,7 +35,7 @@ const KILLED_EXIT_CODE: i32 = 137;
 
 /// The exec instances, by ID.
 #[derive(Default)]
-pub(crate) struct Execs(Mutex<BTreeMap<String, Arc<ExecInstance>>>);
+pub(super) struct Execs(Mutex<BTreeMap<String, Arc<ExecInstance>>>);
 
 struct ExecInstance {
     id: String,
@@ -74,7 +75,7 @@ struct ExecConfig {
 
 impl Execs {
     /// Returns the IDs of the running exec instances in a container, or `null` if there are none.
-    pub(crate) fn running_in(&self, container: &str) -> Value {
+    pub(super) fn running_in(&self, container: &str) -> Value {
         let ids: Vec<String> = lock(&self.0)
             .values()
             .filter(|known| known.container.id == container && known.stage() == ExecState::Running)
@@ -155,12 +156,13 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
         stage: Mutex::new((ExecState::Created, Instant::now())),
     };
     known.emit_event(plain, "exec_create");
-    engine.execs.add(known);
+    engine.state::<Execs>().add(known);
     reply::created(&json!({ "Id": id }))
 }
 
 async fn start(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
-    let (plain, known, how) = (engine.standalone()?, engine.execs.find(&call.object)?, go::read::<ExecConfig>(&call.json().await?)?);
+    let (plain, known, how) =
+        (engine.standalone()?, engine.state::<Execs>().find(&call.object)?, go::read::<ExecConfig>(&call.json().await?)?);
     plain.find(&known.container.id).await?.ensure_running()?;
     if !known.advance(ExecState::Created, ExecState::Running) {
         return Err(ApiError::conflict(format!("exec command {} has already run", known.id)));
@@ -221,16 +223,16 @@ async fn run(plain: &StandaloneEngine, known: &ExecInstance, line: &mut Hijacked
 }
 
 async fn resize(engine: &Arc<Engine>, call: Call) -> ApiResult {
-    engine.execs.find(&call.object)?.size.send_replace(size(&call)?);
+    engine.state::<Execs>().find(&call.object)?.size.send_replace(size(&call)?);
     reply::empty(StatusCode::OK)
 }
 
-pub(crate) fn size(call: &Call) -> Result<TerminalSize, ApiError> {
+pub(super) fn size(call: &Call) -> Result<TerminalSize, ApiError> {
     Ok(TerminalSize { rows: call.number("h")?.unwrap_or_default(), columns: call.number("w")?.unwrap_or_default() })
 }
 
 async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
-    let known = engine.execs.find(&call.object)?;
+    let known = engine.state::<Execs>().find(&call.object)?;
     let (asked, stage) = (&known.asked, known.stage());
     let process = json!({ "tty": asked.tty, "entrypoint": asked.cmd.0.first(), "arguments": asked.cmd.0.get(1..), "privileged": asked.privileged, "user": asked.user });
     reply::json(&json!({

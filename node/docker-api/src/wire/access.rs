@@ -1,0 +1,10 @@
+//! The access levels of API clients.
+
+/// A caller's access level.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Access {
+    /// May list and inspect objects and follow events, but not read files, contents or keys.
+    Read,
+    /// May do everything, which is equivalent to root on every host.
+    Full,
+}
