@@ -14,9 +14,9 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 
-use crate::endpoints::Access;
 use crate::engine::Engine;
-use crate::wire::serve;
+use crate::server::serve;
+use crate::wire::Access;
 use cluster_runtime::DockerSockets;
 use futures::future::OptionFuture;
 use tokio::net::{TcpListener, UnixListener};
