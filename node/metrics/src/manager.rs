@@ -5,17 +5,13 @@ use std::time::Duration;
 
 use cluster_manager::{ClusterMetrics, ServiceMetrics};
 use cluster_raft::Raft;
-use cluster_types::{NodeState, TaskState};
+use cluster_types::TaskState;
 
 use crate::page::Page;
-use crate::swarm;
+use crate::swarm::{self, NODE_STATES};
 
 /// A voter counts as absent if the leader has had no response from it for this long.
 const SILENCE: Duration = Duration::from_secs(2);
-
-/// The node states and their label values.
-pub(crate) const NODE_STATES: [(NodeState, &str); 4] =
-    [(NodeState::Unknown, "unknown"), (NodeState::Ready, "ready"), (NodeState::Disconnected, "disconnected"), (NodeState::Down, "down")];
 
 /// Writes the manager metrics. A worker reports only that it is not a manager, and zeros for the
 /// Swarm metrics.

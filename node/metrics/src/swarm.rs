@@ -3,12 +3,15 @@
 //! for manager metrics.
 
 use cluster_manager::ClusterMetrics;
-use cluster_types::TaskState;
+use cluster_types::{NodeState, TaskState};
 
-use crate::manager::NODE_STATES;
 use crate::page::Page;
 use cluster_host::machine;
 use cluster_membership::NodeHandle;
+
+/// The node states and their label values.
+pub(crate) const NODE_STATES: [(NodeState, &str); 4] =
+    [(NodeState::Unknown, "unknown"), (NodeState::Ready, "ready"), (NodeState::Disconnected, "disconnected"), (NodeState::Down, "down")];
 
 /// Writes Docker's container and host metrics.
 pub(crate) fn engine(page: &mut Page, part: Option<&NodeHandle>, running: u64, stopped: u64) {

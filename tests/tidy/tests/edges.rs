@@ -119,7 +119,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-compose", &["cluster-types"]),
     ("cluster-dockerfile", &["cluster-types"]),
     // No daemon: the daemon may serve front ends itself.
-    ("cluster-client", &["cluster-types", "cluster-api"]),
+    ("cluster-client", &["cluster-types", "cluster-api", "cluster-archive", "cluster-compose", "cluster-dockerfile"]),
     ("cluster-archive", &[]),
     ("cluster-fake-runtime", &["cluster-types", "cluster-archive", "cluster-runtime"]),
     (

@@ -124,19 +124,20 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         }
         Operation::Rebalance => Ok(rebalance::plan(view, now, None).iter().map(rebalance::Move::change).collect()),
         Operation::RemoveNode(id) => Ok(vec![Change::Remove { key: ObjectKey::Node(*id), expect: None }]),
-        Operation::Join(id, description) => {
-            let node = Node {
-                meta: Meta::default(),
-                id: *id,
-                spec: cluster_types::NodeSpec::default(),
-                description: NodeDescription::clone(description),
-                status: NodeStatus::default(),
-                manager: None,
-                number: None,
-                network: NodeNetwork::default(),
-            };
-            Ok(vec![Change::Create(Object::Node(Arc::new(node)))])
-        }
+        Operation::Join(id, description) => Ok(vec![Change::Create(Object::Node(Arc::new(new_node(*id, description))))]),
+    }
+}
+
+fn new_node(id: NodeId, description: &NodeDescription) -> Node {
+    Node {
+        meta: Meta::default(),
+        id,
+        spec: cluster_types::NodeSpec::default(),
+        description: description.clone(),
+        status: NodeStatus::default(),
+        manager: None,
+        number: None,
+        network: NodeNetwork::default(),
     }
 }
 
