@@ -9,7 +9,7 @@ use cluster_types::{Placement, RegistryCredentials};
 
 #[test]
 fn the_log_of_each_earlier_version_is_read() {
-    for written in cluster_golden::written("raft") {
+    for written in cluster_golden::golden_paths("raft") {
         let dir = tempfile::tempdir().unwrap();
         for file in fs::read_dir(&written).unwrap().map(Result::unwrap) {
             fs::copy(file.path(), dir.path().join(file.file_name())).unwrap();
@@ -27,7 +27,7 @@ fn the_log_of_each_earlier_version_is_read() {
 /// written once it is used.
 #[test]
 fn the_state_of_each_earlier_version_is_written_as_it_was() {
-    for written in cluster_golden::written("snapshot") {
+    for written in cluster_golden::golden_paths("snapshot") {
         let bytes = fs::read(&written).unwrap();
         assert!(State::decode(&bytes).unwrap().encode() == bytes, "{} is written differently now", written.display());
     }
@@ -36,7 +36,7 @@ fn the_state_of_each_earlier_version_is_written_as_it_was() {
 #[test]
 fn credential_helpers_and_image_platforms_are_stored_as_they_were() {
     fn reread<T: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> T {
-        let bytes = fs::read(cluster_golden::written(name).remove(0)).unwrap();
+        let bytes = fs::read(cluster_golden::golden_paths(name).remove(0)).unwrap();
         let (value, mut again) = (codec::read(&bytes).unwrap(), Vec::new());
         codec::write(&mut again, &value).unwrap();
         assert_eq!(again, bytes, "{name}");
@@ -48,7 +48,7 @@ fn credential_helpers_and_image_platforms_are_stored_as_they_were() {
 
 #[test]
 fn a_node_timeout_is_stored_with_format_15() {
-    let written = cluster_golden::written("snapshot-with-node-timeout").remove(0);
+    let written = cluster_golden::golden_paths("snapshot-with-node-timeout").remove(0);
     let bytes = fs::read(&written).unwrap();
     let state = State::decode(&bytes).unwrap();
     let view = state.view();

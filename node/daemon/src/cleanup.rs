@@ -11,14 +11,14 @@ use cluster_membership::leave;
 ///
 /// # Errors
 /// A daemon is still running, or the runtime or the network cannot be opened.
-pub async fn clear(config: &DaemonConfig) -> Result<(), DaemonError> {
+pub async fn clean_up_host(config: &DaemonConfig) -> Result<(), DaemonError> {
     let _lock = files::lock(config)?;
     let containers = containers::open(config).await?;
     if let Some(plain) = &containers.plain {
         plain.remove_all().await;
     }
     leave::remove_containers(containers.runtime.as_ref()).await;
-    leave::close_ways(containers.data_path.as_ref()).await;
+    leave::reset_data_path(containers.data_path.as_ref()).await;
     if let Some(network) = &containers.network {
         network.close().await;
     }

@@ -13,8 +13,8 @@ use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, LogLimits, Runtime, ShimC
 use cluster_standalone::{StandaloneConfig, StandaloneEngine};
 
 use crate::data_path::HostDataPath;
-use crate::successor::Successor;
-use cluster_distribution::{ImageService, OwnRegistry, tags};
+use crate::successor::UpgradeLauncher;
+use cluster_distribution::{ImageService, NodeRegistry, tags};
 use cluster_host::config::{CERTIFICATE_DIRS, DaemonConfig, RuntimeKind};
 use cluster_host::error::DaemonError;
 use cluster_host::{pool, requirements};
@@ -22,7 +22,7 @@ use cluster_membership::Engine;
 use cluster_types::REGISTRY_PORT;
 
 /// The interval between checks for low disk space.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The container runtime and the services that it depends on.
 #[derive(Clone)]
@@ -48,7 +48,7 @@ impl Containers {
             network: self.network.clone(),
             data_path: Arc::clone(&self.data_path),
             store: Arc::clone(&self.store),
-            successor: Arc::new(Successor::of(config)),
+            successor: Arc::new(UpgradeLauncher::new(config)),
             tags: self.images.as_ref().map(|images| tags::resolver(images.builder.images.clone(), Arc::clone(&images.registry))),
             registry_port: self.images.as_ref().map(|_| REGISTRY_PORT),
         }
@@ -82,8 +82,8 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     };
     let images =
         ImageStore::open_with(&config.data_dir.join("images"), store).map_err(DaemonError::host("failed to open the image store"))?;
-    let registry = Arc::new(OwnRegistry::open(config.data_dir.join("registry"), images.clone())?);
-    let tag = tag(config)?;
+    let registry = Arc::new(NodeRegistry::open(config.data_dir.join("registry"), images.clone())?);
+    let tag = load_or_create_tag(config)?;
     let network = NetworkConfig { tag: tag.clone(), dir: config.data_dir.join("network") };
     let network = HostNetwork::open(network).await.map_err(DaemonError::host("failed to set up the container network"))?;
     let settings = EmbeddedConfig {
@@ -101,11 +101,11 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
     let plain = Some(StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?);
     // Start this only after all containers are loaded, so that their images count as in use.
-    tokio::spawn(keep_room(images.clone()));
+    tokio::spawn(reclaim_space(images.clone()));
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: BuildConcurrency::default() };
     builder.kill_orphaned_builds().await.map_err(DaemonError::host("failed to stop orphaned builds"))?;
-    let store = Arc::new(cluster_distribution::Store {
+    let store = Arc::new(cluster_distribution::HostImageStore {
         builder: builder.clone(),
         runtime: runtime.clone(),
         registry: Arc::clone(&registry),
@@ -117,19 +117,19 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
 
 /// Periodically removes unused images while the disk is nearly full, whatever filled it. Also
 /// returns the memory that builds and pushes have freed to the OS.
-async fn keep_room(images: ImageStore) {
+async fn reclaim_space(images: ImageStore) {
     loop {
         if let Err(error) = images.free_space().await {
             tracing::warn!(%error, "failed to remove unused images");
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(DISK_CHECK_INTERVAL).await;
         cluster_runtime::allocator::trim();
     }
 }
 
 /// Returns the short tag that distinguishes this daemon's interfaces, nftables tables and cgroups
 /// from those of other daemons on the host. It is generated on first use.
-fn tag(config: &DaemonConfig) -> Result<String, DaemonError> {
+fn load_or_create_tag(config: &DaemonConfig) -> Result<String, DaemonError> {
     let path = config.data_dir.join("tag");
     if let Ok(tag) = std::fs::read_to_string(&path) {
         return Ok(tag);

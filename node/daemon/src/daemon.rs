@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use cluster_api::Identity;
 use cluster_api::authz::{AuthzLayer, CallerStatus};
-use cluster_distribution::{OwnRegistry, Place};
+use cluster_distribution::{LocalNode, NodeRegistry};
 use cluster_host::config::LogFormat;
 use cluster_host::{DaemonConfig, DaemonError, files, machine, socket};
 use cluster_membership::{Host, Membership, autolock, leases, readdress, renewal};
@@ -32,8 +32,8 @@ use crate::{docker, key_handoff, shutdown, shutdown_unit};
 /// # Errors
 /// The host, the socket or the stored membership cannot be used.
 pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
-    start_log(config.log_format);
-    dump_nothing().map_err(DaemonError::host("failed to disable core dumps"))?;
+    init_logging(config.log_format);
+    disable_core_dumps().map_err(DaemonError::host("failed to disable core dumps"))?;
     if let Err(error) = open_files::raise() {
         tracing::warn!(%error, "failed to raise the open file limit");
     }
@@ -46,14 +46,14 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     let result = runtime.block_on(serve(config, key));
     runtime.shutdown_timeout(socket::DRAIN_TIMEOUT);
     match result? {
-        Ending::Stop => Ok(()),
-        Ending::Succeed(key) => Err(succeed(&program, key)),
+        ExitAction::Stop => Ok(()),
+        ExitAction::Upgrade(key) => Err(exec_new_binary(&program, key)),
     }
 }
 
 /// Disables core dumps, so that a crash does not write the keys and secrets of the daemon or its
 /// containers to disk. A service can enable core dumps by setting its own limit.
-fn dump_nothing() -> nix::Result<()> {
+fn disable_core_dumps() -> nix::Result<()> {
     nix::sys::prctl::set_dumpable(false)?;
     let (_, most) = getrlimit(Resource::RLIMIT_CORE)?;
     setrlimit(Resource::RLIMIT_CORE, 0, most)
@@ -61,19 +61,19 @@ fn dump_nothing() -> nix::Result<()> {
 
 /// The action to take after a graceful shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ending {
+enum ExitAction {
     /// Exit the process.
     Stop,
     /// Execute the new binary in the same process, so that the service manager sees no restart.
     /// Contains the unlock key to hand over.
-    Succeed(Option<UnlockKey>),
+    Upgrade(Option<UnlockKey>),
 }
 
 /// Replaces this process with `program`. Returns only if `exec` fails.
-fn succeed(program: &Path, key: Option<UnlockKey>) -> DaemonError {
+fn exec_new_binary(program: &Path, key: Option<UnlockKey>) -> DaemonError {
     let mut next = std::process::Command::new(program);
     next.args(std::env::args_os().skip(1));
-    if let Some(Err(error)) = key.map(|key| key_handoff::leave(&mut next, key)) {
+    if let Some(Err(error)) = key.map(|key| key_handoff::hand_over(&mut next, key)) {
         tracing::warn!(%error, "failed to hand over the unlock key: the new version must be unlocked manually");
     }
     if let Err(error) = open_files::restore(std::process::id()) {
@@ -82,7 +82,7 @@ fn succeed(program: &Path, key: Option<UnlockKey>) -> DaemonError {
     DaemonError::host("failed to execute the new binary")(next.exec())
 }
 
-fn start_log(format: LogFormat) {
+fn init_logging(format: LogFormat) {
     // openraft logs every failed call, several times a second. `cluster-raft` logs each state
     // change once instead.
     let filter = tracing_subscriber::EnvFilter::try_from_env("CLUSTER_LOG").unwrap_or_else(|_| "info,openraft=error".into());
@@ -94,8 +94,8 @@ fn start_log(format: LogFormat) {
     };
 }
 
-async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, DaemonError> {
-    files::private_directory(&config.data_dir).map_err(DaemonError::host("failed to open the data directory"))?;
+async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitAction, DaemonError> {
+    files::create_private_directory(&config.data_dir).map_err(DaemonError::host("failed to open the data directory"))?;
     let _lock = files::lock(&config)?;
     let listener = socket::listen(&config.socket).map_err(DaemonError::host("failed to open the socket"))?;
     let containers = containers::open(&config).await?;
@@ -104,25 +104,25 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
     // Serve the Docker API before waiting for the unlock key, so that `docker swarm unlock` works
     // too.
     let _docker = docker::open(&config, &containers).await?;
-    if let Some(ending) = autolock::unlock(&host, &listener, key, end_signal()).await? {
+    if let Some(ending) = autolock::unlock(&host, &listener, key, wait_for_signal()).await? {
         return Ok(ending);
     }
     let membership = resume(host, &containers).await?;
     let _leases = containers.plain.clone().map(|plain| leases::start(&membership, plain));
     let _metrics = serve_metrics(&membership, &containers).await?;
-    let keeper = tokio::spawn(renewal::keep_certificate(Arc::clone(&membership)));
-    let follower = tokio::spawn(readdress::follow(Arc::clone(&membership)));
+    let keeper = tokio::spawn(renewal::run(Arc::clone(&membership)));
+    let follower = tokio::spawn(readdress::watch_address(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
     // Clients of the Unix socket have no certificate, so this lookup never rejects a caller.
     let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
-    ready();
+    notify_ready();
     let stop = CancellationToken::new();
     let served = server.serve_with_incoming_shutdown(socket::connections(listener), stop.cancelled());
     let ended = membership.failure();
     // Some requests never finish, such as `service logs --follow`, so the drain time is limited.
-    let ending = Cell::new(Ending::Stop);
+    let ending = Cell::new(ExitAction::Stop);
     let told = async {
-        ending.set(end_signal().await);
+        ending.set(wait_for_signal().await);
         stop.cancel();
         tokio::time::sleep(socket::DRAIN_TIMEOUT).await;
     };
@@ -131,27 +131,27 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<Ending, D
         () = told => Ok(()),
         reason = ended => Err(DaemonError::Host { step: "a daemon component stopped unexpectedly", reason }),
     };
-    if ending.get() == Ending::Stop {
+    if ending.get() == ExitAction::Stop {
         // This does nothing without systemd.
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
     }
     keeper.abort();
     follower.abort();
-    if ending.get() == Ending::Stop && machine::is_going_down().await {
+    if ending.get() == ExitAction::Stop && machine::is_shutting_down().await {
         shutdown::shut_down(&membership, containers.runtime.as_ref()).await;
     } else {
         membership.stop().await;
     }
     let _ = fs::remove_file(&config.socket);
     let key = membership.host.keyring.unlock_key();
-    result.map(|()| if ending.get() == Ending::Stop { Ending::Stop } else { Ending::Succeed(key) })
+    result.map(|()| if ending.get() == ExitAction::Stop { ExitAction::Stop } else { ExitAction::Upgrade(key) })
 }
 
 /// Resumes the stored membership, and starts the registry, which follows it.
 async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, DaemonError> {
     let registry = containers.images.as_ref().map(|images| Arc::clone(&images.registry));
     let publisher = registry.clone();
-    let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(OwnRegistry::bring_all)).await?);
+    let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(NodeRegistry::publish_local_images)).await?);
     if let Some(registry) = registry {
         registry.start();
         tokio::spawn(update_registry(Arc::clone(&membership), registry));
@@ -160,12 +160,12 @@ async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, 
 }
 
 /// Gives the registry the node's credentials and addresses whenever the membership changes.
-async fn update_registry(membership: Arc<Membership>, registry: Arc<OwnRegistry>) {
+async fn update_registry(membership: Arc<Membership>, registry: Arc<NodeRegistry>) {
     let mut changes = membership.changes();
     changes.mark_changed();
     while changes.changed().await.is_ok() {
         let node = membership.node().await;
-        registry.set_node(node.map(|node| Place {
+        registry.set_node(node.map(|node| LocalNode {
             credentials: node.credentials,
             address: node.advertise.ip(),
             managers: node.managers,
@@ -186,21 +186,21 @@ async fn serve_metrics(membership: &Arc<Membership>, containers: &Containers) ->
     cluster_metrics::open(address, sources).await.map(Some)
 }
 
-fn ready() {
+fn notify_ready() {
     tracing::info!(version = env!("CARGO_PKG_VERSION"), "the daemon is ready");
     // This does nothing without systemd.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("")]);
 }
 
-async fn end_signal() -> Ending {
+async fn wait_for_signal() -> ExitAction {
     let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::user_defined2()].map(signal);
     let [Ok(mut term), Ok(mut interrupt), Ok(mut next)] = signals else {
         return std::future::pending().await;
     };
     let ending = tokio::select! {
-        _ = term.recv() => Ending::Stop,
-        _ = interrupt.recv() => Ending::Stop,
-        _ = next.recv() => Ending::Succeed(None),
+        _ = term.recv() => ExitAction::Stop,
+        _ = interrupt.recv() => ExitAction::Stop,
+        _ = next.recv() => ExitAction::Upgrade(None),
     };
     tracing::info!(?ending, "the daemon is stopping");
     ending

@@ -15,7 +15,7 @@ use futures::StreamExt as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::dns::Names;
+use crate::dns::DnsService;
 
 /// This host's data path.
 pub(crate) struct HostDataPath {
@@ -24,7 +24,7 @@ pub(crate) struct HostDataPath {
     routers: Arc<Routers>,
     _following: AbortOnDropHandle<()>,
     _checking: AbortOnDropHandle<()>,
-    _names: Names,
+    _names: DnsService,
     _reporting: AbortOnDropHandle<()>,
 }
 
@@ -32,15 +32,15 @@ impl HostDataPath {
     /// Starts the DNS server and the background tasks that check the network, report its status and
     /// update the router.
     pub(crate) fn start(network: HostNetwork, routers: Routers) -> Self {
-        let names = Names::start(network.clone());
+        let names = DnsService::start(network.clone());
         let (told, report) = watch::channel(NodeNetwork::default());
         let routers = Arc::new(routers);
         let (found, failures) = watch::channel(None);
         let checking = AbortOnDropHandle::new(tokio::spawn(network.clone().watch_health(found)));
         // The router comes last: see `Node::network_fault`.
-        let others = [names.trouble(), failures, routers.last_error()];
-        let reporting = AbortOnDropHandle::new(tokio::spawn(merge(network.report(), others, told)));
-        let following = AbortOnDropHandle::new(tokio::spawn(follow(network.clone(), Arc::clone(&routers))));
+        let others = [names.last_error(), failures, routers.last_error()];
+        let reporting = AbortOnDropHandle::new(tokio::spawn(merge_reports(network.report(), others, told)));
+        let following = AbortOnDropHandle::new(tokio::spawn(sync_router(network.clone(), Arc::clone(&routers))));
         Self { network, report, routers, _following: following, _checking: checking, _names: names, _reporting: reporting }
     }
 }
@@ -85,7 +85,7 @@ impl DataPath for HostDataPath {
 
 /// Supervises the router and sends it the view changes that originate on this host: the cached view
 /// at startup, and the removal of unreachable hosts.
-async fn follow(network: HostNetwork, routers: Arc<Routers>) {
+async fn sync_router(network: HostNetwork, routers: Arc<Routers>) {
     let mut views = network.views();
     views.mark_changed();
     let following = async {
@@ -98,7 +98,7 @@ async fn follow(network: HostNetwork, routers: Arc<Routers>) {
 
 /// Publishes the network status, combined with the errors of the DNS server, the health checks and
 /// the router.
-async fn merge(
+async fn merge_reports(
     mut network: watch::Receiver<NodeNetwork>,
     mut others: [watch::Receiver<Option<String>>; 3],
     told: watch::Sender<NodeNetwork>,
@@ -125,12 +125,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_report_has_the_troubles_of_both() {
+    async fn a_report_combines_the_errors_of_all_sources() {
         let (network, network_said) = watch::channel(NodeNetwork { repairs: 1, ..NodeNetwork::default() });
         let (names, names_said) = watch::channel(None);
         let (routers, router_said) = watch::channel(None);
         let (told, mut report) = watch::channel(NodeNetwork::default());
-        let merging = AbortOnDropHandle::new(tokio::spawn(merge(network_said, [names_said, watch::channel(None).1, router_said], told)));
+        let merging =
+            AbortOnDropHandle::new(tokio::spawn(merge_reports(network_said, [names_said, watch::channel(None).1, router_said], told)));
         assert_eq!(report.wait_for(|report| report.repairs == 1).await.unwrap().trouble, None);
         names.send_replace(Some("no names".to_owned()));
         assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no names")).await.is_ok());

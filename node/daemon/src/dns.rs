@@ -11,33 +11,33 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The delay before retrying to bind the port.
-const RETRY: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// The prefix of the reported error while the DNS server cannot listen.
 pub(crate) const UNAVAILABLE: &str = "container DNS is unavailable";
 
 /// A handle to the DNS server, which stops when the handle is dropped.
-pub(crate) struct Names {
+pub(crate) struct DnsService {
     trouble: watch::Receiver<Option<String>>,
     _keeper: AbortOnDropHandle<()>,
 }
 
-impl Names {
+impl DnsService {
     /// Starts the DNS server. `network` identifies the container that sent each query.
     pub(crate) fn start(network: HostNetwork) -> Self {
         let (said, trouble) = watch::channel(None);
-        Self { trouble, _keeper: AbortOnDropHandle::new(tokio::spawn(keep(network, said))) }
+        Self { trouble, _keeper: AbortOnDropHandle::new(tokio::spawn(run(network, said))) }
     }
 
     /// Subscribes to the error that keeps the server from listening. The value is `None` while it
     /// is running.
-    pub(crate) fn trouble(&self) -> watch::Receiver<Option<String>> {
+    pub(crate) fn last_error(&self) -> watch::Receiver<Option<String>> {
         self.trouble.clone()
     }
 }
 
-async fn keep(network: HostNetwork, said: watch::Sender<Option<String>>) {
+async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
     let upstreams = network.upstreams();
-    let lookup = move |asker| who(&network, asker);
+    let lookup = move |asker| client_info(&network, asker);
     let _server = loop {
         match DnsServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
             Ok(server) => break server,
@@ -49,14 +49,14 @@ async fn keep(network: HostNetwork, said: watch::Sender<Option<String>>) {
                 said.send_replace(Some(text));
             }
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     };
     said.send_replace(None);
     std::future::pending().await
 }
 
 /// Returns the networks and DNS servers of the container that has `address`.
-fn who(network: &HostNetwork, address: Ipv4Addr) -> Option<ClientInfo> {
+fn client_info(network: &HostNetwork, address: Ipv4Addr) -> Option<ClientInfo> {
     let asker = network.dns_client(address)?;
     // Exclude this server's own address, which would cause a forwarding loop.
     let servers = asker.name_servers.into_iter().filter(|server| *server != RESOLVER).map(|server| SocketAddr::new(server, PORT));
@@ -94,8 +94,8 @@ mod tests {
         let config = NetworkConfig { tag: "nm".to_owned(), dir: dir.path().to_owned() };
         let network = HostNetwork::open(config).await.unwrap();
         let other = UdpSocket::bind((RESOLVER, PORT)).await.unwrap();
-        let names = Names::start(network.clone());
-        let mut trouble = names.trouble();
+        let names = DnsService::start(network.clone());
+        let mut trouble = names.last_error();
         let said = trouble.wait_for(Option::is_some).await.unwrap().clone();
         assert!(said.unwrap().starts_with("container DNS is unavailable"));
         drop(other);

@@ -22,7 +22,7 @@ pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, sta
             checks.insert(0, host_requirements().await);
             let ports = [[config.listen.port(), REGISTRY_PORT], ROUTE_PORTS].concat();
             checks.extend(network.diagnose(&ports).await);
-            checks.extend(taken_ports(&containers.data_path.report().borrow()));
+            checks.extend(port_conflicts(&containers.data_path.report().borrow()));
         }
         None => checks.push(Check::new("network", Outcome::Skipped, "this daemon uses the fake runtime")),
     }
@@ -32,7 +32,9 @@ pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, sta
 async fn host_requirements() -> Check {
     match requirements::check().await {
         Ok(()) => Check::new("host", Outcome::Passed, "the kernel and the installed programs support containers"),
-        Err(DaemonError::Lacks { what, fix }) => Check::new("host", Outcome::Failed, format!("this host lacks {what}")).fix(fix),
+        Err(DaemonError::MissingRequirement { what, fix }) => {
+            Check::new("host", Outcome::Failed, format!("this host lacks {what}")).fix(fix)
+        }
         Err(error) => Check::new("host", Outcome::Failed, error.to_string()),
     }
 }
@@ -49,7 +51,7 @@ fn session(status: &pb::StatusResponse) -> Check {
 }
 
 /// Returns a check result for each required port that another program uses.
-fn taken_ports(report: &NodeNetwork) -> Vec<Check> {
+fn port_conflicts(report: &NodeNetwork) -> Vec<Check> {
     let published =
         report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.as_str()));
     let problems = || report.trouble.iter().flat_map(|trouble| trouble.split("; ")).map(ToOwned::to_owned);
@@ -79,7 +81,7 @@ mod tests {
         let trouble = format!("{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use", dns::UNAVAILABLE);
         let report =
             NodeNetwork { trouble: Some(trouble), conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
-        let outcomes: Vec<Outcome> = taken_ports(&report).iter().map(|check| check.outcome).collect();
+        let outcomes: Vec<Outcome> = port_conflicts(&report).iter().map(|check| check.outcome).collect();
         assert_eq!(outcomes, [Outcome::Failed, Outcome::Warning, Outcome::Warning]);
     }
 }

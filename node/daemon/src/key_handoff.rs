@@ -13,21 +13,21 @@ use rustix::io::{FdFlags, fcntl_setfd};
 
 /// The environment variable that holds the process ID and the pipe's file descriptor. A child that
 /// inherits it ignores it, because its process ID differs.
-const WHERE: &str = "CLUSTER_BEQUEST";
+const HANDOFF_ENV_VAR: &str = "CLUSTER_BEQUEST";
 
 /// Makes the key available to `command`, which this process must then `exec`.
-pub(crate) fn leave(command: &mut Command, key: UnlockKey) -> io::Result<()> {
+pub(crate) fn hand_over(command: &mut Command, key: UnlockKey) -> io::Result<()> {
     let (reader, mut writer) = io::pipe()?;
     writer.write_all(key.to_string().as_bytes())?;
     fcntl_setfd(&reader, FdFlags::empty())?;
     // Leak the descriptor, so that it stays open across `exec`.
-    command.env(WHERE, format!("{}:{}", std::process::id(), reader.into_raw_fd()));
+    command.env(HANDOFF_ENV_VAR, format!("{}:{}", std::process::id(), reader.into_raw_fd()));
     Ok(())
 }
 
 /// Returns the key that the previous binary of this process handed over, if any.
 pub(crate) fn take() -> Option<UnlockKey> {
-    let place = std::env::var(WHERE).ok()?;
+    let place = std::env::var(HANDOFF_ENV_VAR).ok()?;
     let (process, number) = place.split_once(':')?;
     let number: i32 = number.parse().ok().filter(|_| process == std::process::id().to_string())?;
     let text = std::fs::read_to_string(format!("/proc/self/fd/{number}")).ok()?;
@@ -42,13 +42,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pipe_says_the_key_once_and_the_command_does_not() {
+    fn the_key_is_read_once_from_the_pipe_and_is_not_in_the_command() {
         let mut command = Command::new("true");
         let key = UnlockKey::new([9; 32]);
-        leave(&mut command, key).unwrap();
+        hand_over(&mut command, key).unwrap();
         assert!(!format!("{command:?}").contains("CU1"));
-        let place =
-            command.get_envs().find(|(name, _)| *name == WHERE).and_then(|(_, value)| value).unwrap().to_string_lossy().into_owned();
+        let place = command
+            .get_envs()
+            .find(|(name, _)| *name == HANDOFF_ENV_VAR)
+            .and_then(|(_, value)| value)
+            .unwrap()
+            .to_string_lossy()
+            .into_owned();
         let pipe = format!("/proc/self/fd/{}", place.split_once(':').unwrap().1);
         assert_eq!(std::fs::read_to_string(&pipe).unwrap().parse(), Ok(key));
         assert_eq!(std::fs::read_to_string(&pipe).unwrap(), "");

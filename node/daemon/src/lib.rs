@@ -17,6 +17,6 @@ mod shutdown;
 pub mod shutdown_unit;
 mod successor;
 
-pub use cleanup::clear;
+pub use cleanup::clean_up_host;
 pub use cluster_router::process as router;
 pub use daemon::run;

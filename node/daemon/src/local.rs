@@ -16,7 +16,7 @@ use crate::containers::Containers;
 use crate::doctor;
 
 /// The number of messages buffered for a slow client.
-const WAITING: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 
 /// The implementation of the `Local` service.
 pub(crate) struct Local {
@@ -69,7 +69,7 @@ impl pb::local_server::Local for Local {
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Result<Response<Self::JoinStream>, Status> {
-        let (tell, told) = mpsc::channel(WAITING);
+        let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
         let (membership, request) = (Arc::clone(&self.membership), request.into_inner());
         // Use a separate task, so that a client disconnect does not leave the node partially
         // joined.

@@ -18,7 +18,7 @@ use cluster_host::{files, machine};
 /// The unit's name.
 pub const UNIT: &str = "cluster-shutdown.service";
 /// Exists once the daemon has stopped the containers itself.
-const STOPPED: &str = "/run/cluster/containers-stopped";
+const STOPPED_MARKER: &str = "/run/cluster/containers-stopped";
 
 const PROPERTIES: [&str; 5] = [
     "Type=oneshot",
@@ -32,7 +32,7 @@ const PROPERTIES: [&str; 5] = [
 /// Starts the unit in the background if this daemon is `cluster.service`.
 pub(crate) fn install(data_dir: &Path) {
     // The file normally does not exist.
-    let _ = fs::remove_file(STOPPED);
+    let _ = fs::remove_file(STOPPED_MARKER);
     if !machine::is_in_service("self") {
         return;
     }
@@ -69,8 +69,8 @@ fn quote(path: &Path) -> String {
 /// Records that the daemon has stopped the containers, so that the unit does not apply their
 /// restart policies.
 pub(crate) fn mark_stopped() {
-    if let Err(error) = fs::write(STOPPED, "") {
-        tracing::debug!(%error, "could not write {STOPPED}");
+    if let Err(error) = fs::write(STOPPED_MARKER, "") {
+        tracing::debug!(%error, "could not write {STOPPED_MARKER}");
     }
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn mark_stopped() {
 /// # Errors
 /// A daemon is still running, or the runtime cannot be opened.
 pub async fn stop_containers(config: &DaemonConfig) -> Result<(), DaemonError> {
-    if Path::new(STOPPED).exists() || !config.data_dir.exists() || !machine::is_going_down().await {
+    if Path::new(STOPPED_MARKER).exists() || !config.data_dir.exists() || !machine::is_shutting_down().await {
         return Ok(());
     }
     let _lock = files::lock(config)?;

@@ -13,13 +13,13 @@ use tonic::async_trait;
 use cluster_host::config::DaemonConfig;
 
 /// Spawns the upgrade supervisor on behalf of the agent.
-pub(crate) struct Successor {
+pub(crate) struct UpgradeLauncher {
     words: Vec<OsString>,
 }
 
-impl Successor {
+impl UpgradeLauncher {
     /// Creates the launcher for the daemon with this configuration.
-    pub(crate) fn of(config: &DaemonConfig) -> Self {
+    pub(crate) fn new(config: &DaemonConfig) -> Self {
         let (own, note) = (std::process::id().to_string(), config.data_dir.join("given-up"));
         let flags: [(&str, &OsStr); 3] = [("--daemon", own.as_ref()), ("--socket", config.socket.as_ref()), ("--note", note.as_ref())];
         let words = flags.into_iter().flat_map(|(flag, value)| [flag.into(), value.to_owned()]);
@@ -28,7 +28,7 @@ impl Successor {
 }
 
 #[async_trait]
-impl cluster_agent::Upgrader for Successor {
+impl cluster_agent::Upgrader for UpgradeLauncher {
     async fn start_upgrade(&self, digest: Option<&str>) -> Result<Execution, RuntimeError> {
         let broken = |error: io::Error| RuntimeError::Failed(format!("failed to run the upgrade supervisor: {error}"));
         let mut command = Command::new("/proc/self/exe");

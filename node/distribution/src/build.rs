@@ -16,26 +16,26 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::images;
-use crate::registry::OwnRegistry;
+use crate::registry::NodeRegistry;
 
 /// The number of progress messages buffered for a slow client.
-const WAITING: usize = 64;
+const CHANNEL_CAPACITY: usize = 64;
 /// The maximum payload of one message.
-const PIECE: usize = 512 << 10;
+const CHUNK_BYTES: usize = 512 << 10;
 /// The maximum size of a file listing, enough for about 500,000 files.
-const LISTING: usize = 64 << 20;
+const MAX_LISTING_BYTES: usize = 64 << 20;
 
 /// Sends responses to the client.
-type Tell = mpsc::Sender<Result<pb::BuildImageResponse, Status>>;
+type ResponseSender = mpsc::Sender<Result<pb::BuildImageResponse, Status>>;
 
 /// The stream of responses to the client.
-type Heard = ReceiverStream<Result<pb::BuildImageResponse, Status>>;
+type BuildResponses = ReceiverStream<Result<pb::BuildImageResponse, Status>>;
 
 /// The stream of requests from the client.
-type Incoming = Streaming<pb::BuildImageRequest>;
+type BuildRequests = Streaming<pb::BuildImageRequest>;
 
 /// The location of the build context on the client.
-struct Place {
+struct ContextSource {
     folder: PathBuf,
     mark: String,
     ignored: String,
@@ -44,10 +44,10 @@ struct Place {
 }
 
 /// Reads the build parameters from the first message and starts the build in the background.
-pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut incoming: Incoming) -> Result<Heard, Status> {
+pub(crate) async fn build(builder: Builder, registry: Arc<NodeRegistry>, mut incoming: BuildRequests) -> Result<BuildResponses, Status> {
     let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("the build request is empty"))?;
     let asked = first.order.ok_or_else(|| Status::invalid_argument("the first message has no build parameters"))?;
-    let (names, offered) = (named(&asked.names)?, named(&asked.offered)?);
+    let (names, offered) = (parse_names(&asked.names)?, parse_names(&asked.offered)?);
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let options = Options {
         arguments: asked.arguments.into_iter().collect(),
@@ -58,7 +58,7 @@ pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut inco
     let limits = Limits { nano_cpus: asked.nano_cpus, memory: asked.memory, ..Limits::default() };
     let secrets = asked.secrets.into_iter().map(|(name, content)| (name, content.into())).collect();
     let (no_cache, pull) = (asked.no_cache, asked.pull);
-    let place = Place { folder: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
+    let place = ContextSource { folder: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
     let labels = asked.labels.into_iter().collect();
     let order = BuildRequest {
         recipe: asked.dockerfile,
@@ -71,40 +71,47 @@ pub(crate) async fn build(builder: Builder, registry: Arc<OwnRegistry>, mut inco
         labels,
         ..BuildRequest::default()
     };
-    let (tell, told) = mpsc::channel(WAITING);
+    let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
     tokio::spawn(async move {
-        let image = match carry_out(&builder, order, (place, incoming), &tell).await {
+        let image = match run_build(&builder, order, (place, incoming), &tell).await {
             // An existing image may have other names. Publish only the requested ones.
-            Ok(image) if offered.is_empty() => registry.take_in(&[Image { names, ..image.clone() }]).await.map(|()| image),
-            Ok(image) => registry.offer(&image, &offered).await.map(|()| image),
+            Ok(image) if offered.is_empty() => registry.publish(&[Image { names, ..image.clone() }]).await.map(|()| image),
+            Ok(image) => registry.publish_untagged(&image, &offered).await.map(|()| image),
             Err(status) => Err(status),
         };
-        let _ = tell.send(image.map(|image| pb::BuildImageResponse { image: Some(images::image(&image)), ..Default::default() })).await;
+        let _ = tell
+            .send(image.map(|image| pb::BuildImageResponse { image: Some(images::image_to_proto(&image)), ..Default::default() }))
+            .await;
     });
     Ok(ReceiverStream::new(told))
 }
 
-fn named(names: &[String]) -> Result<Vec<ImageRef>, Status> {
+fn parse_names(names: &[String]) -> Result<Vec<ImageRef>, Status> {
     let names = names.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<_, _>>();
     names.map_err(|error| ApiError::invalid(vec![FieldError::new("tag", error.to_string())]).into())
 }
 
-async fn carry_out(builder: &Builder, order: BuildRequest, (place, incoming): (Place, Incoming), tell: &Tell) -> Result<Image, Status> {
-    let workshop = builder.images.build_dir().map_err(|error| Status::from(images::refusal(&error)))?;
-    let whence = place.whence();
-    let (context, _sent) = match place.view(workshop.path().join("hidden")).await {
+async fn run_build(
+    builder: &Builder,
+    order: BuildRequest,
+    (place, incoming): (ContextSource, BuildRequests),
+    tell: &ResponseSender,
+) -> Result<Image, Status> {
+    let workshop = builder.images.build_dir().map_err(|error| Status::from(images::to_api_error(&error)))?;
+    let whence = place.cache_key();
+    let (context, _sent) = match place.local_view(workshop.path().join("hidden")).await {
         Some(context) => (context, None),
         None => {
             let sent = match whence {
-                Some(whence) => Some(Arc::new(builder.remote_context(&whence).await.map_err(refusal)?)),
+                Some(whence) => Some(Arc::new(builder.remote_context(&whence).await.map_err(to_status)?)),
                 None => None,
             };
-            ask(sent.as_deref(), tell).await;
-            (vec![receive(incoming, workshop.path().join("files"), sent.clone()).await?], sent)
+            request_context(sent.as_deref(), tell).await;
+            (vec![receive_context(incoming, workshop.path().join("files"), sent.clone()).await?], sent)
         }
     };
     let order = BuildRequest { context, ..order };
-    let (say, mut said) = mpsc::channel(WAITING);
+    let (say, mut said) = mpsc::channel(CHANNEL_CAPACITY);
     let passing = async {
         let all = async {
             while let Some(event) = said.recv().await {
@@ -118,21 +125,21 @@ async fn carry_out(builder: &Builder, order: BuildRequest, (place, incoming): (P
             () = tell.closed() => said.close(),
         }
     };
-    tokio::join!(builder.build(&order, say), passing).0.map_err(refusal)
+    tokio::join!(builder.build(&order, say), passing).0.map_err(to_status)
 }
 
-impl Place {
+impl ContextSource {
     /// Returns the key under which the context is cached for the next build, if the client supports
     /// that. The last two parts of the fingerprint are omitted because they change with the
     /// directory's content.
-    fn whence(&self) -> Option<String> {
+    fn cache_key(&self) -> Option<String> {
         let disk = self.mark.rsplitn(3, '.').last().filter(|disk| self.compares && !disk.is_empty())?;
         Some(format!("{} {disk}", self.folder.display()))
     }
 
     /// Returns a view of the context directory on this host. Returns `None` if the path is a
     /// different directory here, or if the kernel cannot use it as an overlay layer.
-    async fn view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
+    async fn local_view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
         let Self { folder, mark, ignored, .. } = self;
         let look = move || {
             let is_it = !mark.is_empty() && archive::directory_fingerprint(&folder).is_ok_and(|here| here == mark);
@@ -143,11 +150,11 @@ impl Place {
 }
 
 /// Sends the listing of the cached context, if any, and then requests the files.
-async fn ask(sent: Option<&RemoteContext>, tell: &Tell) {
+async fn request_context(sent: Option<&RemoteContext>, tell: &ResponseSender) {
     let listing = sent.map(RemoteContext::listing);
     // Send one chunk even for an empty listing, because it also requests the client's listing.
     let first = listing.iter().filter(|listing| listing.is_empty()).map(|_| Vec::new());
-    let parts = first.chain(listing.iter().flat_map(|listing| listing.chunks(PIECE)).map(<[u8]>::to_vec));
+    let parts = first.chain(listing.iter().flat_map(|listing| listing.chunks(CHUNK_BYTES)).map(<[u8]>::to_vec));
     let kept = parts.map(|kept| pb::BuildImageResponse { event: pb::BuildEvent::Kept.into(), kept, ..Default::default() });
     let wanted = pb::BuildImageResponse { event: pb::BuildEvent::Files.into(), ..Default::default() };
     for message in kept.chain([wanted]) {
@@ -156,7 +163,7 @@ async fn ask(sent: Option<&RemoteContext>, tell: &Tell) {
 }
 
 /// Unpacks the uploaded context, or applies the uploaded changes to the cached one.
-async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<RemoteContext>>) -> Result<PathBuf, Status> {
+async fn receive_context(mut incoming: BuildRequests, into: PathBuf, sent: Option<Arc<RemoteContext>>) -> Result<PathBuf, Status> {
     let refuse = |error: String| {
         Status::from(ApiError::new(ApiErrorKind::Invalid, code::IMAGE, format!("failed to receive the build context: {error}")))
     };
@@ -165,8 +172,11 @@ async fn receive(mut incoming: Incoming, into: PathBuf, sent: Option<Arc<RemoteC
         let Some(message) = incoming.message().await? else { break };
         listing.extend(message.listing);
         first = message.piece;
-        if listing.len() > LISTING {
-            return Err(refuse(format!("the file listing exceeds {} MB: exclude some files with a .dockerignore", LISTING >> 20)));
+        if listing.len() > MAX_LISTING_BYTES {
+            return Err(refuse(format!(
+                "the file listing exceeds {} MB: exclude some files with a .dockerignore",
+                MAX_LISTING_BYTES >> 20
+            )));
         }
     }
     let (pieces, feeding) = images::receive(first, incoming, |message: pb::BuildImageRequest| message.piece);
@@ -191,10 +201,10 @@ fn response(ProgressEvent { step, what }: ProgressEvent) -> pb::BuildImageRespon
     pb::BuildImageResponse { line, step, event: event.into(), milliseconds, ..Default::default() }
 }
 
-pub(crate) fn refusal(error: BuildError) -> Status {
+pub(crate) fn to_status(error: BuildError) -> Status {
     match &error {
-        BuildError::Store(error) => images::refusal(error).into(),
-        BuildError::Fetch(_, cause) => ApiError { message: error.to_string(), ..images::refusal(cause) }.into(),
+        BuildError::Store(error) => images::to_api_error(error).into(),
+        BuildError::Fetch(_, cause) => ApiError { message: error.to_string(), ..images::to_api_error(cause) }.into(),
         BuildError::Dockerfile(_)
         | BuildError::Change(_)
         | BuildError::Step(_)

@@ -9,9 +9,9 @@ use cluster_types::ImageRef;
 use serde_json::Value;
 
 /// The maximum number of images whose volumes are cached.
-const CACHED: usize = 1_024;
+const MAX_CACHED_IMAGES: usize = 1_024;
 /// The maximum number of manifests to read when resolving an index to an image.
-const DEPTH: usize = 4;
+const MAX_INDEX_DEPTH: usize = 4;
 
 /// The declared volumes of images, cached by digest.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub(crate) struct ImageVolumes(Mutex<BTreeMap<String, Vec<String>>>);
 impl ImageVolumes {
     /// Returns the volume paths that `image` declares. An image without a digest is looked up only
     /// on this host, because its registry did not resolve it.
-    pub(crate) async fn of(&self, store: &ImageStore, image: &ImageRef) -> Result<Vec<String>, ImageError> {
+    pub(crate) async fn get(&self, store: &ImageStore, image: &ImageRef) -> Result<Vec<String>, ImageError> {
         if let Some(local) = store.resolve(&image.to_string()) {
             return Ok(local.config.volumes);
         }
@@ -30,7 +30,7 @@ impl ImageVolumes {
         }
         let paths = fetch(store, image.clone()).await?;
         let mut cache = self.cache();
-        if cache.len() >= CACHED {
+        if cache.len() >= MAX_CACHED_IMAGES {
             cache.pop_first();
         }
         cache.insert(digest, paths.clone());
@@ -43,7 +43,7 @@ impl ImageVolumes {
 }
 
 async fn fetch(store: &ImageStore, mut image: ImageRef) -> Result<Vec<String>, ImageError> {
-    for _ in 0..DEPTH {
+    for _ in 0..MAX_INDEX_DEPTH {
         let survey = store.resolve_remote(&image, None).await?;
         if let Some(config) = survey.config {
             return Ok(declared(&config));

@@ -13,17 +13,17 @@ use tokio::sync::mpsc;
 use tonic::Streaming;
 
 /// The number of chunks buffered for a slow disk.
-const WAITING: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 /// The number of push progress reports buffered for a slow client. Further reports are dropped.
-pub(crate) const PUSH_REPORTS: usize = 256;
+pub(crate) const PUSH_PROGRESS_CAPACITY: usize = 256;
 
 /// A blocking reader over a channel of chunks.
-pub(crate) struct Pieces {
+pub(crate) struct ChunkReader {
     incoming: mpsc::Receiver<io::Result<Bytes>>,
     current: Bytes,
 }
 
-impl Pieces {
+impl ChunkReader {
     /// Creates a reader for the chunks that arrive on `incoming`.
     pub(crate) fn new(incoming: mpsc::Receiver<io::Result<Bytes>>) -> Self {
         Self { incoming, current: Bytes::new() }
@@ -36,8 +36,8 @@ pub(crate) fn receive<M: Send + 'static>(
     first: Vec<u8>,
     mut incoming: Streaming<M>,
     piece: fn(M) -> Vec<u8>,
-) -> (Pieces, impl Future<Output = ()> + Send) {
-    let (send, receive) = mpsc::channel(WAITING);
+) -> (ChunkReader, impl Future<Output = ()> + Send) {
+    let (send, receive) = mpsc::channel(CHANNEL_CAPACITY);
     let feeding = async move {
         let mut next = Ok(Bytes::from(first));
         while send.send(next).await.is_ok() {
@@ -48,10 +48,10 @@ pub(crate) fn receive<M: Send + 'static>(
             };
         }
     };
-    (Pieces::new(receive), feeding)
+    (ChunkReader::new(receive), feeding)
 }
 
-impl Read for Pieces {
+impl Read for ChunkReader {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
             match self.incoming.blocking_recv() {
@@ -66,7 +66,7 @@ impl Read for Pieces {
 }
 
 /// Converts an image to its protobuf message.
-pub(crate) fn image(image: &Image) -> pb::Image {
+pub(crate) fn image_to_proto(image: &Image) -> pb::Image {
     let created = image.created.as_deref().and_then(|text| {
         let time = time::OffsetDateTime::parse(text, &time::format_description::well_known::Rfc3339).ok()?;
         u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
@@ -81,7 +81,7 @@ pub(crate) fn image(image: &Image) -> pb::Image {
 }
 
 /// Splits `user:password`. Returns `None` if there is no colon, as in an empty string.
-pub(crate) fn credentials(text: &str) -> Option<(String, String)> {
+pub(crate) fn parse_credentials(text: &str) -> Option<(String, String)> {
     text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Downloads {
 
 impl Downloads {
     /// Records a progress event, and returns the received bytes and the total bytes known so far.
-    pub(crate) fn take(&mut self, step: PullProgress) -> (u64, u64) {
+    pub(crate) fn record(&mut self, step: PullProgress) -> (u64, u64) {
         match step {
             PullProgress::Downloading { digest, received, total } => {
                 self.parts.insert(digest, (received, total));
@@ -122,7 +122,7 @@ pub(crate) fn push_result(pushed: PushedContent) -> pb::PushImageProgress {
 
 /// Converts an image store error to an API error whose kind distinguishes user errors from registry
 /// and disk failures.
-pub(crate) fn refusal(error: &ImageError) -> ApiError {
+pub(crate) fn to_api_error(error: &ImageError) -> ApiError {
     let kind = match error {
         ImageError::Io { .. } => ApiErrorKind::Internal,
         ImageError::Missing(_) | ImageError::NotFound { .. } => ApiErrorKind::NotFound,
@@ -146,12 +146,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_are_read_as_one_and_an_error_ends_them() {
+    fn chunks_are_concatenated_until_an_error() {
         let (send, receive) = mpsc::channel(4);
         for piece in [Ok(Bytes::from_static(b"ab")), Ok(Bytes::new()), Ok(Bytes::from_static(b"cde"))] {
             send.try_send(piece).unwrap();
         }
-        let mut reader = Pieces::new(receive);
+        let mut reader = ChunkReader::new(receive);
         let mut text = [0; 4];
         reader.read_exact(&mut text).unwrap();
         assert_eq!(&text, b"abcd");

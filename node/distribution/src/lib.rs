@@ -13,6 +13,6 @@ mod service;
 mod store;
 pub mod tags;
 
-pub use registry::{OwnRegistry, Place};
+pub use registry::{LocalNode, NodeRegistry};
 pub use service::{ImageService, ResponseStream};
-pub use store::Store;
+pub use store::HostImageStore;

@@ -23,28 +23,28 @@ use cluster_registry::{BlobStore, Clock, Digest};
 use cluster_types::Timestamp;
 
 use cluster_host::error::DaemonError;
-use managers::Link;
-pub use managers::Place;
-use replication::Copies;
+pub use managers::LocalNode;
+use managers::ManagerConnections;
+use replication::Replicator;
 
 /// This node's instance of the cluster registry.
-pub struct OwnRegistry {
-    link: Arc<Link>,
-    copies: Arc<Copies>,
+pub struct NodeRegistry {
+    link: Arc<ManagerConnections>,
+    copies: Arc<Replicator>,
     images: ImageStore,
 }
 
-impl OwnRegistry {
+impl NodeRegistry {
     /// Opens the registry of a host that runs real containers.
     ///
     /// # Errors
     /// The blob store cannot be opened.
     pub fn open(folder: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
         let depot = Arc::new(BlobStore::open(folder).map_err(DaemonError::host("failed to open the registry"))?);
-        images.set_layer_sink(heir(Arc::clone(&depot)));
-        let link = Arc::new(Link::default());
-        images.set_logins(pull_through::logins(Arc::clone(&link)));
-        let copies = Arc::new(Copies::new(depot, Arc::clone(&link), images.clone()));
+        images.set_layer_sink(layer_sink(Arc::clone(&depot)));
+        let link = Arc::new(ManagerConnections::default());
+        images.set_logins(pull_through::login_provider(Arc::clone(&link)));
+        let copies = Arc::new(Replicator::new(depot, Arc::clone(&link), images.clone()));
         Ok(Self { link, copies, images })
     }
 
@@ -52,7 +52,7 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// The blobs cannot be listed.
-    pub(crate) async fn holdings(&self) -> Result<DiskUsage, String> {
+    pub(crate) async fn disk_usage(&self) -> Result<DiskUsage, String> {
         let content = self.copies.depot.list_blobs().await.map_err(|error| error.to_string())?;
         // All blobs count as used, because unneeded ones are garbage collected automatically.
         let thing =
@@ -61,21 +61,21 @@ impl OwnRegistry {
     }
 
     /// Sets this host's node, or `None` if the host is not in a cluster.
-    pub fn set_node(&self, node: Option<Place>) {
+    pub fn set_node(&self, node: Option<LocalNode>) {
         self.link.set(node);
     }
 
     /// Starts the listeners and the garbage collector, which run until the daemon exits.
     pub fn start(self: &Arc<Self>) {
-        tokio::spawn(listeners::serve_here(Arc::clone(self)));
-        tokio::spawn(listeners::serve_others(Arc::clone(self)));
+        tokio::spawn(listeners::serve_loopback(Arc::clone(self)));
+        tokio::spawn(listeners::serve_remote(Arc::clone(self)));
         tokio::spawn(gc::run(Arc::clone(&self.link), Arc::clone(&self.copies)));
     }
 }
 
 /// Returns a sink that keeps compressed layers for a while after the image store has unpacked them,
 /// because a build or another node may need them.
-fn heir(depot: Arc<BlobStore>) -> LayerSink {
+fn layer_sink(depot: Arc<BlobStore>) -> LayerSink {
     Box::new(move |digest, file| {
         let kept = digest
             .parse()

@@ -13,10 +13,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::build;
 use crate::images::{self, Downloads};
-use crate::registry::OwnRegistry;
+use crate::registry::NodeRegistry;
 
 /// The number of messages buffered for a slow client.
-const WAITING: usize = 16;
+const CHANNEL_CAPACITY: usize = 16;
 
 /// The messages of a streaming response.
 pub type ResponseStream<T> = ReceiverStream<Result<T, Status>>;
@@ -27,7 +27,7 @@ pub struct ImageService {
     /// The builder, with the host's image store.
     pub builder: Builder,
     /// This node's registry.
-    pub registry: Arc<OwnRegistry>,
+    pub registry: Arc<NodeRegistry>,
 }
 
 impl ImageService {
@@ -42,9 +42,9 @@ impl ImageService {
         let name = Some(first.name).filter(|name| !name.is_empty());
         let (pieces, feeding) = images::receive(first.piece, incoming, |message: pb::ImportImageRequest| message.piece);
         let (imported, ()) = tokio::join!(store.import(pieces, name.as_deref()), feeding);
-        let imported = imported.map_err(refusal)?;
-        self.registry.take_in(&imported).await?;
-        Ok(Response::new(pb::ImportImageResponse { images: imported.iter().map(images::image).collect() }))
+        let imported = imported.map_err(to_status)?;
+        self.registry.publish(&imported).await?;
+        Ok(Response::new(pb::ImportImageResponse { images: imported.iter().map(images::image_to_proto).collect() }))
     }
 
     /// Builds an image, and streams the progress.
@@ -64,18 +64,18 @@ impl ImageService {
         let reference: ImageRef = request.reference.parse().map_err(|error: cluster_types::image::InvalidImageRef| {
             Status::from(ApiError::invalid(vec![cluster_api::FieldError::new("reference", error.to_string())]))
         })?;
-        let credentials = images::credentials(&request.credentials);
-        let (tell, told) = mpsc::channel(WAITING);
+        let credentials = images::parse_credentials(&request.credentials);
+        let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
         tokio::spawn(async move {
             let (progress, downloads) = (tell.clone(), Mutex::new(Downloads::default()));
             let pulled = images.pull(&reference, credentials, move |step| {
-                let (done, total) = downloads.lock().unwrap_or_else(PoisonError::into_inner).take(step);
+                let (done, total) = downloads.lock().unwrap_or_else(PoisonError::into_inner).record(step);
                 // Progress is cumulative, so an update can be dropped for a slow client.
                 let _ = progress.try_send(Ok(pb::PullImageResponse { done, total, image: None }));
             });
-            let last = pulled.await.map_err(refusal).map(|image| {
+            let last = pulled.await.map_err(to_status).map(|image| {
                 let size = image.size;
-                pb::PullImageResponse { done: size, total: size, image: Some(images::image(&image)) }
+                pb::PullImageResponse { done: size, total: size, image: Some(images::image_to_proto(&image)) }
             });
             let _ = tell.send(last).await;
         });
@@ -85,18 +85,18 @@ impl ImageService {
     /// Gives an image another name.
     pub async fn tag_image(&self, request: Request<pb::TagImageRequest>) -> Result<Response<pb::TagImageResponse>, Status> {
         let pb::TagImageRequest { reference, name } = request.into_inner();
-        let name = named("name", &name)?;
-        let (image, _hold) = self.registry.current(&reference).await?;
-        let image = self.builder.images.tag(&image.digest, &name).await.map_err(refusal)?;
-        self.registry.take_in(&[Image { names: vec![name.to_string()], ..image }]).await?;
+        let name = parse_reference("name", &name)?;
+        let (image, _hold) = self.registry.ensure_current(&reference).await?;
+        let image = self.builder.images.tag(&image.digest, &name).await.map_err(to_status)?;
+        self.registry.publish(&[Image { names: vec![name.to_string()], ..image }]).await?;
         Ok(Response::new(pb::TagImageResponse {}))
     }
 
     /// Pushes an image to the registry in its name.
     pub async fn push_image(&self, request: Request<pb::PushImageRequest>) -> Result<Response<pb::PushImageResponse>, Status> {
         let pb::PushImageRequest { reference, credentials } = request.into_inner();
-        let to = named("reference", &reference)?;
-        let pushed = self.registry.push(&reference, &to, images::credentials(&credentials), |_| {}).await?;
+        let to = parse_reference("reference", &reference)?;
+        let pushed = self.registry.push(&reference, &to, images::parse_credentials(&credentials), |_| {}).await?;
         Ok(Response::new(pb::PushImageResponse { digest: pushed.digest }))
     }
 
@@ -106,13 +106,13 @@ impl ImageService {
         request: Request<pb::PushImageRequest>,
     ) -> Result<Response<ResponseStream<pb::PushImageProgress>>, Status> {
         let pb::PushImageRequest { reference, credentials } = request.into_inner();
-        let (to, registry) = (named("reference", &reference)?, Arc::clone(&self.registry));
-        let (send, receive) = mpsc::channel(images::PUSH_REPORTS);
+        let (to, registry) = (parse_reference("reference", &reference)?, Arc::clone(&self.registry));
+        let (send, receive) = mpsc::channel(images::PUSH_PROGRESS_CAPACITY);
         tokio::spawn(async move {
             let progress = send.clone();
             let report = move |step| drop(progress.try_send(Ok(images::push_progress(step))));
             tokio::select! {
-                pushed = registry.push(&reference, &to, images::credentials(&credentials), report) => {
+                pushed = registry.push(&reference, &to, images::parse_credentials(&credentials), report) => {
                     let _ = send.send(pushed.map(images::push_result)).await;
                 }
                 () = send.closed() => {}
@@ -129,12 +129,12 @@ impl ImageService {
         let registry = Arc::clone(&self.registry);
         let (mut found, mut holds) = (Vec::new(), Vec::new());
         for reference in request.into_inner().references {
-            let (image, hold) = registry.current(&reference).await?;
+            let (image, hold) = registry.ensure_current(&reference).await?;
             let name = reference.parse::<ImageRef>().ok().map(|name| name.to_string()).filter(|name| image.names.contains(name));
             found.push((image, name.unwrap_or_default()));
             holds.push(hold);
         }
-        let (tell, told) = mpsc::channel(WAITING);
+        let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
         tokio::spawn(async move {
             if let Err(status) = registry.save(&found, &tell).await {
                 let _ = tell.send(Err(status)).await;
@@ -146,15 +146,15 @@ impl ImageService {
 
     /// Returns an image's configuration and layers.
     pub async fn inspect_image(&self, request: Request<pb::InspectImageRequest>) -> Result<Response<pb::InspectImageResponse>, Status> {
-        let (image, _hold) = self.registry.current(&request.get_ref().reference).await?;
-        let (config, layers) = self.builder.images.configuration(&image.digest).map_err(refusal)?;
-        Ok(Response::new(pb::InspectImageResponse { image: Some(images::image(&image)), config, layers }))
+        let (image, _hold) = self.registry.ensure_current(&request.get_ref().reference).await?;
+        let (config, layers) = self.builder.images.configuration(&image.digest).map_err(to_status)?;
+        Ok(Response::new(pb::InspectImageResponse { image: Some(images::image_to_proto(&image)), config, layers }))
     }
 
     /// Lists the images of this host and of the cluster.
     pub async fn list_images(&self, _: Request<pb::ListImagesRequest>) -> Result<Response<pb::ListImagesResponse>, Status> {
-        let images = self.builder.images.list().iter().map(images::image).collect();
-        let (kept, trouble) = match self.registry.kept().await {
+        let images = self.builder.images.list().iter().map(images::image_to_proto).collect();
+        let (kept, trouble) = match self.registry.cluster_images().await {
             Ok(kept) => (kept, String::new()),
             Err(error) => (Vec::new(), error.message),
         };
@@ -166,10 +166,10 @@ impl ImageService {
         let reference = &request.get_ref().reference;
         let removed = match self.builder.images.remove(reference).await {
             // The cluster may have an image that this host does not.
-            Err(ImageError::Missing(_)) if self.registry.withdraw(reference).await? => vec![reference.clone()],
-            Err(error) => return Err(refusal(error)),
+            Err(ImageError::Missing(_)) if self.registry.delete(reference).await? => vec![reference.clone()],
+            Err(error) => return Err(to_status(error)),
             Ok(removed) => {
-                match self.registry.withdraw(reference).await {
+                match self.registry.delete(reference).await {
                     // A worker may not delete a user's tag from the cluster, so only the local copy
                     // is removed.
                     Err(error) if error.kind != ApiErrorKind::Denied => return Err(error.into()),
@@ -183,17 +183,17 @@ impl ImageService {
 
     /// Removes unused images and cache mounts.
     pub async fn prune_images(&self, request: Request<pb::PruneImagesRequest>) -> Result<Response<pb::PruneImagesResponse>, Status> {
-        let removed = self.builder.images.prune(request.get_ref().all).await.map_err(refusal)?;
-        let freed = removed.freed + self.builder.clear_cache_mounts().await.map_err(build::refusal)?;
+        let removed = self.builder.images.prune(request.get_ref().all).await.map_err(to_status)?;
+        let freed = removed.freed + self.builder.clear_cache_mounts().await.map_err(build::to_status)?;
         let digests = removed.digests.into_iter().chain(self.registry.prune().await?).collect();
         Ok(Response::new(pb::PruneImagesResponse { names: removed.names, digests, freed }))
     }
 }
 
-fn named(field: &str, text: &str) -> Result<ImageRef, Status> {
+fn parse_reference(field: &str, text: &str) -> Result<ImageRef, Status> {
     text.parse().map_err(|error: InvalidImageRef| ApiError::from(FieldError::new(field, error.to_string())).into())
 }
 
-fn refusal(error: ImageError) -> Status {
-    Status::from(images::refusal(&error))
+fn to_status(error: ImageError) -> Status {
+    Status::from(images::to_api_error(&error))
 }

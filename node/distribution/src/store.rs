@@ -12,22 +12,22 @@ use tokio::net::UnixStream;
 use tonic::async_trait;
 
 use crate::build;
-use crate::registry::OwnRegistry;
+use crate::registry::NodeRegistry;
 
 /// The [`cluster_agent::HostStore`] of a host that runs real containers.
-pub struct Store {
+pub struct HostImageStore {
     /// Builds and commits images.
     pub builder: Builder,
     /// Runs the containers.
     pub runtime: EmbeddedRuntime,
     /// This node's registry.
-    pub registry: Arc<OwnRegistry>,
+    pub registry: Arc<NodeRegistry>,
     /// The path of the daemon's socket.
     pub socket: PathBuf,
 }
 
 #[async_trait]
-impl cluster_agent::HostStore for Store {
+impl cluster_agent::HostStore for HostImageStore {
     async fn commit(&self, task: TaskId, wanted: pb::Commit) -> Result<pb::Committed, String> {
         let given = |text: String| Some(text).filter(|text| !text.is_empty());
         let name = given(wanted.name).map(|name| name.parse::<ImageRef>()).transpose().map_err(|error| error.to_string())?;
@@ -39,9 +39,9 @@ impl cluster_agent::HostStore for Store {
             goes_on: wanted.goes_on,
         };
         let made = self.builder.commit(&self.runtime, task, order).await;
-        let image = made.map_err(|error| ApiError::from(&build::refusal(error)).message)?;
+        let image = made.map_err(|error| ApiError::from(&build::to_status(error)).message)?;
         if let Some(name) = name {
-            self.registry.offer(&image, &[name]).await.map_err(|status| ApiError::from(&status).message)?;
+            self.registry.publish_untagged(&image, &[name]).await.map_err(|status| ApiError::from(&status).message)?;
         }
         Ok(pb::Committed { id: image.id, digest: image.digest })
     }
@@ -63,7 +63,7 @@ impl cluster_agent::HostStore for Store {
             ("Containers", containers),
             ("Local Volumes", volumes),
             ("Build Cache", builds),
-            ("Registry", self.registry.holdings().await?),
+            ("Registry", self.registry.disk_usage().await?),
         ];
         Ok(pb::DiskUsage { parts: parts.into_iter().map(|(name, holdings)| part(name, holdings)).collect() })
     }

@@ -8,28 +8,28 @@ use cluster_manager::{LookupFailure, TagResolution, TagResolver};
 use cluster_types::{ImageRef, Manifest, Platform, RegistryCredentials};
 
 use crate::image_volumes::ImageVolumes;
-use crate::registry::OwnRegistry;
+use crate::registry::NodeRegistry;
 
 /// The timeout of a registry request. It is short because a user is waiting for the result.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The timeout for finding an image's platforms. A service can do without them.
-const PLATFORMS: Duration = Duration::from_secs(5);
+const PLATFORMS_TIMEOUT: Duration = Duration::from_secs(5);
 
-struct HostTags {
+struct HostTagResolver {
     images: ImageStore,
-    registry: Arc<OwnRegistry>,
+    registry: Arc<NodeRegistry>,
     volumes: ImageVolumes,
 }
 
 /// Returns the resolver of image tags for this host's manager.
-pub fn resolver(images: ImageStore, registry: Arc<OwnRegistry>) -> Arc<dyn TagResolver> {
-    Arc::new(HostTags { images, registry, volumes: ImageVolumes::default() })
+pub fn resolver(images: ImageStore, registry: Arc<NodeRegistry>) -> Arc<dyn TagResolver> {
+    Arc::new(HostTagResolver { images, registry, volumes: ImageVolumes::default() })
 }
 
 #[tonic::async_trait]
-impl TagResolver for HostTags {
+impl TagResolver for HostTagResolver {
     async fn resolve(&self, image: &ImageRef) -> TagResolution {
-        let error = match within(TIMEOUT, &image.registry, self.images.resolve_tag(image)).await {
+        let error = match with_timeout(REGISTRY_TIMEOUT, &image.registry, self.images.resolve_tag(image)).await {
             Ok(digest) => return TagResolution::Digest(digest),
             Err(error) => error,
         };
@@ -43,16 +43,17 @@ impl TagResolver for HostTags {
     }
 
     async fn fetch_manifest(&self, image: &ImageRef) -> Result<Manifest, String> {
-        let bytes = within(TIMEOUT, &image.registry, self.images.fetch_manifest(image)).await.map_err(|error| error.to_string())?;
-        Ok(self.registry.keep_manifest(bytes).await?.into())
+        let bytes =
+            with_timeout(REGISTRY_TIMEOUT, &image.registry, self.images.fetch_manifest(image)).await.map_err(|error| error.to_string())?;
+        Ok(self.registry.store_manifest(bytes).await?.into())
     }
 
     async fn volumes(&self, image: &ImageRef) -> Result<Vec<String>, String> {
-        within(TIMEOUT, &image.registry, self.volumes.of(&self.images, image)).await.map_err(|error| error.to_string())
+        with_timeout(REGISTRY_TIMEOUT, &image.registry, self.volumes.get(&self.images, image)).await.map_err(|error| error.to_string())
     }
 
     async fn platforms(&self, image: &ImageRef) -> Vec<Platform> {
-        let platforms = within(PLATFORMS, &image.registry, self.images.platforms(image)).await;
+        let platforms = with_timeout(PLATFORMS_TIMEOUT, &image.registry, self.images.platforms(image)).await;
         platforms.inspect_err(|error| tracing::info!(%image, %error, "failed to determine the image's platforms")).unwrap_or_default()
     }
 
@@ -61,11 +62,11 @@ impl TagResolver for HostTags {
             Some(helper) => helper_credentials(helper, registry).await?,
             None => (login.user.clone(), String::from_utf8_lossy(login.password.bytes()).into_owned()),
         };
-        within(TIMEOUT, registry, self.images.log_in(registry, credentials)).await.map_err(|error| error.to_string())
+        with_timeout(REGISTRY_TIMEOUT, registry, self.images.log_in(registry, credentials)).await.map_err(|error| error.to_string())
     }
 }
 
-async fn within<T>(limit: Duration, registry: &str, response: impl Future<Output = Result<T, ImageError>>) -> Result<T, ImageError> {
+async fn with_timeout<T>(limit: Duration, registry: &str, response: impl Future<Output = Result<T, ImageError>>) -> Result<T, ImageError> {
     let slow = |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("no response within {} s", limit.as_secs()) };
     tokio::time::timeout(limit, response).await.map_err(slow)?
 }

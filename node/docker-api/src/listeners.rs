@@ -21,7 +21,7 @@ use cluster_runtime::DockerSockets;
 use futures::future::OptionFuture;
 use tokio::net::{TcpListener, UnixListener};
 
-pub use authority::Papers;
+pub use authority::ClientCredentials;
 pub use clients::{Client, Clients};
 
 use cluster_host::config::DaemonConfig;
@@ -45,7 +45,7 @@ pub async fn open(
     let (read, full) = (listen("read")?, listen("full")?);
     let port = OptionFuture::from(config.docker.map(TcpListener::bind)).await.transpose();
     let port = port.map_err(DaemonError::host("failed to open the Docker API port (--docker-addr)"))?;
-    let port = OptionFuture::from(port.map(|port| port::serve(Arc::clone(&engine), port, Clients::of(&config.data_dir))));
+    let port = OptionFuture::from(port.map(|port| port::serve(Arc::clone(&engine), port, Clients::new(&config.data_dir))));
     // Each listener has its own task, so that flooding one does not delay the others.
     let mut tasks = tokio::task::JoinSet::new();
     for (listener, access) in [(operator, Access::Full), (full, Access::Full), (read, Access::Read)] {

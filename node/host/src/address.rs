@@ -9,7 +9,7 @@ use nix::net::if_::InterfaceFlags;
 
 /// An advertise address and the reason it was selected.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Advertise {
+pub struct AdvertiseAddress {
     /// The IP address of this node, with the port that it listens on as a manager.
     pub address: SocketAddr,
     /// A human-readable explanation of the choice.
@@ -49,20 +49,23 @@ pub enum AddressError {
 /// # Errors
 /// The requested address is invalid, or none was requested and the host does not have exactly one
 /// candidate.
-pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Result<Advertise, AddressError> {
+pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Result<AdvertiseAddress, AddressError> {
     if let Some(asked) = asked {
         // Like Docker, accept an interface name such as eth0.
-        let of_link = addresses_of(|_| true).into_iter().find(|(link, _)| link == asked).map(|(_, address)| SocketAddr::new(address, port));
-        return Ok(Advertise { address: of_link.map_or_else(|| resolve(asked, port), Ok)?, reason: "as specified".to_owned() });
+        let of_link =
+            interface_addresses(|_| true).into_iter().find(|(link, _)| link == asked).map(|(_, address)| SocketAddr::new(address, port));
+        return Ok(AdvertiseAddress { address: of_link.map_or_else(|| resolve(asked, port), Ok)?, reason: "as specified".to_owned() });
     }
-    if let Some(source) = towards.and_then(source_towards) {
+    if let Some(source) = towards.and_then(source_address_for) {
         let reason = format!("the source address for connections to {}", towards.map_or_else(String::new, |to| to.to_string()));
-        return Ok(Advertise { address: SocketAddr::new(source, port), reason });
+        return Ok(AdvertiseAddress { address: SocketAddr::new(source, port), reason });
     }
-    let found = addresses_of(|name| !is_container_bridge(name));
+    let found = interface_addresses(|name| !is_container_bridge(name));
     match found.as_slice() {
         [] => Err(AddressError::None),
-        [(link, address)] => Ok(Advertise { address: SocketAddr::new(*address, port), reason: format!("the only address, on {link}") }),
+        [(link, address)] => {
+            Ok(AdvertiseAddress { address: SocketAddr::new(*address, port), reason: format!("the only address, on {link}") })
+        }
         several => {
             let list: Vec<String> = several.iter().map(|(link, address)| format!("{address} on {link}")).collect();
             Err(AddressError::Several(list.join(", ")))
@@ -110,12 +113,12 @@ fn is_ssh_default(address: IpAddr, leads_here: bool, manager: Option<IpAddr>) ->
 
 /// Returns whether the address is assigned to an interface of this host.
 pub fn is_local(address: IpAddr) -> bool {
-    source_towards(SocketAddr::new(address, cluster_api::DEFAULT_PORT)) == Some(address)
-        || addresses_of(|_| true).iter().any(|(_, own)| *own == address)
+    source_address_for(SocketAddr::new(address, cluster_api::DEFAULT_PORT)) == Some(address)
+        || interface_addresses(|_| true).iter().any(|(_, own)| *own == address)
 }
 
 /// Returns the source address of packets to `target`, without sending any.
-pub fn source_towards(target: SocketAddr) -> Option<IpAddr> {
+pub fn source_address_for(target: SocketAddr) -> Option<IpAddr> {
     let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
     let socket = UdpSocket::bind(any).ok()?;
     socket.connect(target).ok()?;
@@ -123,7 +126,7 @@ pub fn source_towards(target: SocketAddr) -> Option<IpAddr> {
 }
 
 /// Returns whether an interface was created by a cluster daemon on this host.
-pub(crate) fn is_own_link(name: &str) -> bool {
+pub(crate) fn is_managed_interface(name: &str) -> bool {
     [LINK_PREFIX, OVERLAY_PREFIX].iter().any(|prefix| name.starts_with(prefix))
 }
 
@@ -136,12 +139,12 @@ fn is_container_bridge(name: &str) -> bool {
 
 /// The IPv4 addresses of the chosen interfaces that are up, without loopbacks and the daemons' own
 /// interfaces.
-fn addresses_of(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)> {
+fn interface_addresses(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)> {
     let links = getifaddrs().into_iter().flatten();
     let usable = links.filter(|link| {
         link.flags.contains(InterfaceFlags::IFF_UP)
             && !link.flags.contains(InterfaceFlags::IFF_LOOPBACK)
-            && !is_own_link(&link.interface_name)
+            && !is_managed_interface(&link.interface_name)
             && is_chosen(&link.interface_name)
     });
     usable.filter_map(|link| Some((link.interface_name.clone(), IpAddr::V4(link.address?.as_sockaddr_in()?.ip())))).collect()

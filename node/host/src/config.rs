@@ -152,7 +152,7 @@ impl Settings {
 
     /// Merges these settings with those of `file`. Values set in `self` take precedence.
     #[must_use]
-    pub fn over(self, file: Self) -> Self {
+    pub fn merge(self, file: Self) -> Self {
         Self {
             data_dir: self.data_dir.or(file.data_dir),
             socket: self.socket.or(file.socket),
@@ -174,7 +174,7 @@ impl Settings {
     ///
     /// # Errors
     /// A setting has an invalid value.
-    pub fn complete(self) -> Result<DaemonConfig, ConfigError> {
+    pub fn into_config(self) -> Result<DaemonConfig, ConfigError> {
         /// Certificates with a shorter lifetime would be renewed constantly.
         const MIN_CERTIFICATE_SECONDS: u64 = 10;
         const NINETY_DAYS: u64 = 90 * 24 * 3600;
@@ -197,7 +197,7 @@ impl Settings {
                 return Err(ConfigError::Value { setting, reason });
             }
         }
-        let generic = generic_resources::pools(&self.generic_resources.unwrap_or_default())
+        let generic = generic_resources::parse_pools(&self.generic_resources.unwrap_or_default())
             .map_err(|reason| ConfigError::Value { setting: "generic-resources", reason })?;
         let mirrors: Result<_, _> = self.registry_mirrors.iter().flatten().map(|mirror| mirror.parse()).collect();
         let registry_mirrors = mirrors.map_err(|reason| ConfigError::Value { setting: "registry-mirrors", reason })?;
@@ -216,7 +216,7 @@ impl Settings {
                 .registry_token_servers
                 .iter()
                 .flatten()
-                .map(|pair| token_server(pair))
+                .map(|pair| parse_token_server(pair))
                 .collect::<Result<_, _>>()?,
             generic,
             certificate_life: std::time::Duration::from_secs(seconds),
@@ -224,7 +224,7 @@ impl Settings {
     }
 }
 
-fn token_server(text: &str) -> Result<(String, String), ConfigError> {
+fn parse_token_server(text: &str) -> Result<(String, String), ConfigError> {
     let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '=', ' ']);
     match text.split_once('=') {
         Some((registry, server)) if is_host(registry) && is_host(server) => Ok((registry.to_owned(), server.to_owned())),
@@ -243,14 +243,14 @@ mod tests {
     fn flags_win_over_the_file_and_the_file_over_defaults() {
         let file: Settings = toml::from_str("socket = \"/a\"\nlisten-addr = \"127.0.0.1:1\"\nruntime = \"fake\"").unwrap();
         let flags = Settings { socket: Some("/b".into()), ..Settings::default() };
-        let config = flags.over(file).complete().unwrap();
+        let config = flags.merge(file).into_config().unwrap();
         assert_eq!(config.socket, PathBuf::from("/b"));
         assert_eq!((config.listen.port(), config.runtime), (1, RuntimeKind::Fake));
         assert_eq!(config.data_dir, PathBuf::from(DEFAULT_DATA_DIR));
     }
 
     #[test]
-    fn a_wrong_file_says_where_and_a_wrong_value_says_which() {
+    fn errors_name_the_line_or_the_setting() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.toml");
         std::fs::write(&path, "sokcet = \"/a\"\n").unwrap();
@@ -258,13 +258,13 @@ mod tests {
         assert!(error.contains("line 1") && error.contains("sokcet"), "{error}");
         assert!(Settings::read(Some(&dir.path().join("none"))).is_err());
         let wrong = Settings { certificate_seconds: Some(9), ..Settings::default() };
-        assert!(wrong.complete().unwrap_err().to_string().starts_with("certificate-seconds"));
+        assert!(wrong.into_config().unwrap_err().to_string().starts_with("certificate-seconds"));
         let wrong = Settings { certificate_seconds: Some(400 * 86_400), ..Settings::default() };
-        assert!(wrong.complete().unwrap_err().to_string().contains("a year"));
+        assert!(wrong.into_config().unwrap_err().to_string().contains("a year"));
         let wrong: Settings = toml::from_str("registry-mirrors = [\"mirror.example\"]").unwrap();
-        assert!(wrong.complete().unwrap_err().to_string().starts_with("registry-mirrors: `mirror.example`"));
+        assert!(wrong.into_config().unwrap_err().to_string().starts_with("registry-mirrors: `mirror.example`"));
         let relative: Settings = toml::from_str("data-dir = \"state\"").unwrap();
-        let error = relative.complete().unwrap_err().to_string();
+        let error = relative.into_config().unwrap_err().to_string();
         assert!(error.starts_with("data-dir: `state`"), "{error}");
     }
 }

@@ -12,13 +12,13 @@ pub enum DaemonError {
     AlreadyMember,
     /// The node is not in a cluster.
     #[error("this node is not in a cluster: run `cluster init` to create one or `cluster join` to join one")]
-    NoMember,
+    NotMember,
     /// The daemon uses the fake runtime, which has no image store.
     #[error("this daemon uses the fake runtime (--runtime fake), which does not support images")]
     NoImages,
     /// The host does not meet a requirement for running containers.
     #[error("this host lacks {what}")]
-    Lacks {
+    MissingRequirement {
         /// The missing requirement.
         what: String,
         /// A command that fixes the problem.
@@ -49,8 +49,8 @@ impl From<DaemonError> for ApiError {
         let code = match error {
             DaemonError::Manager(error) => return error,
             DaemonError::AlreadyMember => code::IN_CLUSTER,
-            DaemonError::NoMember => code::NO_CLUSTER,
-            DaemonError::NoImages | DaemonError::Lacks { .. } | DaemonError::Host { .. } => code::PRECONDITION,
+            DaemonError::NotMember => code::NO_CLUSTER,
+            DaemonError::NoImages | DaemonError::MissingRequirement { .. } | DaemonError::Host { .. } => code::PRECONDITION,
         };
         Self::new(ApiErrorKind::Precondition, code, error.to_string())
     }

@@ -19,10 +19,10 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.write_all(bytes)?;
     file.sync_all()?;
     #[cfg(feature = "crash-points")]
-    fuse::burn()?;
+    fuse::crash_point()?;
     fs::rename(&fresh, path)?;
     #[cfg(feature = "crash-points")]
-    fuse::burn()?;
+    fuse::crash_point()?;
     fs::File::open(path.parent().unwrap_or(Path::new("/")))?.sync_all()
 }
 
@@ -30,7 +30,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// # Errors
 /// The directory cannot be created, or it is not empty and other users can access it.
-pub fn private_directory(path: &Path) -> io::Result<()> {
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     let mode = fs::metadata(path)?.permissions().mode();
     if mode & 0o077 == 0 {
@@ -69,20 +69,20 @@ pub mod fuse {
     use std::io;
 
     thread_local! {
-        static LEFT: Cell<Option<u32>> = const { Cell::new(None) };
+        static REMAINING_STEPS: Cell<Option<u32>> = const { Cell::new(None) };
     }
 
     /// Makes all crash points fail after `steps` of them have passed. `None` disables the failures.
-    pub fn light(steps: Option<u32>) {
-        LEFT.set(steps);
+    pub fn fail_after(steps: Option<u32>) {
+        REMAINING_STEPS.set(steps);
     }
 
     /// Counts one step, and returns an error if the simulated crash is due.
-    pub fn burn() -> io::Result<()> {
-        match LEFT.get() {
+    pub fn crash_point() -> io::Result<()> {
+        match REMAINING_STEPS.get() {
             Some(0) => Err(io::Error::other("simulated crash")),
             left => {
-                LEFT.set(left.map(|left| left - 1));
+                REMAINING_STEPS.set(left.map(|left| left - 1));
                 Ok(())
             }
         }
@@ -99,9 +99,9 @@ mod tests {
         let state = dir.path().join("state");
         fs::create_dir(&state).unwrap();
         fs::set_permissions(&state, fs::Permissions::from_mode(0o755)).unwrap();
-        private_directory(&state).unwrap();
+        create_private_directory(&state).unwrap();
         fs::write(state.join("x"), "").unwrap();
         fs::set_permissions(&state, fs::Permissions::from_mode(0o755)).unwrap();
-        assert!(private_directory(&state).is_err());
+        assert!(create_private_directory(&state).is_err());
     }
 }

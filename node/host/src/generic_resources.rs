@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use cluster_types::{GenericPool, GenericPools};
 
 /// Parses the settings into one pool per kind, or returns the error of the first invalid setting.
-pub(crate) fn pools(settings: &[String]) -> Result<GenericPools, String> {
+pub(crate) fn parse_pools(settings: &[String]) -> Result<GenericPools, String> {
     let mut pools = GenericPools::new();
     for setting in settings {
         let (kind, value) =
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     fn read(settings: &[&str]) -> Result<GenericPools, String> {
-        pools(&settings.iter().map(|setting| (*setting).to_owned()).collect::<Vec<_>>())
+        parse_pools(&settings.iter().map(|setting| (*setting).to_owned()).collect::<Vec<_>>())
     }
 
     #[test]
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_settings_are_rejected() {
         for settings in [&["gpu"][..], &["=1"], &["gpu="], &["gpu=a b"], &["gpu=1", "gpu=2"], &["gpu=1", "gpu=a"], &["gpu=a", "gpu=a"]] {
             assert!(read(settings).is_err(), "{settings:?} was accepted");
         }

@@ -11,7 +11,7 @@ use cluster_types::{FormatVersion, GenericPools, NodeDescription, Platform, Rese
 use tokio::process::Command;
 
 /// The timeout for querying the system state from systemd.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the node description that the agent reports to the managers, without the parts that come
 /// from the configuration. Other nodes send their containers' traffic to `data_address`.
@@ -43,9 +43,11 @@ pub fn boot_id() -> String {
 
 /// Returns whether systemd reports that the host is shutting down or rebooting. Always false
 /// without systemd.
-pub async fn is_going_down() -> bool {
+pub async fn is_shutting_down() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
-    tokio::time::timeout(TIMEOUT, asked).await.is_ok_and(|answer| answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping"))
+    tokio::time::timeout(SYSTEMCTL_TIMEOUT, asked)
+        .await
+        .is_ok_and(|answer| answer.is_ok_and(|answer| answer.stdout.trim_ascii() == b"stopping"))
 }
 
 /// Returns the path that a process was started from, even if an upgrade has replaced that file.

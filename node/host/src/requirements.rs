@@ -9,13 +9,13 @@ use crate::error::DaemonError;
 /// The first requirement that is not met.
 pub async fn check() -> Result<(), DaemonError> {
     check_runtime()?;
-    cluster_network::requirements::check().await.map_err(|lack| DaemonError::Lacks { what: lack.what, fix: lack.fix })
+    cluster_network::requirements::check().await.map_err(|lack| DaemonError::MissingRequirement { what: lack.what, fix: lack.fix })
 }
 
 /// Checks only the requirements that do not need `nft` to be installed.
 pub fn check_runtime() -> Result<(), DaemonError> {
     if !rustix::process::geteuid().is_root() {
-        return Err(DaemonError::Lacks { what: "root privileges for the daemon".to_owned(), fix: "sudo cluster daemon" });
+        return Err(DaemonError::MissingRequirement { what: "root privileges for the daemon".to_owned(), fix: "sudo cluster daemon" });
     }
-    cluster_runtime::requirements::check().map_err(|missing| DaemonError::Lacks { what: missing.what, fix: missing.fix })
+    cluster_runtime::requirements::check().map_err(|missing| DaemonError::MissingRequirement { what: missing.what, fix: missing.fix })
 }

@@ -47,7 +47,7 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
 ///
 /// # Errors
 /// The file descriptor cannot be duplicated.
-pub fn again(listener: &UnixListener) -> io::Result<UnixListener> {
+pub fn duplicate(listener: &UnixListener) -> io::Result<UnixListener> {
     UnixListener::from_std(listener.as_fd().try_clone_to_owned()?.into())
 }
 
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_left_socket_is_replaced_and_a_live_one_is_not() {
+    async fn a_stale_socket_is_replaced_and_a_live_one_is_not() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("run/api.sock");
         let first = listen(&path).unwrap();

@@ -192,7 +192,7 @@ async fn network(config: &DaemonConfig, part: &SetupRole, tell: Reporter<'_>) ->
 
 fn to_failure(error: DaemonError) -> Failure {
     match error {
-        DaemonError::Lacks { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix),
+        DaemonError::MissingRequirement { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix),
         error => ApiError::from(error).into(),
     }
 }

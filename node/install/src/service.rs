@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Loads the local daemon's configuration.
 pub(crate) fn config() -> Result<DaemonConfig, Failure> {
     let wrong = |error: cluster_host::ConfigError| Failure::new("E0203", error.to_string().trim_end());
-    Settings::read(None).and_then(Settings::complete).map_err(wrong)
+    Settings::read(None).and_then(Settings::into_config).map_err(wrong)
 }
 
 /// Connects to the local daemon.
@@ -124,7 +124,7 @@ pub(crate) async fn stop() -> Result<(), Failure> {
 /// ignored, because an error in it may be why the daemon is not running.
 pub async fn stop_containers(data_dir: PathBuf) -> Result<(), Failure> {
     let settings = Settings { data_dir: Some(data_dir), ..Settings::default() };
-    let config = settings.complete().map_err(|error| Failure::new("E0203", error.to_string()))?;
+    let config = settings.into_config().map_err(|error| Failure::new("E0203", error.to_string()))?;
     cluster_daemon::shutdown_unit::stop_containers(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
 }
 

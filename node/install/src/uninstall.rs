@@ -74,7 +74,7 @@ pub async fn halt() -> Result<(), Failure> {
     if !config.data_dir.exists() {
         return Ok(());
     }
-    cluster_daemon::clear(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
+    cluster_daemon::clean_up_host(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
 }
 
 /// Leaves the cluster. The managers must agree, unless `force` is set.

@@ -24,12 +24,12 @@ use tonic::{Request, Response, Status};
 use crate::host::Host;
 use crate::keyring::Keyring;
 use crate::leave;
-use crate::service_switch::Gate;
+use crate::service_switch::ServiceSwitch;
 use cluster_host::error::DaemonError;
 use cluster_host::socket;
 
 /// Returns the error for all other requests to a locked manager.
-fn locked() -> Status {
+fn locked_status() -> Status {
     let what = "this manager is locked: autolock is enabled, and the daemon needs the cluster's unlock key after a restart";
     let error = ApiError::new(ApiErrorKind::Precondition, code::LOCKED, what);
     error.hint("cluster unlock     (to get the key, run `cluster unlock-key` on another manager). Containers keep running").into()
@@ -37,7 +37,7 @@ fn locked() -> Status {
 
 /// The outcome of waiting for an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Freed {
+enum UnlockOutcome {
     /// The keyring was unlocked.
     Unlocked,
     /// The operator chose to discard the host's cluster state.
@@ -45,27 +45,27 @@ enum Freed {
 }
 
 /// The `Lock` gRPC service. It rejects requests if the manager is not locked.
-struct Door {
+struct LockService {
     keyring: Keyring,
-    freed: watch::Sender<Option<Freed>>,
+    freed: watch::Sender<Option<UnlockOutcome>>,
 }
 
-impl Door {
+impl LockService {
     /// Returns the gRPC server and a receiver for the outcome.
-    fn new(keyring: Keyring) -> (LockServer<Self>, watch::Receiver<Option<Freed>>) {
+    fn new(keyring: Keyring) -> (LockServer<Self>, watch::Receiver<Option<UnlockOutcome>>) {
         let (freed, heard) = watch::channel(None);
         (LockServer::new(Self { keyring, freed }), heard)
     }
 
-    fn is_locked(&self) -> Result<(), ApiError> {
+    fn require_locked(&self) -> Result<(), ApiError> {
         if self.keyring.is_locked() { Ok(()) } else { Err(ApiError::precondition("this host is not locked")) }
     }
 }
 
 #[tonic::async_trait]
-impl Lock for Door {
+impl Lock for LockService {
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
-        self.is_locked()?;
+        self.require_locked()?;
         let wrong = |text: String| ApiError::new(ApiErrorKind::Denied, code::LOCKED, text);
         let key: UnlockKey = request.get_ref().key.parse().map_err(|error: InvalidToken| wrong(error.to_string()))?;
         self.keyring.unlock(key).map_err(|error| {
@@ -75,13 +75,13 @@ impl Lock for Door {
             )
         })?;
         tracing::info!("this manager was unlocked");
-        self.freed.send_replace(Some(Freed::Unlocked));
+        self.freed.send_replace(Some(UnlockOutcome::Unlocked));
         Ok(Response::new(pb::UnlockResponse {}))
     }
 
     async fn abandon(&self, _: Request<pb::AbandonRequest>) -> Result<Response<pb::AbandonResponse>, Status> {
-        self.is_locked()?;
-        self.freed.send_replace(Some(Freed::Abandoned));
+        self.require_locked()?;
+        self.freed.send_replace(Some(UnlockOutcome::Abandoned));
         Ok(Response::new(pb::AbandonResponse {}))
     }
 }
@@ -89,7 +89,7 @@ impl Lock for Door {
 /// Returns the lock service for a daemon that is not locked. It rejects every request.
 #[must_use]
 pub fn routes(keyring: Keyring, routes: Routes) -> Routes {
-    routes.add_service(Door::new(keyring).0)
+    routes.add_service(LockService::new(keyring).0)
 }
 
 /// Opens the keyring of a manager with `key`, which an upgrade hands over, or else waits on the
@@ -104,22 +104,22 @@ pub async fn unlock<T>(
     key: Option<UnlockKey>,
     interrupt: impl Future<Output = T>,
 ) -> Result<Option<T>, DaemonError> {
-    let has_seat = host.identities.has_seat().map_err(DaemonError::host("failed to read this node's identity"))?;
+    let has_seat = host.identities.is_raft_member().map_err(DaemonError::host("failed to read this node's identity"))?;
     if !has_seat {
         // The daemon may have been killed while the node became a manager, or stopped being one.
-        host.keyring.forget().map_err(DaemonError::host("failed to remove an old keyring"))?;
+        host.keyring.remove().map_err(DaemonError::host("failed to remove an old keyring"))?;
     }
     if !host.keyring.is_locked() || key.is_some_and(|key| host.keyring.unlock(key).is_ok()) {
         return Ok(None);
     }
-    let listener = socket::again(listener).map_err(DaemonError::host("failed to open the socket"))?;
+    let listener = socket::duplicate(listener).map_err(DaemonError::host("failed to open the socket"))?;
     let freed = tokio::select! {
-        freed = wait(&host.keyring, listener) => freed?,
+        freed = wait_for_unlock(&host.keyring, listener) => freed?,
         output = interrupt => return Ok(Some(output)),
     };
-    if freed == Freed::Abandoned {
+    if freed == UnlockOutcome::Abandoned {
         tracing::warn!("the locked manager was abandoned: this host is no longer in a cluster");
-        leave::vanish(host).await;
+        leave::remove_cluster_state(host).await;
     }
     Ok(None)
 }
@@ -128,13 +128,13 @@ pub async fn unlock<T>(
 ///
 /// # Errors
 /// The socket cannot be served.
-async fn wait(keyring: &Keyring, listener: UnixListener) -> Result<Freed, DaemonError> {
+async fn wait_for_unlock(keyring: &Keyring, listener: UnixListener) -> Result<UnlockOutcome, DaemonError> {
     tracing::warn!("this manager is locked: run `cluster unlock` to continue");
     // Report readiness, because startup cannot proceed without an operator. This does nothing
     // without systemd.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("locked: run `cluster unlock`")]);
-    let (door, mut heard) = Door::new(keyring.clone());
-    let routes = Gate::closed(locked).routes(Routes::new(door));
+    let (door, mut heard) = LockService::new(keyring.clone());
+    let routes = ServiceSwitch::closed(locked_status).routes(Routes::new(door));
     let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     let stop = CancellationToken::new();
     let serving = server.serve_with_incoming_shutdown(socket::connections(listener), stop.clone().cancelled_owned());

@@ -9,16 +9,16 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// How long the session may be closed. A leader change takes less time.
-const GRACE: Duration = Duration::from_secs(3);
+const GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// Watches the agent's session until the agent stops.
-pub(crate) async fn follow(mut status: watch::Receiver<AgentStatus>, network: HostNetwork) {
+pub(crate) async fn watch_session(mut status: watch::Receiver<AgentStatus>, network: HostNetwork) {
     let is_open = |status: &AgentStatus| matches!(status.presence, SessionState::Open { .. });
     loop {
         if status.wait_for(|status| !is_open(status)).await.is_err() {
             return;
         }
-        if !matches!(timeout(GRACE, status.wait_for(is_open)).await, Ok(Ok(_))) {
+        if !matches!(timeout(GRACE_PERIOD, status.wait_for(is_open)).await, Ok(Ok(_))) {
             network.set_disconnected(true);
             if status.wait_for(is_open).await.is_err() {
                 return;

@@ -16,32 +16,32 @@ use crate::keyring::Keyring;
 use cluster_host::files::remove_directory;
 
 /// The delay before retrying after an I/O error.
-const PAUSE: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The files that encryption at rest affects, other than the current Raft log.
 #[derive(Clone)]
-pub(crate) struct Sealed {
+pub(crate) struct EncryptedStorage {
     pub(crate) keyring: Keyring,
     pub(crate) identities: IdentityStore,
     /// The directory of the Raft log from before the last recovery.
     pub(crate) replaced: PathBuf,
 }
 
-impl Sealed {
+impl EncryptedStorage {
     /// Applies the cluster's encryption settings until Raft stops.
-    pub(crate) async fn follow(self, raft: Raft) {
+    pub(crate) async fn run(self, raft: Raft) {
         let (_, mut changes) = raft.subscribe();
         loop {
-            let turned = match wanted(&raft) {
-                Some(lock) => self.turn(lock, raft.reencrypt()).await,
+            let turned = match desired_unlock_key(&raft) {
+                Some(lock) => self.reconcile(lock, raft.reencrypt()).await,
                 None => Ok(()),
             };
             let again = async {
                 match turned {
-                    Ok(()) => changed(&mut changes).await,
+                    Ok(()) => wait_for_cluster_change(&mut changes).await,
                     Err(error) => {
                         tracing::warn!(%error, "failed to apply the cluster's encryption settings to this manager's data; retrying");
-                        tokio::time::sleep(PAUSE).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
             };
@@ -55,13 +55,13 @@ impl Sealed {
 
     /// Protects the keyring with `lock` and re-encrypts the data if necessary. At every point the
     /// data can be read with either the previous unlock key or the new one.
-    async fn turn(&self, lock: Option<UnlockKey>, renew_log: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    async fn reconcile(&self, lock: Option<UnlockKey>, renew_log: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let before = self.keyring.unlock_key();
-        if self.keyring.turn(lock)? {
-            self.identities.renew_seal()?;
+        if self.keyring.set_unlock_key(lock)? {
+            self.identities.reencrypt()?;
             renew_log.await?;
             remove_directory(&self.replaced)?;
-            self.keyring.settle()?;
+            self.keyring.mark_reencrypted()?;
             tracing::info!("all of this manager's data is now encrypted at rest");
         }
         if before != lock {
@@ -72,12 +72,12 @@ impl Sealed {
 }
 
 /// Returns the cluster's optional unlock key, or `None` if encryption at rest is not enabled yet.
-fn wanted(raft: &Raft) -> Option<Option<UnlockKey>> {
+fn desired_unlock_key(raft: &Raft) -> Option<Option<UnlockKey>> {
     Some(raft.view().cluster()?.sealing.as_ref()?.unlock)
 }
 
 /// Waits until the cluster object changes.
-async fn changed(changes: &mut Subscription) {
+async fn wait_for_cluster_change(changes: &mut Subscription) {
     while let Some(StateUpdate::Applied(applied)) = changes.next().await {
         if applied.events.iter().any(|event| matches!(event.object, Object::Cluster(_))) {
             return;

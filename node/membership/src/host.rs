@@ -11,11 +11,11 @@ use cluster_network::HostNetwork;
 use cluster_runtime::Runtime;
 use tonic::Status;
 
-use crate::encryption::Sealed;
+use crate::encryption::EncryptedStorage;
 use crate::identity_store::IdentityStore;
 use crate::keyring::Keyring;
 use crate::raft_directory;
-use crate::service_switch::Gate;
+use crate::service_switch::ServiceSwitch;
 
 /// The parts of a host that outlive its membership in a cluster.
 pub struct Host {
@@ -26,7 +26,7 @@ pub struct Host {
     /// Empty while this node is not a manager.
     pub keyring: Keyring,
     /// The control API on the Unix socket. It is switched on while this node is a manager.
-    pub control: Gate,
+    pub control: ServiceSwitch,
 }
 
 /// The services of the host that its agent and its manager use.
@@ -55,18 +55,18 @@ impl Host {
     pub fn open(config: DaemonConfig, engine: Engine) -> Result<Self, DaemonError> {
         let keyring = Keyring::open(&config.data_dir).map_err(DaemonError::host("failed to read this manager's keyring"))?;
         let identities = IdentityStore::new(&config.data_dir, &keyring);
-        Ok(Self { config, engine, identities, keyring, control: Gate::closed(no_manager) })
+        Ok(Self { config, engine, identities, keyring, control: ServiceSwitch::closed(not_a_manager) })
     }
 
     /// Returns the files that are encrypted at rest while this node is a manager.
-    pub(crate) fn sealed(&self) -> Sealed {
-        let replaced = raft_directory::replaced(&self.config.data_dir);
-        Sealed { keyring: self.keyring.clone(), identities: self.identities.clone(), replaced }
+    pub(crate) fn encrypted_storage(&self) -> EncryptedStorage {
+        let replaced = raft_directory::previous_dir(&self.config.data_dir);
+        EncryptedStorage { keyring: self.keyring.clone(), identities: self.identities.clone(), replaced }
     }
 }
 
 /// Returns the error for control API requests while this node is not a manager.
-fn no_manager() -> Status {
+fn not_a_manager() -> Status {
     let error = ApiError::new(ApiErrorKind::Precondition, code::NO_CLUSTER, "this node is not a manager");
     error
         .hint(

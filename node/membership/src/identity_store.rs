@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use crate::keyring::Keyring;
 
 /// The associated data that binds the encrypted key to this use.
-const PLACE: &[u8] = b"identity";
+const ENCRYPTION_CONTEXT: &[u8] = b"identity";
 
 /// The persistent identity of a node in its cluster.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +69,7 @@ impl IdentityStore {
     /// Creates the store for a data directory. `keyring` must belong to the same directory.
     #[must_use]
     pub fn new(data_dir: &Path, keyring: &Keyring) -> Self {
-        Self { path: data_dir.join("identity.json"), seals: keyring.seals().clone(), writing: Arc::default() }
+        Self { path: data_dir.join("identity.json"), seals: keyring.key_set().clone(), writing: Arc::default() }
     }
 
     /// Loads the identity, or returns `None` if the node is not in a cluster.
@@ -81,13 +81,13 @@ impl IdentityStore {
         let Some(mut stored) = self.read()? else { return Ok(None) };
         if stored["key"].is_array() {
             let sealed: Vec<u8> = serde_json::from_value(stored["key"].take())?;
-            let opened = self.seals.decrypt(PLACE, &sealed).map_err(|error| self.unreadable(error))?;
+            let opened = self.seals.decrypt(ENCRYPTION_CONTEXT, &sealed).map_err(|error| self.decrypt_error(error))?;
             stored["key"] = String::from_utf8_lossy(&opened).into();
         }
         serde_json::from_value(stored).map(Some).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
-    fn unreadable(&self, error: DecryptError) -> io::Error {
+    fn decrypt_error(&self, error: DecryptError) -> io::Error {
         let why = if self.seals.newest().is_none() { "this manager is locked; run `cluster unlock`".to_owned() } else { error.to_string() };
         io::Error::new(io::ErrorKind::PermissionDenied, format!("failed to decrypt the node's key: {why}"))
     }
@@ -96,7 +96,7 @@ impl IdentityStore {
     ///
     /// # Errors
     /// The file is unreadable, malformed or accessible to other users.
-    pub fn has_seat(&self) -> io::Result<bool> {
+    pub fn is_raft_member(&self) -> io::Result<bool> {
         Ok(self.read()?.is_some_and(|stored| stored["raft_id"].is_u64()))
     }
 
@@ -129,7 +129,7 @@ impl IdentityStore {
     ///
     /// # Errors
     /// The file cannot be read or written.
-    pub(crate) fn renew_seal(&self) -> io::Result<()> {
+    pub(crate) fn reencrypt(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.load()?.map_or(Ok(()), |identity| self.write(&identity))
     }
@@ -139,7 +139,7 @@ impl IdentityStore {
     fn write(&self, identity: &StoredIdentity) -> io::Result<()> {
         let mut stored = serde_json::to_value(identity)?;
         if let Some(key) = self.seals.newest().filter(|_| identity.raft_id.is_some()) {
-            stored["key"] = json!(key.encrypt(PLACE, identity.key.as_bytes()));
+            stored["key"] = json!(key.encrypt(ENCRYPTION_CONTEXT, identity.key.as_bytes()));
         }
         replace(&self.path, &serde_json::to_vec(&stored)?)
     }
@@ -148,7 +148,7 @@ impl IdentityStore {
     ///
     /// # Errors
     /// The file exists and cannot be removed.
-    pub fn forget(&self) -> io::Result<()> {
+    pub fn remove(&self) -> io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -181,11 +181,11 @@ mod tests {
     }
 
     #[test]
-    fn the_key_of_a_manager_is_sealed_and_that_of_a_worker_is_not() {
+    fn only_a_managers_key_is_encrypted() {
         let dir = tempfile::tempdir().unwrap();
         let keyring = Keyring::open(dir.path()).unwrap();
         let store = IdentityStore::new(dir.path(), &keyring);
-        keyring.begin(Some(UnlockKey::new([1; 32]))).unwrap();
+        keyring.initialize(Some(UnlockKey::new([1; 32]))).unwrap();
         let identity = StoredIdentity { key: "what only this node has".to_owned(), ..identity() };
         for (raft_id, is_open) in [(Some(3), false), (None, true)] {
             let identity = StoredIdentity { raft_id, ..identity.clone() };
@@ -193,7 +193,7 @@ mod tests {
             assert_eq!(store.load().unwrap(), Some(identity));
             assert_eq!(fs::read_to_string(&store.path).unwrap().contains("what only this node has"), is_open);
             let locked = self::store(dir.path());
-            assert_eq!((locked.load().is_ok(), locked.has_seat().unwrap()), (is_open, !is_open));
+            assert_eq!((locked.load().is_ok(), locked.is_raft_member().unwrap()), (is_open, !is_open));
         }
     }
 
@@ -206,14 +206,14 @@ mod tests {
         assert_eq!(store.load().unwrap(), Some(identity()));
         fs::set_permissions(dir.path().join("identity.json"), fs::Permissions::from_mode(0o644)).unwrap();
         assert!(store.load().unwrap_err().to_string().contains("chmod 600"));
-        store.forget().unwrap();
-        store.forget().unwrap();
+        store.remove().unwrap();
+        store.remove().unwrap();
         assert_eq!(store.load().unwrap(), None);
     }
 
     #[test]
     fn the_identity_of_each_earlier_version_is_read() {
-        for written in cluster_golden::written("identity.json") {
+        for written in cluster_golden::golden_paths("identity.json") {
             let dir = tempfile::tempdir().unwrap();
             let store = store(dir.path());
             fs::copy(&written, &store.path).unwrap();

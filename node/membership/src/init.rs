@@ -7,10 +7,10 @@ use cluster_types::{EncryptionConfig, NetworkPool, Role, UnlockKey};
 
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
-use crate::manager_side::{Port, raft_config};
+use crate::manager_side::{ManagerListener, raft_config};
 use crate::member::{Member, remove_raft};
 use crate::prober;
-use cluster_host::address::{self, Advertise};
+use cluster_host::address::{self, AdvertiseAddress};
 use cluster_host::error::DaemonError;
 use cluster_host::{machine, pool};
 
@@ -27,14 +27,14 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
     let asked = Some(request.advertise_address).filter(|asked| !asked.is_empty()).or_else(|| host.config.advertise.clone());
     let advertise = address::choose(asked.as_deref(), host.config.listen.port(), None)
         .map_err(DaemonError::host("failed to determine the advertise address"))?;
-    let network = pool::choose(request.network.unwrap_or_default(), &pool::taken(advertise.address))?;
+    let network = pool::choose(request.network.unwrap_or_default(), &pool::used_subnets(advertise.address))?;
     if host.engine.network.is_some() {
         prober::require_free_port(network.data_port).await?;
     }
     remove_raft(host)?;
     let unlock = request.autolock.then(|| UnlockKey::new(rand::random()));
-    host.keyring.begin(unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
-    let new = make(host, request.name, &advertise, (network, unlock))?;
+    host.keyring.initialize(unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
+    let new = generate_cluster(host, request.name, &advertise, (network, unlock))?;
     let credentials = new.credentials().map_err(DaemonError::host("failed to create this node's certificate"))?;
     let identity = StoredIdentity {
         certificate: new.certificate_pem.clone(),
@@ -46,20 +46,20 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
         incarnation: 0,
         preferred_address: None,
     };
-    let port = Port::open(&host.config, &credentials).await?;
+    let port = ManagerListener::open(&host.config, &credentials).await?;
     let config = raft_config(host, &identity, &credentials, FIRST);
     let raft = Raft::bootstrap(config).await.map_err(DaemonError::host("failed to start Raft"))?;
     new.initialize(&raft, &SystemClock::default()).await?;
     host.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;
     let mut response = response(&raft, &advertise, &credentials.identity().node.to_string())?;
     response.unlock_key = unlock.map(|key| key.to_string()).unwrap_or_default();
-    Ok((Member::first(host, identity, credentials, raft, port).await?, response))
+    Ok((Member::start_first(host, identity, credentials, raft, port).await?, response))
 }
 
-fn make(
+fn generate_cluster(
     host: &Host,
     name: String,
-    advertise: &Advertise,
+    advertise: &AdvertiseAddress,
     (network, unlock): (NetworkPool, Option<UnlockKey>),
 ) -> Result<NewCluster, DaemonError> {
     let name = if name.is_empty() { generated_name() } else { name };
@@ -74,9 +74,9 @@ fn make(
     NewCluster::generate(birth, &SystemClock::default()).map_err(DaemonError::host("failed to create the cluster CA"))
 }
 
-fn response(raft: &Raft, advertise: &Advertise, node: &str) -> Result<pb::InitResponse, DaemonError> {
+fn response(raft: &Raft, advertise: &AdvertiseAddress, node: &str) -> Result<pb::InitResponse, DaemonError> {
     let view = raft.view();
-    let cluster = view.cluster().ok_or(DaemonError::NoMember)?;
+    let cluster = view.cluster().ok_or(DaemonError::NotMember)?;
     let token = ca::join_token(cluster, Role::Worker).map_err(DaemonError::host("failed to create the join token"))?;
     Ok(pb::InitResponse {
         cluster_name: cluster.name.clone(),

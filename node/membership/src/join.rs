@@ -17,7 +17,7 @@ use crate::host::Host;
 use crate::identity_store::StoredIdentity;
 use crate::managers;
 use crate::member::{Member, credentials};
-use cluster_host::address::{self, Advertise};
+use cluster_host::address::{self, AdvertiseAddress};
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
 use cluster_host::files::remove_directory;
@@ -33,21 +33,21 @@ const RESPONSE_TIMEOUTS: [Duration; 3] = [Duration::from_secs(10), Duration::fro
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum clock difference to the manager. Certificates are backdated by an hour, so a clock
 /// that is further behind would reject them.
-const CLOCK_LIMIT: Duration = Duration::from_secs(50 * 60);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(50 * 60);
 /// The clock difference above which a warning is shown.
-const CLOCK_WARNING: Duration = Duration::from_secs(5);
+const CLOCK_SKEW_WARNING: Duration = Duration::from_secs(5);
 
 /// The result of a check that did not fail.
-pub(crate) enum Checked {
+pub(crate) enum CheckResult {
     /// The check passed. Contains a description of the result.
     Passed(String),
     /// The check was skipped. Contains the reason.
     Skipped(String),
 }
 
-impl Checked {
+impl CheckResult {
     /// Converts the result to a progress message for the client.
-    pub(crate) fn told(self, check: &str) -> pb::JoinResponse {
+    pub(crate) fn into_response(self, check: &str) -> pb::JoinResponse {
         let (result, skipped) = match self {
             Self::Passed(result) => (result, false),
             Self::Skipped(result) => (result, true),
@@ -57,24 +57,24 @@ impl Checked {
 }
 
 /// A callback that reports the name and result of a check to the user.
-pub(crate) type Tell<'a> = &'a (dyn Fn(&str, Checked) + Send + Sync);
+pub(crate) type Reporter<'a> = &'a (dyn Fn(&str, CheckResult) + Send + Sync);
 
 /// The manager to join through and this node's advertise address, after all checks have passed.
-pub(crate) struct Entrance {
+pub(crate) struct JoinTarget {
     channel: Channel,
     manager: String,
-    advertise: Advertise,
+    advertise: AdvertiseAddress,
 }
 
 /// Joins the cluster that issued the token, through the manager at the requested address.
 ///
 /// # Errors
 /// A [`check`] fails, or the managers reject the node.
-pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<Member, DaemonError> {
+pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Reporter<'_>) -> Result<Member, DaemonError> {
     let entrance = check(&host.config, request, tell).await?;
-    let identity = admit(entrance, request).await?;
-    tell("certificate", Checked::Passed(format!("issued: this node is a {}", role_word(token(request)?.role))));
-    enter(host, identity).await
+    let identity = request_certificate(entrance, request).await?;
+    tell("certificate", CheckResult::Passed(format!("issued: this node is a {}", role_name(token(request)?.role))));
+    start_member(host, identity).await
 }
 
 /// Checks that this host can join the cluster, without changing anything.
@@ -82,7 +82,7 @@ pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Tell<'_>)
 /// # Errors
 /// The token is invalid or belongs to another cluster, the manager is unreachable, the clocks
 /// differ too much, the address pool is in use on this host, or overlay traffic is blocked.
-pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<Entrance, DaemonError> {
+pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell: Reporter<'_>) -> Result<JoinTarget, DaemonError> {
     let token = token(request)?;
     let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("invalid manager address"))?;
     let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
@@ -90,11 +90,11 @@ pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
     let advertise = address::choose(asked, config.listen.port(), Some(manager))
         .map_err(DaemonError::host("failed to determine the advertise address"))?;
-    tell("address", Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)));
+    tell("address", CheckResult::Passed(format!("{} ({})", advertise.address, advertise.reason)));
     let manager = manager.to_string();
-    let overlay = overlay::Asked { channel: &channel, manager: &manager, token: &request.token, advertise: &advertise };
+    let overlay = overlay::OverlayCheck { channel: &channel, manager: &manager, token: &request.token, advertise: &advertise };
     overlay.check(config.runtime, tell).await?;
-    Ok(Entrance { channel, manager, advertise })
+    Ok(JoinTarget { channel, manager, advertise })
 }
 
 fn token(request: &pb::JoinRequest) -> Result<JoinToken, DaemonError> {
@@ -108,7 +108,12 @@ fn token(request: &pb::JoinRequest) -> Result<JoinToken, DaemonError> {
 ///
 /// # Errors
 /// As for [`join`]. Also fails if the node is a manager or belongs to another cluster.
-pub(crate) async fn follow(host: &Host, slot: &mut Option<Member>, request: &pb::JoinRequest, tell: Tell<'_>) -> Result<(), DaemonError> {
+pub(crate) async fn switch_manager(
+    host: &Host,
+    slot: &mut Option<Member>,
+    request: &pb::JoinRequest,
+    tell: Reporter<'_>,
+) -> Result<(), DaemonError> {
     let same = |member: &&Member, token: &JoinToken| member.role() == Role::Worker && member.credentials.root_digest() == token.ca_digest;
     let token = request.token.parse().ok();
     let found = slot.as_ref().zip(token.as_ref()).filter(|(member, token)| same(member, token));
@@ -122,12 +127,12 @@ pub(crate) async fn follow(host: &Host, slot: &mut Option<Member>, request: &pb:
         member.stop(host).await;
     }
     *slot = Some(Member::start(host, identity).await?);
-    tell("node", Checked::Passed("already in this cluster: switched to this manager, and containers keep running".to_owned()));
+    tell("node", CheckResult::Passed("already in this cluster: switched to this manager, and containers keep running".to_owned()));
     Ok(())
 }
 
 /// Saves the identity and starts the node. If it fails to start, the node leaves the cluster again.
-async fn enter(host: &Host, identity: StoredIdentity) -> Result<Member, DaemonError> {
+async fn start_member(host: &Host, identity: StoredIdentity) -> Result<Member, DaemonError> {
     remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("failed to remove an old task store"))?;
     host.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;
     match Member::start(host, identity.clone()).await {
@@ -136,7 +141,7 @@ async fn enter(host: &Host, identity: StoredIdentity) -> Result<Member, DaemonEr
             if let Err(left) = managers::leave(&identity.managers, &credentials(&identity)?, true).await {
                 tracing::warn!(error = %left, "the managers may still list this node: remove it with `cluster node rm --force`");
             }
-            host.identities.forget().map_err(DaemonError::host("failed to remove this node's identity"))?;
+            host.identities.remove().map_err(DaemonError::host("failed to remove this node's identity"))?;
             Err(error)
         }
     }
@@ -144,19 +149,19 @@ async fn enter(host: &Host, identity: StoredIdentity) -> Result<Member, DaemonEr
 
 /// Connects to the manager, verifies its root certificate against the token, and compares the
 /// clocks.
-async fn check_manager(channel: &Channel, address: &str, token: &JoinToken, tell: Tell<'_>) -> Result<(), DaemonError> {
-    let root = root(channel, address).await?;
+async fn check_manager(channel: &Channel, address: &str, token: &JoinToken, tell: Reporter<'_>) -> Result<(), DaemonError> {
+    let root = fetch_root(channel, address).await?;
     let presented = identity::certificate_der(&root.certificate_pem).map_err(DaemonError::host("invalid cluster root certificate"))?;
     if identity::digest(&presented) != token.ca_digest {
-        return Err(foreign(address));
+        return Err(wrong_cluster(address));
     }
-    tell("reach", Checked::Passed(format!("{address}: the certificate matches the token")));
+    tell("reach", CheckResult::Passed(format!("{address}: the certificate matches the token")));
     check_clock(root.now_ms, tell)
 }
 
 /// Fetches the cluster's root certificate and the manager's time. Fails immediately if the port is
 /// closed, but retries if the manager is slow.
-async fn root(channel: &Channel, address: &str) -> Result<pb::GetRootResponse, DaemonError> {
+async fn fetch_root(channel: &Channel, address: &str) -> Result<pb::GetRootResponse, DaemonError> {
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
     let connected = connected.map_err(|_| unreachable(address, &format!("no connection within {} s", CONNECT_TIMEOUT.as_secs())))?;
     drop(connected.map_err(|error| unreachable(address, &error.to_string()))?);
@@ -171,10 +176,10 @@ async fn root(channel: &Channel, address: &str) -> Result<pb::GetRootResponse, D
     Err(unresponsive(address, &reason))
 }
 
-fn check_clock(manager_ms: u64, tell: Tell<'_>) -> Result<(), DaemonError> {
+fn check_clock(manager_ms: u64, tell: Reporter<'_>) -> Result<(), DaemonError> {
     let here = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let apart = here.abs_diff(Duration::from_millis(manager_ms));
-    if apart > CLOCK_LIMIT {
+    if apart > MAX_CLOCK_SKEW {
         let reason = format!(
             "this host's clock is {} min {} the manager's (Unix time {} here, {} on \
              the manager): synchronize the clocks, then join again",
@@ -185,14 +190,14 @@ fn check_clock(manager_ms: u64, tell: Tell<'_>) -> Result<(), DaemonError> {
         );
         return Err(DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, reason)));
     }
-    let warning = if apart > CLOCK_WARNING { "; timestamps in certificates and logs will differ, consider enabling NTP" } else { "" };
-    tell("clock", Checked::Passed(format!("{} ms apart{warning}", apart.as_millis())));
+    let warning = if apart > CLOCK_SKEW_WARNING { "; timestamps in certificates and logs will differ, consider enabling NTP" } else { "" };
+    tell("clock", CheckResult::Passed(format!("{} ms apart{warning}", apart.as_millis())));
     Ok(())
 }
 
 /// Generates a key and requests a certificate for it.
-async fn admit(entrance: Entrance, request: &pb::JoinRequest) -> Result<StoredIdentity, DaemonError> {
-    let Entrance { channel, manager, advertise } = entrance;
+async fn request_certificate(entrance: JoinTarget, request: &pb::JoinRequest) -> Result<StoredIdentity, DaemonError> {
+    let JoinTarget { channel, manager, advertise } = entrance;
     let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(DaemonError::host("failed to generate this node's key"))?;
     let issue = pb::IssueRequest {
         token: request.token.clone(),
@@ -217,7 +222,7 @@ async fn admit(entrance: Entrance, request: &pb::JoinRequest) -> Result<StoredId
     })
 }
 
-fn role_word(role: Role) -> &'static str {
+fn role_name(role: Role) -> &'static str {
     match role {
         Role::Worker => "worker",
         Role::Manager => "manager",
@@ -236,7 +241,7 @@ fn unresponsive(address: &str, reason: &str) -> DaemonError {
     DaemonError::Manager(error.hint("check that it is a manager's port and that neither host is overloaded, then run the command again"))
 }
 
-fn foreign(address: &str) -> DaemonError {
+fn wrong_cluster(address: &str) -> DaemonError {
     let what = format!("the manager at {address} belongs to another cluster: its certificate does not match the token");
     let error = ApiError::new(ApiErrorKind::Denied, code::TOKEN, what);
     DaemonError::Manager(
@@ -249,7 +254,7 @@ fn foreign(address: &str) -> DaemonError {
 fn certificate_error(address: &str, status: &Status) -> Option<DaemonError> {
     let deepest = cluster_api::status::root_cause(status);
     if deepest.contains("UnknownIssuer") {
-        return Some(foreign(address));
+        return Some(wrong_cluster(address));
     }
     ["NotValidYet", "Expired", "not valid yet", "expired"].iter().any(|word| deepest.contains(word)).then(|| {
         let what = format!(

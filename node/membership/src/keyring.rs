@@ -19,7 +19,7 @@ use cluster_host::files::replace;
 
 /// The associated data of the encrypted keyring. It prevents other data encrypted with the same key
 /// from being accepted as a keyring.
-const PLACE: &[u8] = b"keyring";
+const ENCRYPTION_CONTEXT: &[u8] = b"keyring";
 
 /// The keyring of one data directory. Clones share the same keys.
 #[derive(Clone)]
@@ -30,13 +30,13 @@ pub struct Keyring {
 }
 
 enum State {
-    Open(Ring),
+    Open(UnlockedKeys),
     Locked(Locked),
 }
 
 /// The decrypted keys. This is also the file format when there is no unlock key.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Ring {
+struct UnlockedKeys {
     /// The data keys. New data is encrypted with the last one.
     keys: Vec<DataKey>,
     /// Whether all data on disk is encrypted with the last key.
@@ -63,17 +63,17 @@ struct Locked {
 /// The content of the keyring file.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
-enum Stored {
+enum KeyringFile {
     Locked(Locked),
-    Open(Ring),
+    Open(UnlockedKeys),
 }
 
 /// An error in unlocking the keyring.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum WrongKey {
+pub enum UnlockError {
     /// The keyring was locked with a different key.
     #[error("this manager was locked with another key: the correct key ends in -{wanted}, but the given key ends in -{given}")]
-    Other {
+    WrongKey {
         /// The checksum of the correct key.
         wanted: String,
         /// The checksum of the given key.
@@ -93,20 +93,20 @@ impl Keyring {
         let path = data_dir.join("keyring.json");
         let state = match fs::read(&path) {
             Ok(bytes) => match serde_json::from_slice(&bytes).map_err(|_| io::Error::other("keyring.json is corrupt"))? {
-                Stored::Locked(locked) => State::Locked(locked),
-                Stored::Open(ring) => State::Open(ring),
+                KeyringFile::Locked(locked) => State::Locked(locked),
+                KeyringFile::Open(ring) => State::Open(ring),
             },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => State::Open(Ring::default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => State::Open(UnlockedKeys::default()),
             Err(error) => return Err(error),
         };
         let keyring = Self { path, seals: KeySet::default(), state: Arc::new(Mutex::new(state)) };
-        keyring.show();
+        keyring.update_key_set();
         Ok(keyring)
     }
 
     /// Returns the key set for encryption and decryption. It reflects later changes to the keyring.
     #[must_use]
-    pub fn seals(&self) -> &KeySet {
+    pub fn key_set(&self) -> &KeySet {
         &self.seals
     }
 
@@ -120,17 +120,17 @@ impl Keyring {
     ///
     /// # Errors
     /// The key is wrong, or the file is corrupt.
-    pub fn unlock(&self, key: UnlockKey) -> Result<(), WrongKey> {
+    pub fn unlock(&self, key: UnlockKey) -> Result<(), UnlockError> {
         let mut state = self.state();
         let State::Locked(locked) = &*state else { return Ok(()) };
         if locked.locked_with != key.checksum() {
-            return Err(WrongKey::Other { wanted: locked.locked_with.clone(), given: key.checksum() });
+            return Err(UnlockError::WrongKey { wanted: locked.locked_with.clone(), given: key.checksum() });
         }
-        let bytes = lock_of(key).decrypt(PLACE, &locked.ring).ok_or(WrongKey::Damaged)?;
-        let ring: Ring = serde_json::from_slice(&bytes).map_err(|_| WrongKey::Damaged)?;
-        *state = State::Open(Ring { lock: Some(key), ..ring });
+        let bytes = wrapping_key(key).decrypt(ENCRYPTION_CONTEXT, &locked.ring).ok_or(UnlockError::Damaged)?;
+        let ring: UnlockedKeys = serde_json::from_slice(&bytes).map_err(|_| UnlockError::Damaged)?;
+        *state = State::Open(UnlockedKeys { lock: Some(key), ..ring });
         drop(state);
-        self.show();
+        self.update_key_set();
         Ok(())
     }
 
@@ -141,43 +141,43 @@ impl Keyring {
 
     /// Creates the first key of a manager that has no data yet, so that everything it writes is
     /// encrypted.
-    pub(crate) fn begin(&self, lock: Option<UnlockKey>) -> io::Result<()> {
-        self.keep(Ring { keys: vec![DataKey::after(&[])], settled: true, lock })
+    pub(crate) fn initialize(&self, lock: Option<UnlockKey>) -> io::Result<()> {
+        self.save(UnlockedKeys { keys: vec![DataKey::generate_next(&[])], settled: true, lock })
     }
 
     /// Sets, changes or removes the unlock key. Enabling autolock also adds a new data key, because
     /// the previous one was stored in plaintext and may exist in copies of the disk. Returns
     /// whether data must be re-encrypted.
-    pub(crate) fn turn(&self, lock: Option<UnlockKey>) -> io::Result<bool> {
+    pub(crate) fn set_unlock_key(&self, lock: Option<UnlockKey>) -> io::Result<bool> {
         let mut ring = self.ring()?;
         let is_new = ring.keys.is_empty() || (ring.lock.is_none() && lock.is_some());
         if is_new {
-            ring.keys.push(DataKey::after(&ring.keys));
+            ring.keys.push(DataKey::generate_next(&ring.keys));
             ring.settled = false;
         }
         let is_unsettled = !ring.settled;
         if is_new || ring.lock != lock {
-            self.keep(Ring { lock, ..ring })?;
+            self.save(UnlockedKeys { lock, ..ring })?;
         }
         Ok(is_unsettled)
     }
 
     /// Records that all data is encrypted with the last key.
-    pub(crate) fn settle(&self) -> io::Result<()> {
-        self.keep(Ring { settled: true, ..self.ring()? })
+    pub(crate) fn mark_reencrypted(&self) -> io::Result<()> {
+        self.save(UnlockedKeys { settled: true, ..self.ring()? })
     }
 
     /// Deletes the keys. The data that they encrypted must already be deleted or decrypted.
     ///
     /// # Errors
     /// The file exists and cannot be removed.
-    pub(crate) fn forget(&self) -> io::Result<()> {
+    pub(crate) fn remove(&self) -> io::Result<()> {
         match fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        *self.state() = State::Open(Ring::default());
-        self.show();
+        *self.state() = State::Open(UnlockedKeys::default());
+        self.update_key_set();
         Ok(())
     }
 
@@ -185,7 +185,7 @@ impl Keyring {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ring(&self) -> io::Result<Ring> {
+    fn ring(&self) -> io::Result<UnlockedKeys> {
         match &*self.state() {
             State::Open(ring) => Ok(ring.clone()),
             State::Locked(_) => Err(io::Error::new(io::ErrorKind::PermissionDenied, "this manager is locked: run `cluster unlock`")),
@@ -194,33 +194,34 @@ impl Keyring {
 
     /// Saves the keys and then starts using them, so that no data is encrypted with a key that a
     /// crash could lose.
-    fn keep(&self, ring: Ring) -> io::Result<()> {
+    fn save(&self, ring: UnlockedKeys) -> io::Result<()> {
         let stored = match ring.lock {
-            Some(key) => {
-                Stored::Locked(Locked { locked_with: key.checksum(), ring: lock_of(key).encrypt(PLACE, &serde_json::to_vec(&ring)?) })
-            }
-            None => Stored::Open(ring.clone()),
+            Some(key) => KeyringFile::Locked(Locked {
+                locked_with: key.checksum(),
+                ring: wrapping_key(key).encrypt(ENCRYPTION_CONTEXT, &serde_json::to_vec(&ring)?),
+            }),
+            None => KeyringFile::Open(ring.clone()),
         };
         replace(&self.path, &serde_json::to_vec(&stored)?)?;
         *self.state() = State::Open(ring);
-        self.show();
+        self.update_key_set();
         Ok(())
     }
 
     /// Copies the current keys to the shared key set.
-    fn show(&self) {
+    fn update_key_set(&self) {
         let ring = self.ring().unwrap_or_default();
         self.seals.replace(ring.keys.iter().map(|key| EncryptionKey::new(key.number, &key.secret)), ring.settled);
     }
 }
 
 impl DataKey {
-    fn after(keys: &[Self]) -> Self {
+    fn generate_next(keys: &[Self]) -> Self {
         Self { number: keys.last().map_or(1, |last| last.number + 1), secret: rand::random() }
     }
 }
 
-fn lock_of(key: UnlockKey) -> EncryptionKey {
+fn wrapping_key(key: UnlockKey) -> EncryptionKey {
     EncryptionKey::new(0, &key.bits())
 }
 
@@ -238,17 +239,17 @@ mod tests {
     fn a_locked_keyring_opens_with_its_key_alone() {
         let dir = tempfile::tempdir().unwrap();
         let keyring = Keyring::open(dir.path()).unwrap();
-        assert!(keyring.seals().newest().is_none());
-        keyring.begin(Some(key(1))).unwrap();
-        let sealed = keyring.seals().newest().unwrap().encrypt(b"", b"x");
+        assert!(keyring.key_set().newest().is_none());
+        keyring.initialize(Some(key(1))).unwrap();
+        let sealed = keyring.key_set().newest().unwrap().encrypt(b"", b"x");
         assert_eq!(fs::metadata(&keyring.path).unwrap().permissions().mode() & 0o777, 0o600);
 
         let again = Keyring::open(dir.path()).unwrap();
-        assert!(again.is_locked() && again.seals().newest().is_none() && again.turn(None).is_err());
+        assert!(again.is_locked() && again.key_set().newest().is_none() && again.set_unlock_key(None).is_err());
         let wrong = again.unlock(key(2)).unwrap_err();
-        assert_eq!(wrong, WrongKey::Other { wanted: key(1).checksum(), given: key(2).checksum() });
+        assert_eq!(wrong, UnlockError::WrongKey { wanted: key(1).checksum(), given: key(2).checksum() });
         again.unlock(key(1)).unwrap();
-        assert_eq!(again.seals().decrypt(b"", &sealed), Ok(b"x".to_vec()));
+        assert_eq!(again.key_set().decrypt(b"", &sealed), Ok(b"x".to_vec()));
         assert_eq!(again.unlock_key(), Some(key(1)));
     }
 
@@ -256,19 +257,19 @@ mod tests {
     fn a_first_lock_brings_a_new_key_and_another_lock_does_not() {
         let dir = tempfile::tempdir().unwrap();
         let keyring = Keyring::open(dir.path()).unwrap();
-        let newest = || keyring.seals().newest().map(|key| format!("{key:?}"));
-        assert!(keyring.turn(None).unwrap(), "existing data is not encrypted yet");
+        let newest = || keyring.key_set().newest().map(|key| format!("{key:?}"));
+        assert!(keyring.set_unlock_key(None).unwrap(), "existing data is not encrypted yet");
         assert_eq!(newest().as_deref(), Some("Key(1)"));
-        keyring.settle().unwrap();
-        assert!(!keyring.turn(None).unwrap());
-        assert!(keyring.turn(Some(key(1))).unwrap(), "the old key was stored in plaintext");
-        keyring.settle().unwrap();
+        keyring.mark_reencrypted().unwrap();
+        assert!(!keyring.set_unlock_key(None).unwrap());
+        assert!(keyring.set_unlock_key(Some(key(1))).unwrap(), "the old key was stored in plaintext");
+        keyring.mark_reencrypted().unwrap();
         for lock in [Some(key(2)), None] {
-            assert!(!keyring.turn(lock).unwrap());
+            assert!(!keyring.set_unlock_key(lock).unwrap());
             assert_eq!((newest().as_deref(), keyring.unlock_key()), (Some("Key(2)"), lock));
         }
         assert!(!Keyring::open(dir.path()).unwrap().is_locked());
-        keyring.forget().unwrap();
+        keyring.remove().unwrap();
         assert!(!keyring.path.exists() && newest().is_none());
     }
 }

@@ -14,40 +14,40 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::managers;
 use crate::membership::Membership;
 
-struct Managers(Weak<Membership>);
+struct ManagerLeaseClient(Weak<Membership>);
 
 /// Maintains the leases of the standalone containers until the returned handle is dropped.
 pub fn start(membership: &Arc<Membership>, plain: Arc<StandaloneEngine>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(plain.maintain_leases(Arc::new(Managers(Arc::downgrade(membership))))))
+    AbortOnDropHandle::new(tokio::spawn(plain.maintain_leases(Arc::new(ManagerLeaseClient(Arc::downgrade(membership))))))
 }
 
-impl Managers {
+impl ManagerLeaseClient {
     /// Returns the manager addresses and this node's credentials, or `None` if the host is not in a
     /// cluster.
-    async fn now(&self) -> Option<(Vec<String>, Credentials)> {
+    async fn connection_info(&self) -> Option<(Vec<String>, Credentials)> {
         let membership = self.0.upgrade()?;
         let member = membership.member.lock().await;
         member.as_ref().map(|member| (member.managers(), member.credentials.clone()))
     }
 }
 
-impl BlockLeaseClient for Managers {
+impl BlockLeaseClient for ManagerLeaseClient {
     fn acquire<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
             let (managers, credentials) =
-                self.now().await.ok_or_else(|| StandaloneError::Missing(format!("network {network} not found")))?;
-            let lent = managers::ask(&managers, &credentials, |channel| {
+                self.connection_info().await.ok_or_else(|| StandaloneError::Missing(format!("network {network} not found")))?;
+            let lent = managers::call_any(&managers, &credentials, |channel| {
                 let request = pb::BorrowRequest { network: network.to_owned(), loan };
                 async move { DispatcherClient::new(channel).borrow(request).await }.boxed()
             });
-            lent.await.map(drop).map_err(|error| refused(network, error))
+            lent.await.map(drop).map_err(|error| lease_error(network, error))
         })
     }
 
     fn release<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
-            let Some((managers, credentials)) = self.now().await else { return Ok(()) };
-            let taken = managers::ask(&managers, &credentials, |channel| {
+            let Some((managers, credentials)) = self.connection_info().await else { return Ok(()) };
+            let taken = managers::call_any(&managers, &credentials, |channel| {
                 let request = pb::GiveBackRequest { loans: loans.to_vec() };
                 async move { DispatcherClient::new(channel).give_back(request).await }.boxed()
             });
@@ -57,8 +57,8 @@ impl BlockLeaseClient for Managers {
 
     fn publish_names<'a>(&'a self, network: NetworkId, names: &'a LeasedNames) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
-            let Some((managers, credentials)) = self.now().await else { return Ok(()) };
-            let told = managers::ask(&managers, &credentials, |channel| {
+            let Some((managers, credentials)) = self.connection_info().await else { return Ok(()) };
+            let told = managers::call_any(&managers, &credentials, |channel| {
                 let request = pb::TellNamesRequest { network: network.to_string(), names: names.iter().map(Into::into).collect() };
                 async move { DispatcherClient::new(channel).tell_names(request).await }.boxed()
             });
@@ -67,7 +67,7 @@ impl BlockLeaseClient for Managers {
     }
 }
 
-fn refused(network: &str, error: ApiError) -> StandaloneError {
+fn lease_error(network: &str, error: ApiError) -> StandaloneError {
     let words = [error.message].into_iter().chain(error.hint).collect::<Vec<_>>().join(": ");
     if error.kind == ApiErrorKind::NotFound {
         StandaloneError::Missing(words)

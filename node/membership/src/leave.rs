@@ -27,16 +27,16 @@ pub(crate) async fn leave(host: &Host, member: Member, force: bool) -> Result<()
         tracing::warn!(%error, "leaving without confirmation from the managers: they may still list this node");
     }
     member.stop(host).await;
-    vanish(host).await;
+    remove_cluster_state(host).await;
     Ok(())
 }
 
 /// Removes the cluster's containers, network configuration and state from this host. Failures are
 /// logged.
-pub(crate) async fn vanish(host: &Host) {
+pub(crate) async fn remove_cluster_state(host: &Host) {
     remove_containers(host.engine.runtime.as_ref()).await;
-    close_ways(host.engine.data_path.as_ref()).await;
-    if let Err(error) = forget(host) {
+    reset_data_path(host.engine.data_path.as_ref()).await;
+    if let Err(error) = remove_stored_state(host) {
         tracing::error!(%error, "failed to remove some of the old cluster's state");
     }
 }
@@ -52,7 +52,7 @@ pub async fn remove_containers(runtime: &dyn Runtime) {
 
 /// Applies an empty network view, which removes the overlay, the published ports, the routes to
 /// other nodes and the router.
-pub async fn close_ways(data_path: &dyn DataPath) {
+pub async fn reset_data_path(data_path: &dyn DataPath) {
     data_path.update_certificates(&SyncUpdate { full: true, ..SyncUpdate::default() });
     if let Err(error) = data_path.apply(&Arc::default(), Version::default()).await {
         tracing::warn!(%error, "failed to remove some of the old cluster's network configuration");
@@ -61,8 +61,8 @@ pub async fn close_ways(data_path: &dyn DataPath) {
 
 /// Removes the stored cluster state. The identity is removed first, because the other files are
 /// ignored without it.
-fn forget(host: &Host) -> Result<(), DaemonError> {
-    host.identities.forget().map_err(DaemonError::host("failed to remove this node's identity"))?;
+fn remove_stored_state(host: &Host) -> Result<(), DaemonError> {
+    host.identities.remove().map_err(DaemonError::host("failed to remove this node's identity"))?;
     remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("failed to remove the task store"))?;
     remove_raft(host)
 }

@@ -30,7 +30,7 @@ mod status;
 
 pub use host::{Engine, Host};
 pub use identity_store::{IdentityStore, StoredIdentity};
-pub use keyring::{Keyring, WrongKey};
+pub use keyring::{Keyring, UnlockError};
 pub use membership::Membership;
-pub use service_switch::Gate;
+pub use service_switch::ServiceSwitch;
 pub use status::NodeHandle;

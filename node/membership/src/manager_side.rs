@@ -20,22 +20,22 @@ use crate::dial::ManagerDial;
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
 use crate::prober;
-use crate::service_switch::Gate;
+use crate::service_switch::ServiceSwitch;
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
 
 /// How long to wait for a recently closed port to become free.
-const RELEASE: Duration = Duration::from_secs(1);
+const PORT_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the error for requests that arrive after the port is open but before the manager has
 /// started.
-fn not_yet() -> Status {
+fn not_ready() -> Status {
     Status::failed_precondition("this manager is not ready yet")
 }
 
 /// The TLS listener to which other nodes connect.
-pub(crate) struct Port {
-    gate: Gate,
+pub(crate) struct ManagerListener {
+    gate: ServiceSwitch,
     stop: CancellationToken,
     server: JoinHandle<()>,
 }
@@ -43,11 +43,11 @@ pub(crate) struct Port {
 /// A running manager.
 pub(crate) struct ManagerSide {
     pub(crate) manager: Manager,
-    port: Port,
+    port: ManagerListener,
     sealing: JoinHandle<()>,
 }
 
-impl Port {
+impl ManagerListener {
     /// Starts listening. Requests fail with a "not ready" error until a manager is started.
     pub(crate) async fn open(config: &DaemonConfig, credentials: &Credentials) -> Result<Self, DaemonError> {
         let listener = bind(config.listen).await.map_err(|error| DaemonError::Host {
@@ -55,7 +55,7 @@ impl Port {
             reason: format!("cannot listen on {}: {error}; choose another --listen-addr", config.listen),
         })?;
         let tls = tls::server_config(credentials).map_err(DaemonError::host("failed to set up TLS"))?;
-        let (gate, stop) = (Gate::closed(not_yet), CancellationToken::new());
+        let (gate, stop) = (ServiceSwitch::closed(not_ready), CancellationToken::new());
         let routes = gate.routes(Routes::default());
         let (connections, stopped) = (incoming::tls(listener, tls), stop.clone());
         let server = tokio::spawn(async move {
@@ -80,10 +80,12 @@ impl Port {
 /// Binds the port. Retries briefly if it is in use, because this node's previous listener may still
 /// hold it.
 async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let until = Instant::now() + RELEASE;
+    let until = Instant::now() + PORT_RELEASE_TIMEOUT;
     loop {
         match TcpListener::bind(address).await {
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < until => tokio::time::sleep(RELEASE / 20).await,
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < until => {
+                tokio::time::sleep(PORT_RELEASE_TIMEOUT / 20).await
+            }
             bound => return bound,
         }
     }
@@ -92,21 +94,21 @@ async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 impl ManagerSide {
     /// Starts the manager on top of `raft`, and serves it on `port` and on the host's Unix socket.
     /// `advertise` is the node's address.
-    pub(crate) fn start(host: &Host, raft: Raft, credentials: &Credentials, port: Port, advertise: SocketAddr) -> Self {
-        let (certificate_lifetime, prober) = (host.config.certificate_life, prober::of(host, advertise));
+    pub(crate) fn start(host: &Host, raft: Raft, credentials: &Credentials, port: ManagerListener, advertise: SocketAddr) -> Self {
+        let (certificate_lifetime, prober) = (host.config.certificate_life, prober::for_host(host, advertise));
         // Agents need time to find a restarted manager. The first manager of a new cluster has no
         // other agents to wait for.
         let search = if raft.view().node_count() > 1 { cluster_manager::MAX_LEADER_SEARCH_TIME } else { Duration::ZERO };
         let settings = ManagerConfig { certificate_lifetime, search, prober, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
-        let sealing = tokio::spawn(host.sealed().follow(raft.clone()));
+        let sealing = tokio::spawn(host.encrypted_storage().run(raft.clone()));
         let manager = Manager::start(settings, raft, credentials.clone());
-        port.gate.open(guarded(manager.serve(), &manager));
-        host.control.open(guarded(manager.control(), &manager));
+        port.gate.open(with_authorization(manager.serve(), &manager));
+        host.control.open(with_authorization(manager.control(), &manager));
         Self { manager, port, sealing }
     }
 
     /// Stops the listener, the manager and Raft, in that order.
-    pub(crate) async fn stop(self, local: &Gate) {
+    pub(crate) async fn stop(self, local: &ServiceSwitch) {
         local.close();
         self.port.close().await;
         let raft = self.manager.raft().clone();
@@ -119,7 +121,7 @@ impl ManagerSide {
 
 /// Adds the authorization layer to `routes`. It wraps the manager's services rather than the
 /// listener, because it needs the manager to look up nodes.
-fn guarded(routes: Routes, manager: &Manager) -> Routes {
+fn with_authorization(routes: Routes, manager: &Manager) -> Routes {
     Routes::from(routes.into_axum_router().layer(AuthzLayer::new(manager.identity_lookup())))
 }
 
@@ -132,6 +134,6 @@ pub(crate) fn raft_config(host: &Host, identity: &StoredIdentity, credentials: &
         address: identity.advertise,
         dial: Arc::new(ManagerDial(credentials.clone())),
         timing: Timing::default(),
-        seals: host.keyring.seals().clone(),
+        seals: host.keyring.key_set().clone(),
     }
 }

@@ -15,11 +15,11 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// The timeout of a request to one manager.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of redirects to a leader. Two managers may each consider the other the
 /// leader.
-const REDIRECTS: u32 = 3;
+const MAX_REDIRECTS: u32 = 3;
 
 /// Calls the managers in turn and returns the first response. Skips managers that are unavailable,
 /// time out or are not the leader.
@@ -27,17 +27,17 @@ const REDIRECTS: u32 = 3;
 /// # Errors
 /// A manager rejects the request, or none responds. The latter error lists the failure of each
 /// address.
-pub(crate) async fn ask<T>(
+pub(crate) async fn call_any<T>(
     managers: &[String],
     credentials: &Credentials,
     call: impl Fn(Channel) -> BoxFuture<'static, Result<Response<T>, Status>> + Send + Sync,
 ) -> Result<T, ApiError> {
     let mut silent = Vec::new();
-    let (mut left, mut leaders) = (VecDeque::from_iter(managers.iter().cloned()), REDIRECTS);
+    let (mut left, mut leaders) = (VecDeque::from_iter(managers.iter().cloned()), MAX_REDIRECTS);
     while let Some(address) = left.pop_front() {
         let channel = cluster_api::tls::connect(&address, credentials).map_err(|error| ApiError::internal(error.to_string()))?;
-        let answer = tokio::time::timeout(PATIENCE, call(channel)).await;
-        match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {} s", PATIENCE.as_secs())))) {
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, call(channel)).await;
+        match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {} s", REQUEST_TIMEOUT.as_secs())))) {
             Ok(response) => return Ok(response.into_inner()),
             Err(status) => {
                 if let Some(leader) = status::leader(&status).filter(|_| leaders > 0) {
@@ -56,16 +56,16 @@ pub(crate) async fn ask<T>(
 }
 
 /// A certificate and its private key.
-pub(crate) type Issued = (pb::IssueResponse, String);
+pub(crate) type IssuedCertificate = (pb::IssueResponse, String);
 
 /// Generates a key and requests a certificate for the node's current role. The key is returned with
 /// the certificate and never leaves this host.
 ///
 /// # Errors
 /// As for [`call_any`].
-pub(crate) async fn renew(managers: &[String], credentials: &Credentials) -> Result<Issued, ApiError> {
+pub(crate) async fn renew(managers: &[String], credentials: &Credentials) -> Result<IssuedCertificate, ApiError> {
     let (key_pem, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(|error| ApiError::internal(error.to_string()))?;
-    let renewed = ask(managers, credentials, |channel| {
+    let renewed = call_any(managers, credentials, |channel| {
         let request = pb::RenewRequest { csr_pem: csr_pem.clone() };
         async move { CaClient::new(channel).renew(request).await }.boxed()
     });
@@ -76,8 +76,8 @@ pub(crate) async fn renew(managers: &[String], credentials: &Credentials) -> Res
 ///
 /// # Errors
 /// As for [`call_any`].
-pub(crate) async fn seat(managers: &[String], credentials: &Credentials, address: String) -> Result<pb::SeatResponse, ApiError> {
-    ask(managers, credentials, |channel| {
+pub(crate) async fn join_raft(managers: &[String], credentials: &Credentials, address: String) -> Result<pb::SeatResponse, ApiError> {
+    call_any(managers, credentials, |channel| {
         let request = pb::SeatRequest { address: address.clone() };
         async move { RaftClient::new(channel).seat(request).await }.boxed()
     })
@@ -89,7 +89,7 @@ pub(crate) async fn seat(managers: &[String], credentials: &Credentials, address
 /// # Errors
 /// As for [`call_any`].
 pub(crate) async fn leave(managers: &[String], credentials: &Credentials, force: bool) -> Result<(), ApiError> {
-    let left = ask(managers, credentials, |channel| {
+    let left = call_any(managers, credentials, |channel| {
         async move { DispatcherClient::new(channel).leave(pb::LeaveClusterRequest { force }).await }.boxed()
     });
     left.await.map(|_| ())

@@ -16,7 +16,7 @@ use futures::future::BoxFuture;
 
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
-use crate::manager_side::{ManagerSide, Port, raft_config};
+use crate::manager_side::{ManagerListener, ManagerSide, raft_config};
 use crate::{disconnected, managers, raft_directory};
 use cluster_host::error::DaemonError;
 use cluster_host::files::remove_directory;
@@ -42,7 +42,7 @@ impl Member {
         let credentials = credentials(&identity)?;
         let agent = start_agent(host, &identity, &credentials).await?;
         let mut member = Self { identity, credentials, agent, manager: None, renewals_seen: 0 };
-        if let Err(error) = member.follow_role(host).await {
+        if let Err(error) = member.reconcile_role(host).await {
             member.agent.shutdown().await;
             return Err(error);
         }
@@ -71,12 +71,12 @@ impl Member {
     ///
     /// # Errors
     /// The task store cannot be used.
-    pub(crate) async fn first(
+    pub(crate) async fn start_first(
         host: &Host,
         identity: StoredIdentity,
         credentials: Credentials,
         raft: Raft,
-        port: Port,
+        port: ManagerListener,
     ) -> Result<Self, DaemonError> {
         let manager = ManagerSide::start(host, raft, &credentials, port, identity.advertise);
         let agent = start_agent(host, &identity, &credentials).await?;
@@ -124,24 +124,24 @@ impl Member {
         let wanted = self.agent.status().renewals_wanted;
         let (issued, key) = match managers::renew(&self.managers(), &self.credentials).await {
             Err(error) if matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) => {
-                self.certify_own(host, self.raft())?.ok_or(error)?
+                self.self_issue_if_expired(host, self.raft())?.ok_or(error)?
             }
             renewed => renewed?,
         };
         let seat = issued.seat.map(|seat| Some(seat.raft_id).filter(|raft_id| *raft_id != 0));
-        self.take_certificate(host, issued, key)?;
+        self.install_certificate(host, issued, key)?;
         if seat.is_some_and(|seat| seat != self.identity.raft_id) {
             // The node was demoted, and possibly promoted again, so its old Raft state is obsolete.
-            self.give_seat_up(host).await?;
+            self.leave_raft(host).await?;
         }
-        self.follow_role(host).await?;
+        self.reconcile_role(host).await?;
         self.renewals_seen = wanted;
         Ok(())
     }
 
     /// Issues a certificate from the local Raft state if this manager's certificate has expired,
     /// because no other node accepts an expired one.
-    fn certify_own(&self, host: &Host, raft: Option<Raft>) -> Result<Option<managers::Issued>, DaemonError> {
+    fn self_issue_if_expired(&self, host: &Host, raft: Option<Raft>) -> Result<Option<managers::IssuedCertificate>, DaemonError> {
         let own = self.credentials.identity();
         let Some(raft) = raft.filter(|_| own.expires_at() <= SystemClock::default().wall()) else { return Ok(None) };
         let issued = ca::issue_own_certificate(&raft.view(), own.node, host.config.certificate_life)?;
@@ -152,7 +152,7 @@ impl Member {
     }
 
     /// Starts using a new certificate and saves it.
-    fn take_certificate(&mut self, host: &Host, issued: pb::IssueResponse, key: String) -> Result<(), DaemonError> {
+    fn install_certificate(&mut self, host: &Host, issued: pb::IssueResponse, key: String) -> Result<(), DaemonError> {
         let step = "failed to save the new certificate";
         self.credentials.replace(&issued.certificate_pem, &key, &issued.root_pem).map_err(DaemonError::host(step))?;
         self.identity.certificate = issued.certificate_pem;
@@ -167,16 +167,16 @@ impl Member {
     }
 
     /// Starts or stops the manager according to the role in the certificate.
-    async fn follow_role(&mut self, host: &Host) -> Result<(), DaemonError> {
+    async fn reconcile_role(&mut self, host: &Host) -> Result<(), DaemonError> {
         match (self.role(), self.manager.is_some()) {
             (Role::Manager, false) => self.become_manager(host).await,
-            (Role::Worker, true) => self.give_seat_up(host).await,
+            (Role::Worker, true) => self.leave_raft(host).await,
             (Role::Manager, true) | (Role::Worker, false) => Ok(()),
         }
     }
 
     async fn become_manager(&mut self, host: &Host) -> Result<(), DaemonError> {
-        let port = Port::open(&host.config, &self.credentials).await?;
+        let port = ManagerListener::open(&host.config, &self.credentials).await?;
         match self.start_raft(host).await {
             Ok(raft) => self.manager = Some(ManagerSide::start(host, raft, &self.credentials, port, self.identity.advertise)),
             Err(error) => {
@@ -190,24 +190,25 @@ impl Member {
     async fn start_raft(&mut self, host: &Host) -> Result<Raft, DaemonError> {
         let raft_id = match self.identity.raft_id {
             Some(raft_id) => raft_id,
-            None => self.take_seat(host).await?,
+            None => self.join_raft(host).await?,
         };
-        raft_directory::take_up(&host.config.data_dir, raft_id).map_err(DaemonError::host("failed to switch to the recovered Raft log"))?;
+        raft_directory::activate_staged(&host.config.data_dir, raft_id)
+            .map_err(DaemonError::host("failed to switch to the recovered Raft log"))?;
         let config = raft_config(host, &self.identity, &self.credentials, raft_id);
         let raft = Raft::start(config).await.map_err(DaemonError::host("failed to start Raft"))?;
-        if let Some((issued, key)) = self.certify_own(host, Some(raft.clone()))? {
-            self.take_certificate(host, issued, key)?;
+        if let Some((issued, key)) = self.self_issue_if_expired(host, Some(raft.clone()))? {
+            self.install_certificate(host, issued, key)?;
         }
         Ok(raft)
     }
 
     /// Joins the Raft group with an empty log, discarding the log of any earlier membership.
     /// Returns the new Raft ID.
-    async fn take_seat(&mut self, host: &Host) -> Result<u64, DaemonError> {
+    async fn join_raft(&mut self, host: &Host) -> Result<u64, DaemonError> {
         remove_raft(host)?;
-        let seat = managers::seat(&self.identity.managers, &self.credentials, self.identity.advertise.to_string()).await?;
+        let seat = managers::join_raft(&self.identity.managers, &self.credentials, self.identity.advertise.to_string()).await?;
         if seat.seals {
-            host.keyring.begin(None).map_err(DaemonError::host("failed to create this manager's keyring"))?;
+            host.keyring.initialize(None).map_err(DaemonError::host("failed to create this manager's keyring"))?;
         }
         self.identity.raft_id = Some(seat.raft_id);
         self.identity.managers = seat.manager_addresses;
@@ -215,7 +216,7 @@ impl Member {
         Ok(seat.raft_id)
     }
 
-    async fn give_seat_up(&mut self, host: &Host) -> Result<(), DaemonError> {
+    async fn leave_raft(&mut self, host: &Host) -> Result<(), DaemonError> {
         self.identity.managers.retain(|address| *address != self.identity.advertise.to_string());
         self.identity.raft_id = None;
         host.identities.save(&self.identity).map_err(DaemonError::host("failed to clear this manager's Raft membership"))?;
@@ -247,7 +248,7 @@ impl Member {
     }
 
     /// Like [`Member::stop`], but notifies the managers that this node will be back soon.
-    pub(crate) async fn part(self, host: &Host) {
+    pub(crate) async fn stop_for_restart(self, host: &Host) {
         self.agent.shutdown_for_restart().await;
         if let Some(side) = self.manager {
             side.stop(&host.control).await;
@@ -276,14 +277,14 @@ impl Member {
     }
 
     /// Returns the reason that the agent or Raft has stopped, or `None` if neither has.
-    pub(crate) fn broken(&self) -> Option<String> {
+    pub(crate) fn failure_reason(&self) -> Option<String> {
         let raft = self.raft().and_then(|raft| raft.progress().stopped).map(|reason| format!("raft: {reason}"));
         raft.or_else(|| self.agent.has_ended().then(|| "the agent stopped unexpectedly: see the daemon's log".to_owned()))
     }
 
     /// Returns a future that completes when the managers request a new renewal, or immediately if
     /// the node has the manager role but no running manager.
-    pub(crate) fn renewal_wanted(&self) -> impl Future<Output = ()> + use<> {
+    pub(crate) fn renewal_requested(&self) -> impl Future<Output = ()> + use<> {
         let (mut status, seen) = (self.agent.watch(), self.renewals_seen);
         let lacks_seat = self.role() == Role::Manager && self.manager.is_none();
         async move {
@@ -323,7 +324,7 @@ async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Crede
     config.boot_id = machine::boot_id();
     let agent = Agent::start(config, Arc::clone(&host.engine.runtime)).await.map_err(DaemonError::host("failed to start the agent"))?;
     if let Some(network) = &host.engine.network {
-        tokio::spawn(disconnected::follow(agent.watch(), network.clone()));
+        tokio::spawn(disconnected::watch_session(agent.watch(), network.clone()));
     }
     Ok(agent)
 }
@@ -334,7 +335,7 @@ async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Crede
 /// The files cannot be removed.
 pub(crate) fn remove_raft(host: &Host) -> Result<(), DaemonError> {
     let data_dir = &host.config.data_dir;
-    let removed = remove_directory(&data_dir.join("raft")).and_then(|()| remove_directory(&raft_directory::replaced(data_dir)));
-    let removed = removed.and_then(|()| host.keyring.forget());
+    let removed = remove_directory(&data_dir.join("raft")).and_then(|()| remove_directory(&raft_directory::previous_dir(data_dir)));
+    let removed = removed.and_then(|()| host.keyring.remove());
     removed.map_err(DaemonError::host("failed to remove an old Raft log"))
 }

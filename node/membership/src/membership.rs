@@ -8,7 +8,7 @@ use cluster_host::DaemonError;
 use tokio::sync::{Mutex, watch};
 
 use crate::host::Host;
-use crate::join::Checked;
+use crate::join::CheckResult;
 use crate::member::Member;
 use crate::status::NodeHandle;
 use crate::{init, join, leave, recover};
@@ -90,14 +90,14 @@ impl Membership {
         report: impl Fn(pb::JoinResponse) + Send + Sync,
     ) -> Result<pb::JoinResponse, DaemonError> {
         let mut slot = self.member.lock().await;
-        let report = |check: &str, checked: Checked| report(checked.told(check));
+        let report = |check: &str, checked: CheckResult| report(checked.into_response(check));
         if slot.is_some() {
-            join::follow(&self.host, &mut slot, request, &report).await?;
+            join::switch_manager(&self.host, &mut slot, request, &report).await?;
         } else {
             *slot = Some(join::join(&self.host, request, &report).await?);
             self.entered();
         }
-        let identity = slot.as_ref().ok_or(DaemonError::NoMember)?.credentials.identity();
+        let identity = slot.as_ref().ok_or(DaemonError::NotMember)?.credentials.identity();
         self.notify_changed();
         let role = pb::Role::from(identity.role).into();
         Ok(pb::JoinResponse { node_id: identity.node.to_string(), role, ..pb::JoinResponse::default() })
@@ -109,7 +109,7 @@ impl Membership {
     /// The host is not in a cluster or, without `force`, the managers do not agree.
     pub async fn leave(&self, force: bool) -> Result<(), DaemonError> {
         let mut slot = self.member.lock().await;
-        let member = slot.take().ok_or(DaemonError::NoMember)?;
+        let member = slot.take().ok_or(DaemonError::NotMember)?;
         let result = leave::leave(&self.host, member, force).await.map_err(|(member, error)| {
             *slot = Some(*member);
             error
@@ -124,7 +124,7 @@ impl Membership {
     /// There is no state to recover from, the other managers still have a quorum, or the disk fails.
     pub async fn recover(&self, first: pb::RecoverRequest, backup: Option<Vec<u8>>) -> Result<pb::RecoverResponse, DaemonError> {
         let mut slot = self.member.lock().await;
-        let recovered = recover::recover(&self.host, &mut slot, recover::Asked { first, backup }).await;
+        let recovered = recover::recover(&self.host, &mut slot, recover::RecoveryRequest { first, backup }).await;
         self.notify_changed();
         recovered
     }
@@ -141,7 +141,7 @@ impl Membership {
                 _ = changed.changed() => continue,
             }
             // Leaving and demotion also stop these parts, but they hold the lock while they do.
-            if let Some(reason) = self.member.lock().await.as_ref().and_then(Member::broken) {
+            if let Some(reason) = self.member.lock().await.as_ref().and_then(Member::failure_reason) {
                 return reason;
             }
         }
@@ -151,7 +151,7 @@ impl Membership {
     pub async fn stop(&self) {
         let member = self.member.lock().await.take();
         if let Some(member) = member {
-            member.part(&self.host).await;
+            member.stop_for_restart(&self.host).await;
         }
     }
 

@@ -5,7 +5,7 @@ use cluster_api::pb;
 pub use cluster_network::firewall::{PortCommands, port_commands};
 use tokio::net::TcpListener;
 
-use crate::join::Checked;
+use crate::join::CheckResult;
 use crate::{join, prober};
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
@@ -46,7 +46,7 @@ pub async fn join(
     request: &pb::JoinRequest,
     tell: &(dyn Fn(pb::JoinResponse) + Send + Sync),
 ) -> Result<(), DaemonError> {
-    join::check(config, request, &|check: &str, checked: Checked| tell(checked.told(check))).await.map(drop)
+    join::check(config, request, &|check: &str, checked: CheckResult| tell(checked.into_response(check))).await.map(drop)
 }
 
 /// Checks that the host can create a cluster, and reports each result to `tell`.
@@ -61,17 +61,17 @@ pub async fn init(
     let asked = Some(request.advertise_address.as_str()).filter(|asked| !asked.is_empty()).or(config.advertise.as_deref());
     let advertise =
         address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
-    tell(Checked::Passed(format!("{} ({})", advertise.address, advertise.reason)).told("address"));
-    let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::taken(advertise.address))?;
+    tell(CheckResult::Passed(format!("{} ({})", advertise.address, advertise.reason)).into_response("address"));
+    let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::used_subnets(advertise.address))?;
     tell(
-        Checked::Passed(format!(
+        CheckResult::Passed(format!(
             "{} is not in use on this host; cluster hosts will be unable to reach other machines in that range (see --addr-pool)",
             network.pool
         ))
-        .told("pool"),
+        .into_response("pool"),
     );
     let port = network.data_port;
     prober::require_free_port(port).await?;
-    tell(Checked::Passed(format!("{port}/udp is free")).told("data port"));
+    tell(CheckResult::Passed(format!("{port}/udp is free")).into_response("data port"));
     Ok(())
 }

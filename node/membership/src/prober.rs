@@ -13,7 +13,7 @@ use cluster_host::address;
 use cluster_host::error::DaemonError;
 
 /// How long a manager listens for probes. The joining node listens slightly longer.
-const PATIENCE: Duration = Duration::from_millis(2_200);
+const LISTEN_DURATION: Duration = Duration::from_millis(2_200);
 
 /// Sends probes from one address of this host.
 struct HostProber {
@@ -22,7 +22,7 @@ struct HostProber {
 
 /// Returns the host's prober, or `None` if the host has no overlay because it uses the fake runtime
 /// or has no IPv4 address.
-pub(crate) fn of(host: &Host, advertise: SocketAddr) -> Option<Arc<dyn Prober>> {
+pub(crate) fn for_host(host: &Host, advertise: SocketAddr) -> Option<Arc<dyn Prober>> {
     host.engine.network.as_ref()?;
     Some(Arc::new(HostProber { own: address::underlay(advertise)? }))
 }
@@ -58,7 +58,7 @@ impl Prober for HostProber {
     async fn exchange(&self, Probe { peer, port, nonce, turn }: Probe) -> Result<ProbeResult, String> {
         let Interface { address: own, mtu, .. } = self.interface(Some(peer)).await?;
         let exchange = ProbeExchange::open(ProbePath { own, peer, port, nonce }, mtu).await.map_err(|error| error.to_string())?;
-        let (arrived, trouble) = exchange.run(PATIENCE, turn).await;
+        let (arrived, trouble) = exchange.run(LISTEN_DURATION, turn).await;
         Ok(ProbeResult { small: arrived.small, full: arrived.full, trouble })
     }
 }

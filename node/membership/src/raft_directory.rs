@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use cluster_host::files::remove_directory;
 
 /// Returns the directory in which a recovery stages the new log until it replaces the old one.
-pub(crate) fn fresh(data_dir: &Path, raft_id: u64) -> PathBuf {
+pub(crate) fn staged_dir(data_dir: &Path, raft_id: u64) -> PathBuf {
     data_dir.join(format!("raft.{raft_id}"))
 }
 
 /// Returns the directory that keeps the log from before the last recovery.
-pub(crate) fn replaced(data_dir: &Path) -> PathBuf {
+pub(crate) fn previous_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("raft.before")
 }
 
@@ -22,14 +22,14 @@ pub(crate) fn replaced(data_dir: &Path) -> PathBuf {
 ///
 /// # Errors
 /// A file system operation fails.
-pub(crate) fn take_up(data_dir: &Path, raft_id: u64) -> io::Result<()> {
-    let (fresh, current) = (fresh(data_dir, raft_id), data_dir.join("raft"));
+pub(crate) fn activate_staged(data_dir: &Path, raft_id: u64) -> io::Result<()> {
+    let (fresh, current) = (staged_dir(data_dir, raft_id), data_dir.join("raft"));
     if !fresh.exists() {
         return Ok(());
     }
     if current.exists() {
-        remove_directory(&replaced(data_dir))?;
-        fs::rename(&current, replaced(data_dir))?;
+        remove_directory(&previous_dir(data_dir))?;
+        fs::rename(&current, previous_dir(data_dir))?;
     }
     fs::rename(&fresh, &current)?;
     File::open(data_dir)?.sync_all()
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crash_between_any_two_steps_of_taking_up_is_made_good() {
+    fn activation_completes_after_a_crash_at_any_step() {
         let is = |dir: &Path, name: &str, text: &str| fs::read_to_string(dir.join(name).join("whose")).is_ok_and(|found| found == text);
         for crashed_after in 0..3 {
             let dir = tempfile::tempdir().unwrap();
@@ -55,7 +55,7 @@ mod tests {
                 fs::rename(dir.path().join("raft"), dir.path().join("raft.before")).unwrap();
             }
             for _ in 0..2 {
-                take_up(dir.path(), 7).unwrap();
+                activate_staged(dir.path(), 7).unwrap();
                 assert!(is(dir.path(), "raft", "raft.7") && is(dir.path(), "raft.before", "raft"), "{crashed_after}");
             }
         }

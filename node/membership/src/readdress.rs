@@ -15,17 +15,17 @@ use cluster_host::address;
 use cluster_host::error::DaemonError;
 
 /// How often the address is checked. A check sends no packet.
-const PERIOD: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Checks the address periodically until the daemon exits.
-pub async fn follow(membership: Arc<Membership>) {
+pub async fn watch_address(membership: Arc<Membership>) {
     loop {
         match check(&membership.host, &mut *membership.member.lock().await).await {
             Ok(true) => membership.notify_changed(),
             Ok(false) => {}
             Err(error) => tracing::error!(%error, "this node could not switch to its new address"),
         }
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -33,7 +33,7 @@ pub async fn follow(membership: Arc<Membership>) {
 async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonError> {
     let Some(member) = slot.as_mut().filter(|member| member.role() == Role::Worker && member.manager.is_none()) else { return Ok(false) };
     let current = member.identity.advertise.ip();
-    let manager = || member.managers().iter().filter_map(|manager| manager.parse().ok()).find_map(address::source_towards);
+    let manager = || member.managers().iter().filter_map(|manager| manager.parse().ok()).find_map(address::source_address_for);
     let (preferred, wanted) = choose(current, member.identity.preferred_address, address::is_local, manager);
     if (preferred, wanted) == (member.identity.preferred_address, current) {
         return Ok(false);

@@ -17,19 +17,19 @@ use cluster_manager::{Clock as _, SystemClock, ca};
 use cluster_raft::{PlaintextDial, RaftConfig, RecoveredState, Timing, force_new_cluster};
 use cluster_types::NodeId;
 
-use crate::encryption::Sealed;
+use crate::encryption::EncryptedStorage;
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
 use crate::member::Member;
-use crate::raft_directory::fresh;
+use crate::raft_directory::staged_dir;
 use cluster_host::error::DaemonError;
 use cluster_host::{address, machine};
 
 /// The timeout for a response from another manager.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The parameters of a recovery.
-pub(crate) struct Asked {
+pub(crate) struct RecoveryRequest {
     pub(crate) first: pb::RecoverRequest,
     /// The backup to restore, or `None` to use this manager's own state.
     pub(crate) backup: Option<Vec<u8>>,
@@ -40,11 +40,11 @@ pub(crate) struct Asked {
 /// # Errors
 /// There is no state to recover from, the other managers still have a quorum, or the disk fails.
 /// The previous state is kept in these cases.
-pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked) -> Result<pb::RecoverResponse, DaemonError> {
+pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: RecoveryRequest) -> Result<pb::RecoverResponse, DaemonError> {
     let pb::RecoverRequest { confirmed, force, advertise_address, .. } = asked.first;
     let backup = asked.backup.map(|bytes| recovery::read_backup(&bytes)).transpose()?;
-    let heir = heir(host, slot.as_ref(), &advertise_address)?;
-    let report = report(slot.as_ref(), backup.as_ref(), &heir).await?;
+    let heir = survivor(host, slot.as_ref(), &advertise_address)?;
+    let report = build_report(slot.as_ref(), backup.as_ref(), &heir).await?;
     if !confirmed {
         return Ok(report);
     }
@@ -59,10 +59,15 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked
         }
         None => None,
     };
-    let founding =
-        Founding { data_dir: host.config.data_dir.clone(), sealed: host.sealed(), life: host.config.certificate_life, heir, backup };
+    let founding = RecoveryInput {
+        data_dir: host.config.data_dir.clone(),
+        sealed: host.encrypted_storage(),
+        life: host.config.certificate_life,
+        heir,
+        backup,
+    };
     let founded =
-        tokio::task::spawn_blocking(move || founding.found()).await.map_err(DaemonError::host("failed to create the new Raft group"));
+        tokio::task::spawn_blocking(move || founding.write_state()).await.map_err(DaemonError::host("failed to create the new Raft group"));
     match founded.and_then(|founded| founded) {
         Ok(identity) => *slot = Some(Member::start(host, identity).await?),
         Err(error) => {
@@ -81,7 +86,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Asked
 }
 
 /// Describes the surviving manager: this node, or a new node if the host is not in a cluster.
-fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, DaemonError> {
+fn survivor(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, DaemonError> {
     let asked = Some(asked).filter(|asked| !asked.is_empty());
     let address = match (asked, member) {
         (None, Some(member)) => member.identity.advertise,
@@ -98,7 +103,11 @@ fn heir(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, D
 
 /// Reports the state that a recovery would keep, the managers that it would remove, and any reason
 /// not to proceed.
-async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: &Survivor) -> Result<pb::RecoverResponse, DaemonError> {
+async fn build_report(
+    member: Option<&Member>,
+    backup: Option<&RecoveredState>,
+    heir: &Survivor,
+) -> Result<pb::RecoverResponse, DaemonError> {
     let raft = member.and_then(Member::raft);
     let nothing = || {
         let error = ApiError::precondition("this host is not a manager, so it has no cluster state to recover from");
@@ -116,7 +125,7 @@ async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: 
     }
     let digest = ca::digest(&cluster.ca.certificate).map_err(DaemonError::host("invalid cluster root certificate"))?;
     let others = view.nodes().filter(|node| node.id != heir.node).filter_map(|node| Some((node, node.manager.as_ref()?.address)));
-    let asked = others.map(async |(node, address)| (node, address, incarnation(address, digest).await));
+    let asked = others.map(async |(node, address)| (node, address, fetch_incarnation(address, digest).await));
     let asked = futures::future::join_all(asked).await;
     let (own, total) = (usize::from(raft.is_some()), asked.len() + usize::from(raft.is_some()));
     let answering = own + asked.iter().filter(|(.., incarnation)| incarnation.is_some()).count();
@@ -150,33 +159,33 @@ async fn report(member: Option<&Member>, backup: Option<&RecoveredState>, heir: 
 }
 
 /// Returns the incarnation of the manager at `address`, or `None` if it does not respond.
-async fn incarnation(address: SocketAddr, digest: [u8; 32]) -> Option<u64> {
+async fn fetch_incarnation(address: SocketAddr, digest: [u8; 32]) -> Option<u64> {
     let mut client = CaClient::new(tls::connect_pinned(&address.to_string(), digest).ok()?);
-    let root = tokio::time::timeout(PATIENCE, client.get_root(pb::GetRootRequest {})).await.ok()?;
+    let root = tokio::time::timeout(PROBE_TIMEOUT, client.get_root(pb::GetRootRequest {})).await.ok()?;
     // A manager that responds with an error still counts as reachable.
-    root.map(|root| root.into_inner().incarnation).or_else(|status| if is_there(&status) { Ok(0) } else { Err(status) }).ok()
+    root.map(|root| root.into_inner().incarnation).or_else(|status| if is_reachable(&status) { Ok(0) } else { Err(status) }).ok()
 }
 
-fn is_there(status: &tonic::Status) -> bool {
+fn is_reachable(status: &tonic::Status) -> bool {
     status.code() == tonic::Code::Unimplemented || matches!(ApiError::from(status).kind, ApiErrorKind::Precondition)
 }
 
 /// The inputs for writing the new Raft log.
-struct Founding {
+struct RecoveryInput {
     data_dir: PathBuf,
-    sealed: Sealed,
+    sealed: EncryptedStorage,
     life: Duration,
     heir: Survivor,
     backup: Option<RecoveredState>,
 }
 
-impl Founding {
+impl RecoveryInput {
     /// Writes the new log and then the identity that refers to it. Performs blocking I/O.
-    fn found(self) -> Result<StoredIdentity, DaemonError> {
+    fn write_state(self) -> Result<StoredIdentity, DaemonError> {
         let Self { data_dir, sealed, life, heir, backup } = self;
         let remains = match backup {
             Some(backup) => backup,
-            None => RecoveredState::read(&data_dir.join("raft"), sealed.keyring.seals())
+            None => RecoveredState::read(&data_dir.join("raft"), sealed.keyring.key_set())
                 .map_err(DaemonError::host("failed to read this manager's Raft log"))?,
         };
         let RecoveredCluster { state, raft_id } = recovery::recover(remains.state, &heir, SystemClock::default().wall())?;
@@ -189,16 +198,16 @@ impl Founding {
         // The backup may come from a cluster with encryption at rest, for which this host has no
         // keyring yet.
         if let Some(sealing) = view.cluster().and_then(|cluster| cluster.sealing.as_ref()) {
-            sealed.keyring.turn(sealing.unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
+            sealed.keyring.set_unlock_key(sealing.unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
         }
         let config = RaftConfig {
-            dir: fresh(&data_dir, raft_id),
+            dir: staged_dir(&data_dir, raft_id),
             raft_id,
             cluster_id,
             address: heir.address,
             dial: Arc::new(PlaintextDial),
             timing: Timing::default(),
-            seals: sealed.keyring.seals().clone(),
+            seals: sealed.keyring.key_set().clone(),
         };
         force_new_cluster(&config, &state, remains.term).map_err(DaemonError::host("failed to write the new Raft log"))?;
         let identity = StoredIdentity {

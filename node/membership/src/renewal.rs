@@ -9,21 +9,21 @@ use cluster_api::Identity;
 use crate::membership::Membership;
 
 /// The delay after the first failed attempt.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 /// The maximum delay between attempts.
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns the retry delay, given the number of earlier failures. The first delays are short,
 /// because a role that changed twice needs two attempts.
 #[must_use]
-pub(crate) fn pause(failures: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << failures.min(10)).min(LONGEST_PAUSE)
+pub(crate) fn backoff(failures: u32) -> Duration {
+    INITIAL_BACKOFF.saturating_mul(1 << failures.min(10)).min(MAX_BACKOFF)
 }
 
 /// Returns the time from `now`, in Unix seconds, until the next renewal. `share` is a random number
 /// from 0 to 1.
 #[must_use]
-pub(crate) fn wait(identity: &Identity, now: i64, share: f64) -> Duration {
+pub(crate) fn renewal_delay(identity: &Identity, now: i64, share: f64) -> Duration {
     // Use the remaining lifetime. Certificates are backdated, so most of a short certificate's
     // total lifetime is already over when it is issued.
     let life = (identity.not_after - identity.not_before.max(now.min(identity.not_after))).max(0);
@@ -34,7 +34,7 @@ pub(crate) fn wait(identity: &Identity, now: i64, share: f64) -> Duration {
 
 /// Renews the certificate before it expires, and immediately when the managers report a role
 /// change.
-pub async fn keep_certificate(membership: Arc<Membership>) {
+pub async fn run(membership: Arc<Membership>) {
     let mut changed = membership.changes();
     let mut failures = 0;
     loop {
@@ -59,7 +59,7 @@ pub async fn keep_certificate(membership: Arc<Membership>) {
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to renew the certificate or to apply its role; retrying");
-                tokio::time::sleep(pause(failures)).await;
+                tokio::time::sleep(backoff(failures)).await;
                 failures += 1;
             }
         }
@@ -71,7 +71,7 @@ async fn next_renewal(membership: &Membership) -> Option<(Duration, impl Future<
     let member = member.as_ref()?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    Some((wait(&member.credentials.identity(), now, rand::random()), member.renewal_wanted()))
+    Some((renewal_delay(&member.credentials.identity(), now, rand::random()), member.renewal_requested()))
 }
 
 #[cfg(test)]
@@ -90,9 +90,9 @@ mod tests {
             not_after: 1000,
             ended: false,
         };
-        assert_eq!(wait(&identity, 0, 0.0), Duration::from_secs(500));
-        assert_eq!(wait(&identity, 0, 1.0), Duration::from_secs(800));
-        assert_eq!(wait(&identity, 500, 0.0), Duration::from_secs(250));
-        assert_eq!(wait(&identity, 2000, 0.5), Duration::ZERO);
+        assert_eq!(renewal_delay(&identity, 0, 0.0), Duration::from_secs(500));
+        assert_eq!(renewal_delay(&identity, 0, 1.0), Duration::from_secs(800));
+        assert_eq!(renewal_delay(&identity, 500, 0.0), Duration::from_secs(250));
+        assert_eq!(renewal_delay(&identity, 2000, 0.5), Duration::ZERO);
     }
 }

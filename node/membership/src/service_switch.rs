@@ -14,12 +14,12 @@ use tower::{Service, ServiceExt as _};
 
 /// A set of gRPC services that can be replaced at run time. Clones share the same services.
 #[derive(Clone)]
-pub struct Gate {
+pub struct ServiceSwitch {
     behind: Arc<RwLock<Option<Routes>>>,
     closed: fn() -> Status,
 }
 
-impl Gate {
+impl ServiceSwitch {
     /// Creates a switch without services. Requests fail with the status that `closed` returns.
     #[must_use]
     pub(crate) fn closed(closed: fn() -> Status) -> Self {
@@ -44,7 +44,7 @@ impl Gate {
     }
 }
 
-impl Service<Request<axum::body::Body>> for Gate {
+impl Service<Request<axum::body::Body>> for ServiceSwitch {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;

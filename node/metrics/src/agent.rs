@@ -26,34 +26,34 @@ pub(crate) async fn write(page: &mut Page, sources: &Sources, part: Option<&Node
     PHASES.iter().for_each(|(phase, word)| containers.sample(&[("state", word)], count(*phase)));
     machine(page, sources.runtime.as_ref()).await;
     let images = sources.images.as_ref();
-    page.gauge("cluster_agent_images", "Number of images on this node.").is(images.map_or(0, |images| images.list().len()));
+    page.gauge("cluster_agent_images", "Number of images on this node.").set(images.map_or(0, |images| images.list().len()));
     page.gauge("cluster_agent_image_store_bytes", "Total size of unpacked image layers, counting shared layers once.")
-        .is(images.map_or(0, ImageStore::bytes));
+        .set(images.map_or(0, ImageStore::bytes));
     let network = sources.data_path.report().borrow().clone();
     page.counter(
         "cluster_agent_network_repairs_total",
         "Total number of repairs of externally modified firewall rules, routes or interfaces.",
     )
-    .is(network.repairs);
-    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.").is(u8::from(network.trouble.is_none()));
+    .set(network.repairs);
+    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.").set(u8::from(network.trouble.is_none()));
     swarm::engine(page, part, count(ContainerPhase::Running), count(ContainerPhase::Exited) + count(ContainerPhase::Prepared));
 }
 
 fn session(page: &mut Page, part: &NodeHandle) {
     let agent = part.agent.borrow().clone();
     let is_open = matches!(agent.presence, SessionState::Open { .. });
-    page.gauge("cluster_agent_session_open", "Whether this node has a session with the leader.").is(u8::from(is_open));
-    page.counter("cluster_agent_sessions_total", "Total number of sessions opened.").is(agent.sessions);
+    page.gauge("cluster_agent_session_open", "Whether this node has a session with the leader.").set(u8::from(is_open));
+    page.counter("cluster_agent_sessions_total", "Total number of sessions opened.").set(agent.sessions);
     page.counter(
         "cluster_agent_tasks_started_total",
         "Total number of tasks started on this node, including replacements of exited containers.",
     )
-    .is((part.started)());
+    .set((part.started)());
     page.gauge(
         "cluster_agent_certificate_expiry_timestamp_seconds",
         "Expiry time of this node's certificate, in seconds since the Unix epoch.",
     )
-    .is(part.credentials.identity().not_after);
+    .set(part.credentials.identity().not_after);
 }
 
 async fn phases(runtime: &dyn Runtime) -> BTreeMap<ContainerPhase, u64> {
@@ -70,12 +70,12 @@ async fn phases(runtime: &dyn Runtime) -> BTreeMap<ContainerPhase, u64> {
 async fn machine(page: &mut Page, runtime: &dyn Runtime) {
     let usage = runtime.usage(Some(&BTreeSet::new())).await;
     let (host, (used, size)) = (usage.host, usage.disk);
-    page.counter("cluster_node_cpu_seconds_total", "Total CPU time used by the host, in seconds.").is(host.cpu_ns as f64 / 1e9);
-    page.gauge("cluster_node_memory_used_bytes", "Host memory in use, excluding reclaimable memory.").is(host.memory);
-    page.counter("cluster_node_network_received_bytes_total", "Total bytes received on external network interfaces.").is(host.received);
-    page.counter("cluster_node_network_sent_bytes_total", "Total bytes sent on external network interfaces.").is(host.sent);
-    page.counter("cluster_node_disk_read_bytes_total", "Bytes read from disks.").is(host.read);
-    page.counter("cluster_node_disk_written_bytes_total", "Bytes written to disks.").is(host.written);
-    page.gauge("cluster_node_storage_used_bytes", "Used space on the file system that holds images and containers.").is(used);
-    page.gauge("cluster_node_storage_size_bytes", "Size of the file system that holds images and containers.").is(size);
+    page.counter("cluster_node_cpu_seconds_total", "Total CPU time used by the host, in seconds.").set(host.cpu_ns as f64 / 1e9);
+    page.gauge("cluster_node_memory_used_bytes", "Host memory in use, excluding reclaimable memory.").set(host.memory);
+    page.counter("cluster_node_network_received_bytes_total", "Total bytes received on external network interfaces.").set(host.received);
+    page.counter("cluster_node_network_sent_bytes_total", "Total bytes sent on external network interfaces.").set(host.sent);
+    page.counter("cluster_node_disk_read_bytes_total", "Bytes read from disks.").set(host.read);
+    page.counter("cluster_node_disk_written_bytes_total", "Bytes written to disks.").set(host.written);
+    page.gauge("cluster_node_storage_used_bytes", "Used space on the file system that holds images and containers.").set(used);
+    page.gauge("cluster_node_storage_size_bytes", "Size of the file system that holds images and containers.").set(size);
 }

@@ -6,7 +6,7 @@ use cluster_agent::SessionState;
 use cluster_membership::NodeHandle;
 
 /// Checks the node's health. The error is the reason that it is unhealthy.
-pub(crate) fn judge(part: Option<&NodeHandle>) -> Result<(), &'static str> {
+pub(crate) fn check(part: Option<&NodeHandle>) -> Result<(), &'static str> {
     let part = part.ok_or("this host is not in a cluster")?;
     if part.raft.as_ref().is_some_and(|raft| raft.leadership().borrow().leader.is_none()) {
         return Err("the managers have no leader");

@@ -33,9 +33,9 @@ use cluster_runtime::Runtime;
 use page::Page;
 
 /// How long the rendered metrics are cached.
-const FRESH: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long to wait for a membership change to finish before using the last known node.
-const PATIENCE: Duration = Duration::from_millis(500);
+const MEMBERSHIP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The parts of the daemon that metrics are read from.
 pub struct Sources {
@@ -50,7 +50,7 @@ pub struct Sources {
 }
 
 /// Renders and caches the responses.
-struct Monitor {
+struct Exporter {
     sources: Sources,
     part: Mutex<Option<NodeHandle>>,
     page: Mutex<Option<(Instant, Bytes)>>,
@@ -65,26 +65,26 @@ pub async fn open(address: SocketAddr, sources: Sources) -> Result<AbortOnDropHa
         step: "failed to open the metrics port",
         reason: format!("cannot listen on {address}: {error}; choose another --metrics-addr"),
     })?;
-    let monitor = Arc::new(Monitor { sources, part: Mutex::default(), page: Mutex::default() });
+    let monitor = Arc::new(Exporter { sources, part: Mutex::default(), page: Mutex::default() });
     Ok(AbortOnDropHandle::new(tokio::spawn(server::serve(listener, monitor))))
 }
 
-impl Monitor {
+impl Exporter {
     /// Returns the rendered metrics, from the cache if they are recent.
     async fn metrics(&self) -> Bytes {
         let mut last = self.page.lock().await;
         match &*last {
-            Some((made, page)) if made.elapsed() < FRESH => page.clone(),
+            Some((made, page)) if made.elapsed() < CACHE_TTL => page.clone(),
             Some(_) | None => {
-                let page = self.page().await;
+                let page = self.render().await;
                 *last = Some((Instant::now(), page.clone()));
                 page
             }
         }
     }
 
-    async fn page(&self) -> Bytes {
-        let (part, mut page) = (self.part().await, Page::default());
+    async fn render(&self) -> Bytes {
+        let (part, mut page) = (self.node().await, Page::default());
         process::write(&mut page);
         agent::write(&mut page, &self.sources, part.as_ref()).await;
         let raft = part.as_ref().and_then(|part| part.raft.as_ref());
@@ -95,13 +95,13 @@ impl Monitor {
 
     /// Checks the daemon's health. The error is the reason that it is unhealthy.
     async fn health(&self) -> Result<(), &'static str> {
-        health::judge(self.part().await.as_ref())
+        health::check(self.node().await.as_ref())
     }
 
     /// Returns the running node, or `None` if the host is not in a cluster.
-    async fn part(&self) -> Option<NodeHandle> {
+    async fn node(&self) -> Option<NodeHandle> {
         let mut known = self.part.lock().await;
-        if let Ok(node) = timeout(PATIENCE, self.sources.membership.node()).await {
+        if let Ok(node) = timeout(MEMBERSHIP_TIMEOUT, self.sources.membership.node()).await {
             *known = node;
         }
         known.clone()

@@ -11,14 +11,14 @@ use crate::page::Page;
 use crate::swarm::{self, NODE_STATES};
 
 /// A voter counts as absent if the leader has had no response from it for this long.
-const SILENCE: Duration = Duration::from_secs(2);
+const VOTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Writes the manager metrics. A worker reports only that it is not a manager, and zeros for the
 /// Swarm metrics.
 pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
-    page.gauge("cluster_manager", "Whether this node is a manager.").is(u8::from(raft.is_some()));
+    page.gauge("cluster_manager", "Whether this node is a manager.").set(u8::from(raft.is_some()));
     let Some(raft) = raft else { return swarm::worker(page) };
-    group(page, raft);
+    write_raft(page, raft);
     let tally = ClusterMetrics::of(&raft.view());
     let mut nodes = page.gauge("cluster_manager_nodes", "Number of nodes in the cluster, by state.");
     for (state, word) in NODE_STATES {
@@ -32,12 +32,12 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
     for state in ClusterMetrics::SERVICE_STATES {
         services.sample(&[("state", state)], tally.services.iter().filter(|service| service.state == state).count());
     }
-    page.gauge("cluster_manager_networks", "Number of networks in the cluster.").is(tally.networks);
-    of_services(page, &tally.services);
+    page.gauge("cluster_manager_networks", "Number of networks in the cluster.").set(tally.networks);
+    write_services(page, &tally.services);
     swarm::manager(page, &tally, raft.leadership().borrow().is_self_and_ready);
 }
 
-fn of_services(page: &mut Page, services: &[ServiceMetrics]) {
+fn write_services(page: &mut Page, services: &[ServiceMetrics]) {
     type Count = fn(&ServiceMetrics) -> u64;
     let families: [(&str, &str, Count); 4] = [
         ("cluster_service_desired_tasks", "Desired number of tasks of a service.", |service| service.wanted),
@@ -51,30 +51,30 @@ fn of_services(page: &mut Page, services: &[ServiceMetrics]) {
     }
 }
 
-fn group(page: &mut Page, raft: &Raft) {
+fn write_raft(page: &mut Page, raft: &Raft) {
     let (leadership, progress, members) = (*raft.leadership().borrow(), raft.progress(), raft.membership());
-    page.gauge("cluster_raft_leader", "Whether this manager is the Raft leader.").is(u8::from(leadership.is_self_and_ready));
-    page.gauge("cluster_raft_leader_known", "Whether this manager has a known Raft leader.").is(u8::from(leadership.leader.is_some()));
-    page.gauge("cluster_raft_term", "Current Raft term.").is(leadership.term);
-    page.gauge("cluster_raft_voters", "Number of voting managers.").is(members.voters.len());
+    page.gauge("cluster_raft_leader", "Whether this manager is the Raft leader.").set(u8::from(leadership.is_self_and_ready));
+    page.gauge("cluster_raft_leader_known", "Whether this manager has a known Raft leader.").set(u8::from(leadership.leader.is_some()));
+    page.gauge("cluster_raft_term", "Current Raft term.").set(leadership.term);
+    page.gauge("cluster_raft_voters", "Number of voting managers.").set(members.voters.len());
     if leadership.is_self_and_ready {
         let heard = progress
             .heard
             .iter()
-            .filter(|(id, heard)| members.voters.iter().any(|voter| voter.id == **id) && heard.is_some_and(|heard| heard < SILENCE));
+            .filter(|(id, heard)| members.voters.iter().any(|voter| voter.id == **id) && heard.is_some_and(|heard| heard < VOTER_TIMEOUT));
         // Add one for the leader itself.
         page.gauge("cluster_raft_voters_present", "Number of reachable voting managers. Reported only by the leader.")
-            .is(heard.count() + 1);
+            .set(heard.count() + 1);
     }
     let (last, applied) = (progress.last.unwrap_or_default(), progress.applied.unwrap_or_default());
-    page.gauge("cluster_raft_last_index", "Index of the last entry in the Raft log.").is(last);
-    page.gauge("cluster_raft_applied_index", "Index of the last applied Raft entry.").is(applied);
+    page.gauge("cluster_raft_last_index", "Index of the last entry in the Raft log.").set(last);
+    page.gauge("cluster_raft_applied_index", "Index of the last applied Raft entry.").set(applied);
     page.gauge("cluster_raft_unapplied_entries", "Committed entries that are not applied yet.")
-        .is(progress.committed.unwrap_or_default().saturating_sub(applied));
-    page.gauge("cluster_raft_log_bytes", "Size of the Raft log entries not yet compacted into a snapshot.").is(progress.log_bytes);
-    page.counter("cluster_raft_written_bytes_total", "Total bytes written to the Raft log.").is(progress.written_bytes);
-    page.counter("cluster_raft_syncs_total", "Total number of Raft log syncs to disk.").is(progress.syncs);
+        .set(progress.committed.unwrap_or_default().saturating_sub(applied));
+    page.gauge("cluster_raft_log_bytes", "Size of the Raft log entries not yet compacted into a snapshot.").set(progress.log_bytes);
+    page.counter("cluster_raft_written_bytes_total", "Total bytes written to the Raft log.").set(progress.written_bytes);
+    page.counter("cluster_raft_syncs_total", "Total number of Raft log syncs to disk.").set(progress.syncs);
     page.gauge("cluster_raft_last_sync_seconds", "Duration of the last write and sync of the Raft log.")
-        .is(progress.last_sync.as_secs_f64());
-    page.gauge("cluster_raft_disk_full", "Whether the disk is too full to accept changes.").is(u8::from(progress.disk_full));
+        .set(progress.last_sync.as_secs_f64());
+    page.gauge("cluster_raft_disk_full", "Whether the disk is too full to accept changes.").set(u8::from(progress.disk_full));
 }

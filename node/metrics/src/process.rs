@@ -18,15 +18,15 @@ pub(crate) fn write(page: &mut Page) {
     let size = |variable| sysconf(variable).ok().flatten().and_then(|size| u64::try_from(size).ok()).unwrap_or_default();
     let (ticks, page_bytes) = (size(SysconfVar::CLK_TCK).max(1) as f64, size(SysconfVar::PAGE_SIZE));
     page.counter("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.")
-        .is((field(14) + field(15)) as f64 / ticks);
-    page.gauge("process_resident_memory_bytes", "Resident memory size in bytes.").is(field(24) * page_bytes);
-    page.gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.").is(field(23));
-    page.gauge("process_threads", "Number of OS threads in the process.").is(field(20));
+        .set((field(14) + field(15)) as f64 / ticks);
+    page.gauge("process_resident_memory_bytes", "Resident memory size in bytes.").set(field(24) * page_bytes);
+    page.gauge("process_virtual_memory_bytes", "Virtual memory size in bytes.").set(field(23));
+    page.gauge("process_threads", "Number of OS threads in the process.").set(field(20));
     page.gauge("process_start_time_seconds", "Start time of the process, in seconds since the Unix epoch.")
-        .is(booted() + field(22) as f64 / ticks);
-    page.gauge("process_open_fds", "Number of open file descriptors.").is(fs::read_dir("/proc/self/fd").map_or(0, Iterator::count));
+        .set(boot_time() + field(22) as f64 / ticks);
+    page.gauge("process_open_fds", "Number of open file descriptors.").set(fs::read_dir("/proc/self/fd").map_or(0, Iterator::count));
     page.gauge("process_max_fds", "Maximum number of open file descriptors.")
-        .is(getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft));
+        .set(getrlimit(Resource::RLIMIT_NOFILE).map_or(0, |(soft, _)| soft));
 }
 
 /// Parses the fields after the command name, which may contain any character. Non-numeric fields
@@ -37,7 +37,7 @@ fn fields(stat: &str) -> Vec<u64> {
 }
 
 /// Returns the host's boot time, in seconds since the Unix epoch.
-fn booted() -> f64 {
+fn boot_time() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     stat.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse().ok()).unwrap_or_default()
 }

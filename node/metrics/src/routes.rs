@@ -5,23 +5,28 @@ use cluster_raft::Raft;
 use cluster_types::NamedKind;
 use cluster_types::route::{LATENCY_BUCKETS, RouteTraffic};
 
-use crate::page::{Family, Page};
+use crate::page::{MetricFamily, Page};
 
 /// Writes the router and certificate metrics.
 pub(crate) fn write(page: &mut Page, all: &[RouteTraffic], raft: Option<&Raft>) {
-    each(page.counter("cluster_router_requests_total", "Total number of requests, by status class."), all, |family, labels, traffic| {
-        for (code, count) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(traffic.answers.statuses) {
-            family.sample(&[labels, &[("code", code)]].concat(), count);
-        }
-    });
+    write_per_route(
+        page.counter("cluster_router_requests_total", "Total number of requests, by status class."),
+        all,
+        |family, labels, traffic| {
+            for (code, count) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(traffic.answers.statuses) {
+                family.sample(&[labels, &[("code", code)]].concat(), count);
+            }
+        },
+    );
     for (name, help) in [
         ("cluster_router_response_seconds", "Time until the start of the response, in seconds."),
         ("cluster_router_answer_seconds", "Deprecated: use cluster_router_response_seconds."),
     ] {
-        each(page.histogram(name, help), all, times);
+        write_per_route(page.histogram(name, help), all, write_latency);
     }
-    let one =
-        |family: Family<'_>, value: fn(&RouteTraffic) -> u64| each(family, all, |family, labels, it| family.sample(labels, value(it)));
+    let one = |family: MetricFamily<'_>, value: fn(&RouteTraffic) -> u64| {
+        write_per_route(family, all, |family, labels, it| family.sample(labels, value(it)))
+    };
     one(page.counter("cluster_router_retries_total", "Total number of requests retried after a replica failed."), |traffic| {
         traffic.retries
     });
@@ -45,7 +50,11 @@ pub(crate) fn write(page: &mut Page, all: &[RouteTraffic], raft: Option<&Raft>) 
     }
 }
 
-fn each(mut family: Family<'_>, all: &[RouteTraffic], write: impl Fn(&mut Family<'_>, &[(&str, &str)], &RouteTraffic)) {
+fn write_per_route(
+    mut family: MetricFamily<'_>,
+    all: &[RouteTraffic],
+    write: impl Fn(&mut MetricFamily<'_>, &[(&str, &str)], &RouteTraffic),
+) {
     for traffic in all {
         write(
             &mut family,
@@ -55,13 +64,13 @@ fn each(mut family: Family<'_>, all: &[RouteTraffic], write: impl Fn(&mut Family
     }
 }
 
-fn times(family: &mut Family<'_>, labels: &[(&str, &str)], traffic: &RouteTraffic) {
+fn write_latency(family: &mut MetricFamily<'_>, labels: &[(&str, &str)], traffic: &RouteTraffic) {
     let bounds = LATENCY_BUCKETS.iter().map(|bound| (*bound as f64 / 1e6).to_string()).chain(["+Inf".to_owned()]);
     let mut within = 0_u64;
     for (bound, count) in bounds.zip(traffic.answers.times) {
         within = within.saturating_add(count);
-        family.part("_bucket", &[labels, &[("le", &bound)]].concat(), within);
+        family.sample_with_suffix("_bucket", &[labels, &[("le", &bound)]].concat(), within);
     }
-    family.part("_sum", labels, traffic.answers.time as f64 / 1e6);
-    family.part("_count", labels, within);
+    family.sample_with_suffix("_sum", labels, traffic.answers.time as f64 / 1e6);
+    family.sample_with_suffix("_count", labels, within);
 }

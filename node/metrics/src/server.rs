@@ -15,39 +15,40 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use crate::Monitor;
+use crate::Exporter;
 
 /// The maximum number of concurrent connections. Further ones wait in the listen backlog.
-const CONNECTIONS: usize = 16;
+const MAX_CONNECTIONS: usize = 16;
 /// The maximum duration of a connection, including the response.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum size of a request.
-const REQUEST: usize = 16 << 10;
+const MAX_REQUEST_BYTES: usize = 16 << 10;
 /// The delay after a failed accept, which may mean that the process is out of file descriptors.
-const PAUSE: Duration = Duration::from_millis(200);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Serves connections until the daemon exits.
-pub(crate) async fn serve(listener: TcpListener, monitor: Arc<Monitor>) {
-    let mut listener = Listener::new("metrics", listener, Limits { connections: Some(CONNECTIONS), retry_delay: PAUSE, ..Limits::NONE });
+pub(crate) async fn serve(listener: TcpListener, monitor: Arc<Exporter>) {
+    let mut listener =
+        Listener::new("metrics", listener, Limits { connections: Some(MAX_CONNECTIONS), retry_delay: ACCEPT_RETRY_DELAY, ..Limits::NONE });
     loop {
         let (stream, _, admission) = listener.accept().await;
         let monitor = Arc::clone(&monitor);
         tokio::spawn(async move {
             // Ignore errors from slow or disconnected clients, which cannot receive a response.
-            let _ = timeout(PATIENCE, answer(stream, &monitor)).await;
+            let _ = timeout(CONNECTION_TIMEOUT, handle_connection(stream, &monitor)).await;
             drop(admission);
         });
     }
 }
 
-async fn answer(stream: TcpStream, monitor: &Monitor) -> hyper::Result<()> {
+async fn handle_connection(stream: TcpStream, monitor: &Exporter) -> hyper::Result<()> {
     let service = service_fn(async |request| Ok::<_, Infallible>(respond(&request, monitor).await));
     let mut connection = http1::Builder::new();
-    connection.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(REQUEST).keep_alive(false);
+    connection.timer(TokioTimer::new()).header_read_timeout(CONNECTION_TIMEOUT).max_buf_size(MAX_REQUEST_BYTES).keep_alive(false);
     connection.serve_connection(TokioIo::new(stream), service).await
 }
 
-async fn respond(request: &Request<Incoming>, monitor: &Monitor) -> Response<Full<Bytes>> {
+async fn respond(request: &Request<Incoming>, monitor: &Exporter) -> Response<Full<Bytes>> {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     match request.uri().path() {
         "/metrics" if reads => text(StatusCode::OK, monitor.metrics().await),

@@ -20,8 +20,8 @@ pub(crate) fn engine(page: &mut Page, part: Option<&NodeHandle>, running: u64, s
         states.sample(&[("state", state)], count);
     }
     let capacity = machine::describe(None).capacity;
-    page.gauge("engine_daemon_engine_cpus_cpus", "Number of CPUs of the host (Docker-compatible).").is(capacity.nano_cpus / 1_000_000_000);
-    page.gauge("engine_daemon_engine_memory_bytes", "Total memory of the host (Docker-compatible).").is(capacity.memory);
+    page.gauge("engine_daemon_engine_cpus_cpus", "Number of CPUs of the host (Docker-compatible).").set(capacity.nano_cpus / 1_000_000_000);
+    page.gauge("engine_daemon_engine_memory_bytes", "Total memory of the host (Docker-compatible).").set(capacity.memory);
     if let Some(part) = part {
         let identity = part.credentials.identity();
         let (node, cluster) = (identity.node.to_string(), identity.cluster.to_string());
@@ -41,14 +41,14 @@ pub(crate) fn worker(page: &mut Page) {
 }
 
 fn write(page: &mut Page, manages: bool, leads: bool, tally: &ClusterMetrics) {
-    page.gauge("swarm_node_manager", "Whether this node is a manager (Docker-compatible).").is(u8::from(manages));
-    page.gauge("swarm_manager_leader", "Whether this manager is the leader (Docker-compatible).").is(u8::from(leads));
+    page.gauge("swarm_node_manager", "Whether this node is a manager (Docker-compatible).").set(u8::from(manages));
+    page.gauge("swarm_manager_leader", "Whether this manager is the leader (Docker-compatible).").set(u8::from(leads));
     let mut nodes = page.gauge("swarm_manager_nodes", "Number of nodes, by state (Docker-compatible).");
     for (state, word) in NODE_STATES {
         nodes.sample(&[("state", word)], tally.nodes.get(&state).copied().unwrap_or_default());
     }
-    page.gauge("swarm_manager_services_total", "Number of services (Docker-compatible).").is(tally.services.len());
-    page.gauge("swarm_manager_networks_total", "Number of networks (Docker-compatible).").is(tally.networks);
+    page.gauge("swarm_manager_services_total", "Number of services (Docker-compatible).").set(tally.services.len());
+    page.gauge("swarm_manager_networks_total", "Number of networks (Docker-compatible).").set(tally.networks);
     let mut tasks = page.gauge("swarm_manager_tasks_total", "Number of tasks, by state (Docker-compatible).");
     for state in TaskState::ALL {
         tasks.sample(&[("state", state.as_str())], tally.tasks.get(&state).copied().unwrap_or_default());

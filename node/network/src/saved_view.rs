@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn the_view_of_each_earlier_version_is_read() {
-        for written in cluster_golden::written("view") {
+        for written in cluster_golden::golden_paths("view") {
             let saved = SavedView::in_dir(written.parent().unwrap()).load();
             assert!(saved.view().len() > 3 && saved.version > Version(0), "{}", written.display());
         }

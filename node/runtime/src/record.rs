@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn the_containers_of_each_earlier_version_are_known() {
         fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {
-            cluster_golden::written(name).iter().map(|path| load(path).unwrap().unwrap()).collect()
+            cluster_golden::golden_paths(name).iter().map(|path| load(path).unwrap().unwrap()).collect()
         }
         assert!(all::<Record>("container.json").iter().all(|record| record.checks.health.is_some()));
         assert!(all::<StartRecord>("state.json").iter().all(|started| started.at > 0));

@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn what_each_earlier_version_kept_is_read() {
         fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {
-            cluster_golden::written(name).iter().map(|file| serde_json::from_slice(&fs::read(file).unwrap()).unwrap()).collect()
+            cluster_golden::golden_paths(name).iter().map(|file| serde_json::from_slice(&fs::read(file).unwrap()).unwrap()).collect()
         }
         let is_whole =
             |it: &crate::Container| it.uses("data") && it.wish.restart == crate::RestartPolicy::OnFailure(3) && it.state.health.is_some();

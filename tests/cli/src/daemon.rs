@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{Said, command, run};
+use crate::{CommandOutput, command, run};
 
 /// A daemon with its own temporary directory. It is killed when this is dropped.
 pub struct Daemon {
@@ -29,12 +29,12 @@ impl Daemon {
     /// Starts a daemon that is not in a cluster.
     #[must_use]
     pub fn start() -> Self {
-        Self::with(&[])
+        Self::start_with(&[])
     }
 
     /// Like [`Daemon::start`], with extra flags.
     #[must_use]
-    pub fn with(flags: &[&str]) -> Self {
+    pub fn start_with(flags: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let address = free_address();
         let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -42,7 +42,7 @@ impl Daemon {
         let log = std::fs::File::create(directory.path().join("log")).unwrap();
         let process = command(&[&arguments, flags].concat()).stderr(Stdio::from(log)).spawn().unwrap();
         let daemon = Self { process, directory, address };
-        daemon.until("the daemon responds", || daemon.say(&["status"]).code == 0);
+        daemon.until("the daemon responds", || daemon.try_run(&["status"]).code == 0);
         daemon
     }
 
@@ -71,14 +71,14 @@ impl Daemon {
 
     /// Runs a command against the daemon.
     #[must_use]
-    pub fn say(&self, arguments: &[&str]) -> Said {
+    pub fn try_run(&self, arguments: &[&str]) -> CommandOutput {
         let socket = format!("unix://{}", self.directory.path().join("s").display());
         run(&[&["-H", &socket], arguments].concat())
     }
 
     /// Runs a command against the daemon, and asserts that it succeeds.
-    pub fn ok(&self, arguments: &[&str]) -> Said {
-        let said = self.say(arguments);
+    pub fn ok(&self, arguments: &[&str]) -> CommandOutput {
+        let said = self.try_run(arguments);
         assert_eq!(said.code, 0, "{arguments:?}: {}\n{}", said.text(), self.log());
         said
     }

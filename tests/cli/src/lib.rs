@@ -11,7 +11,7 @@ pub use daemon::{Daemon, free_address};
 
 /// The output and exit code of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Said {
+pub struct CommandOutput {
     /// The exit code, or -1 if the command was killed by a signal.
     pub code: i32,
     /// The standard output.
@@ -20,7 +20,7 @@ pub struct Said {
     pub stderr: String,
 }
 
-impl Said {
+impl CommandOutput {
     /// Formats the exit code and both outputs as one text, for snapshots.
     #[must_use]
     pub fn text(&self) -> String {
@@ -55,10 +55,10 @@ pub fn command(arguments: &[&str]) -> Command {
 /// Panics if the binary cannot be built or started.
 #[must_use]
 #[expect(clippy::expect_used, reason = "a test that cannot run the binary has failed")]
-pub fn run(arguments: &[&str]) -> Said {
+pub fn run(arguments: &[&str]) -> CommandOutput {
     let Output { status, stdout, stderr } = command(arguments).output().expect("the binary starts");
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    Said { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
+    CommandOutput { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
 }
 
 /// Returns the binary under test: `CLUSTER_BIN`, or one built in the tests' target directory.

@@ -41,7 +41,7 @@ fn expressions() -> Vec<String> {
 
 /// Returns the metrics that an expression uses, each with its label matchers, such as
 /// `state="down"`.
-fn asked(expression: &str) -> Vec<(String, Vec<String>)> {
+fn referenced_metrics(expression: &str) -> Vec<(String, Vec<String>)> {
     let is_word = |character: char| character.is_ascii_alphanumeric() || character == '_';
     let mut asked = Vec::new();
     for (place, _) in expression.match_indices("cluster_").chain(expression.match_indices("process_")) {
@@ -59,9 +59,9 @@ fn asked(expression: &str) -> Vec<(String, Vec<String>)> {
 }
 
 #[test]
-fn boards_and_alerts_ask_for_what_a_daemon_tells() {
+fn dashboards_and_alerts_use_only_exported_metrics() {
     let monitors = free_address();
-    let daemon = Daemon::with(&["--metrics-addr", &monitors]);
+    let daemon = Daemon::start_with(&["--metrics-addr", &monitors]);
     let (status, why) = get(&monitors, "/healthz");
     assert_eq!((status.as_str(), why.as_str()), ("HTTP/1.1 503 Service Unavailable", "this host is not in a cluster\n"));
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
@@ -79,15 +79,15 @@ fn boards_and_alerts_ask_for_what_a_daemon_tells() {
     }
     let expressions = expressions();
     assert!(expressions.len() > 20);
-    for (name, labels) in expressions.iter().flat_map(|expression| asked(expression)) {
+    for (name, labels) in expressions.iter().flat_map(|expression| referenced_metrics(expression)) {
         let is_told = |line: &str| line.split(['{', ' ']).next() == Some(&name) && labels.iter().all(|label| line.contains(label));
         assert!(page.lines().any(is_told), "the daemon does not export {name} {labels:?}");
     }
-    sound(&page);
+    assert_valid_exposition(&page);
 }
 
 /// Asserts the rules of the Prometheus text format that scrapers rely on.
-fn sound(page: &str) {
+fn assert_valid_exposition(page: &str) {
     let mut seen = BTreeSet::new();
     let mut family = "";
     for line in page.lines() {

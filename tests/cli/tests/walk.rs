@@ -7,7 +7,7 @@ use serde_json::Value;
 #[test]
 fn a_service_lives_from_creation_to_removal() {
     let daemon = Daemon::start();
-    assert_eq!(daemon.say(&["service", "ls"]).code, 1, "there is no cluster yet");
+    assert_eq!(daemon.try_run(&["service", "ls"]).code, 1, "there is no cluster yet");
     let init = daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     assert!(init.stderr.contains("cluster join --token CJ1-w-"), "{}", init.stderr);
 
@@ -29,9 +29,9 @@ fn a_service_lives_from_creation_to_removal() {
     assert_eq!((&task["Name"], &task["Slot"]), (&"web.3".into(), &3.into()));
 
     daemon.ok(&["service", "create", "--detach", "--name", "api", "nginx"]);
-    let some = daemon.say(&["service", "scale", "--detach", "nobody=2", "api=2"]);
+    let some = daemon.try_run(&["service", "scale", "--detach", "nobody=2", "api=2"]);
     assert!(some.code == 1 && some.stderr.contains("`nobody`") && some.stderr.contains("api  1 -> 2"), "{}", some.text());
-    let some = daemon.say(&["service", "rm", "web", "nobody", "api"]);
+    let some = daemon.try_run(&["service", "rm", "web", "nobody", "api"]);
     assert_eq!((some.code, some.stdout.as_str(), some.stderr.matches("error").count()), (1, "web\napi\n", 1), "{}", some.text());
     assert!(daemon.objects(&["service", "ls"]).is_empty());
 }
@@ -48,7 +48,7 @@ fn a_network_lives_from_creation_to_removal() {
     assert_eq!(names, ["back", "default", "front", "quiet"]);
     assert_eq!((&networks[0]["ID"], &networks[3]["Internal"]), (&made.stdout.trim().into(), &"true".into()), "create prints the id");
     assert_eq!(daemon.objects(&["network", "ls", "--filter", "label=team=shop"]).len(), 1);
-    assert_eq!(daemon.say(&["network", "create", "back"]).code, 5);
+    assert_eq!(daemon.try_run(&["network", "create", "back"]).code, 5);
 
     daemon.ok(&["service", "create", "--name", "api", "--network", "name=front,alias=www", "-p", "80", "-p", "8080-8081:90-91", "nginx"]);
     let network = &daemon.objects(&["network", "inspect", "front"])[0];
@@ -60,13 +60,13 @@ fn a_network_lives_from_creation_to_removal() {
     let ports = daemon.objects(&["service", "ls"])[0]["Ports"].as_str().unwrap().to_owned();
     assert!(ports.starts_with("*:8080-8081->90-91/tcp,*:3") && ports.ends_with("->80/tcp"), "{ports}");
 
-    let used = daemon.say(&["network", "rm", "front"]);
+    let used = daemon.try_run(&["network", "rm", "front"]);
     assert!(used.code != 0 && used.stderr.contains("api"), "{}", used.text());
-    let missing = daemon.say(&["service", "update", "--network-add", "bcak", "api"]);
+    let missing = daemon.try_run(&["service", "update", "--network-add", "bcak", "api"]);
     assert_eq!((missing.code, missing.stderr.contains("did you mean `back`?")), (3, true), "{}", missing.text());
     daemon.ok(&["service", "update", "--network-add", "back", "--network-rm", "front", "api"]);
     assert_eq!(daemon.ok(&["network", "rm", "front"]).stdout, "front\n");
-    assert_ne!(daemon.say(&["network", "rm", "default"]).code, 0, "the default network stays");
+    assert_ne!(daemon.try_run(&["network", "rm", "default"]).code, 0, "the default network stays");
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn a_service_goes_back_to_an_earlier_revision_and_remembers_why() {
     let version = preview.stdout.lines().find_map(|line| line.strip_prefix("to apply exactly this change, add: --check-version ")).unwrap();
     let exactly = ["service", "update", "--check-version", version, "-m", "newer", "--image", "nginx:2", "web"];
     daemon.ok(&exactly);
-    assert_eq!(daemon.say(&exactly).code, 5, "it has changed since");
+    assert_eq!(daemon.try_run(&exactly).code, 5, "it has changed since");
 
     let back = daemon.ok(&["service", "rollback", "-m", "older after all", "web"]);
     assert!(back.stderr.contains("web  revision 2 -> 3 (restores revision 1)"), "{}", back.stderr);
@@ -87,14 +87,14 @@ fn a_service_goes_back_to_an_earlier_revision_and_remembers_why() {
     let words: Vec<&str> = history.iter().map(|revision| revision["Message"].as_str().unwrap()).collect();
     assert_eq!(words, ["older after all", "newer", ""]);
     assert_eq!((&history[0]["Restores"], &history[0]["Current"], &history[0]["Image"]), (&1.into(), &true.into(), &"nginx:1".into()));
-    assert_eq!(daemon.say(&["service", "rollback", "--to", "9", "web"]).code, 3);
+    assert_eq!(daemon.try_run(&["service", "rollback", "--to", "9", "web"]).code, 3);
 
     daemon.ok(&["service", "restart", "web"]);
     let tasks = daemon.objects(&["service", "ps", "web", "--filter", "desired-state=running"]);
     assert_eq!(tasks.len(), 2);
     let pretty = daemon.ok(&["service", "inspect", "--pretty", "web"]);
     assert!(pretty.stdout.contains("replicated, 2/2 running"), "{}", pretty.stdout);
-    let paused = daemon.say(&["rollout", "pause", "web"]);
+    let paused = daemon.try_run(&["rollout", "pause", "web"]);
     assert_eq!(paused.code, 1, "no update is under way: {}", paused.text());
     assert!(daemon.ok(&["rollout", "status", "web"]).stdout.contains("completed"));
 }
@@ -108,13 +108,13 @@ fn a_task_that_no_node_takes_is_explained_node_by_node() {
     let nodes = why["Nodes"].as_array().unwrap();
     assert_eq!((nodes.len(), &nodes[0]["Fits"]), (1, &false.into()), "{why}");
     assert!(!why["Remedies"].as_array().unwrap().is_empty(), "{why}");
-    assert_eq!(daemon.say(&["why", "wbe"]).code, 3);
+    assert_eq!(daemon.try_run(&["why", "wbe"]).code, 3);
     let even = daemon.ok(&["rebalance", "--dry-run"]);
     assert!(even.stderr.contains("nothing to move"), "{}", even.text());
 }
 
 #[test]
-fn what_is_used_is_shown_of_nodes_services_and_tasks() {
+fn usage_is_shown_for_nodes_services_and_tasks() {
     let daemon = Daemon::start();
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     daemon.ok(&["service", "create", "--name", "web", "--replicas", "3", "--limit-cpu", "0.5", "--reserve-memory", "64M", "nginx"]);
@@ -129,7 +129,7 @@ fn what_is_used_is_shown_of_nodes_services_and_tasks() {
     assert_eq!((&node["Tasks"], &node["MemoryReserved"], &node["Memory"]), (&4.into(), &(192 << 20).into(), &(64 << 20).into()));
     let stats = daemon.objects(&["stats", "web"]);
     assert_eq!(stats.iter().map(|row| row["Name"].as_str().unwrap()).collect::<Vec<_>>(), ["web.1", "web.2", "web.3"]);
-    let missing = daemon.say(&["stats", "web.1", "wbe"]);
+    let missing = daemon.try_run(&["stats", "web.1", "wbe"]);
     assert_eq!((missing.code, missing.stderr.contains("did you mean `web`?")), (3, true), "{}", missing.text());
 }
 
@@ -138,25 +138,26 @@ fn errors_have_their_exit_codes() {
     let daemon = Daemon::start();
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     daemon.ok(&["service", "create", "--detach", "--name", "web", "nginx"]);
-    let missing = daemon.say(&["service", "scale", "wbe=3"]);
+    let missing = daemon.try_run(&["service", "scale", "wbe=3"]);
     assert_eq!((missing.code, missing.stderr.contains("did you mean `web`?")), (3, true), "{}", missing.text());
-    assert_eq!(daemon.say(&["service", "create", "--name", "web", "nginx"]).code, 5);
-    let refused = daemon.say(&["service", "create", "--name", "Bad_Name", "nginx"]);
+    assert_eq!(daemon.try_run(&["service", "create", "--name", "web", "nginx"]).code, 5);
+    let refused = daemon.try_run(&["service", "create", "--name", "Bad_Name", "nginx"]);
     assert!(
         refused.code == 1 && refused.stderr.contains("error[E0201]: name: `Bad_Name`") && refused.stderr.contains("such as `bad-name`"),
         "{}",
         refused.text()
     );
-    let nowhere = daemon.say(&["service", "create", "--name", "api", "--constraint", "node.labels.zone==a", "nginx"]);
+    let nowhere = daemon.try_run(&["service", "create", "--name", "api", "--constraint", "node.labels.zone==a", "nginx"]);
     assert_eq!(nowhere.code, 6, "{}", nowhere.text());
-    let late = daemon.say(&["service", "create", "--name", "late", "--constraint", "node.labels.zone==a", "--timeout", "10ms", "nginx"]);
+    let late =
+        daemon.try_run(&["service", "create", "--name", "late", "--constraint", "node.labels.zone==a", "--timeout", "10ms", "nginx"]);
     assert!([6, 9].contains(&late.code), "{}", late.text());
-    assert_eq!(daemon.say(&["join", "--token", "CJ1-w-xx", "127.0.0.1:1"]).code, 4);
-    assert_eq!(daemon.say(&["node", "update", "--availability", "drain", "nobody"]).code, 3);
+    assert_eq!(daemon.try_run(&["join", "--token", "CJ1-w-xx", "127.0.0.1:1"]).code, 4);
+    assert_eq!(daemon.try_run(&["node", "update", "--availability", "drain", "nobody"]).code, 3);
 }
 
 #[test]
-fn what_may_be_old_is_said_first_and_stays_readable() {
+fn stale_output_has_a_warning_and_stays_parseable() {
     let (first, second) = (Daemon::start(), Daemon::start());
     first.ok(&["init", "--advertise-addr", &first.address]);
     first.ok(&["service", "create", "--name", "web", "nginx"]);
@@ -167,7 +168,7 @@ fn what_may_be_old_is_said_first_and_stays_readable() {
     first.until("the second manager votes", || first.log().lines().any(is_voter));
     drop(second);
     for noun in ["service", "node", "network"] {
-        let said = first.say(&[noun, "ls", "--format", "json"]);
+        let said = first.try_run(&[noun, "ls", "--format", "json"]);
         assert!(said.stderr.starts_with("warning: the cluster has no leader"), "{}", said.text());
         assert_eq!(said.code, 75, "{}", said.text());
         // `node ls` also reports how many managers are reachable, and what to do.
@@ -176,7 +177,7 @@ fn what_may_be_old_is_said_first_and_stays_readable() {
         assert_eq!(said.stdout.matches(r#""ManagerStatus":"Unreachable""#).count(), usize::from(noun == "node"), "{}", said.text());
         assert!(said.stdout.lines().count() > 0 && said.stdout.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
     }
-    let scaled = first.say(&["service", "scale", "web=2"]);
+    let scaled = first.try_run(&["service", "scale", "web=2"]);
     assert!(scaled.code == 75 && scaled.stderr.starts_with("error[E0501]"), "{}", scaled.text());
 }
 

@@ -23,7 +23,7 @@ pub struct Container {
 /// Returns the running containers of a service, as reported by `manager`.
 #[must_use]
 pub fn containers(lab: &Lab, manager: &str, service: &str) -> BTreeSet<Container> {
-    let tasks = lab.must(manager, &["service", "ps", service, "-q", "--no-trunc", "--filter", "desired-state=running"]);
+    let tasks = lab.run_ok(manager, &["service", "ps", service, "-q", "--no-trunc", "--filter", "desired-state=running"]);
     let tasks: Vec<&str> = tasks.out.split_whitespace().collect();
     if tasks.is_empty() {
         return BTreeSet::new();

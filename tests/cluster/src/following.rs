@@ -9,12 +9,12 @@ use std::time::Duration;
 use crate::Lab;
 
 /// A running command. It is killed when this is dropped or its host stops.
-pub struct Following {
+pub struct StreamingCommand {
     process: Child,
     lines: Receiver<String>,
 }
 
-impl Following {
+impl StreamingCommand {
     /// Starts the command on a host.
     #[must_use]
     pub fn begin(lab: &Lab, host: &str, words: &[&str]) -> Self {
@@ -41,7 +41,7 @@ impl Following {
     }
 }
 
-impl Drop for Following {
+impl Drop for StreamingCommand {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::Lab;
 
 /// How long the state must stay unchanged to count as settled.
-const QUIET: Duration = Duration::from_secs(2);
+const SETTLE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Counts the interfaces, routes, rules, chains and namespaces. The interface and route for the
 /// node's self-checks are excluded, because they appear a few seconds after it joins.
@@ -30,7 +30,7 @@ pub fn settled(lab: &Lab, host: &str) -> String {
         if now != last {
             (last, since) = (now, Instant::now());
         }
-        (since.elapsed() > QUIET).then(|| last.clone())
+        (since.elapsed() > SETTLE_PERIOD).then(|| last.clone())
     })
 }
 

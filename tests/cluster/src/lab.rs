@@ -9,14 +9,14 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// Long enough for any step on a busy machine. A step that takes longer is considered hung.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Steps that take longer are printed.
-const SLOW: Duration = Duration::from_secs(2);
+const SLOW_STEP_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// The result of a command.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct CommandOutput {
     /// The exit code, or 128 plus the signal number if the command was killed.
     pub code: i32,
     /// The standard output.
@@ -25,7 +25,7 @@ pub struct Answer {
     pub err: String,
 }
 
-impl Answer {
+impl CommandOutput {
     /// Parses the standard output as one JSON value per line.
     #[must_use]
     pub fn json(&self) -> Vec<Value> {
@@ -57,12 +57,12 @@ impl Lab {
     /// Boots hosts and forms a cluster. Returns when all nodes are ready and have the image `web`.
     #[must_use]
     pub fn cluster(managers: &[&str], workers: &[&str]) -> Self {
-        Self::cluster_beside(managers, workers, &[])
+        Self::cluster_with_extra_hosts(managers, workers, &[])
     }
 
     /// Like [`Lab::cluster`], with extra hosts on the same switch that run no daemon.
     #[must_use]
-    pub fn cluster_beside(managers: &[&str], workers: &[&str], bystanders: &[&str]) -> Self {
+    pub fn cluster_with_extra_hosts(managers: &[&str], workers: &[&str], bystanders: &[&str]) -> Self {
         let all: Vec<&str> = managers.iter().chain(workers).copied().collect();
         let mut lab = Self::boot(&[&all, bystanders].concat());
         for host in &all {
@@ -78,7 +78,7 @@ impl Lab {
     /// Forms a cluster from hosts whose daemons are running.
     pub fn form(&self, managers: &[&str], workers: &[&str]) {
         let first = managers[0];
-        self.must(first, &["init", "--name", "lab"]);
+        self.run_ok(first, &["init", "--name", "lab"]);
         for (role, hosts) in [("manager", &managers[1..]), ("worker", workers)] {
             self.join(first, role, hosts);
         }
@@ -91,16 +91,16 @@ impl Lab {
 
     /// Joins hosts whose daemons are running to the cluster of `manager`.
     pub fn join(&self, manager: &str, role: &str, hosts: &[&str]) {
-        let (token, address) = (self.must(manager, &["join-token", role, "-q"]).out.trim().to_owned(), self.address(manager));
+        let (token, address) = (self.run_ok(manager, &["join-token", role, "-q"]).out.trim().to_owned(), self.address(manager));
         for host in hosts {
-            self.must(host, &["join", "--token", &token, &address]);
+            self.run_ok(host, &["join", "--token", &token, &address]);
         }
     }
 
     /// Imports the image `web` on a host.
     pub fn import(&self, host: &str) {
         let image = self.image.display().to_string();
-        self.must(host, &["image", "import", &image]);
+        self.run_ok(host, &["image", "import", &image]);
     }
 
     /// Returns the path of the archive of the image `web`.
@@ -112,9 +112,9 @@ impl Lab {
     /// Builds the image `echo` (see `src/bin/echo.rs`) and imports it on the hosts.
     pub fn import_echo(&self, hosts: &[&str]) {
         let archive = self.dir.path().join("echo.tar");
-        run(Command::new(root().join("deploy/images/echo")).arg(built("echo")).arg(&archive));
+        run(Command::new(root().join("deploy/images/echo")).arg(built_binary("echo")).arg(&archive));
         for host in hosts {
-            self.must(host, &["image", "import", &archive.display().to_string()]);
+            self.run_ok(host, &["image", "import", &archive.display().to_string()]);
         }
     }
 
@@ -136,13 +136,13 @@ impl Lab {
     /// Starts the daemon of a host with extra flags.
     pub fn start_with(&mut self, host: &str, flags: &[&str]) {
         self.launch(host, flags);
-        self.until(&format!("the daemon of {host} responds"), || (self.ask(host, &["status"]).code == 0).then_some(()));
+        self.until(&format!("the daemon of {host} responds"), || (self.try_run(host, &["status"]).code == 0).then_some(()));
     }
 
     /// Starts the daemon of a locked manager, and waits until it reports that it is locked.
     pub fn start_locked(&mut self, host: &str) {
         self.launch(host, &[]);
-        self.until(&format!("the daemon of {host} is locked"), || self.ask(host, &["status"]).err.contains("is locked").then_some(()));
+        self.until(&format!("the daemon of {host} is locked"), || self.try_run(host, &["status"]).err.contains("is locked").then_some(()));
     }
 
     fn launch(&mut self, host: &str, flags: &[&str]) {
@@ -173,7 +173,7 @@ impl Lab {
     }
 
     /// Waits for a daemon that the test itself killed to exit.
-    pub fn forget_daemon(&mut self, host: &str) {
+    pub fn wait_for_daemon_exit(&mut self, host: &str) {
         self.reap(host);
     }
 
@@ -183,7 +183,7 @@ impl Lab {
         self.reap(host);
     }
 
-    /// Like [`Lab::power_off`], but usable while the lab is shared. Call [`Lab::forget_daemon`]
+    /// Like [`Lab::power_off`], but usable while the lab is shared. Call [`Lab::wait_for_daemon_exit`]
     /// afterwards.
     pub fn cut_power(&self, host: &str) {
         run(self.script("kill").arg(host));
@@ -216,20 +216,20 @@ impl Lab {
     }
 
     /// Limits the packet size on a host's link without changing the MTU of its interface.
-    pub fn narrow(&self, host: &str, bytes: u32) {
+    pub fn set_link_mtu(&self, host: &str, bytes: u32) {
         run(self.script("mtu").arg(host).arg(bytes.to_string()));
     }
 
     /// Runs `cluster` with these arguments on a host.
     #[must_use]
-    pub fn ask(&self, host: &str, words: &[&str]) -> Answer {
-        answer(self.script("exec").arg(host).arg(binary()).args(words))
+    pub fn try_run(&self, host: &str, words: &[&str]) -> CommandOutput {
+        capture_output(self.script("exec").arg(host).arg(binary()).args(words))
     }
 
     /// Runs `cluster` with these arguments on a host, and asserts that it succeeds.
     #[expect(clippy::must_use_candidate, reason = "many callers only need the command to succeed")]
-    pub fn must(&self, host: &str, words: &[&str]) -> Answer {
-        let answer = self.ask(host, words);
+    pub fn run_ok(&self, host: &str, words: &[&str]) -> CommandOutput {
+        let answer = self.try_run(host, words);
         assert!(
             answer.code == 0,
             "`cluster {}` on {host} exited with {}: {}{}\n{}",
@@ -245,14 +245,14 @@ impl Lab {
     /// Runs `cluster` with `--format json` on a host and returns the objects, or none if it fails.
     #[must_use]
     pub fn list(&self, host: &str, words: &[&str]) -> Vec<Value> {
-        let answer = self.ask(host, &[words, &["--format", "json"]].concat());
+        let answer = self.try_run(host, &[words, &["--format", "json"]].concat());
         if answer.code == 0 { answer.json() } else { Vec::new() }
     }
 
     /// Runs a shell command on a host.
     #[expect(clippy::must_use_candidate, reason = "many callers only need the side effect")]
-    pub fn shell(&self, host: &str, command: &str) -> Answer {
-        answer(self.script("exec").arg(host).args(["sh", "-c", command]))
+    pub fn shell(&self, host: &str, command: &str) -> CommandOutput {
+        capture_output(self.script("exec").arg(host).args(["sh", "-c", command]))
     }
 
     /// Starts `cluster` in the background on a host.
@@ -290,10 +290,10 @@ impl Lab {
         let start = Instant::now();
         loop {
             if let Some(found) = check() {
-                say_slow(start, what);
+                report_if_slow(start, what);
                 return found;
             }
-            assert!(start.elapsed() < PATIENCE, "timed out after {} s waiting until: {what}\n{}", PATIENCE.as_secs(), self.logs());
+            assert!(start.elapsed() < WAIT_TIMEOUT, "timed out after {} s waiting until: {what}\n{}", WAIT_TIMEOUT.as_secs(), self.logs());
             #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
             std::thread::sleep(Duration::from_millis(20));
         }
@@ -321,7 +321,7 @@ impl Lab {
 
     /// Returns the lab's directory, which all hosts can access.
     #[must_use]
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.dir.path()
     }
 
@@ -379,8 +379,8 @@ impl Drop for Lab {
 
 /// Runs `deploy/demo` on its own hosts and returns its output.
 #[must_use]
-pub fn demo() -> Answer {
-    answer(Command::new(root().join("deploy/demo")).env("CLUSTER_BIN", binary()))
+pub fn demo() -> CommandOutput {
+    capture_output(Command::new(root().join("deploy/demo")).env("CLUSTER_BIN", binary()))
 }
 
 /// Returns the root directory of the repository.
@@ -395,38 +395,38 @@ pub fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os("CLUSTER_BIN") {
         return path.into();
     }
-    let built = built("cluster");
+    let built = built_binary("cluster");
     assert!(built.exists(), "{} is missing: cargo build --bin cluster", built.display());
     built
 }
 
 /// Returns the path of a binary from the same build as the running test.
-pub(crate) fn built(program: &str) -> PathBuf {
+pub(crate) fn built_binary(program: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test's own path");
     test.ancestors().nth(2).expect("target/PROFILE").join(program)
 }
 
 /// Prints a slow step, to show where the tests spend their time.
-fn say_slow(start: Instant, what: &str) {
+fn report_if_slow(start: Instant, what: &str) {
     let took = start.elapsed();
-    if took > SLOW {
+    if took > SLOW_STEP_THRESHOLD {
         eprintln!("  {:.1} s: {what}", took.as_secs_f64());
     }
 }
 
-fn answer(command: &mut Command) -> Answer {
+fn capture_output(command: &mut Command) -> CommandOutput {
     let start = Instant::now();
     let output = command.stdin(Stdio::null()).output().expect("the command runs");
     let words: Vec<_> = command.get_args().skip(2).map(|word| word.to_string_lossy()).collect();
-    say_slow(start, &words.join(" "));
+    report_if_slow(start, &words.join(" "));
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     let code = output.status.code().unwrap_or_else(|| 128 + std::os::unix::process::ExitStatusExt::signal(&output.status).unwrap_or(0));
-    Answer { code, out: text(output.stdout), err: text(output.stderr) }
+    CommandOutput { code, out: text(output.stdout), err: text(output.stderr) }
 }
 
 /// Runs a command of the harness itself, asserts that it succeeds, and returns its output.
 pub(crate) fn run(command: &mut Command) -> String {
-    let answer = answer(command);
+    let answer = capture_output(command);
     assert!(answer.code == 0, "{command:?} exited with {}: {}{}", answer.code, answer.out, answer.err);
     answer.out
 }

@@ -6,12 +6,12 @@
 
 #![expect(clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "a test harness reports failures by panicking with a message")]
 
-pub mod chance;
 pub mod container;
 pub mod following;
 pub mod kernel;
 pub mod lab;
 pub mod project;
+pub mod random;
 pub mod report;
 mod ssh;
 pub mod terminal;
@@ -19,11 +19,11 @@ pub mod traffic;
 pub mod world;
 pub mod wrk;
 
-pub use chance::Chance;
 pub use container::{Container, containers, processes, processes_anywhere, serving};
-pub use following::Following;
-pub use lab::{Answer, Lab, binary};
+pub use following::StreamingCommand;
+pub use lab::{CommandOutput, Lab, binary};
 pub use project::Project;
+pub use random::SeededRng;
 pub use report::Report;
 pub use terminal::Terminal;
 pub use wrk::Wrk;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::lab::{Answer, Lab, binary};
+use crate::lab::{CommandOutput, Lab, binary};
 
 /// A project directory that all hosts of a lab can read.
 pub struct Project(PathBuf);
@@ -12,7 +12,7 @@ impl Project {
     /// Returns an empty project in a directory with the given name.
     #[must_use]
     pub fn new(lab: &Lab, name: &str) -> Self {
-        Self(lab.folder().join(name))
+        Self(lab.directory().join(name))
     }
 
     /// Writes a file of the project.
@@ -22,14 +22,14 @@ impl Project {
 
     /// Runs `cluster` with these arguments in the project's directory.
     #[must_use]
-    pub fn ask(&self, lab: &Lab, host: &str, arguments: &str) -> Answer {
+    pub fn try_run(&self, lab: &Lab, host: &str, arguments: &str) -> CommandOutput {
         lab.shell(host, &format!("cd {} && {} {arguments} </dev/null", self.0.display(), binary().display()))
     }
 
-    /// Like [`Project::ask`], but the command must succeed.
+    /// Like [`Project::try_run`], but the command must succeed.
     #[expect(clippy::must_use_candidate, reason = "many callers only need the command to succeed")]
-    pub fn must(&self, lab: &Lab, host: &str, arguments: &str) -> Answer {
-        let answer = self.ask(lab, host, arguments);
+    pub fn run_ok(&self, lab: &Lab, host: &str, arguments: &str) -> CommandOutput {
+        let answer = self.try_run(lab, host, arguments);
         assert_eq!(answer.code, 0, "{arguments}: {answer:?}\n{}", lab.logs());
         answer
     }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use crate::Lab;
-use crate::lab::{Answer, binary, run};
+use crate::lab::{CommandOutput, binary, run};
 
 impl Lab {
     /// Boots hosts that run sshd, have private system directories, and do not have `cluster`
@@ -13,7 +13,7 @@ impl Lab {
     pub fn bare(hosts: &[&str]) -> Self {
         let lab = Self::boot(&[&["admin"], hosts].concat());
         for host in hosts {
-            let folder = format!("{}/{host}/own", lab.folder().display());
+            let folder = format!("{}/{host}/own", lab.directory().display());
             let own = |of: &str| {
                 let options = format!("lowerdir=/{of},upperdir={folder}/{of}/new,workdir={folder}/{of}/work");
                 format!("mkdir -p {folder}/{of}/new {folder}/{of}/work && mount -t overlay overlay -o {options} /{of}")
@@ -28,7 +28,7 @@ impl Lab {
     /// Starts sshd on the hosts. Sessions find `cluster` in their `PATH` even if it is not
     /// installed.
     pub fn serve_ssh(&self, hosts: &[&str]) {
-        let folder = self.folder().join("ssh");
+        let folder = self.directory().join("ssh");
         let at = folder.display();
         if !folder.exists() {
             fs::create_dir(&folder).expect("a directory");
@@ -49,7 +49,7 @@ impl Lab {
 
     /// Runs `cluster` on a host, with an `ssh` that can log in to the other hosts.
     #[must_use]
-    pub fn ask_with_ssh(&self, host: &str, words: &str) -> Answer {
-        self.shell(host, &format!("PATH={}:$PATH {} {words}", self.folder().join("ssh").display(), binary().display()))
+    pub fn run_with_ssh(&self, host: &str, words: &str) -> CommandOutput {
+        self.shell(host, &format!("PATH={}:$PATH {} {words}", self.directory().join("ssh").display(), binary().display()))
     }
 }

@@ -22,12 +22,12 @@ impl Terminal {
     }
 
     /// Types some keys.
-    pub fn types(&mut self, keys: &str) {
+    pub fn send_keys(&mut self, keys: &str) {
         self.keys.write_all(keys.as_bytes()).expect("the terminal accepts input");
     }
 
     /// Reads the output until `words` appears.
-    pub fn sees(&mut self, words: &str) {
+    pub fn wait_for_text(&mut self, words: &str) {
         let (mut seen, mut byte) = (Vec::new(), [0]);
         while !seen.ends_with(words.as_bytes()) {
             let count = self.screen.read(&mut byte).expect("the terminal's output");

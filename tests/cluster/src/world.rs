@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 
 use serde_json::Value;
 
-use crate::lab::{Answer, Lab, built, root, run};
+use crate::lab::{CommandOutput, Lab, built_binary, root, run};
 
 /// The name of the host that simulates the internet.
 pub const WORLD: &str = "world";
@@ -14,27 +14,27 @@ pub const WORLD: &str = "world";
 impl Lab {
     /// Boots a cluster with the image `site`, and the host `world` with its DNS server.
     #[must_use]
-    pub fn in_the_world(managers: &[&str], workers: &[&str], bystanders: &[&str]) -> Self {
+    pub fn with_world(managers: &[&str], workers: &[&str], bystanders: &[&str]) -> Self {
         let mut lab = Self::boot(&[managers, workers, bystanders, &[WORLD]].concat());
         lab.authority("up", &[]);
         managers.iter().chain(workers).for_each(|host| lab.start_with(host, &["--metrics-addr", "127.0.0.1:9323"]));
         lab.form(managers, workers);
-        run(Command::new(root().join("deploy/images/site")).arg(built("site")).arg(lab.of_world("site.tar")));
-        lab.must(managers[0], &["image", "import", &lab.of_world("site.tar")]);
+        run(Command::new(root().join("deploy/images/site")).arg(built_binary("site")).arg(lab.world_path("site.tar")));
+        lab.run_ok(managers[0], &["image", "import", &lab.world_path("site.tar")]);
         lab
     }
 
     /// Points a DNS name at the hosts.
-    pub fn name(&self, name: &str, hosts: &[&str]) {
+    pub fn set_dns_record(&self, name: &str, hosts: &[&str]) {
         self.authority("name", &[&[name], hosts].concat());
     }
 
     /// Starts an ACME server that issues certificates valid for `seconds`, and sets it as the
     /// cluster's issuer.
-    pub fn certify(&self, manager: &str, seconds: u32, flags: &[&str]) {
+    pub fn start_acme_server(&self, manager: &str, seconds: u32, flags: &[&str]) {
         let which = std::env::var("CLUSTER_LAB_AUTHORITY").unwrap_or_else(|_| "pebble".to_owned());
         let directory = self.authority(&which, &[&seconds.to_string()]);
-        self.must(
+        self.run_ok(
             manager,
             &[
                 &[
@@ -45,7 +45,7 @@ impl Lab {
                     "--email",
                     "ops@example.com",
                     "--ca-file",
-                    &self.of_world("server.pem"),
+                    &self.world_path("server.pem"),
                 ],
                 flags,
             ]
@@ -57,7 +57,7 @@ impl Lab {
     /// issued.
     #[must_use]
     pub fn orders(&self) -> [usize; 2] {
-        let log = std::fs::read_to_string(self.of_world("authority.log")).expect("the ACME server's log");
+        let log = std::fs::read_to_string(self.world_path("authority.log")).expect("the ACME server's log");
         // Match the log lines of both supported ACME servers.
         [["Added order", "/neworders HTTP"], ["Issued certificate", "/finalize HTTP"]]
             .map(|words| words.iter().map(|it| log.matches(it).count()).sum())
@@ -65,8 +65,8 @@ impl Lab {
 
     /// Runs curl against one host. It trusts only the ACME server's root certificate.
     #[must_use]
-    pub fn fetch(&self, host: &str, words: &str) -> Answer {
-        let (root, at) = (self.of_world("root.pem"), self.ip(host));
+    pub fn fetch(&self, host: &str, words: &str) -> CommandOutput {
+        let (root, at) = (self.world_path("root.pem"), self.ip(host));
         self.shell(WORLD, &format!("curl --silent --show-error --noproxy '*' --max-time 50 --cacert {root} --connect-to ::{at}: {words}"))
     }
 
@@ -85,12 +85,12 @@ impl Lab {
 
     /// Returns the path of a file in the directory of the host `world`.
     #[must_use]
-    pub fn of_world(&self, file: &str) -> String {
-        self.folder().join(WORLD).join(file).display().to_string()
+    pub fn world_path(&self, file: &str) -> String {
+        self.directory().join(WORLD).join(file).display().to_string()
     }
 
     fn authority(&self, verb: &str, words: &[&str]) -> String {
-        run(Command::new(root().join("deploy/authority")).arg(verb).arg(self.folder()).args(words))
+        run(Command::new(root().join("deploy/authority")).arg(verb).arg(self.directory()).args(words))
     }
 }
 
@@ -102,9 +102,13 @@ impl Visitors {
     /// request.
     #[must_use]
     pub fn begin(lab: &Lab, name: &str, pause_ms: u32, hosts: &[&str]) -> Self {
-        let mut words = vec![name.to_owned(), lab.of_world("root.pem"), pause_ms.to_string()];
+        let mut words = vec![name.to_owned(), lab.world_path("root.pem"), pause_ms.to_string()];
         words.extend(hosts.iter().map(|host| lab.ip(host)));
-        Self(lab.spawn_program(WORLD, &built("visitors").display().to_string(), &words.iter().map(String::as_str).collect::<Vec<_>>()))
+        Self(lab.spawn_program(
+            WORLD,
+            &built_binary("visitors").display().to_string(),
+            &words.iter().map(String::as_str).collect::<Vec<_>>(),
+        ))
     }
 
     /// Returns the results so far: the `answered` counts by kind, and the list of `lost` requests.

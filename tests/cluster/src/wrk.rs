@@ -28,10 +28,10 @@ impl Wrk {
     /// Stops `wrk` and returns its counts. `socket_errors` and `bad_answers` are 0 if every request
     /// succeeded.
     #[must_use]
-    pub fn ended(self, lab: &Lab) -> Value {
+    pub fn finish(self, lab: &Lab) -> Value {
         lab.shell(&self.host, &format!("kill -INT $(cat {})", self.mark));
         let output = self.child.wait_with_output().expect("the output of wrk");
-        read(&String::from_utf8_lossy(&output.stdout))
+        parse_report(&String::from_utf8_lossy(&output.stdout))
     }
 }
 
@@ -42,7 +42,7 @@ impl Wrk {
 /// Socket errors: connect 0, read 1, write 0, timeout 2
 /// Non-2xx or 3xx responses: 3
 /// ```
-fn read(text: &str) -> Value {
+fn parse_report(text: &str) -> Value {
     let after = |words: &str| text.lines().find_map(|line| line.trim().strip_prefix(words));
     let number = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>().parse::<u64>().expect("a number");
     let requests = text.lines().find_map(|line| line.split_once(" requests in ")).map(|(count, _)| number(count));
@@ -61,8 +61,8 @@ mod tests {
     #[test]
     fn failures_are_read() {
         let text = "  1234 requests in 5.00s, 1.23MB read\n  Socket errors: connect 1, read 20, write 0, timeout 2\n  Non-2xx or 3xx responses: 3\n";
-        let figures = read(text);
+        let figures = parse_report(text);
         assert_eq!((&figures["requests"], &figures["socket_errors"], &figures["bad_answers"]), (&json!(1234), &json!(23), &json!(3)));
-        assert_eq!(read("  9 requests in 5.00s, 1.23MB read\n")["socket_errors"], 0);
+        assert_eq!(parse_report("  9 requests in 5.00s, 1.23MB read\n")["socket_errors"], 0);
     }
 }

@@ -14,10 +14,11 @@ mod texts;
 pub type Target = Box<dyn Fn(&[u8])>;
 
 /// A function that sets up a target.
-type Open = fn() -> Target;
+type TargetConstructor = fn() -> Target;
 
 /// The targets by name. Each name is also a directory in `corpus`.
-const TARGETS: [(&str, Open); 4] = [("images", images::open), ("log", log::open), ("requests", requests::open), ("texts", texts::open)];
+const TARGETS: [(&str, TargetConstructor); 4] =
+    [("images", images::open), ("log", log::open), ("requests", requests::open), ("texts", texts::open)];
 
 /// Returns the names of all targets.
 pub fn names() -> impl Iterator<Item = &'static str> {

@@ -25,16 +25,16 @@ use tower::ServiceExt as _;
 use crate::Target;
 
 /// Limits streaming calls and calls that wait for other nodes.
-const PATIENCE: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// A cluster with more tasks is replaced, so that inputs stay fast.
-const TASKS: usize = 500;
+const MAX_TASKS: usize = 500;
 
 pub(crate) fn open() -> Target {
     let runtime = Runtime::new().expect("a runtime");
     let cluster = RefCell::new(runtime.block_on(Cluster::new()));
     Box::new(move |input| {
-        runtime.block_on(cluster.borrow().ask(input));
-        if cluster.borrow().manager.raft().view().task_count() > TASKS {
+        runtime.block_on(cluster.borrow().send_request(input));
+        if cluster.borrow().manager.raft().view().task_count() > MAX_TASKS {
             cluster.replace(runtime.block_on(Cluster::new()));
         }
     })
@@ -81,7 +81,7 @@ impl Cluster {
         Self { manager: Manager::start(config, raft, credentials.clone()), credentials, _dir: dir }
     }
 
-    async fn ask(&self, input: &[u8]) {
+    async fn send_request(&self, input: &[u8]) {
         let Some(end) = input.iter().position(|byte| *byte == b'\n') else { return };
         let named = |path: &str| path.rsplit_once("/cluster.v1.").is_some_and(|(_, method)| method.as_bytes() == &input[..end]);
         let known = TABLE.iter().find(|(path, _)| named(path) && !path.contains(".Raft/") && !path.contains(".Local/"));
@@ -95,7 +95,7 @@ impl Cluster {
             .body(Body::new(body))
             .expect("a request");
         request.extensions_mut().insert(Caller { kind: callers[0], node: Some(self.credentials.identity().node), token: None });
-        let _ = tokio::time::timeout(PATIENCE, self.manager.serve().oneshot(request)).await;
+        let _ = tokio::time::timeout(REQUEST_TIMEOUT, self.manager.serve().oneshot(request)).await;
         assert_eq!(self.manager.raft().progress().stopped, None, "{path} stopped the manager");
     }
 }

@@ -13,17 +13,17 @@ use crate::Target;
 pub(crate) fn open() -> Target {
     Box::new(|input| {
         let Ok(text) = str::from_utf8(input) else { return };
-        read::<ImageRef>(text);
-        read::<JoinToken>(text);
-        read::<NodeId>(text);
-        read::<Constraint>(text);
-        read::<Affinity>(text);
-        read::<Subnet>(text);
+        assert_round_trip::<ImageRef>(text);
+        assert_round_trip::<JoinToken>(text);
+        assert_round_trip::<NodeId>(text);
+        assert_round_trip::<Constraint>(text);
+        assert_round_trip::<Affinity>(text);
+        assert_round_trip::<Subnet>(text);
         let _ = (parse_bytes(text), text.parse::<Route>(), text.parse::<Rule>());
     })
 }
 
-fn read<T: FromStr + Display + Debug + PartialEq>(text: &str) {
+fn assert_round_trip<T: FromStr + Display + Debug + PartialEq>(text: &str) {
     if let Ok(value) = text.parse::<T>() {
         let written = value.to_string();
         assert_eq!(written.parse().ok().as_ref(), Some(&value), "{text:?} is written as {written:?}");

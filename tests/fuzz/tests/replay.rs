@@ -7,7 +7,7 @@ static PANICS: AtomicUsize = AtomicUsize::new(0);
 
 /// Counts panics with a hook, because a runtime catches the panics of its tasks.
 #[test]
-fn nothing_that_was_found_breaks_anything() {
+fn no_corpus_input_panics() {
     let told = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         PANICS.fetch_add(1, Ordering::SeqCst);

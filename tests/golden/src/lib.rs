@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// Returns the file or directory `name` from each earlier version that has it.
 #[must_use]
-pub fn written(name: &str) -> Vec<PathBuf> {
+pub fn golden_paths(name: &str) -> Vec<PathBuf> {
     let versions = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("versions")).expect("the versions");
     let found: Vec<PathBuf> = versions.map(|version| version.expect("a version").path().join(name)).filter(|path| path.exists()).collect();
     assert!(!found.is_empty(), "no version has {name}");

@@ -80,9 +80,11 @@ impl Daemon {
     /// Runs the daemon until it is stopped.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let file = Settings::read(self.config.as_deref()).map_err(config_failure)?;
-        let config = self.settings().over(file).complete().map_err(config_failure)?;
+        let config = self.settings().merge(file).into_config().map_err(config_failure)?;
         cluster_daemon::run(config).map_err(|error| match error {
-            DaemonError::Lacks { fix, .. } => Failure::new("E0205", error.to_string()).fix(fix).note("The daemon was not started."),
+            DaemonError::MissingRequirement { fix, .. } => {
+                Failure::new("E0205", error.to_string()).fix(fix).note("The daemon was not started.")
+            }
             error => Failure::new("E0204", format!("the daemon exited with an error: {error}")),
         })
     }

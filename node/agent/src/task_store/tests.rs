@@ -63,7 +63,7 @@ proptest! {
 
 #[test]
 fn the_task_store_of_each_earlier_version_is_read() {
-    for written in cluster_golden::written("ledger") {
+    for written in cluster_golden::golden_paths("ledger") {
         let (records, intact) = file::parse(&fs::read(&written).unwrap()).unwrap_or_else(|| panic!("{}", written.display()));
         assert!(records.iter().any(|record| matches!(record, Record::Assigned(_))));
         assert_eq!(intact as u64, fs::metadata(&written).unwrap().len());

@@ -15,29 +15,29 @@ use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_registry::{Action, Caller, Cluster, ClusterError, Digest, Manifest, ManifestRef, Repository};
 use cluster_types::{AccessLevel, AccessToken, ImageRef};
 
-use super::managers::{Link, ask};
-use super::replication::{Copies, CopyError};
+use super::managers::{ManagerConnections, ask};
+use super::replication::{ReplicationError, Replicator};
 
 /// How long a successfully verified token is cached.
-const BELIEVED: Duration = Duration::from_secs(10);
+const TOKEN_CACHE_TTL: Duration = Duration::from_secs(10);
 /// The timeout for a manager to fetch a manifest from an external registry.
-const ADOPTED: Duration = Duration::from_secs(15);
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Implements [`Cluster`] for one listener of the registry.
-pub(super) struct Own {
-    pub(super) link: Arc<Link>,
-    pub(super) copies: Arc<Copies>,
+pub(super) struct ClusterBackend {
+    pub(super) link: Arc<ManagerConnections>,
+    pub(super) copies: Arc<Replicator>,
     /// Whether the listener is on loopback.
     pub(super) is_here: bool,
     pub(super) believed: Mutex<HashMap<(String, AccessLevel), Instant>>,
 }
 
 #[async_trait]
-impl Cluster for Own {
+impl Cluster for ClusterBackend {
     async fn authorize(&self, caller: &Caller, _: Option<&Repository>, act: Action) -> Result<(), ClusterError> {
         match (token(caller)?, act) {
-            (Some(token), Action::Login | Action::Pull) => self.believe(&token, AccessLevel::Read).await,
-            (Some(token), Action::Push | Action::Delete) => self.believe(&token, AccessLevel::Deploy).await,
+            (Some(token), Action::Login | Action::Pull) => self.verify_token(&token, AccessLevel::Read).await,
+            (Some(token), Action::Push | Action::Delete) => self.verify_token(&token, AccessLevel::Deploy).await,
             // Always challenge an anonymous login. A client that succeeds here never sends the
             // password that it may need later.
             (None, Action::Login) => Err(ClusterError::Unauthenticated),
@@ -47,46 +47,48 @@ impl Cluster for Own {
     }
 
     async fn find_manifest(&self, repository: &Repository, wanted: &ManifestRef) -> Result<Option<Manifest>, ClusterError> {
-        if repository.mirrored.is_some() && self.link.place().is_none() {
+        if repository.mirrored.is_some() && self.link.local_node().is_none() {
             return Ok(None);
         }
         let (tag, digest) = split(wanted);
-        let request = pb::FindImageRequest { repository: own(repository), tag, digest, vouched: repository.mirrored.is_some() };
-        let found = ask!(self.link, None, find_image(request)).map_err(refused)?.manifest;
+        let request =
+            pb::FindImageRequest { repository: cluster_repository(repository), tag, digest, vouched: repository.mirrored.is_some() };
+        let found = ask!(self.link, None, find_image(request)).map_err(to_cluster_error)?.manifest;
         let found = match (found, &repository.mirrored, wanted) {
-            (None, Some(registry), ManifestRef::Digest(digest)) => self.adopt(registry, &repository.name, digest).await?,
+            (None, Some(registry), ManifestRef::Digest(digest)) => self.mirror(registry, &repository.name, digest).await?,
             (found, ..) => found,
         };
-        Ok(found.as_ref().and_then(manifest))
+        Ok(found.as_ref().and_then(manifest_from_proto))
     }
 
     async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), ClusterError> {
         let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();
-        self.copies.spread(&contents).await.map_err(unavailable)?;
-        let request = publication(own(repository), tags.to_vec(), &manifest);
-        ask!(self.link, token(caller)?.as_ref(), publish_image(request)).map_err(kept_from(caller)).map(drop)
+        self.copies.replicate(&contents).await.map_err(unavailable)?;
+        let request = publish_request(cluster_repository(repository), tags.to_vec(), &manifest);
+        ask!(self.link, token(caller)?.as_ref(), publish_image(request)).map_err(to_write_error(caller)).map(drop)
     }
 
     async fn delete_manifest(&self, caller: &Caller, repository: &Repository, wanted: &ManifestRef) -> Result<bool, ClusterError> {
         let (tag, digest) = split(wanted);
-        let request = pb::WithdrawImageRequest { repository: own(repository), tag, digest, by_operator: false };
-        let answer = ask!(self.link, token(caller)?.as_ref(), withdraw_image(request)).map_err(kept_from(caller))?;
+        let request = pb::WithdrawImageRequest { repository: cluster_repository(repository), tag, digest, by_operator: false };
+        let answer = ask!(self.link, token(caller)?.as_ref(), withdraw_image(request)).map_err(to_write_error(caller))?;
         Ok(answer.found)
     }
 
     async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, ClusterError> {
-        let repository = own(repository);
+        let repository = cluster_repository(repository);
         let front = format!("{repository}:");
         let (mut tags, mut more) = (Vec::new(), true);
         while more && tags.len() < most {
             let after = tags.last().cloned().unwrap_or_else(|| after.to_owned());
             let most = u32::try_from(most - tags.len()).unwrap_or(u32::MAX);
-            let answer = self.list(pb::ListOwnImagesRequest { repository: repository.clone(), after, most, ..of(What::Tags) }).await?;
+            let answer =
+                self.list(pb::ListOwnImagesRequest { repository: repository.clone(), after, most, ..list_request(What::Tags) }).await?;
             more = answer.more && !answer.items.is_empty();
             tags.extend(answer.items.into_iter().filter_map(|tag| Some(tag.name.strip_prefix(&front)?.to_owned())));
         }
         let is_known = !tags.is_empty() || {
-            let one = pb::ListOwnImagesRequest { repository, most: 1, ..of(What::Manifests) };
+            let one = pb::ListOwnImagesRequest { repository, most: 1, ..list_request(What::Manifests) };
             !self.list(one).await?.items.is_empty()
         };
         Ok(is_known.then_some(tags))
@@ -94,26 +96,27 @@ impl Cluster for Own {
 
     async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
         let most = u32::try_from(most).unwrap_or(u32::MAX);
-        let request = pb::ListOwnImagesRequest { after: after.to_owned(), most, ..of(What::Repositories) };
+        let request = pb::ListOwnImagesRequest { after: after.to_owned(), most, ..list_request(What::Repositories) };
         Ok(self.list(request).await?.repositories)
     }
 
     async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, ClusterError> {
-        let repository = own(repository);
-        let answer = self.list(pb::ListOwnImagesRequest { repository, subject: subject.to_string(), ..of(What::Manifests) }).await?;
-        Ok(answer.items.iter().filter_map(manifest).collect())
+        let repository = cluster_repository(repository);
+        let answer =
+            self.list(pb::ListOwnImagesRequest { repository, subject: subject.to_string(), ..list_request(What::Manifests) }).await?;
+        Ok(answer.items.iter().filter_map(manifest_from_proto).collect())
     }
 
     async fn lease(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         match self.size(repository, digest).await? {
-            None => self.copies.promised(repository, digest).await.map_err(unavailable),
+            None => self.copies.lease_from_peers(repository, digest).await.map_err(unavailable),
             Some(size) => Ok(self.copies.fetch(digest, size).await.map_err(unavailable)?.then_some(size)),
         }
     }
 
     async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
         let size = match self.size(repository, digest).await? {
-            None => self.copies.promised(repository, digest).await.map_err(unavailable)?,
+            None => self.copies.lease_from_peers(repository, digest).await.map_err(unavailable)?,
             known => known,
         };
         let Some(size) = size else { return Ok(None) };
@@ -121,52 +124,52 @@ impl Cluster for Own {
     }
 }
 
-impl Own {
+impl ClusterBackend {
     /// Mirrors an external image that a service uses into the cluster, and returns its manifest.
-    async fn adopt(&self, registry: &str, repository: &str, digest: &Digest) -> Result<Option<pb::Named>, ClusterError> {
+    async fn mirror(&self, registry: &str, repository: &str, digest: &Digest) -> Result<Option<pb::Named>, ClusterError> {
         let (registry, repository, digest) = (registry.to_owned(), repository.to_owned(), digest.to_string());
         let request = pb::AdoptImageRequest { registry, repository, digest };
-        let answer = ask!(self.link, None, adopt_image(request), within ADOPTED).map_err(refused)?;
+        let answer = ask!(self.link, None, adopt_image(request), within MIRROR_TIMEOUT).map_err(to_cluster_error)?;
         Ok(answer.manifest)
     }
 
     /// Checks with the managers that the token is valid and grants `access`.
-    async fn believe(&self, token: &AccessToken, access: AccessLevel) -> Result<(), ClusterError> {
+    async fn verify_token(&self, token: &AccessToken, access: AccessLevel) -> Result<(), ClusterError> {
         let key = (token.to_string(), access);
-        if self.believed().get(&key).is_some_and(|then| then.elapsed() < BELIEVED) {
+        if self.token_cache().get(&key).is_some_and(|then| then.elapsed() < TOKEN_CACHE_TTL) {
             return Ok(());
         }
         if access == AccessLevel::Read {
-            let one = pb::ListOwnImagesRequest { most: 1, ..of(What::Repositories) };
+            let one = pb::ListOwnImagesRequest { most: 1, ..list_request(What::Repositories) };
             // Treat an unknown token like a missing one.
-            let answer = ask!(self.link, Some(token), list_own_images(one)).map_err(refused);
+            let answer = ask!(self.link, Some(token), list_own_images(one)).map_err(to_cluster_error);
             answer.map_err(|refusal| if matches!(refusal, ClusterError::Denied(_)) { ClusterError::Unauthenticated } else { refusal })?;
         } else {
-            ask!(self.link, Some(token), list_keepers(pb::ListKeepersRequest {})).map_err(refused).map(drop)?;
+            ask!(self.link, Some(token), list_keepers(pb::ListKeepersRequest {})).map_err(to_cluster_error).map(drop)?;
         }
-        let mut believed = self.believed();
-        believed.retain(|_, then| then.elapsed() < BELIEVED);
+        let mut believed = self.token_cache();
+        believed.retain(|_, then| then.elapsed() < TOKEN_CACHE_TTL);
         believed.insert(key, Instant::now());
         Ok(())
     }
 
-    fn believed(&self) -> std::sync::MutexGuard<'_, HashMap<(String, AccessLevel), Instant>> {
+    fn token_cache(&self) -> std::sync::MutexGuard<'_, HashMap<(String, AccessLevel), Instant>> {
         self.believed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the size of a blob that is one of the repository's manifests or is referenced by
     /// one.
     async fn size(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError> {
-        let (repository, content) = (own(repository), digest.to_string());
-        let answer = self.list(pb::ListOwnImagesRequest { repository, content, most: 1, ..of(What::Manifests) }).await?;
-        Ok(answer.items.iter().filter_map(manifest).find_map(|manifest| {
+        let (repository, content) = (cluster_repository(repository), digest.to_string());
+        let answer = self.list(pb::ListOwnImagesRequest { repository, content, most: 1, ..list_request(What::Manifests) }).await?;
+        Ok(answer.items.iter().filter_map(manifest_from_proto).find_map(|manifest| {
             let itself = (manifest.digest.clone(), manifest.size);
             manifest.parts.into_iter().chain([itself]).find(|(part, _)| part == digest).map(|(_, size)| size)
         }))
     }
 
     async fn list(&self, request: pb::ListOwnImagesRequest) -> Result<pb::ListOwnImagesResponse, ClusterError> {
-        ask!(self.link, None, list_own_images(request)).map_err(refused)
+        ask!(self.link, None, list_own_images(request)).map_err(to_cluster_error)
     }
 }
 
@@ -179,7 +182,7 @@ fn token(caller: &Caller) -> Result<Option<AccessToken>, ClusterError> {
 }
 
 /// Returns the cluster's name for a repository, which may mirror an external one.
-fn own(repository: &Repository) -> String {
+fn cluster_repository(repository: &Repository) -> String {
     match &repository.mirrored {
         None => repository.name.clone(),
         Some(registry) => {
@@ -196,13 +199,13 @@ fn split(wanted: &ManifestRef) -> (String, String) {
     }
 }
 
-fn of(what: What) -> pb::ListOwnImagesRequest {
+fn list_request(what: What) -> pb::ListOwnImagesRequest {
     pb::ListOwnImagesRequest { what: what.into(), ..Default::default() }
 }
 
 /// Converts a manifest from its protobuf message. Returns `None` if the message is not a manifest
 /// that this version can parse.
-fn manifest(named: &pb::Named) -> Option<Manifest> {
+fn manifest_from_proto(named: &pb::Named) -> Option<Manifest> {
     let Some(pb::named::Content::Manifest(manifest)) = named.content.clone() else { return None };
     let parts = manifest.blobs.iter().map(|blob| Some((blob.digest.parse().ok()?, blob.size)));
     Some(Manifest {
@@ -216,13 +219,13 @@ fn manifest(named: &pb::Named) -> Option<Manifest> {
     })
 }
 
-pub(super) fn publication(repository: String, tags: Vec<String>, manifest: &Manifest) -> pb::PublishImageRequest {
-    let kept = Some(described(manifest));
+pub(super) fn publish_request(repository: String, tags: Vec<String>, manifest: &Manifest) -> pb::PublishImageRequest {
+    let kept = Some(manifest_to_proto(manifest));
     pb::PublishImageRequest { repository, tags, digest: manifest.digest.to_string(), manifest: kept, by_operator: false }
 }
 
 /// Converts a manifest to its protobuf message.
-pub(super) fn described(manifest: &Manifest) -> pb::Manifest {
+pub(super) fn manifest_to_proto(manifest: &Manifest) -> pb::Manifest {
     let blobs = manifest.parts.iter().map(|(digest, size)| pb::Blob { digest: digest.to_string(), size: *size });
     pb::Manifest {
         media_type: manifest.media_type.clone(),
@@ -237,21 +240,21 @@ pub(super) fn described(manifest: &Manifest) -> pb::Manifest {
 
 /// Returns the error conversion for write requests. Anonymous callers get an authentication
 /// challenge instead of a denial, because clients send their password only when challenged.
-fn kept_from(caller: &Caller) -> impl Fn(ApiError) -> ClusterError {
+fn to_write_error(caller: &Caller) -> impl Fn(ApiError) -> ClusterError {
     let is_known = *caller != Caller::Anonymous;
-    move |error| match refused(error) {
+    move |error| match to_cluster_error(error) {
         ClusterError::Denied(_) if !is_known => ClusterError::Unauthenticated,
         refusal => refusal,
     }
 }
 
-fn refused(error: ApiError) -> ClusterError {
+fn to_cluster_error(error: ApiError) -> ClusterError {
     match error.kind {
         ApiErrorKind::Unavailable | ApiErrorKind::Timeout | ApiErrorKind::Internal => ClusterError::Unavailable(error.message),
         _ => ClusterError::Denied(error.message),
     }
 }
 
-fn unavailable(error: CopyError) -> ClusterError {
+fn unavailable(error: ReplicationError) -> ClusterError {
     ClusterError::Unavailable(error.to_string())
 }

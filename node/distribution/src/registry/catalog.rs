@@ -5,17 +5,17 @@ use cluster_image::{Image, Lease};
 use cluster_types::ImageRef;
 use tonic::Status;
 
-use super::OwnRegistry;
+use super::NodeRegistry;
 use super::managers::ask;
-use crate::images::refusal;
+use crate::images::to_api_error;
 
-impl OwnRegistry {
+impl NodeRegistry {
     /// Returns all tags of the cluster, or an empty list if the host is not in a cluster.
     ///
     /// # Errors
     /// No manager responds.
-    pub(crate) async fn kept(&self) -> Result<Vec<pb::KeptImage>, ApiError> {
-        if self.link.place().is_none() {
+    pub(crate) async fn cluster_images(&self) -> Result<Vec<pb::KeptImage>, ApiError> {
+        if self.link.local_node().is_none() {
             return Ok(Vec::new());
         }
         Ok(ask!(self.link, None, show_images(pb::ShowImagesRequest {}))?.images)
@@ -27,10 +27,10 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// The image is not found or cannot be fetched.
-    pub(crate) async fn current(&self, reference: &str) -> Result<(Image, Lease), Status> {
+    pub(crate) async fn ensure_current(&self, reference: &str) -> Result<(Image, Lease), Status> {
         let named = reference.parse::<ImageRef>().ok();
         let digest = match &named {
-            Some(named) if named.digest.is_none() && self.link.place().is_some() => self.meaning(named).await?,
+            Some(named) if named.digest.is_none() && self.link.local_node().is_some() => self.resolve_tag(named).await?,
             _ => None,
         };
         let found = match (digest, named) {
@@ -51,10 +51,10 @@ impl OwnRegistry {
                 None => Err(cluster_image::ImageError::Missing(reference.to_owned())),
             },
         };
-        found.map_err(|error| refusal(&error).into())
+        found.map_err(|error| to_api_error(&error).into())
     }
 
-    async fn meaning(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
+    async fn resolve_tag(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
         let (repository, tag) = (named.cluster_repository(), named.tag.clone().unwrap_or_default());
         let request = pb::FindImageRequest { repository, tag, digest: String::new(), vouched: !named.is_cluster_registry() };
         let found = ask!(self.link, None, find_image(request))?.manifest;
@@ -65,8 +65,8 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// The reference belongs to another host or to a user, or no manager responds.
-    pub(crate) async fn withdraw(&self, reference: &str) -> Result<bool, ApiError> {
-        let (Some(place), Ok(named)) = (self.link.place(), reference.parse::<ImageRef>()) else { return Ok(false) };
+    pub(crate) async fn delete(&self, reference: &str) -> Result<bool, ApiError> {
+        let (Some(place), Ok(named)) = (self.link.local_node(), reference.parse::<ImageRef>()) else { return Ok(false) };
         let (repository, by_operator) = (named.cluster_repository(), place.is_manager());
         let (tag, digest) = (named.tag.filter(|_| named.digest.is_none()).unwrap_or_default(), named.digest.unwrap_or_default());
         let request = pb::WithdrawImageRequest { repository, tag, digest, by_operator };
@@ -80,7 +80,7 @@ impl OwnRegistry {
     /// No manager responds.
     pub(crate) async fn prune(&self) -> Result<Vec<String>, ApiError> {
         let mut gone = Vec::new();
-        while self.link.place().is_some_and(|place| place.is_manager()) {
+        while self.link.local_node().is_some_and(|place| place.is_manager()) {
             let more = ask!(self.link, None, prune_own_images(pb::PruneOwnImagesRequest {}))?.gone;
             if more.is_empty() {
                 break;

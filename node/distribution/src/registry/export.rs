@@ -18,21 +18,21 @@ use tar::{EntryType, Header};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::OwnRegistry;
+use super::NodeRegistry;
 use super::publish::internal;
-use crate::images::refusal;
+use crate::images::to_api_error;
 
 /// The OCI annotation that holds an image's tag.
-const REFERENCE: &str = "org.opencontainers.image.ref.name";
+const REF_NAME_ANNOTATION: &str = "org.opencontainers.image.ref.name";
 /// The block size of a tar archive.
-const BLOCK: u64 = 512;
+const TAR_BLOCK_BYTES: u64 = 512;
 /// The number of zero bytes that end a tar archive.
-const END: usize = 1024;
+const TAR_TRAILER_BYTES: usize = 1024;
 
 /// Sends the chunks of an archive to the client.
 type Sender = mpsc::Sender<Result<pb::SaveImagesResponse, Status>>;
 
-impl OwnRegistry {
+impl NodeRegistry {
     /// Pushes an image to the registry in its name. `to` is the parsed form of `reference`. Returns
     /// the digest and size of the pushed manifest.
     ///
@@ -45,15 +45,15 @@ impl OwnRegistry {
         credentials: Option<(String, String)>,
         report: impl Fn(PushProgress) + Send + Sync + 'static,
     ) -> Result<PushedContent, Status> {
-        let (image, _hold) = self.current(reference).await?;
-        let manifest = self.images.manifest(&image.digest).map_err(|error| refusal(&error))?;
+        let (image, _hold) = self.ensure_current(reference).await?;
+        let manifest = self.images.manifest(&image.digest).map_err(|error| to_api_error(&error))?;
         // A name of the form of an official image cannot be pushed to Docker Hub, so it stays in
         // the cluster.
         if to.is_cluster_registry() || (to.registry == DEFAULT_REGISTRY && to.repository.starts_with("library/")) {
             let pushed = PushedContent { digest: image.digest.clone(), size: manifest.len() as u64 };
-            return self.take_in(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);
+            return self.publish(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);
         }
-        let media_type = self.gather(&image).await?.media_type;
+        let media_type = self.collect_blobs(&image).await?.media_type;
         let depot = Arc::clone(&self.copies.depot);
         let open = Box::new(move |digest: String| -> BoxFuture<'static, io::Result<BlobStream>> {
             let depot = Arc::clone(&depot);
@@ -63,7 +63,7 @@ impl OwnRegistry {
             })
         });
         let outgoing = PushSource { manifest, media_type, open, report: Arc::new(report) };
-        self.images.push(to, credentials, outgoing).await.map_err(|error| refusal(&error).into())
+        self.images.push(to, credentials, outgoing).await.map_err(|error| to_api_error(&error).into())
     }
 
     /// Writes images to an archive that is valid in both the OCI and the Docker format.
@@ -73,13 +73,13 @@ impl OwnRegistry {
     pub(crate) async fn save(&self, images: &[(Image, String)], to: &Sender) -> Result<(), Status> {
         let (mut listed, mut named, mut written) = (Vec::new(), Vec::new(), Vec::new());
         for (image, name) in images {
-            let manifest = self.gather(image).await?;
-            let bytes = self.images.manifest(&image.digest).map_err(|error| refusal(&error))?;
+            let manifest = self.collect_blobs(image).await?;
+            let bytes = self.images.manifest(&image.digest).map_err(|error| to_api_error(&error))?;
             let config = image.id.trim_start_matches("sha256:");
             let layers: Vec<String> = layers(&bytes).iter().map(|digest| path(digest)).collect();
             let tag = name.parse::<ImageRef>().ok().filter(|name| name.digest.is_none()).map(|name| name.familiar());
             // Omit missing annotations, because an archive with a null annotation cannot be loaded.
-            let notes = [("io.containerd.image.name", Some(name).filter(|name| !name.is_empty())), (REFERENCE, tag.as_ref())];
+            let notes = [("io.containerd.image.name", Some(name).filter(|name| !name.is_empty())), (REF_NAME_ANNOTATION, tag.as_ref())];
             let notes: BTreeMap<_, _> = notes.into_iter().filter_map(|(key, text)| Some((key, text?))).collect();
             listed.push(json!({ "mediaType": manifest.media_type, "digest": image.digest, "size": bytes.len(), "annotations": notes }));
             named.push(
@@ -87,7 +87,7 @@ impl OwnRegistry {
             );
             for (digest, size) in manifest.parts.into_iter().chain([(manifest.digest, manifest.size)]) {
                 if !written.contains(&digest) {
-                    put(to, &path(&digest.to_string()), size, read(&self.copies.depot, &digest).await?).await?;
+                    write_entry(to, &path(&digest.to_string()), size, read(&self.copies.depot, &digest).await?).await?;
                     written.push(digest);
                 }
             }
@@ -97,9 +97,9 @@ impl OwnRegistry {
             [("index.json", index), ("manifest.json", json!(named)), ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" }))]
         {
             let text = Bytes::from(text.to_string());
-            put(to, name, text.len() as u64, futures::stream::iter([Ok::<_, BlobStoreError>(text)])).await?;
+            write_entry(to, name, text.len() as u64, futures::stream::iter([Ok::<_, BlobStoreError>(text)])).await?;
         }
-        tell(to, [0; END].as_slice().into()).await
+        send_chunk(to, [0; TAR_TRAILER_BYTES].as_slice().into()).await
     }
 }
 
@@ -121,7 +121,12 @@ fn path(digest: &str) -> String {
 }
 
 /// Writes one file to the archive.
-async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Result<Bytes, BlobStoreError>> + Send) -> Result<(), Status> {
+async fn write_entry(
+    to: &Sender,
+    name: &str,
+    size: u64,
+    content: impl Stream<Item = Result<Bytes, BlobStoreError>> + Send,
+) -> Result<(), Status> {
     let mut header = Header::new_ustar();
     header.set_entry_type(EntryType::Regular);
     header.set_path(name).map_err(|error| Status::internal(error.to_string()))?;
@@ -129,16 +134,16 @@ async fn put(to: &Sender, name: &str, size: u64, content: impl Stream<Item = Res
     header.set_mode(0o644);
     header.set_mtime(0);
     header.set_cksum();
-    tell(to, Bytes::copy_from_slice(header.as_bytes())).await?;
+    send_chunk(to, Bytes::copy_from_slice(header.as_bytes())).await?;
     let mut content = std::pin::pin!(content);
     while let Some(piece) = content.next().await {
-        tell(to, piece.map_err(internal)?).await?;
+        send_chunk(to, piece.map_err(internal)?).await?;
     }
-    let rest = usize::try_from(size.next_multiple_of(BLOCK) - size).unwrap_or_default();
-    tell(to, vec![0; rest].into()).await
+    let rest = usize::try_from(size.next_multiple_of(TAR_BLOCK_BYTES) - size).unwrap_or_default();
+    send_chunk(to, vec![0; rest].into()).await
 }
 
-async fn tell(to: &Sender, piece: Bytes) -> Result<(), Status> {
+async fn send_chunk(to: &Sender, piece: Bytes) -> Result<(), Status> {
     let gone = |_| Status::cancelled("the client stopped reading the archive");
     to.send(Ok(pb::SaveImagesResponse { piece: piece.into() })).await.map_err(gone)
 }

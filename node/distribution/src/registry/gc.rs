@@ -8,36 +8,36 @@ use std::time::Duration;
 use cluster_api::pb;
 use cluster_registry::Digest;
 
-use super::managers::{Link, ask};
+use super::managers::{ManagerConnections, ask};
 use super::now;
-use super::replication::{Copies, CopyError};
+use super::replication::{ReplicationError, Replicator};
 
 /// The average interval between reconciliations.
-const AGAIN: Duration = Duration::from_secs(20);
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(20);
 /// The delay between two blob copies, which leaves bandwidth for other traffic.
-const BREATH: Duration = Duration::from_millis(200);
+const COPY_DELAY: Duration = Duration::from_millis(200);
 
 /// Reconciles periodically until the daemon exits.
-pub(super) async fn run(link: Arc<Link>, copies: Arc<Copies>) {
+pub(super) async fn run(link: Arc<ManagerConnections>, copies: Arc<Replicator>) {
     loop {
         // Jitter keeps nodes that started together from sending their requests at the same time.
-        tokio::time::sleep(AGAIN.mul_f64(rand::random_range(0.5..1.5))).await;
-        if link.place().is_some()
-            && let Err(error) = look(&link, &copies).await
+        tokio::time::sleep(RECONCILE_INTERVAL.mul_f64(rand::random_range(0.5..1.5))).await;
+        if link.local_node().is_some()
+            && let Err(error) = reconcile(&link, &copies).await
         {
             tracing::debug!(%error, "failed to reconcile this node's image blobs; retrying");
         }
     }
 }
 
-async fn look(link: &Link, copies: &Arc<Copies>) -> Result<(), CopyError> {
+async fn reconcile(link: &ManagerConnections, copies: &Arc<Replicator>) -> Result<(), ReplicationError> {
     let content = copies.depot.list_blobs().await?;
     let has = content.iter().map(|(digest, _)| digest.to_string()).collect();
     let is_short = copies.depot.is_disk_low();
     let review = ask!(link, None, review_content(pb::ReviewContentRequest { has, is_short }))?;
     let mut gone: BTreeSet<Digest> = review.unneeded.iter().filter_map(|digest| digest.parse().ok()).collect();
     for digest in review.foreign.iter().filter_map(|digest| digest.parse().ok()) {
-        if !copies.depot.is_leased(&digest, now()) && copies.is_home(&digest).await {
+        if !copies.depot.is_leased(&digest, now()) && copies.is_fully_replicated(&digest).await {
             gone.insert(digest);
         }
     }
@@ -48,7 +48,7 @@ async fn look(link: &Link, copies: &Arc<Copies>) -> Result<(), CopyError> {
         if !copies.copy(&digest, size).await? {
             tracing::warn!(%digest, "no reachable node has this image blob");
         }
-        tokio::time::sleep(BREATH).await;
+        tokio::time::sleep(COPY_DELAY).await;
     }
     if let Ok(collected) = collecting.await {
         let collected = collected?;

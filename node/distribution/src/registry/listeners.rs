@@ -17,14 +17,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::backend::Own;
-use super::{OwnRegistry, clock, now};
+use super::backend::ClusterBackend;
+use super::{NodeRegistry, clock, now};
 
 /// The delay before retrying to bind a port.
-const PAUSE: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Serves clients on this host.
-pub(super) async fn serve_here(registry: Arc<OwnRegistry>) {
+pub(super) async fn serve_loopback(registry: Arc<NodeRegistry>) {
     let routes = registry.routes(true);
     let listener = listen(Ipv4Addr::LOCALHOST.into()).await;
     // Do this only after binding. Otherwise the image store could trust another program that has
@@ -34,7 +34,7 @@ pub(super) async fn serve_here(registry: Arc<OwnRegistry>) {
 }
 
 /// Serves remote clients while this node is in a cluster, and rebinds when its address changes.
-pub(super) async fn serve_others(registry: Arc<OwnRegistry>) {
+pub(super) async fn serve_remote(registry: Arc<NodeRegistry>) {
     let mut places = registry.link.watch();
     loop {
         let address = places.borrow_and_update().as_ref().map(|place| place.address);
@@ -59,7 +59,7 @@ pub(super) async fn serve_others(registry: Arc<OwnRegistry>) {
     }
 }
 
-async fn serve_at(registry: &Arc<OwnRegistry>, address: IpAddr) {
+async fn serve_at(registry: &Arc<NodeRegistry>, address: IpAddr) {
     let routes = registry.routes(false);
     let copies = Arc::clone(&registry.copies);
     let bring = Box::new(move |digest, size| {
@@ -74,7 +74,7 @@ async fn serve_at(registry: &Arc<OwnRegistry>, address: IpAddr) {
     let greeting = Arc::new((Arc::clone(registry), routes, with_peers));
     let serve = async |listener| {
         let greeting = Arc::clone(&greeting);
-        listener::serve(listener, move |stream| greet(Arc::clone(&greeting), stream)).await;
+        listener::serve(listener, move |stream| handshake(Arc::clone(&greeting), stream)).await;
     };
     let listener = tokio::select! {
         biased;
@@ -94,15 +94,15 @@ async fn private_address(advertised: IpAddr) -> IpAddr {
         {
             return interface.address.into();
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 /// Performs the TLS handshake and selects the routes for the client. Cluster nodes also get the
 /// peer routes, which give direct access to the blob store.
-async fn greet(greeting: Arc<(Arc<OwnRegistry>, Router, Router)>, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Router)> {
+async fn handshake(greeting: Arc<(Arc<NodeRegistry>, Router, Router)>, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Router)> {
     let (registry, routes, with_peers) = &*greeting;
-    let place = registry.link.place().ok_or_else(|| io::Error::other("this host is no longer in a cluster"))?;
+    let place = registry.link.local_node().ok_or_else(|| io::Error::other("this host is no longer in a cluster"))?;
     stream.set_nodelay(true)?;
     let acceptor = TlsAcceptor::from(tls::registry_config(&place.credentials).map_err(io::Error::other)?);
     let stream = acceptor.accept(stream).await?;
@@ -131,13 +131,13 @@ async fn listen(address: IpAddr) -> TcpListener {
             }
             Err(_) => {}
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-impl OwnRegistry {
+impl NodeRegistry {
     fn routes(&self, is_here: bool) -> Router {
-        let own = Own { link: Arc::clone(&self.link), copies: Arc::clone(&self.copies), is_here, believed: Mutex::default() };
+        let own = ClusterBackend { link: Arc::clone(&self.link), copies: Arc::clone(&self.copies), is_here, believed: Mutex::default() };
         let registry = Registry::new(Arc::clone(&self.copies.depot), Arc::new(own), clock());
         Arc::new(registry).routes(if is_here { Scheme::HTTP } else { Scheme::HTTPS })
     }

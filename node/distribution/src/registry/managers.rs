@@ -23,11 +23,11 @@ use tonic::{Request, Response, Status};
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A client of the managers' `Images` service.
-pub(super) type Client = ImagesClient<InterceptedService<Channel, Shown>>;
+pub(super) type Client = ImagesClient<InterceptedService<Channel, TokenInterceptor>>;
 
 /// This node's credentials and addresses in its cluster.
 #[derive(Clone)]
-pub struct Place {
+pub struct LocalNode {
     /// The node's certificate and key.
     pub credentials: Credentials,
     /// The address at which other nodes reach this one.
@@ -40,17 +40,17 @@ pub struct Place {
 
 /// The current node and its cached connections to the managers.
 #[derive(Default)]
-pub(super) struct Link {
-    place: watch::Sender<Option<Place>>,
+pub(super) struct ManagerConnections {
+    place: watch::Sender<Option<LocalNode>>,
     /// The channels, keyed by address and by whether they are for requests with a user's token.
     channels: Mutex<HashMap<(String, bool), Channel>>,
 }
 
 /// Adds a user's access token to each request.
 #[derive(Clone)]
-pub(super) struct Shown(Option<MetadataValue<Ascii>>);
+pub(super) struct TokenInterceptor(Option<MetadataValue<Ascii>>);
 
-impl Interceptor for Shown {
+impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = &self.0 {
             request.metadata_mut().insert(TOKEN_HEADER, token.clone());
@@ -59,7 +59,7 @@ impl Interceptor for Shown {
     }
 }
 
-impl Place {
+impl LocalNode {
     pub(super) fn is_manager(&self) -> bool {
         self.credentials.identity().role == Role::Manager
     }
@@ -73,20 +73,20 @@ impl Place {
     }
 }
 
-impl Link {
+impl ManagerConnections {
     /// Replaces the node, and closes the connections that were opened with the old credentials.
-    pub(super) fn set(&self, place: Option<Place>) {
+    pub(super) fn set(&self, place: Option<LocalNode>) {
         self.channels().clear();
         self.place.send_replace(place);
     }
 
     /// Returns the current node, or `None` if the host is not in a cluster.
-    pub(super) fn place(&self) -> Option<Place> {
+    pub(super) fn local_node(&self) -> Option<LocalNode> {
         self.place.borrow().clone()
     }
 
     /// Subscribes to changes of the current node.
-    pub(super) fn watch(&self) -> watch::Receiver<Option<Place>> {
+    pub(super) fn watch(&self) -> watch::Receiver<Option<LocalNode>> {
         self.place.subscribe()
     }
 
@@ -101,10 +101,11 @@ impl Link {
         patience: Duration,
         call: impl Fn(Client) -> BoxFuture<'static, Result<Response<T>, Status>> + Send + Sync,
     ) -> Result<T, ApiError> {
-        let place =
-            self.place().ok_or_else(|| ApiError::unavailable("this host is not in a cluster: run `cluster init` or `cluster join`"))?;
+        let place = self
+            .local_node()
+            .ok_or_else(|| ApiError::unavailable("this host is not in a cluster: run `cluster init` or `cluster join`"))?;
         let shown = token.map(|token| MetadataValue::try_from(token.to_string())).transpose();
-        let shown = Shown(shown.map_err(|_| ApiError::denied("invalid access token"))?);
+        let shown = TokenInterceptor(shown.map_err(|_| ApiError::denied("invalid access token"))?);
         let mut silent = Vec::new();
         for address in place.managers() {
             let client = ImagesClient::with_interceptor(self.channel(&place, &address, token.is_some())?, shown.clone());
@@ -125,7 +126,7 @@ impl Link {
 
     /// Returns the cached channel to a manager, creating it if necessary. Channels for users have
     /// no client certificate, because managers accept a token only without one.
-    fn channel(&self, place: &Place, address: &str, is_user: bool) -> Result<Channel, ApiError> {
+    fn channel(&self, place: &LocalNode, address: &str, is_user: bool) -> Result<Channel, ApiError> {
         let mut channels = self.channels();
         let key = (address.to_owned(), is_user);
         if let Some(channel) = channels.get(&key) {

@@ -15,29 +15,29 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::backend::publication;
+use super::backend::publish_request;
 use super::managers::ask;
-use super::{OwnRegistry, now};
+use super::{NodeRegistry, now};
 
 /// The number of layer chunks buffered for a slow disk.
-const WAITING: usize = 8;
-const PIECE: usize = 256 << 10;
+const CHANNEL_CAPACITY: usize = 8;
+const CHUNK_BYTES: usize = 256 << 10;
 /// The number of attempts to publish an existing image after the host has joined a cluster.
-const TRIES: u32 = 5;
-const PAUSE: Duration = Duration::from_secs(3);
+const MAX_PUBLISH_ATTEMPTS: u32 = 5;
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-impl OwnRegistry {
+impl NodeRegistry {
     /// Publishes local images to the cluster, if the host is in one. The images remain on this host
     /// in either case.
     ///
     /// # Errors
     /// An image cannot be published.
-    pub(crate) async fn take_in(&self, images: &[Image]) -> Result<(), Status> {
-        if self.link.place().is_none() {
+    pub(crate) async fn publish(&self, images: &[Image]) -> Result<(), Status> {
+        if self.link.local_node().is_none() {
             return Ok(());
         }
         for image in images {
-            if let Err(ApiError { kind, code, message, hint, .. }) = self.share(image).await {
+            if let Err(ApiError { kind, code, message, hint, .. }) = self.publish_one(image).await {
                 let why = format!("{} is stored on this host but could not be published to the cluster: {message}", image.names.join(", "));
                 let error = ApiError::new(kind, &code, why);
                 return Err(error
@@ -53,14 +53,14 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// As for [`NodeRegistry::publish`].
-    pub(crate) async fn offer(&self, image: &Image, names: &[ImageRef]) -> Result<(), Status> {
+    pub(crate) async fn publish_untagged(&self, image: &Image, names: &[ImageRef]) -> Result<(), Status> {
         let content = |name: &ImageRef| ImageRef { tag: None, digest: Some(image.digest.clone()), ..name.clone() }.to_string();
-        self.take_in(&[Image { names: names.iter().map(content).collect(), ..image.clone() }]).await
+        self.publish(&[Image { names: names.iter().map(content).collect(), ..image.clone() }]).await
     }
 
     /// Publishes the host's existing images in the background, after it has created or joined a
     /// cluster.
-    pub fn bring_all(self: &Arc<Self>) {
+    pub fn publish_local_images(self: &Arc<Self>) {
         let registry = Arc::clone(self);
         tokio::spawn(async move {
             let mut places = registry.link.watch();
@@ -68,18 +68,18 @@ impl OwnRegistry {
                 return;
             }
             for image in registry.images.local_images() {
-                registry.bring(&image).await;
+                registry.publish_with_retries(&image).await;
             }
         });
     }
 
-    async fn bring(&self, image: &Image) {
+    async fn publish_with_retries(&self, image: &Image) {
         let name = image.names.join(", ");
-        for left in (0..TRIES).rev() {
-            match self.share(image).await {
+        for left in (0..MAX_PUBLISH_ATTEMPTS).rev() {
+            match self.publish_one(image).await {
                 Ok(()) => return tracing::info!(image = name, "published a local image to the cluster"),
                 // Other nodes may not have learned about this node yet.
-                Err(_) if left > 0 => tokio::time::sleep(PAUSE).await,
+                Err(_) if left > 0 => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => tracing::warn!(image = name, %error, "failed to publish a local image to the cluster: import it again"),
             }
         }
@@ -90,14 +90,14 @@ impl OwnRegistry {
     ///
     /// # Errors
     /// A blob cannot be fetched or replicated, or a name cannot be registered.
-    async fn share(&self, image: &Image) -> Result<(), ApiError> {
-        let manifest = self.gather(image).await?;
+    async fn publish_one(&self, image: &Image) -> Result<(), ApiError> {
+        let manifest = self.collect_blobs(image).await?;
         let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();
-        self.copies.spread(&contents).await.map_err(|error| ApiError::unavailable(error.to_string()))?;
-        let by_operator = self.link.place().is_some_and(|place| place.is_manager());
+        self.copies.replicate(&contents).await.map_err(|error| ApiError::unavailable(error.to_string()))?;
+        let by_operator = self.link.local_node().is_some_and(|place| place.is_manager());
         for named in image.names.iter().filter_map(|name| name.parse::<ImageRef>().ok()) {
             let tags = named.tag.clone().into_iter().collect();
-            let mut request = publication(named.cluster_repository(), tags, &manifest);
+            let mut request = publish_request(named.cluster_repository(), tags, &manifest);
             request.by_operator = by_operator;
             ask!(self.link, None, publish_image(request))?;
         }
@@ -106,24 +106,24 @@ impl OwnRegistry {
 
     /// Ensures that all compressed blobs of an image are in the blob store, and returns its
     /// manifest.
-    pub(super) async fn gather(&self, image: &Image) -> Result<Manifest, ApiError> {
+    pub(super) async fn collect_blobs(&self, image: &Image) -> Result<Manifest, ApiError> {
         let bytes = self.images.manifest(&image.digest).map_err(internal)?;
         let manifest = Manifest::from_bytes(&bytes).map_err(internal)?;
         for (digest, size) in manifest.parts.iter().chain([&(manifest.digest.clone(), manifest.size)]) {
-            self.take(image, digest, *size).await?;
+            self.ensure_blob(image, digest, *size).await?;
         }
         Ok(manifest)
     }
 
     /// Ensures that a blob is in the blob store, taking it from the image store, another node or
     /// its original registry.
-    async fn take(&self, image: &Image, digest: &Digest, size: u64) -> Result<(), ApiError> {
+    async fn ensure_blob(&self, image: &Image, digest: &Digest, size: u64) -> Result<(), ApiError> {
         let depot = &self.copies.depot;
         if depot.lease(digest, "", now()).await.map_err(internal)? {
             return Ok(());
         }
         if let Some(part) = self.images.local_blob(&image.digest, &digest.to_string()) {
-            return depot.receive(digest, size, pieces(part), now()).await.map_err(internal);
+            return depot.receive(digest, size, stream_blob(part), now()).await.map_err(internal);
         }
         if self.copies.fetch(digest, size).await.map_err(internal)? {
             return Ok(());
@@ -142,10 +142,10 @@ pub(super) fn internal(error: impl ToString) -> ApiError {
 }
 
 /// Streams a local blob, which is written on a blocking thread.
-fn pieces(part: LocalBlob) -> impl Stream<Item = io::Result<Bytes>> + Send {
-    let (send, receive) = mpsc::channel(WAITING);
+fn stream_blob(part: LocalBlob) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    let (send, receive) = mpsc::channel(CHANNEL_CAPACITY);
     tokio::task::spawn_blocking(move || {
-        let mut writer = io::BufWriter::with_capacity(PIECE, Pieces(send.clone()));
+        let mut writer = io::BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(send.clone()));
         if let Err(error) = part.write(&mut writer).and_then(|()| writer.flush()) {
             // The receiver may already have been dropped.
             let _ = send.blocking_send(Err(error));
@@ -154,9 +154,9 @@ fn pieces(part: LocalBlob) -> impl Stream<Item = io::Result<Bytes>> + Send {
     ReceiverStream::new(receive)
 }
 
-struct Pieces(mpsc::Sender<io::Result<Bytes>>);
+struct ChunkWriter(mpsc::Sender<io::Result<Bytes>>);
 
-impl Write for Pieces {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes))).map_err(|_| io::ErrorKind::BrokenPipe)?;
         Ok(bytes.len())

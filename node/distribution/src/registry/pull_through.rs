@@ -15,21 +15,21 @@ use cluster_registry::{Digest, Manifest};
 use cluster_types::{ImageRef, NodeId, replication_factor};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 
-use super::backend::described;
-use super::managers::{Link, ask};
-use super::replication::{Copies, CopyError, Incoming, Others};
-use super::{OwnRegistry, now};
+use super::backend::manifest_to_proto;
+use super::managers::{ManagerConnections, ask};
+use super::replication::{BlobChunks, PeerSet, ReplicationError, Replicator};
+use super::{NodeRegistry, now};
 
 /// The timeout for passing a fetched manifest on to other nodes.
-const SPREAD: Duration = Duration::from_secs(3);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the provider of stored registry credentials for the image store. Only managers have
 /// access to the credentials.
-pub(super) fn logins(link: Arc<Link>) -> LoginProvider {
+pub(super) fn login_provider(link: Arc<ManagerConnections>) -> LoginProvider {
     Arc::new(move |registry| {
         let link = Arc::clone(&link);
         async move {
-            if !link.place().is_some_and(|place| place.is_manager()) {
+            if !link.local_node().is_some_and(|place| place.is_manager()) {
                 return Ok(None);
             }
             let login = ask!(link, None, find_login(pb::FindLoginRequest { registry: registry.clone() })).unwrap_or_default();
@@ -44,33 +44,38 @@ pub(super) fn logins(link: Arc<Link>) -> LoginProvider {
     })
 }
 
-impl OwnRegistry {
+impl NodeRegistry {
     /// Parses a manifest that the leader fetched and replicates it, so that no other manager
     /// fetches it again.
     ///
     /// # Errors
     /// The manifest is invalid. A failure to store it is ignored, because it only costs another
     /// request to its registry.
-    pub(crate) async fn keep_manifest(&self, bytes: Vec<u8>) -> Result<pb::Manifest, String> {
+    pub(crate) async fn store_manifest(&self, bytes: Vec<u8>) -> Result<pb::Manifest, String> {
         let manifest = Manifest::from_bytes(&bytes)?;
         let content = futures::stream::iter([Ok::<_, String>(Bytes::from(bytes))]);
         let keep = async {
             self.copies.depot.receive(&manifest.digest, manifest.size, content, now()).await?;
-            self.copies.spread(std::slice::from_ref(&manifest.digest)).await
+            self.copies.replicate(std::slice::from_ref(&manifest.digest)).await
         };
-        if let Ok(Err(error)) = tokio::time::timeout(SPREAD, keep).await {
+        if let Ok(Err(error)) = tokio::time::timeout(REPLICATION_TIMEOUT, keep).await {
             tracing::debug!(%error, digest = %manifest.digest, "a fetched manifest could not be stored");
         }
-        Ok(described(&manifest))
+        Ok(manifest_to_proto(&manifest))
     }
 }
 
-impl Copies {
+impl Replicator {
     /// Fetches a blob of an external image through the responsible node, or directly if that is
     /// this node.
-    pub(super) async fn seek_outside(&self, others: &Others, digest: &Digest, size: u64) -> Result<Option<Incoming>, CopyError> {
+    pub(super) async fn fetch_external(
+        &self,
+        others: &PeerSet,
+        digest: &Digest,
+        size: u64,
+    ) -> Result<Option<BlobChunks>, ReplicationError> {
         let Some((image, is_manifest)) = self.origin(digest).await? else { return Ok(None) };
-        for node in others.bringers(digest) {
+        for node in others.fetchers(digest) {
             let peer = others.address(node);
             match client::start_fetch(&others.client, &peer, digest, size).await {
                 Ok(()) => return Ok(Some(others.read(vec![Source { peer, follow: true }], digest, size))),
@@ -87,7 +92,7 @@ impl Copies {
     }
 
     /// Returns the external image that a blob belongs to, and whether the blob is a manifest.
-    async fn origin(&self, digest: &Digest) -> Result<Option<(ImageRef, bool)>, CopyError> {
+    async fn origin(&self, digest: &Digest) -> Result<Option<(ImageRef, bool)>, ReplicationError> {
         let digest = digest.to_string();
         let request = pb::ListOwnImagesRequest { what: What::Manifests.into(), content: digest.clone(), ..Default::default() };
         let found = ask!(self.link, None, list_own_images(request))?.items;
@@ -100,11 +105,11 @@ impl Copies {
     }
 }
 
-impl Others {
+impl PeerSet {
     /// Returns the nodes to request a fetch from, in order. Most nodes start with one of the blob's
     /// holders, holders use the managers, and a manager uses only the managers ranked before it.
     /// This order prevents circular waits.
-    fn bringers(&self, digest: &Digest) -> Vec<NodeId> {
+    fn fetchers(&self, digest: &Digest) -> Vec<NodeId> {
         let (order, own) = self.order(digest);
         let is_before = |(place, node): &(usize, &NodeId)| !self.managers.contains(&self.own) || (*place < own && **node != self.own);
         let managers = order.iter().enumerate().filter(|(_, node)| self.managers.contains(node)).filter(is_before).map(|(_, node)| *node);

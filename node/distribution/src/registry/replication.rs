@@ -16,36 +16,36 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use reqwest::Client;
 use tokio::sync::Mutex;
 
-use super::managers::{Link, ask};
+use super::managers::{ManagerConnections, ask};
 use super::now;
 
 /// How long the list of blob holders is cached.
-const FRESH: Duration = Duration::from_secs(5);
+const PEER_CACHE_TTL: Duration = Duration::from_secs(5);
 /// How long the list is cached when a node that is not in it connects.
-const NEW: Duration = Duration::from_millis(500);
+const UNKNOWN_PEER_CACHE_TTL: Duration = Duration::from_millis(500);
 /// The maximum number of nodes queried for a blob: its holders, and nodes that may still have it.
-const ASKED: usize = 16;
+const MAX_SOURCES: usize = 16;
 /// The number of blobs that are uploaded to other nodes concurrently.
-const PARALLEL: usize = 4;
+const MAX_CONCURRENT_UPLOADS: usize = 4;
 /// The timeout for connecting to a node.
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Transfers blobs between this node's blob store and other nodes.
-pub(super) struct Copies {
+pub(super) struct Replicator {
     pub(super) depot: Arc<BlobStore>,
-    pub(super) link: Arc<Link>,
+    pub(super) link: Arc<ManagerConnections>,
     pub(super) images: ImageStore,
-    others: Mutex<Option<Arc<Others>>>,
+    others: Mutex<Option<Arc<PeerSet>>>,
     /// One lock for each blob that is being fetched. Concurrent requests wait for the lock and then
     /// find the blob in the store.
     sought: std::sync::Mutex<HashMap<Digest, Weak<Mutex<()>>>>,
 }
 
 /// The content of a blob that is being downloaded.
-pub(super) type Incoming = BoxStream<'static, Result<Bytes, String>>;
+pub(super) type BlobChunks = BoxStream<'static, Result<Bytes, String>>;
 
 /// The nodes that store blobs.
-pub(super) struct Others {
+pub(super) struct PeerSet {
     pub(super) own: NodeId,
     addresses: BTreeMap<NodeId, SocketAddr>,
     pub(super) managers: BTreeSet<NodeId>,
@@ -55,40 +55,40 @@ pub(super) struct Others {
 
 /// An error in fetching or replicating a blob.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CopyError {
+pub(super) enum ReplicationError {
     /// A request to the managers failed.
     #[error(transparent)]
     Managers(#[from] ApiError),
     /// The local blob store failed, or the transfer into it did.
     #[error(transparent)]
-    Depot(#[from] BlobStoreError),
+    Store(#[from] BlobStoreError),
     /// The external registry did not provide the blob.
     #[error(transparent)]
-    Outside(#[from] ImageError),
+    External(#[from] ImageError),
     /// A request to another node failed.
     #[error(transparent)]
     Peer(#[from] PeerError),
     /// Too few nodes accepted the blob.
     #[error("blob {digest} is stored on only {found} of the required {wanted} nodes: {reason}")]
-    Few { digest: String, found: usize, wanted: usize, reason: String },
+    TooFewReplicas { digest: String, found: usize, wanted: usize, reason: String },
 }
 
-impl Copies {
-    pub(super) fn new(depot: Arc<BlobStore>, link: Arc<Link>, images: ImageStore) -> Self {
+impl Replicator {
+    pub(super) fn new(depot: Arc<BlobStore>, link: Arc<ManagerConnections>, images: ImageStore) -> Self {
         Self { depot, link, images, others: Mutex::default(), sought: std::sync::Mutex::default() }
     }
 
     /// Returns whether the managers list `node` as a cluster node that stores blobs.
     pub(super) async fn is_node(&self, node: NodeId) -> bool {
-        let knows = async |age| self.others_since(age).await.is_ok_and(|others| others.addresses.contains_key(&node));
+        let knows = async |age| self.peers_with_max_age(age).await.is_ok_and(|others| others.addresses.contains_key(&node));
         // The node may have joined since the list was cached.
-        knows(FRESH).await || knows(NEW).await
+        knows(PEER_CACHE_TTL).await || knows(UNKNOWN_PEER_CACHE_TTL).await
     }
 
     /// Starts fetching a blob, and returns whether any source has it. Returns as soon as the blob
     /// can be read, which may be before it is complete.
-    pub(super) async fn fetch(&self, digest: &Digest, size: u64) -> Result<bool, CopyError> {
-        let turn = self.turn(digest);
+    pub(super) async fn fetch(&self, digest: &Digest, size: u64) -> Result<bool, ReplicationError> {
+        let turn = self.fetch_lock(digest);
         let _turn = turn.lock().await;
         if self.depot.read(digest).await?.is_some() {
             return Ok(true);
@@ -97,13 +97,13 @@ impl Copies {
         if !self.depot.has_space(size) {
             return Err(BlobStoreError::Full.into());
         }
-        let Some(stream) = self.seek(digest, size).await? else { return Ok(false) };
+        let Some(stream) = self.locate(digest, size).await? else { return Ok(false) };
         self.depot.receive_in_background(digest, size, stream, now()).await?;
         Ok(true)
     }
 
     /// Like [`Self::fetch`], but waits until the blob is completely stored.
-    pub(super) async fn copy(&self, digest: &Digest, size: u64) -> Result<bool, CopyError> {
+    pub(super) async fn copy(&self, digest: &Digest, size: u64) -> Result<bool, ReplicationError> {
         let is_coming = self.fetch(digest, size).await?;
         if is_coming {
             // This waits for the download in progress.
@@ -112,7 +112,7 @@ impl Copies {
         Ok(is_coming)
     }
 
-    fn turn(&self, digest: &Digest) -> Arc<Mutex<()>> {
+    fn fetch_lock(&self, digest: &Digest) -> Arc<Mutex<()>> {
         let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
         sought.retain(|_, turn| turn.strong_count() > 0);
         let turn = sought.get(digest).and_then(Weak::upgrade).unwrap_or_default();
@@ -122,51 +122,51 @@ impl Copies {
 
     /// Opens a blob on other nodes, or else at an external registry. Returns `None` if no source
     /// has it.
-    async fn seek(&self, digest: &Digest, size: u64) -> Result<Option<Incoming>, CopyError> {
-        let others = self.others().await?;
+    async fn locate(&self, digest: &Digest, size: u64) -> Result<Option<BlobChunks>, ReplicationError> {
+        let others = self.peers().await?;
         let sources = others.sources(digest);
         // Any of these nodes may have the blob. The lease keeps it there until the download is
         // complete.
         let answers = join_all(sources.iter().map(|source| client::lease(&others.client, &source.peer, digest, None))).await;
         let having: Vec<Source> = sources.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok()).map(|(source, _)| source).collect();
-        if having.is_empty() { self.seek_outside(&others, digest, size).await } else { Ok(Some(others.read(having, digest, size))) }
+        if having.is_empty() { self.fetch_external(&others, digest, size).await } else { Ok(Some(others.read(having, digest, size))) }
     }
 
     /// Leases a blob that another node holds for a repository, and returns its size. A client may
     /// upload the blobs of one image to different nodes.
-    pub(super) async fn promised(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, CopyError> {
-        let others = self.others().await?;
+    pub(super) async fn lease_from_peers(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ReplicationError> {
+        let others = self.peers().await?;
         let asked = others.sources(digest);
         let answers = join_all(asked.iter().map(|source| client::lease(&others.client, &source.peer, digest, Some(repository)))).await;
         Ok(answers.into_iter().find_map(Result::ok))
     }
 
     /// Uploads local blobs until each is stored on the required number of nodes.
-    pub(super) async fn spread(&self, contents: &[Digest]) -> Result<(), CopyError> {
-        let others = self.others().await?;
-        let each = contents.iter().map(|digest| self.spread_one(&others, digest).boxed());
-        stream::iter(each.collect::<Vec<_>>()).buffer_unordered(PARALLEL).try_collect().await
+    pub(super) async fn replicate(&self, contents: &[Digest]) -> Result<(), ReplicationError> {
+        let others = self.peers().await?;
+        let each = contents.iter().map(|digest| self.replicate_one(&others, digest).boxed());
+        stream::iter(each.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect().await
     }
 
     /// Replicates one blob. This node counts as a replica even if it is not a holder, because it
     /// keeps the blob until the holders have it.
-    async fn spread_one(&self, others: &Others, digest: &Digest) -> Result<(), CopyError> {
+    async fn replicate_one(&self, others: &PeerSet, digest: &Digest) -> Result<(), ReplicationError> {
         let wanted = replication_factor(others.addresses.len());
         let (mut found, mut reason) = (1, "no other nodes are available".to_owned());
         for source in others.sources(digest) {
             if found >= wanted {
                 break;
             }
-            match self.give(others, &source.peer, digest).await {
+            match self.upload(others, &source.peer, digest).await {
                 Ok(()) => found += 1,
                 Err(error) => reason = error,
             }
         }
-        if found < wanted { Err(CopyError::Few { digest: digest.to_string(), found, wanted, reason }) } else { Ok(()) }
+        if found < wanted { Err(ReplicationError::TooFewReplicas { digest: digest.to_string(), found, wanted, reason }) } else { Ok(()) }
     }
 
     /// Uploads a blob to a node, unless the node already has it.
-    async fn give(&self, others: &Others, peer: &str, digest: &Digest) -> Result<(), String> {
+    async fn upload(&self, others: &PeerSet, peer: &str, digest: &Digest) -> Result<(), String> {
         if client::has_complete_blob(&others.client, peer, digest).await {
             return Ok(());
         }
@@ -176,8 +176,8 @@ impl Copies {
     }
 
     /// Returns whether all holders of a blob have a complete copy.
-    pub(super) async fn is_home(&self, digest: &Digest) -> bool {
-        let Ok(others) = self.others().await else { return false };
+    pub(super) async fn is_fully_replicated(&self, digest: &Digest) -> bool {
+        let Ok(others) = self.peers().await else { return false };
         let homes: Vec<Source> = others.sources(digest).into_iter().take(replication_factor(others.addresses.len())).collect();
         let answers = join_all(homes.iter().map(|home| client::has_complete_blob(&others.client, &home.peer, digest))).await;
         !answers.is_empty() && answers.into_iter().all(|keeps| keeps)
@@ -185,13 +185,13 @@ impl Copies {
 
     /// Returns the nodes that store blobs. Falls back to the last known list if no manager
     /// responds.
-    async fn others(&self) -> Result<Arc<Others>, ApiError> {
-        self.others_since(FRESH).await
+    async fn peers(&self) -> Result<Arc<PeerSet>, ApiError> {
+        self.peers_with_max_age(PEER_CACHE_TTL).await
     }
 
-    async fn others_since(&self, age: Duration) -> Result<Arc<Others>, ApiError> {
+    async fn peers_with_max_age(&self, age: Duration) -> Result<Arc<PeerSet>, ApiError> {
         let mut known = self.others.lock().await;
-        let place = self.link.place().ok_or_else(|| ApiError::unavailable("this host is not in a cluster"))?;
+        let place = self.link.local_node().ok_or_else(|| ApiError::unavailable("this host is not in a cluster"))?;
         let own = place.credentials.identity().node;
         let before = known.take().filter(|known| known.own == own);
         if let Some(before) = before.as_ref().filter(|before| before.heard.elapsed() < age) {
@@ -208,9 +208,9 @@ impl Copies {
                 let managers = managers.collect();
                 let client = match before.filter(|before| before.addresses == addresses) {
                     Some(before) => before.client.clone(),
-                    None => between(&addresses, &place.credentials).map_err(|error| ApiError::internal(error.to_string()))?,
+                    None => peer_client(&addresses, &place.credentials).map_err(|error| ApiError::internal(error.to_string()))?,
                 };
-                Arc::new(Others { own, addresses, managers, client, heard: Instant::now() })
+                Arc::new(PeerSet { own, addresses, managers, client, heard: Instant::now() })
             }
         };
         *known = Some(Arc::clone(&next));
@@ -218,8 +218,8 @@ impl Copies {
     }
 }
 
-impl Others {
-    pub(super) fn read(&self, from: Vec<Source>, digest: &Digest, size: u64) -> Incoming {
+impl PeerSet {
+    pub(super) fn read(&self, from: Vec<Source>, digest: &Digest, size: u64) -> BlobChunks {
         client::read_any(self.client.clone(), from, digest.clone(), size).map_err(|error| error.to_string()).boxed()
     }
 
@@ -242,7 +242,7 @@ impl Others {
     fn sources(&self, digest: &Digest) -> Vec<Source> {
         let (order, own) = self.order(digest);
         let others = order.into_iter().enumerate().filter(|(place, _)| *place != own);
-        others.map(|(place, node)| Source { peer: self.address(node), follow: place < own }).take(ASKED).collect()
+        others.map(|(place, node)| Source { peer: self.address(node), follow: place < own }).take(MAX_SOURCES).collect()
     }
 }
 
@@ -252,7 +252,8 @@ fn addresses(answer: &pb::ListKeepersResponse) -> BTreeMap<NodeId, SocketAddr> {
 
 /// Creates an HTTP client that addresses each node by its ID, which is the name in the node's
 /// certificate.
-fn between(addresses: &BTreeMap<NodeId, SocketAddr>, credentials: &cluster_api::Credentials) -> anyhow::Result<Client> {
-    let builder = Client::builder().no_proxy().connect_timeout(CONNECT).tls_backend_preconfigured(tls::node_client_config(credentials)?);
+fn peer_client(addresses: &BTreeMap<NodeId, SocketAddr>, credentials: &cluster_api::Credentials) -> anyhow::Result<Client> {
+    let builder =
+        Client::builder().no_proxy().connect_timeout(CONNECT_TIMEOUT).tls_backend_preconfigured(tls::node_client_config(credentials)?);
     Ok(addresses.iter().fold(builder, |builder, (node, address)| builder.resolve(&node.to_string(), *address)).build()?)
 }

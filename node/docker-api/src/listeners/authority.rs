@@ -20,7 +20,7 @@ pub(super) struct Authority {
 }
 
 /// The TLS credentials of a client, as PEM.
-pub struct Papers {
+pub struct ClientCredentials {
     /// The CA certificate with which the client verifies this host.
     pub authority: String,
     /// The client's certificate.
@@ -31,24 +31,25 @@ pub struct Papers {
 
 impl Authority {
     pub(super) fn new() -> anyhow::Result<Self> {
-        let (key, mut params) = (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, named("cluster docker authority", Vec::new())?);
+        let (key, mut params) =
+            (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, certificate_params("cluster docker authority", Vec::new())?);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         Ok(Self { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
     }
 
     /// Issues credentials for a new client, and returns them with the digest of its certificate.
-    pub(super) fn client(&self, name: &str) -> anyhow::Result<(Papers, String)> {
-        let (certificate, key) = self.sign(named(name, Vec::new())?, ExtendedKeyUsagePurpose::ClientAuth)?;
-        let papers = Papers { authority: self.certificate.clone(), certificate: certificate.pem(), key: key.serialize_pem() };
+    pub(super) fn issue_client(&self, name: &str) -> anyhow::Result<(ClientCredentials, String)> {
+        let (certificate, key) = self.sign(certificate_params(name, Vec::new())?, ExtendedKeyUsagePurpose::ClientAuth)?;
+        let papers = ClientCredentials { authority: self.certificate.clone(), certificate: certificate.pem(), key: key.serialize_pem() };
         Ok((papers, digest(certificate.der())))
     }
 
     /// Returns the TLS server configuration, with a certificate for `hosts`. It allows only TLS 1.3
     /// and disables session resumption, so that every connection presents a client certificate.
-    pub(super) fn server(&self, hosts: &BTreeSet<String>) -> anyhow::Result<ServerConfig> {
+    pub(super) fn server_config(&self, hosts: &BTreeSet<String>) -> anyhow::Result<ServerConfig> {
         let (certificate, key) =
-            self.sign(named("cluster docker port", hosts.iter().cloned().collect())?, ExtendedKeyUsagePurpose::ServerAuth)?;
+            self.sign(certificate_params("cluster docker port", hosts.iter().cloned().collect())?, ExtendedKeyUsagePurpose::ServerAuth)?;
         let (provider, mut roots) = (Arc::new(rustls::crypto::aws_lc_rs::default_provider()), RootCertStore::empty());
         roots.add(CertificateDer::from_pem_slice(self.certificate.as_bytes())?)?;
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build()?;
@@ -75,7 +76,7 @@ impl Authority {
 
 /// Returns certificate parameters without a practical expiry date. The client list controls when
 /// access expires.
-fn named(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
+fn certificate_params(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)

@@ -14,7 +14,7 @@ use cluster_types::Timestamp;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-use super::authority::{Authority, Papers};
+use super::authority::{Authority, ClientCredentials};
 use cluster_host::files::replace;
 
 /// An authorized client.
@@ -34,7 +34,7 @@ pub struct Client {
 
 /// The content of the file.
 #[derive(Serialize, Deserialize)]
-pub(super) struct List {
+pub(super) struct ClientsFile {
     pub(super) authority: Authority,
     /// The clients, keyed by certificate digest.
     pub(super) clients: BTreeMap<String, Client>,
@@ -51,7 +51,7 @@ pub struct Clients {
 impl Clients {
     /// Returns the list of the daemon with this data directory.
     #[must_use]
-    pub fn of(data_dir: &Path) -> Self {
+    pub fn new(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.to_owned() }
     }
 
@@ -67,16 +67,16 @@ impl Clients {
     ///
     /// # Errors
     /// The list cannot be written, or the client's host name is invalid.
-    pub fn add(&self, client: Client) -> io::Result<Option<Papers>> {
-        self.change(|list| {
+    pub fn add(&self, client: Client) -> io::Result<Option<ClientCredentials>> {
+        self.update(|list| {
             if list.clients.values().any(|known| known.name == client.name) {
                 return Ok(None);
             }
             list.hosts.insert(client.host.clone());
             // Validate the host name now. One that is invalid in a certificate would break the port
             // for all clients.
-            list.authority.server(&list.hosts)?;
-            let (papers, digest) = list.authority.client(&client.name)?;
+            list.authority.server_config(&list.hosts)?;
+            let (papers, digest) = list.authority.issue_client(&client.name)?;
             list.clients.insert(digest, client);
             Ok(Some(papers))
         })
@@ -87,27 +87,29 @@ impl Clients {
     /// # Errors
     /// The list cannot be written.
     pub fn revoke(&self, name: &str) -> io::Result<bool> {
-        self.change(|list| Ok(list.clients.extract_if(.., |_, client| client.name == name).count() > 0))
+        self.update(|list| Ok(list.clients.extract_if(.., |_, client| client.name == name).count() > 0))
     }
 
     /// Returns a value that changes whenever the file does.
-    pub(super) fn edition(&self) -> Option<(u64, i64, i64)> {
+    pub(super) fn file_version(&self) -> Option<(u64, i64, i64)> {
         fs::metadata(self.file()).ok().map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
     }
 
-    pub(super) fn read(&self) -> io::Result<Option<List>> {
+    pub(super) fn read(&self) -> io::Result<Option<ClientsFile>> {
         match fs::read(self.file()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && self.data_dir.is_dir() => Ok(None),
             bytes => Ok(Some(serde_json::from_slice(&bytes?)?)),
         }
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut List) -> anyhow::Result<T>) -> io::Result<T> {
+    fn update<T>(&self, change: impl FnOnce(&mut ClientsFile) -> anyhow::Result<T>) -> io::Result<T> {
         // The lock keeps a concurrent command from restoring a client that was just revoked.
         let lock = File::open(&self.data_dir)?;
         flock(&lock, FlockOperation::LockExclusive)?;
         let first = || {
-            Authority::new().map(|authority| List { authority, clients: BTreeMap::new(), hosts: BTreeSet::new() }).map_err(io::Error::other)
+            Authority::new()
+                .map(|authority| ClientsFile { authority, clients: BTreeMap::new(), hosts: BTreeSet::new() })
+                .map_err(io::Error::other)
         };
         let mut list = self.read()?.map_or_else(first, Ok)?;
         let outcome = change(&mut list).map_err(io::Error::other)?;

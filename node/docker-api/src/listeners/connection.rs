@@ -18,14 +18,14 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
 /// The TCP keepalive idle time and interval, and the number of probes that may go unanswered.
-const PROBES: (Duration, u32) = (Duration::from_secs(5), 5);
+const KEEPALIVE: (Duration, u32) = (Duration::from_secs(5), 5);
 
 /// The TLS stream of a client, shared with its watcher.
-pub(super) struct Line(Arc<Mutex<TlsStream<TcpStream>>>);
+pub(super) struct TlsConnection(Arc<Mutex<TlsStream<TcpStream>>>);
 
 /// Detects that a client has disconnected. Dropping it shuts down the connection, even if another
 /// task has taken over the stream.
-pub(super) struct Watch {
+pub(super) struct DisconnectWatcher {
     /// A duplicate of the socket, for observing readiness without consuming data or the stream's
     /// events.
     socket: TcpStream,
@@ -33,28 +33,28 @@ pub(super) struct Watch {
 }
 
 /// Enables keepalive, and returns the connection and its watcher.
-pub(super) fn watched(stream: TlsStream<TcpStream>) -> io::Result<(Line, Watch)> {
-    let socket = TcpStream::from_std(again(stream.get_ref().0)?)?;
+pub(super) fn with_watcher(stream: TlsStream<TcpStream>) -> io::Result<(TlsConnection, DisconnectWatcher)> {
+    let socket = TcpStream::from_std(duplicate(stream.get_ref().0)?)?;
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(&socket, true)?;
-    sockopt::set_tcp_keepidle(&socket, PROBES.0)?;
-    sockopt::set_tcp_keepintvl(&socket, PROBES.0)?;
-    sockopt::set_tcp_keepcnt(&socket, PROBES.1)?;
+    sockopt::set_tcp_keepidle(&socket, KEEPALIVE.0)?;
+    sockopt::set_tcp_keepintvl(&socket, KEEPALIVE.0)?;
+    sockopt::set_tcp_keepcnt(&socket, KEEPALIVE.1)?;
     let line = Arc::new(Mutex::new(stream));
-    let watch = Watch { socket, line: Arc::downgrade(&line) };
-    Ok((Line(line), watch))
+    let watch = DisconnectWatcher { socket, line: Arc::downgrade(&line) };
+    Ok((TlsConnection(line), watch))
 }
 
-fn again(socket: &TcpStream) -> io::Result<std::net::TcpStream> {
+fn duplicate(socket: &TcpStream) -> io::Result<std::net::TcpStream> {
     Ok(socket.as_fd().try_clone_to_owned()?.into())
 }
 
-impl Watch {
+impl DisconnectWatcher {
     /// Waits until the client has disconnected.
     pub(super) async fn hung_up(&self) {
         self.until(Interest::READABLE, Ready::is_read_closed).await;
         // Send only one key update, because clients treat many as an attack.
-        if let (Some(line), Ok(mut socket)) = (self.line.upgrade().map(Line), again(&self.socket)) {
+        if let (Some(line), Ok(mut socket)) = (self.line.upgrade().map(TlsConnection), duplicate(&self.socket)) {
             let mut stream = line.stream();
             let tls = stream.get_mut().1;
             // If the write would block, other data is already in flight and triggers the same
@@ -72,20 +72,20 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for DisconnectWatcher {
     fn drop(&mut self) {
         // The connection may already be closed.
         let _ = shutdown(&self.socket, Shutdown::Both);
     }
 }
 
-impl Line {
+impl TlsConnection {
     fn stream(&self) -> MutexGuard<'_, TlsStream<TcpStream>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl AsyncRead for Line {
+impl AsyncRead for TlsConnection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut *self.stream()).poll_read(context, buffer) {
             // Python clients half-close the TCP connection without a TLS `close_notify`. HTTP
@@ -96,7 +96,7 @@ impl AsyncRead for Line {
     }
 }
 
-impl AsyncWrite for Line {
+impl AsyncWrite for TlsConnection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut *self.stream()).poll_write(context, bytes)
     }

@@ -27,18 +27,23 @@ use super::clients::{Client, Clients};
 use super::{authority, connection};
 
 /// The timeout of a TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of pending handshakes, per address and in total.
-const STRANGERS: (usize, usize) = (128, 512);
+const MAX_HANDSHAKES: (usize, usize) = (128, 512);
 /// The interval between checks for revoked and expired clients.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The delay after a failed accept, which may mean that the process is out of file descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
-const LIMITS: Limits = Limits { handshakes: Some(STRANGERS), handshake_timeout: Some(HANDSHAKE), retry_delay: PAUSE, ..Limits::NONE };
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+const LIMITS: Limits = Limits {
+    handshakes: Some(MAX_HANDSHAKES),
+    handshake_timeout: Some(HANDSHAKE_TIMEOUT),
+    retry_delay: ACCEPT_RETRY_DELAY,
+    ..Limits::NONE
+};
 
-const UNKNOWN: &str =
+const REVOKED_MESSAGE: &str =
     "this certificate was revoked or has expired: run `cluster context docker create` on the server's host to get a new one";
-const TOO_MANY: &str = "too many connections from read-only clients: close some and try again";
+const TOO_MANY_CONNECTIONS_MESSAGE: &str = "too many connections from read-only clients: close some and try again";
 
 struct Port {
     engine: Arc<Engine>,
@@ -48,7 +53,7 @@ struct Port {
 }
 
 /// The state derived from the last read of the client list.
-struct Known {
+struct ClientListCache {
     clients: Clients,
     edition: Option<(u64, i64, i64)>,
     /// `None` while the list is missing or unreadable, in which case all connections are closed.
@@ -59,25 +64,25 @@ struct Known {
 pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: Clients) {
     let port = Arc::new(Port { engine, readers: ClientLimits::default(), welcome: watch::Sender::default() });
     let mut listener = Listener::new("Docker API port", listener, LIMITS);
-    let (mut known, mut ticks) = (Known { clients, edition: None, acceptor: None }, interval(LOOK_AGAIN));
+    let (mut known, mut ticks) = (ClientListCache { clients, edition: None, acceptor: None }, interval(POLL_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => Some(accepted),
             _ = ticks.tick() => None,
         };
-        known.look(&port.welcome);
+        known.refresh(&port.welcome);
         if let (Some((stream, from, admission)), Some(acceptor)) = (accepted, &known.acceptor) {
-            tokio::spawn(Arc::clone(&port).receive(acceptor.clone(), stream, from, admission));
+            tokio::spawn(Arc::clone(&port).handle_connection(acceptor.clone(), stream, from, admission));
         }
     }
 }
 
-impl Known {
+impl ClientListCache {
     /// Reloads the list if it has changed, and removes expired clients. If the list cannot be read,
     /// all clients are rejected.
-    fn look(&mut self, welcome: &watch::Sender<BTreeMap<String, Client>>) {
-        let edition = self.clients.edition();
+    fn refresh(&mut self, welcome: &watch::Sender<BTreeMap<String, Client>>) {
+        let edition = self.clients.file_version();
         if edition != self.edition {
             let read = self
                 .read()
@@ -94,18 +99,18 @@ impl Known {
 
     fn read(&self) -> io::Result<Option<(TlsAcceptor, BTreeMap<String, Client>)>> {
         let Some(list) = self.clients.read()? else { return Ok(None) };
-        let config = list.authority.server(&list.hosts).map_err(io::Error::other)?;
+        let config = list.authority.server_config(&list.hosts).map_err(io::Error::other)?;
         Ok(Some((Arc::new(config).into(), list.clients)))
     }
 }
 
 impl Port {
-    async fn receive(self: Arc<Self>, acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, mut admission: Admission) {
-        let (stream, digest, seat) = match admission.handshake(self.greet(acceptor, stream)).await {
+    async fn handle_connection(self: Arc<Self>, acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, mut admission: Admission) {
+        let (stream, digest, seat) = match admission.handshake(self.authenticate(acceptor, stream)).await {
             Ok(greeted) => greeted,
             Err(error) => return tracing::debug!(%from, %error, "rejected a Docker API client"),
         };
-        let (Ok((line, watch)), mut welcome) = (connection::watched(stream), self.welcome.subscribe()) else { return };
+        let (Ok((line, watch)), mut welcome) = (connection::with_watcher(stream), self.welcome.subscribe()) else { return };
         tokio::select! {
             () = serve_connection(Arc::clone(&self.engine), line, seat, watch.hung_up()) => {}
             _ = welcome.wait_for(|all| !all.contains_key(&digest)) => {}
@@ -114,14 +119,14 @@ impl Port {
 
     /// Performs the handshake and returns a connection permit for an authorized client. Other
     /// clients with a certificate from this CA receive an HTTP error that explains the rejection.
-    async fn greet(&self, acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, String, ConnectionPermit)> {
+    async fn authenticate(&self, acceptor: TlsAcceptor, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, String, ConnectionPermit)> {
         let mut stream = acceptor.accept(stream).await?;
         let digest = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(authority::digest).unwrap_or_default();
         let access = self.welcome.borrow().get(&digest).map(|client| if client.read_only { Access::Read } else { Access::Full });
         let (status, message) = match access.map(|access| self.readers.try_acquire(access, || digest.clone())) {
             Some(Some(seat)) => return Ok((stream, digest, seat)),
-            Some(None) => (StatusCode::TOO_MANY_REQUESTS, TOO_MANY),
-            None => (StatusCode::FORBIDDEN, UNKNOWN),
+            Some(None) => (StatusCode::TOO_MANY_REQUESTS, TOO_MANY_CONNECTIONS_MESSAGE),
+            None => (StatusCode::FORBIDDEN, REVOKED_MESSAGE),
         };
         // Wait for the request, because clients do not accept a response before they have sent one.
         let _ = stream.read(&mut [0; 1]).await?;
@@ -140,15 +145,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_fills_the_port_pushes_his_own_out_first() {
+    fn a_flooding_address_evicts_its_own_handshakes_first() {
         let (per_address, total) = LIMITS.handshakes.unwrap();
         let limiter = ConnectionLimiter::new(per_address, total);
         let admitted =
             |slots: &mut [ConnectionSlot]| slots.iter_mut().map(|slot| slot.evicted().now_or_never()).filter(Option::is_none).count();
         let mut other = [limiter.admit([10, 0, 0, 2].into())];
         let mut own: Vec<ConnectionSlot> = (0..1000).map(|_| limiter.admit([10, 0, 0, 1].into())).collect();
-        assert_eq!((admitted(&mut own), admitted(&mut other)), (STRANGERS.0, 1));
+        assert_eq!((admitted(&mut own), admitted(&mut other)), (MAX_HANDSHAKES.0, 1));
         let mut many: Vec<ConnectionSlot> = (0..1000_u32).map(|host| limiter.admit(host.to_be_bytes().into())).collect();
-        assert_eq!((admitted(&mut own), admitted(&mut many)), (0, STRANGERS.1));
+        assert_eq!((admitted(&mut own), admitted(&mut many)), (0, MAX_HANDSHAKES.1));
     }
 }

@@ -25,7 +25,7 @@ fn count(store: &ImageStore, folder: &str) -> usize {
 
 #[test]
 fn the_index_of_each_earlier_version_is_read() {
-    for written in cluster_golden::written("images.json") {
+    for written in cluster_golden::golden_paths("images.json") {
         let (_dir, store) = open();
         fs::copy(&written, store.inner.disk.index()).unwrap();
         assert_eq!(index::load(&store.inner.disk).unwrap().records().count(), 1, "{}", written.display());

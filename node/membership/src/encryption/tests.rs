@@ -36,7 +36,7 @@ fn identity() -> StoredIdentity {
 }
 
 fn earlier_version(dir: &Path) {
-    let (raft, written) = (dir.join("raft"), cluster_golden::written("raft").remove(0));
+    let (raft, written) = (dir.join("raft"), cluster_golden::golden_paths("raft").remove(0));
     fs::create_dir(&raft).unwrap();
     for file in fs::read_dir(written).unwrap().map(Result::unwrap) {
         fs::copy(file.path(), raft.join(file.file_name())).unwrap();
@@ -48,7 +48,7 @@ fn earlier_version(dir: &Path) {
 
 /// Opens a manager's storage and checks that its data is intact. If it is locked, one of `keys`
 /// must unlock it.
-fn open(dir: &Path, keys: &[Option<UnlockKey>]) -> Sealed {
+fn open(dir: &Path, keys: &[Option<UnlockKey>]) -> EncryptedStorage {
     let keyring = Keyring::open(dir).unwrap();
     if keyring.is_locked() {
         assert!(keys.iter().flatten().any(|key| keyring.unlock(*key).is_ok()), "none of the keys unlocks the keyring");
@@ -56,53 +56,56 @@ fn open(dir: &Path, keys: &[Option<UnlockKey>]) -> Sealed {
     let identities = IdentityStore::new(dir, &keyring);
     if let Some(stored) = identities.load().unwrap() {
         assert!(stored == identity());
-        let state = RecoveredState::read(&dir.join("raft"), keyring.seals()).unwrap().state;
+        let state = RecoveredState::read(&dir.join("raft"), keyring.key_set()).unwrap().state;
         assert!(state.view().services().any(|service| service.spec.name.as_bytes() == SERVICE));
     }
-    Sealed { keyring, identities, replaced: dir.join("raft.before") }
+    EncryptedStorage { keyring, identities, replaced: dir.join("raft.before") }
 }
 
 async fn renew(dir: &Path, seals: &KeySet) -> io::Result<()> {
-    fuse::burn()?;
+    fuse::crash_point()?;
     let disk: Arc<dyn Disk> = Arc::new(Directory::open(&dir.join("raft"))?);
     SnapshotStore::open(disk.clone(), seals.clone())?.reencrypt()?;
     let log = LogStore::open_with(disk, seals.clone(), 64 << 10)?;
     let renewed = log.reencrypt().await;
     log.stop();
-    renewed.and_then(|()| fuse::burn())
+    renewed.and_then(|()| fuse::crash_point())
 }
 
-async fn turn(dir: &Path, sealed: &Sealed, lock: Option<UnlockKey>) -> io::Result<()> {
-    sealed.turn(lock, renew(dir, sealed.keyring.seals())).await
+async fn turn(dir: &Path, sealed: &EncryptedStorage, lock: Option<UnlockKey>) -> io::Result<()> {
+    sealed.reconcile(lock, renew(dir, sealed.keyring.key_set())).await
 }
 
-fn holds(path: &Path, bytes: &[u8]) -> bool {
+fn contains_bytes(path: &Path, bytes: &[u8]) -> bool {
     if path.is_dir() {
-        return fs::read_dir(path).unwrap().any(|entry| holds(&entry.unwrap().path(), bytes));
+        return fs::read_dir(path).unwrap().any(|entry| contains_bytes(&entry.unwrap().path(), bytes));
     }
     fs::read(path).unwrap().windows(bytes.len()).any(|window| window == bytes)
 }
 
 #[tokio::test]
-async fn a_manager_that_is_killed_in_any_write_starts_again_and_comes_to_the_same() {
+async fn encryption_converges_after_a_crash_at_any_write() {
     for steps in 0.. {
         let dir = tempfile::tempdir().unwrap();
         earlier_version(dir.path());
-        assert!(holds(dir.path(), SERVICE) && holds(dir.path(), KEY), "the data must start out as plaintext");
+        assert!(contains_bytes(dir.path(), SERVICE) && contains_bytes(dir.path(), KEY), "the data must start out as plaintext");
         let (mut before, mut was_killed) = (None, false);
-        fuse::light(Some(steps));
+        fuse::fail_after(Some(steps));
         for lock in [None, key(1), key(2), None, key(3)] {
             let sealed = open(dir.path(), &[before]);
             if turn(dir.path(), &sealed, lock).await.is_err() {
-                fuse::light(None);
+                fuse::fail_after(None);
                 was_killed = true;
                 turn(dir.path(), &open(dir.path(), &[before, lock]), lock).await.unwrap();
             }
-            assert!(!holds(dir.path(), SERVICE) && !holds(dir.path(), KEY), "plaintext remains after a crash at step {steps}");
+            assert!(
+                !contains_bytes(dir.path(), SERVICE) && !contains_bytes(dir.path(), KEY),
+                "plaintext remains after a crash at step {steps}"
+            );
             assert_eq!(Keyring::open(dir.path()).unwrap().is_locked(), lock.is_some());
             before = lock;
         }
-        fuse::light(None);
+        fuse::fail_after(None);
         open(dir.path(), &[before]);
         if !was_killed {
             assert!(steps > 12, "only {steps} crash points were reached");

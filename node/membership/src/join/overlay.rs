@@ -14,54 +14,54 @@ use cluster_types::NetworkPool;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use super::verdict::{End, Ends, Outcome, judge};
-use super::{Checked, STEP_TIMEOUT, Tell, unreachable};
+use super::verdict::{ProbeEndpoint, ProbeEndpoints, ProbeOutcome, evaluate};
+use super::{CheckResult, Reporter, STEP_TIMEOUT, unreachable};
 use crate::prober::require_free_port;
-use cluster_host::address::{self, Advertise};
+use cluster_host::address::{self, AdvertiseAddress};
 use cluster_host::config::RuntimeKind;
 use cluster_host::error::DaemonError;
 use cluster_host::pool;
 
 /// How long this host listens for probes. It is longer than the manager's duration, to allow for
 /// the time of the request.
-const LISTEN: Duration = Duration::from_millis(2_800);
+const LISTEN_DURATION: Duration = Duration::from_millis(2_800);
 /// The names of the checks.
 const POOL: &str = "pool";
 const DATA_PORT: &str = "data port";
 const MTU: &str = "mtu";
 
 /// The inputs of the network checks against one manager.
-pub(super) struct Asked<'a> {
+pub(super) struct OverlayCheck<'a> {
     pub(super) channel: &'a Channel,
     /// The manager's address, for messages.
     pub(super) manager: &'a str,
     pub(super) token: &'a str,
-    pub(super) advertise: &'a Advertise,
+    pub(super) advertise: &'a AdvertiseAddress,
 }
 
-impl Asked<'_> {
+impl OverlayCheck<'_> {
     /// Runs all checks and reports each result.
     ///
     /// # Errors
     /// A check fails, or the manager rejects the token.
-    pub(super) async fn check(&self, runtime: RuntimeKind, tell: Tell<'_>) -> Result<(), DaemonError> {
+    pub(super) async fn check(&self, runtime: RuntimeKind, tell: Reporter<'_>) -> Result<(), DaemonError> {
         if runtime == RuntimeKind::Fake {
             tell(DATA_PORT, not_checked("this daemon uses the fake runtime"));
             return Ok(());
         }
-        let Some(terms) = self.ask(Vec::new()).await? else {
+        let Some(terms) = self.request_probe(Vec::new()).await? else {
             tell(DATA_PORT, not_checked("the manager runs an older version that does not support probes"));
             return Ok(());
         };
         let pool = terms.pool.clone().unwrap_or_default();
         let pool = NetworkPool::try_from(pool).map_err(DaemonError::host("failed to read the cluster's address pool"))?;
-        pool::check(&pool, &pool::taken(self.advertise.address))?;
-        tell(POOL, Checked::Passed(format!("{} is not in use on this host", pool.pool)));
+        pool::check(&pool, &pool::used_subnets(self.advertise.address))?;
+        tell(POOL, CheckResult::Passed(format!("{} is not in use on this host", pool.pool)));
         match self.probe(&pool, &terms).await? {
             Ok(outcome) => {
-                let [data_port, mtu] = judge(&outcome)?;
-                tell(DATA_PORT, Checked::Passed(data_port));
-                tell(MTU, Checked::Passed(mtu));
+                let [data_port, mtu] = evaluate(&outcome)?;
+                tell(DATA_PORT, CheckResult::Passed(data_port));
+                tell(MTU, CheckResult::Passed(mtu));
             }
             Err(reason) => tell(DATA_PORT, not_checked(&reason)),
         }
@@ -70,8 +70,8 @@ impl Asked<'_> {
 
     /// Exchanges probes with the manager. The inner error is the reason that probing is not
     /// possible.
-    async fn probe(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<Result<Outcome, String>, DaemonError> {
-        let (ends, local) = match self.ends(pool, terms).await {
+    async fn probe(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<Result<ProbeOutcome, String>, DaemonError> {
+        let (ends, local) = match self.find_endpoints(pool, terms).await {
             Ok(found) => found,
             Err(reason) => {
                 // A port in use keeps the overlay from starting, whether or not the path can be
@@ -82,26 +82,26 @@ impl Asked<'_> {
                 return Ok(Err(reason));
             }
         };
-        let _held = probe::bind_port(ends.port).await.map_err(|reason| ends.taken(&reason))?;
+        let _held = probe::bind_port(ends.port).await.map_err(|reason| ends.port_in_use(&reason))?;
         let nonce: probe::Nonce = rand::random();
         let way = ProbePath { own: local, peer: ends.there.address, port: ends.port, nonce };
         let exchange = match ProbeExchange::open(way, ends.here.mtu).await {
             Ok(exchange) => exchange,
             Err(error) => return Ok(Err(error.to_string())),
         };
-        let (answer, (here, trouble)) = tokio::join!(self.ask(nonce.to_vec()), exchange.run(LISTEN, ()));
+        let (answer, (here, trouble)) = tokio::join!(self.request_probe(nonce.to_vec()), exchange.run(LISTEN_DURATION, ()));
         let answer = answer?.unwrap_or_default();
         if !answer.not_checked.is_empty() {
             return Ok(Err(answer.not_checked));
         }
         let there = ReceivedProbes { small: answer.small_arrived, full: answer.full_arrived };
         let there_trouble = Some(answer.trouble).filter(|trouble| !trouble.is_empty());
-        Ok(Ok(Outcome { ends, here, there, here_trouble: trouble, there_trouble }))
+        Ok(Ok(ProbeOutcome { ends, here, there, here_trouble: trouble, there_trouble }))
     }
 
     /// Returns the two endpoints of the probes and this host's source address, which differs from
     /// its advertise address behind NAT. The error is the reason that probing is not possible.
-    async fn ends(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<(Ends, Ipv4Addr), String> {
+    async fn find_endpoints(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<(ProbeEndpoints, Ipv4Addr), String> {
         if !terms.not_checked.is_empty() {
             return Err(terms.not_checked.clone());
         }
@@ -114,8 +114,8 @@ impl Asked<'_> {
         }
         let found = probe::overlay_interface(own, Some(there)).await.map_err(|error| error.to_string())?;
         let Interface { name, address: local, mtu } = found.ok_or_else(|| format!("this host has no route to {there}"))?;
-        let (here, there) = (End { address: own, mtu }, End { address: there, mtu: terms.mtu });
-        Ok((Ends { here, there, interface: name, port: pool.data_port }, local))
+        let (here, there) = (ProbeEndpoint { address: own, mtu }, ProbeEndpoint { address: there, mtu: terms.mtu });
+        Ok((ProbeEndpoints { here, there, interface: name, port: pool.data_port }, local))
     }
 
     /// Returns whether the manager runs in this host's network namespace, in which case its overlay
@@ -130,7 +130,7 @@ impl Asked<'_> {
 
     /// Requests probes from the manager, or only the probe parameters if `nonce` is empty. Returns
     /// `None` if the manager does not implement the request.
-    async fn ask(&self, nonce: Vec<u8>) -> Result<Option<pb::ProbeResponse>, DaemonError> {
+    async fn request_probe(&self, nonce: Vec<u8>) -> Result<Option<pb::ProbeResponse>, DaemonError> {
         let address = self.advertise.address.ip().to_string();
         let request = pb::ProbeRequest { token: self.token.to_owned(), address, nonce };
         let mut client = CaClient::new(self.channel.clone());
@@ -143,6 +143,6 @@ impl Asked<'_> {
     }
 }
 
-fn not_checked(reason: &str) -> Checked {
-    Checked::Skipped(format!("not checked: {reason}"))
+fn not_checked(reason: &str) -> CheckResult {
+    CheckResult::Skipped(format!("not checked: {reason}"))
 }

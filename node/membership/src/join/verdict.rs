@@ -8,7 +8,7 @@ use cluster_network::probe::ReceivedProbes;
 
 /// One endpoint of the probed path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct End {
+pub(super) struct ProbeEndpoint {
     pub(super) address: Ipv4Addr,
     /// The MTU of the endpoint's interface, which is the size of its large probes.
     pub(super) mtu: u32,
@@ -16,9 +16,9 @@ pub(super) struct End {
 
 /// The probed path between this host and the manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ends {
-    pub(super) here: End,
-    pub(super) there: End,
+pub(super) struct ProbeEndpoints {
+    pub(super) here: ProbeEndpoint,
+    pub(super) there: ProbeEndpoint,
     /// This host's interface.
     pub(super) interface: String,
     /// The overlay's UDP port on both hosts.
@@ -27,8 +27,8 @@ pub(super) struct Ends {
 
 /// The result of a probe exchange.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Outcome {
-    pub(super) ends: Ends,
+pub(super) struct ProbeOutcome {
+    pub(super) ends: ProbeEndpoints,
     /// The probes that this host received from the manager.
     pub(super) here: ReceivedProbes,
     /// The probes that the manager received from this host.
@@ -39,9 +39,9 @@ pub(super) struct Outcome {
     pub(super) there_trouble: Option<String>,
 }
 
-impl Ends {
+impl ProbeEndpoints {
     /// Returns the error for an overlay port that another program on this host uses.
-    pub(super) fn taken(&self, how: &str) -> ApiError {
+    pub(super) fn port_in_use(&self, how: &str) -> ApiError {
         let port = self.port;
         failed(
             format!(
@@ -57,15 +57,15 @@ impl Ends {
 ///
 /// # Errors
 /// The port is blocked, or MTU-sized packets are dropped, in either direction.
-pub(super) fn judge(outcome: &Outcome) -> Result<[String; 2], ApiError> {
-    let Ends { here, there, port, .. } = &outcome.ends;
+pub(super) fn evaluate(outcome: &ProbeOutcome) -> Result<[String; 2], ApiError> {
+    let ProbeEndpoints { here, there, port, .. } = &outcome.ends;
     // A probe of either size proves that the port is open.
     let passes = |arrived: ReceivedProbes| arrived.small || arrived.full;
     if !passes(outcome.here) || !passes(outcome.there) {
-        return Err(closed(outcome, passes(outcome.here), passes(outcome.there)));
+        return Err(port_blocked(outcome, passes(outcome.here), passes(outcome.there)));
     }
     if !outcome.here.full || !outcome.there.full {
-        return Err(narrow(outcome));
+        return Err(mtu_mismatch(outcome));
     }
     let size = here.mtu.min(there.mtu);
     Ok([
@@ -75,7 +75,7 @@ pub(super) fn judge(outcome: &Outcome) -> Result<[String; 2], ApiError> {
 }
 
 /// Returns the error for a port that is blocked in one or both directions.
-fn closed(outcome: &Outcome, arrives_here: bool, arrives_there: bool) -> ApiError {
+fn port_blocked(outcome: &ProbeOutcome, arrives_here: bool, arrives_there: bool) -> ApiError {
     let (here, there, port) = (outcome.ends.here.address, outcome.ends.there.address, outcome.ends.port);
     let (this, manager) = (format!("this host ({here})"), format!("the manager's host ({there})"));
     let way = match (arrives_here, arrives_there) {
@@ -100,9 +100,9 @@ fn closed(outcome: &Outcome, arrives_here: bool, arrives_there: bool) -> ApiErro
 }
 
 /// Returns the error for a path that carries small packets but drops MTU-sized ones.
-fn narrow(outcome: &Outcome) -> ApiError {
-    let Ends { here, there, interface, .. } = &outcome.ends;
-    let lost = |from: &End, to: &End| format!("of {} bytes from {} to {}", from.mtu, from.address, to.address);
+fn mtu_mismatch(outcome: &ProbeOutcome) -> ApiError {
+    let ProbeEndpoints { here, there, interface, .. } = &outcome.ends;
+    let lost = |from: &ProbeEndpoint, to: &ProbeEndpoint| format!("of {} bytes from {} to {}", from.mtu, from.address, to.address);
     let ways: Vec<String> = [(outcome.here.full, lost(there, here)), (outcome.there.full, lost(here, there))]
         .into_iter()
         .filter_map(|(passes, way)| (!passes).then_some(way))
@@ -136,73 +136,73 @@ mod tests {
     const SMALL: ReceivedProbes = ReceivedProbes { small: true, full: false };
     const NONE: ReceivedProbes = ReceivedProbes { small: false, full: false };
 
-    fn outcome(here: ReceivedProbes, there: ReceivedProbes) -> Outcome {
-        let ends = Ends {
-            here: End { address: Ipv4Addr::new(10, 0, 0, 2), mtu: 1500 },
-            there: End { address: Ipv4Addr::new(10, 0, 0, 1), mtu: 9000 },
+    fn outcome(here: ReceivedProbes, there: ReceivedProbes) -> ProbeOutcome {
+        let ends = ProbeEndpoints {
+            here: ProbeEndpoint { address: Ipv4Addr::new(10, 0, 0, 2), mtu: 1500 },
+            there: ProbeEndpoint { address: Ipv4Addr::new(10, 0, 0, 1), mtu: 9000 },
             interface: "eth0".to_owned(),
             port: 4789,
         };
-        Outcome { ends, here, there, here_trouble: None, there_trouble: None }
+        ProbeOutcome { ends, here, there, here_trouble: None, there_trouble: None }
     }
 
-    fn words(outcome: &Outcome) -> (String, String) {
-        let error = judge(outcome).unwrap_err();
+    fn message_and_hint(outcome: &ProbeOutcome) -> (String, String) {
+        let error = evaluate(outcome).unwrap_err();
         (error.message, error.hint.unwrap())
     }
 
     #[test]
-    fn what_passes_is_told() {
-        let [data_port, mtu] = judge(&outcome(ALL, ALL)).unwrap();
+    fn passed_checks_are_reported() {
+        let [data_port, mtu] = evaluate(&outcome(ALL, ALL)).unwrap();
         assert_eq!(data_port, "UDP 4789 is open both ways between 10.0.0.2 and 10.0.0.1");
         assert_eq!(mtu, "packets of 1500 bytes pass both ways");
         let lost_a_small_one = ReceivedProbes { small: false, full: true };
-        assert!(judge(&outcome(lost_a_small_one, ALL)).is_ok());
+        assert!(evaluate(&outcome(lost_a_small_one, ALL)).is_ok());
     }
 
     #[test]
-    fn each_direction_has_its_words() {
-        let (what, fix) = words(&outcome(NONE, ALL));
+    fn errors_name_the_blocked_direction() {
+        let (what, fix) = message_and_hint(&outcome(NONE, ALL));
         assert!(what.contains("no packet from the manager's host (10.0.0.1) arrives at UDP port 4789 of this host (10.0.0.2)"), "{what}");
         assert_eq!(
             fix,
             "allow UDP 4789 from 10.0.0.1 in the firewall of this host and in any firewall between the hosts; nothing was changed"
         );
-        let (what, fix) = words(&outcome(ALL, NONE));
+        let (what, fix) = message_and_hint(&outcome(ALL, NONE));
         assert!(what.contains("no packet from this host (10.0.0.2) arrives at UDP port 4789 of the manager's host (10.0.0.1)"), "{what}");
         assert!(fix.contains("from 10.0.0.2 in the firewall of the manager's host 10.0.0.1"), "{fix}");
-        assert!(words(&outcome(NONE, NONE)).0.contains("in both directions"));
+        assert!(message_and_hint(&outcome(NONE, NONE)).0.contains("in both directions"));
     }
 
     #[test]
-    fn what_kept_a_host_from_sending_is_told_where_it_matters() {
-        let troubled = |here, there| Outcome {
+    fn send_errors_are_reported_for_the_blocked_direction() {
+        let troubled = |here, there| ProbeOutcome {
             here_trouble: Some("not permitted".to_owned()),
             there_trouble: Some("too long".to_owned()),
             ..outcome(here, there)
         };
-        let (what, _) = words(&troubled(ALL, NONE));
+        let (what, _) = message_and_hint(&troubled(ALL, NONE));
         assert!(what.ends_with("(this host (10.0.0.2) could not send: not permitted)"), "{what}");
-        let (what, _) = words(&troubled(NONE, SMALL));
+        let (what, _) = message_and_hint(&troubled(NONE, SMALL));
         assert!(what.ends_with("(the manager's host (10.0.0.1) could not send: too long)"), "{what}");
     }
 
     #[test]
-    fn a_narrow_way_names_the_sizes_and_the_interface() {
-        let (what, fix) = words(&outcome(SMALL, ALL));
+    fn mtu_errors_name_the_sizes_and_the_interface() {
+        let (what, fix) = message_and_hint(&outcome(SMALL, ALL));
         assert!(what.contains("packets of 9000 bytes from 10.0.0.1 to 10.0.0.2 are dropped"), "{what}");
         assert!(what.contains("1500 on eth0 of this host") && !what.contains("from 10.0.0.2"), "{what}");
         assert!(fix.contains("the same MTU") && fix.contains("dev eth0"), "{fix}");
         let mut same = outcome(SMALL, SMALL);
         same.ends.there.mtu = 1500;
-        let (what, fix) = words(&same);
+        let (what, fix) = message_and_hint(&same);
         assert!(what.contains("from 10.0.0.1 to 10.0.0.2 and of 1500 bytes from 10.0.0.2 to 10.0.0.1"), "{what}");
         assert!(fix.contains("to the MTU of the network between them"), "{fix}");
     }
 
     #[test]
-    fn a_port_that_is_taken_names_who_has_it() {
-        let error = outcome(ALL, ALL).ends.taken("taken by `dockerd` (process 7)");
+    fn a_port_conflict_names_the_owner() {
+        let error = outcome(ALL, ALL).ends.port_in_use("taken by `dockerd` (process 7)");
         assert!(error.message.contains("UDP port 4789 of this host (10.0.0.2) is taken by `dockerd` (process 7)"), "{error}");
     }
 }

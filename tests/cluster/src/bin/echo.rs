@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{SigSet, Signal};
 
 /// The longest time to keep serving after SIGTERM.
-const FAREWELL: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the server must be idle before it exits. A connection may still be waiting to be
 /// accepted.
-const QUIET: Duration = Duration::from_millis(200);
-const PORT: u16 = 80;
+const IDLE_PERIOD: Duration = Duration::from_millis(200);
+const DEFAULT_PORT: u16 = 80;
 
 /// The state shared by all connections.
 #[derive(Default)]
@@ -37,10 +37,10 @@ fn main() -> ExitCode {
     let probe = words.first().is_some_and(|word| word == "--probe");
     let mut ports: Vec<u16> = words.iter().skip(usize::from(probe)).map(|word| word.parse().expect("a port")).collect();
     if ports.is_empty() {
-        ports.push(PORT);
+        ports.push(DEFAULT_PORT);
     }
     if probe {
-        return answers(ports[0]);
+        return health_check(ports[0]);
     }
     // Block the signal before any thread starts, so that only the wait below receives it.
     let mut signals = SigSet::empty();
@@ -54,15 +54,15 @@ fn main() -> ExitCode {
         println!("{} serves port {port}", server.name);
         let (accepting, answering) = (Arc::clone(&server), Arc::clone(&server));
         std::thread::spawn(move || accepting.accept(&listener, port));
-        std::thread::spawn(move || answering.answer(&datagrams, port));
+        std::thread::spawn(move || answering.serve_udp(&datagrams, port));
     }
     signals.wait().expect("a signal");
-    server.farewell();
+    server.shut_down();
     ExitCode::SUCCESS
 }
 
 /// Checks that this server responds on a local port.
-fn answers(port: u16) -> ExitCode {
+fn health_check(port: u16) -> ExitCode {
     let ask = || -> std::io::Result<bool> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.write_all(b"GET / HTTP/1.1\r\nHost: echo\r\nConnection: close\r\n\r\n")?;
@@ -96,13 +96,13 @@ impl Server {
     }
 
     /// Replies to each datagram with one datagram.
-    fn answer(&self, datagrams: &UdpSocket, port: u16) {
+    fn serve_udp(&self, datagrams: &UdpSocket, port: u16) {
         while let Ok((_, client)) = datagrams.recv_from(&mut [0; 64]) {
-            let _ = datagrams.send_to(self.says(client.ip(), port).as_bytes(), client);
+            let _ = datagrams.send_to(self.response_body(client.ip(), port).as_bytes(), client);
         }
     }
 
-    fn says(&self, client: IpAddr, port: u16) -> String {
+    fn response_body(&self, client: IpAddr, port: u16) -> String {
         format!("container {}\nclient {client}\nport {port}\n", self.name)
     }
 
@@ -125,7 +125,7 @@ impl Server {
                 }
             }
             let close = wants_close || self.stopping.load(Ordering::SeqCst);
-            let body = self.says(client, port);
+            let body = self.response_body(client, port);
             let connection = if close { "close" } else { "keep-alive" };
             let length = body.len();
             stream
@@ -136,11 +136,11 @@ impl Server {
         }
     }
 
-    fn farewell(&self) {
+    fn shut_down(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         let began = Instant::now();
         let mut quiet_since = Instant::now();
-        while began.elapsed() < FAREWELL && quiet_since.elapsed() < QUIET {
+        while began.elapsed() < SHUTDOWN_TIMEOUT && quiet_since.elapsed() < IDLE_PERIOD {
             if self.connected.load(Ordering::SeqCst) > 0 {
                 quiet_since = Instant::now();
             }

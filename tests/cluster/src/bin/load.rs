@@ -24,13 +24,13 @@ use std::time::{Duration, Instant, SystemTime};
 use serde_json::{Value, json};
 
 /// The timeout for connecting, and for each response.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The number of failures that are reported in detail. All failures are counted.
-const TOLD: usize = 2000;
+const MAX_REPORTED_FAILURES: usize = 2000;
 
 /// How requests reach the server.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum ConnectionMode {
     Keep,
     New,
     Udp,
@@ -59,7 +59,7 @@ impl Pace {
 
 /// The results of a worker's requests.
 #[derive(Default)]
-struct Count {
+struct RequestStats {
     answers: u64,
     failures: Vec<Value>,
     containers: BTreeMap<String, u64>,
@@ -68,7 +68,7 @@ struct Count {
 }
 
 /// A connection, and the container that responded on it.
-struct Open {
+struct OpenConnection {
     reader: BufReader<TcpStream>,
     container: String,
 }
@@ -79,9 +79,9 @@ fn main() {
         panic!("load ADDRESS:PORT CONNECTIONS REQUESTS|- keep|new|udp [PAUSE [RATE]]");
     };
     let way = match way.as_str() {
-        "keep" => Way::Keep,
-        "new" => Way::New,
-        "udp" => Way::Udp,
+        "keep" => ConnectionMode::Keep,
+        "new" => ConnectionMode::New,
+        "udp" => ConnectionMode::Udp,
         other => panic!("invalid mode `{other}`: use keep, new or udp"),
     };
     let rate = pause.get(1).map(|text| Duration::from_secs(1) / text.parse().expect("requests per second"));
@@ -104,11 +104,11 @@ fn main() {
             std::thread::spawn(move || work(address, way, || pace.wait(began, &turns), &left, &stop))
         })
         .collect();
-    let mut total = Count::default();
+    let mut total = RequestStats::default();
     for worker in workers {
         total.add(worker.join().expect("a worker"));
     }
-    let told: Vec<&Value> = total.failures.iter().take(TOLD).collect();
+    let told: Vec<&Value> = total.failures.iter().take(MAX_REPORTED_FAILURES).collect();
     println!(
         "{}",
         json!({
@@ -120,23 +120,30 @@ fn main() {
 }
 
 /// Sends requests until none are left or `stop` is set.
-fn work(address: SocketAddr, way: Way, wait: impl Fn(), left: &AtomicU64, stop: &AtomicBool) -> Count {
-    let mut count = Count::default();
+fn work(address: SocketAddr, way: ConnectionMode, wait: impl Fn(), left: &AtomicU64, stop: &AtomicBool) -> RequestStats {
+    let mut count = RequestStats::default();
     let mut connection = None;
     wait();
     while !stop.load(Ordering::SeqCst) && left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
         let asked_ms = unix_ms();
         // On a reused connection, the container that should respond is known.
-        let container = connection.as_ref().map(|open: &Open| open.container.clone());
-        let answer = if way == Way::Udp { ask_by_datagram(address) } else { ask(&mut connection, address, way == Way::Keep) };
+        let container = connection.as_ref().map(|open: &OpenConnection| open.container.clone());
+        let answer = if way == ConnectionMode::Udp {
+            request_over_udp(address)
+        } else {
+            request_over_tcp(&mut connection, address, way == ConnectionMode::Keep)
+        };
         match answer {
             Ok(body) => {
-                let container = count.take(&body);
+                let container = count.record(&body);
                 connection.iter_mut().for_each(|open| container.clone_into(&mut open.container));
             }
             Err(error) => {
                 // The local port identifies the connection in the hosts' conntrack tables.
-                let port = connection.take().and_then(|open: Open| open.reader.get_ref().local_addr().ok()).map(|address| address.port());
+                let port = connection
+                    .take()
+                    .and_then(|open: OpenConnection| open.reader.get_ref().local_addr().ok())
+                    .map(|address| address.port());
                 let (failed_ms, error) = (unix_ms(), error.to_string());
                 count
                     .failures
@@ -149,10 +156,10 @@ fn work(address: SocketAddr, way: Way, wait: impl Fn(), left: &AtomicU64, stop: 
 }
 
 /// Sends one datagram and waits for the reply.
-fn ask_by_datagram(address: SocketAddr) -> std::io::Result<String> {
+fn request_over_udp(address: SocketAddr) -> std::io::Result<String> {
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.connect(address)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     socket.send(b"who")?;
     let mut body = [0; 512];
     let length = socket.recv(&mut body)?;
@@ -160,12 +167,12 @@ fn ask_by_datagram(address: SocketAddr) -> std::io::Result<String> {
 }
 
 /// Sends one HTTP request and reads the complete response.
-fn ask(connection: &mut Option<Open>, address: SocketAddr, keep: bool) -> std::io::Result<String> {
+fn request_over_tcp(connection: &mut Option<OpenConnection>, address: SocketAddr, keep: bool) -> std::io::Result<String> {
     if connection.is_none() {
-        let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let stream = TcpStream::connect_timeout(&address, REQUEST_TIMEOUT)?;
+        stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
         stream.set_nodelay(true)?;
-        *connection = Some(Open { reader: BufReader::new(stream), container: String::new() });
+        *connection = Some(OpenConnection { reader: BufReader::new(stream), container: String::new() });
     }
     let reader = &mut connection.as_mut().expect("the connection was just opened").reader;
     let wish = if keep { "keep-alive" } else { "close" };
@@ -198,9 +205,9 @@ fn unix_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Count {
+impl RequestStats {
     /// Counts a response and returns the container that sent it.
-    fn take<'a>(&mut self, body: &'a str) -> &'a str {
+    fn record<'a>(&mut self, body: &'a str) -> &'a str {
         self.answers += 1;
         let mut container = "";
         for line in body.lines() {

@@ -36,13 +36,13 @@ async fn main() -> anyhow::Result<()> {
         stream.set_nodelay(true)?;
         tokio::spawn(async {
             Builder::new(TokioExecutor::new())
-                .serve_connection_with_upgrades(TokioIo::new(stream), hyper::service::service_fn(answer))
+                .serve_connection_with_upgrades(TokioIo::new(stream), hyper::service::service_fn(handle_request))
                 .await
         });
     }
 }
 
-async fn answer(request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
+async fn handle_request(request: Request<Incoming>) -> anyhow::Result<Response<Body>> {
     static PAGES: AtomicU64 = AtomicU64::new(0);
     match request.uri().path() {
         "/events" => {

@@ -46,7 +46,7 @@ const KINDS: [(&str, u64); 9] = [
     ("grpc", 20),
 ];
 /// A request that takes longer counts as lost.
-const PATIENCE: Duration = Duration::from_secs(45);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 
 type Tls = tokio_rustls::client::TlsStream<TcpStream>;
 
@@ -97,9 +97,9 @@ impl Visitor {
     async fn run(mut self) {
         loop {
             self.asked = now();
-            let (kind, error) = match soon(TcpStream::connect((self.address.as_str(), 443))).await {
+            let (kind, error) = match with_timeout(TcpStream::connect((self.address.as_str(), 443))).await {
                 Err(error) => ("connect", error),
-                Ok(stream) => match self.visit(stream).await {
+                Ok(stream) => match self.use_connection(stream).await {
                     Ok(()) => continue,
                     Err(error) => (self.kind, error),
                 },
@@ -112,26 +112,26 @@ impl Visitor {
     }
 
     /// Sends requests over one connection until it closes.
-    async fn visit(&mut self, stream: TcpStream) -> Result<()> {
+    async fn use_connection(&mut self, stream: TcpStream) -> Result<()> {
         stream.set_nodelay(true)?;
-        let stream = soon(self.tls.connect(self.name.clone().try_into()?, stream)).await?;
+        let stream = with_timeout(self.tls.connect(self.name.clone().try_into()?, stream)).await?;
         match self.kind {
-            "websocket" => self.chat(stream).await,
-            "get-h2" | "post-h2" | "grpc" => self.speak_two(stream).await,
-            _ => self.speak_one(stream).await,
+            "websocket" => self.run_websocket(stream).await,
+            "get-h2" | "post-h2" | "grpc" => self.run_http2(stream).await,
+            _ => self.run_http1(stream).await,
         }
     }
 
-    async fn speak_one(&mut self, stream: Tls) -> Result<()> {
+    async fn run_http1(&mut self, stream: Tls) -> Result<()> {
         let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(driver);
         loop {
             sender.ready().await.context("the connection was closed without notice")?;
             let (request, bytes) = self.request()?;
-            let answer = soon(sender.send_request(request)).await?;
+            let answer = with_timeout(sender.send_request(request)).await?;
             let is_last = self.kind == "post-new" || answer.headers().get("connection").is_some_and(|said| said == "close");
             if self.kind == "events" {
-                self.listen(answer).await?
+                self.read_events(answer).await?
             } else {
                 check(answer, bytes).await?
             }
@@ -142,17 +142,17 @@ impl Visitor {
         }
     }
 
-    async fn speak_two(&mut self, stream: Tls) -> Result<()> {
+    async fn run_http2(&mut self, stream: Tls) -> Result<()> {
         let (mut sender, driver) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         tokio::spawn(driver);
         while !sender.is_closed() {
             let (request, bytes) = self.request()?;
             let asked = match self.kind {
-                "grpc" => soon(call(sender.clone(), request.uri().clone())).await,
-                _ => async { check(soon(sender.send_request(request)).await?, bytes).await }.await,
+                "grpc" => with_timeout(call(sender.clone(), request.uri().clone())).await,
+                _ => async { check(with_timeout(sender.send_request(request)).await?, bytes).await }.await,
             };
             match asked {
-                Err(error) if is_unbegun(&error) => break,
+                Err(error) if is_unprocessed(&error) => break,
                 asked => asked?,
             }
             self.done(self.kind).await;
@@ -175,9 +175,9 @@ impl Visitor {
     }
 
     /// Reads an event stream. The stream may end, but only cleanly and after a complete event.
-    async fn listen(&mut self, answer: Response<Incoming>) -> Result<()> {
+    async fn read_events(&mut self, answer: Response<Incoming>) -> Result<()> {
         let (mut pieces, mut text, mut number) = (answer.into_data_stream(), String::new(), 0);
-        while let Some(piece) = soon(pieces.try_next()).await? {
+        while let Some(piece) = with_timeout(pieces.try_next()).await? {
             text += str::from_utf8(&piece)?;
             while let Some(rest) = text.strip_prefix(&format!("data: {number}\n\n")) {
                 (text, number) = (rest.to_owned(), number + 1);
@@ -190,12 +190,12 @@ impl Visitor {
 
     /// Exchanges WebSocket messages. The server may close the socket, but only with code 1012
     /// (service restart).
-    async fn chat(&mut self, stream: Tls) -> Result<()> {
-        let (mut socket, _) = soon(tokio_tungstenite::client_async(format!("wss://{}/socket", self.name), stream)).await?;
+    async fn run_websocket(&mut self, stream: Tls) -> Result<()> {
+        let (mut socket, _) = with_timeout(tokio_tungstenite::client_async(format!("wss://{}/socket", self.name), stream)).await?;
         loop {
             let said = Message::text(self.asked.to_string());
             socket.send(said.clone()).await?;
-            match soon(socket.try_next()).await? {
+            match with_timeout(socket.try_next()).await? {
                 Some(heard) if heard == said => self.done("(messages within)").await,
                 Some(Message::Close(Some(frame))) if u16::from(frame.code) == 1012 => break,
                 other => bail!("{other:?}"),
@@ -224,7 +224,7 @@ impl Visitor {
 }
 
 async fn check(answer: Response<Incoming>, bytes: usize) -> Result<()> {
-    let (status, text) = (answer.status(), soon(answer.collect()).await?.to_bytes());
+    let (status, text) = (answer.status(), with_timeout(answer.collect()).await?.to_bytes());
     ensure!(status == 200 && text.starts_with(format!("{bytes} bytes").as_bytes()), "{status} {text:?}");
     Ok(())
 }
@@ -248,13 +248,13 @@ async fn call(mut sender: http2::SendRequest<Body>, origin: http::Uri) -> Result
 
 /// Returns whether the server did not process the request because it had sent GOAWAY (RFC 9113,
 /// 8.7).
-fn is_unbegun(error: &anyhow::Error) -> bool {
+fn is_unprocessed(error: &anyhow::Error) -> bool {
     let is_goodbye = |said: &h2::Error| said.is_go_away() && said.reason() == Some(h2::Reason::NO_ERROR);
     error.chain().any(|cause| cause.downcast_ref().is_some_and(is_goodbye) || cause.downcast_ref().is_some_and(hyper::Error::is_canceled))
 }
 
-async fn soon<T, E: Into<anyhow::Error>>(work: impl Future<Output = Result<T, E>>) -> Result<T> {
-    timeout(PATIENCE, work).await?.map_err(Into::into)
+async fn with_timeout<T, E: Into<anyhow::Error>>(work: impl Future<Output = Result<T, E>>) -> Result<T> {
+    timeout(REQUEST_TIMEOUT, work).await?.map_err(Into::into)
 }
 
 fn now() -> u128 {

@@ -11,7 +11,7 @@ const KILLS: usize = 20;
 fn a_killed_daemon_finds_its_containers_again() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     let replicas = CONTAINERS.to_string();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", &replicas, "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", &replicas, "web"]);
     let before = containers(&lab, "m1", "web");
     assert_eq!(before.len(), CONTAINERS);
     for _ in 0..KILLS {
@@ -23,19 +23,19 @@ fn a_killed_daemon_finds_its_containers_again() {
 }
 
 /// The duration of an upgrade, which is much longer than the heartbeat timeout.
-const RESTART: Duration = Duration::from_secs(12);
+const SLOW_RESTART_DURATION: Duration = Duration::from_secs(12);
 
 #[test]
-fn what_runs_once_runs_once_while_a_daemon_is_restarted_slowly() {
+fn a_single_replica_is_not_duplicated_during_a_slow_daemon_restart() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--constraint", "node.role==worker", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--constraint", "node.role==worker", "web"]);
     let before = containers(&lab, "m1", "web");
     let (host, other) = if serving(&lab, "w1") == 1 { ("w1", "w2") } else { ("w2", "w1") };
     lab.kill_daemon(host, "TERM");
     let stopped = Instant::now();
     lab.until("the simulated upgrade is over", || {
         assert_eq!((serving(&lab, host), serving(&lab, other)), (1, 0), "after {:?}", stopped.elapsed());
-        (stopped.elapsed() > RESTART).then_some(())
+        (stopped.elapsed() > SLOW_RESTART_DURATION).then_some(())
     });
     lab.start(host);
     lab.until_running("m1", "web", 1);
@@ -46,13 +46,13 @@ fn what_runs_once_runs_once_while_a_daemon_is_restarted_slowly() {
 fn no_line_is_lost_while_the_daemon_is_away() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     let count = "i=0; while :; do i=$((i+1)); echo line $i; sleep 0.02; done";
-    lab.must("m1", &["service", "create", "--name", "count", "--entrypoint", "/bin/sh", "web", "-c", count]);
+    lab.run_ok("m1", &["service", "create", "--name", "count", "--entrypoint", "/bin/sh", "web", "-c", count]);
     for _ in 0..3 {
         lab.kill_daemon("m1", "KILL");
         lab.start("m1");
     }
     lab.until_running("m1", "count", 1);
-    let logs = lab.must("m1", &["service", "logs", "--raw", "count"]);
+    let logs = lab.run_ok("m1", &["service", "logs", "--raw", "count"]);
     assert_eq!(logs.err, "", "the command waits for a daemon that has just started");
     for (expected, line) in logs.out.lines().enumerate() {
         assert_eq!(line, format!("line {}", expected + 1));
@@ -61,9 +61,9 @@ fn no_line_is_lost_while_the_daemon_is_away() {
 }
 
 #[test]
-fn a_host_that_lost_its_power_leaves_nothing_and_starts_its_share_anew() {
+fn a_host_restarts_its_tasks_after_a_power_loss() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     let before = containers(&lab, "m1", "web");
     lab.power_off("w1");
     lab.power_on("w1");

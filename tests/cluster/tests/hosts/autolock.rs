@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use cluster_lab::{Answer, Lab, binary, containers};
+use cluster_lab::{CommandOutput, Lab, binary, containers};
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 /// The value of a service label. It is in the Raft log, but is not needed to run containers.
@@ -13,26 +13,26 @@ const CANARY: &str = "what-no-disk-says";
 
 /// Returns whether a file, or any file in a directory, contains `text`. Returns false for a missing
 /// path.
-fn holds(path: &Path, text: &str) -> bool {
+fn contains_text(path: &Path, text: &str) -> bool {
     Command::new("grep").args(["-rqaF", "--", text]).arg(path).stderr(Stdio::null()).status().is_ok_and(|found| found.success())
 }
 
 /// Asserts that no manager's disk has the label or a private key in plaintext.
-fn nothing_is_open(lab: &Lab) {
+fn assert_no_plaintext(lab: &Lab) {
     for host in MANAGERS {
         let disk = lab.disk(host);
         assert!(disk.join("keyring.json").exists() && disk.join("raft").exists(), "{host} is a manager");
         for part in ["raft", "raft.before", "identity.json", "keyring.json"] {
             for text in [CANARY, "PRIVATE KEY"] {
-                assert!(!holds(&disk.join(part), text), "{host} has {text} in {part}");
+                assert!(!contains_text(&disk.join(part), text), "{host} has {text} in {part}");
             }
         }
-        assert!(!holds(&disk, CANARY), "{host} has the label somewhere");
-        assert!(holds(&disk, "BEGIN CERTIFICATE"), "the search finds plaintext that exists");
+        assert!(!contains_text(&disk, CANARY), "{host} has the label somewhere");
+        assert!(contains_text(&disk, "BEGIN CERTIFICATE"), "the search finds plaintext that exists");
     }
 }
 
-fn unlock(lab: &Lab, host: &str, key: &str) -> Answer {
+fn unlock(lab: &Lab, host: &str, key: &str) -> CommandOutput {
     lab.shell(host, &format!("echo {key} | {} unlock", binary().display()))
 }
 
@@ -40,7 +40,7 @@ fn unlock(lab: &Lab, host: &str, key: &str) -> Answer {
 fn until_locked_with(lab: &Lab, host: &str, key: &str) {
     let checksum = key.rsplit('-').next().unwrap_or_default();
     lab.until(&format!("{host} is locked with the key -{checksum}"), || {
-        holds(&lab.disk(host).join("keyring.json"), checksum).then_some(())
+        contains_text(&lab.disk(host).join("keyring.json"), checksum).then_some(())
     });
 }
 
@@ -60,26 +60,26 @@ fn restart(lab: &mut Lab, host: &str) {
 }
 
 #[test]
-fn a_manager_that_starts_again_says_nothing_until_people_unlock_it() {
+fn a_restarted_manager_stays_locked_until_it_is_unlocked() {
     let mut lab = Lab::boot(&["m1", "m2", "m3"]);
     MANAGERS.iter().for_each(|host| lab.start(host));
-    let made = lab.must("m1", &["init", "--name", "lab", "--autolock"]);
+    let made = lab.run_ok("m1", &["init", "--name", "lab", "--autolock"]);
     let first = made.err.split_whitespace().find(|word| word.starts_with("CU1-")).expect("a key").to_owned();
     lab.join("m1", "manager", &["m2", "m3"]);
     MANAGERS.iter().for_each(|host| lab.import(host));
     let label = format!("canary={CANARY}");
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "--label", &label, "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "--label", &label, "web"]);
     MANAGERS.iter().for_each(|host| until_locked_with(&lab, host, &first));
-    nothing_is_open(&lab);
-    assert!(lab.must("m1", &["status"]).out.contains("autolock"));
-    assert_eq!(lab.must("m1", &["unlock-key", "-q"]).out.trim(), first);
+    assert_no_plaintext(&lab);
+    assert!(lab.run_ok("m1", &["status"]).out.contains("autolock"));
+    assert_eq!(lab.run_ok("m1", &["unlock-key", "-q"]).out.trim(), first);
 
     killed_and_unlocked(&mut lab, &first);
     let second = rotated_while_one_is_away(&mut lab, &first);
-    passed_on(&lab);
+    key_survives_an_upgrade(&lab);
     demoted(&lab);
     let third = turned_off_and_on(&mut lab, &second);
-    given_up(&mut lab, &third);
+    leaves_without_the_key(&mut lab, &third);
 }
 
 fn killed_and_unlocked(lab: &mut Lab, key: &str) {
@@ -87,27 +87,27 @@ fn killed_and_unlocked(lab: &mut Lab, key: &str) {
     assert_eq!(before.len(), 3);
     restart(lab, "m2");
     for words in [&["node", "ls"][..], &["service", "ls"], &["image", "ls"], &["status"]] {
-        let answer = lab.ask("m2", words);
+        let answer = lab.try_run("m2", words);
         assert!(answer.code != 0 && answer.err.contains("is locked") && answer.err.contains("fix:   cluster unlock"), "{answer:?}");
     }
     let other = lab.disk("m2").display().to_string();
-    assert_ne!(lab.ask("m2", &["-H", &lab.address("m1"), "--identity", &other, "node", "ls"]).code, 0, "its identity is encrypted too");
+    assert_ne!(lab.try_run("m2", &["-H", &lab.address("m1"), "--identity", &other, "node", "ls"]).code, 0, "its identity is encrypted too");
     let mistyped = unlock(lab, "m2", &key.replacen(|letter: char| letter.is_ascii_digit(), "x", 3));
     assert!(mistyped.code != 0 && mistyped.err.contains("not an unlock key"), "{mistyped:?}");
     assert_eq!(unlock(lab, "m2", key).code, 0, "{}", lab.logs());
-    lab.must("m2", &["node", "ls"]);
+    lab.run_ok("m2", &["node", "ls"]);
     let again = unlock(lab, "m2", key);
     assert!(again.code != 0 && again.err.contains("not locked"), "{again:?}");
     until_reachable(lab, "m2");
     assert_eq!(containers(lab, "m1", "web"), before, "the containers kept running");
-    assert!(!holds(&lab.folder().join("m2.log"), key), "the key is in no log");
+    assert!(!contains_text(&lab.directory().join("m2.log"), key), "the key is in no log");
 }
 
 /// A manager that missed a rotation unlocks with the old key, and requires the new key from then
 /// on.
 fn rotated_while_one_is_away(lab: &mut Lab, old: &str) -> String {
     lab.kill_daemon("m3", "KILL");
-    let new = lab.must("m1", &["unlock-key", "--rotate", "-q"]).out.trim().to_owned();
+    let new = lab.run_ok("m1", &["unlock-key", "--rotate", "-q"]).out.trim().to_owned();
     assert_ne!(new, old);
     ["m1", "m2"].iter().for_each(|host| until_locked_with(lab, host, &new));
     lab.start_locked("m3");
@@ -123,51 +123,51 @@ fn rotated_while_one_is_away(lab: &mut Lab, old: &str) -> String {
 }
 
 /// A daemon that upgrades in place does not have to be unlocked.
-fn passed_on(lab: &Lab) {
-    let lives = || std::fs::read_to_string(lab.folder().join("m2.log")).unwrap_or_default().matches("the daemon is ready").count();
+fn key_survives_an_upgrade(lab: &Lab) {
+    let lives = || std::fs::read_to_string(lab.directory().join("m2.log")).unwrap_or_default().matches("the daemon is ready").count();
     let before = lives();
     lab.shell("m2", "kill -USR2 $(cat /run/daemon.pid)");
     lab.until("it runs again", || (lives() > before).then_some(()));
-    lab.must("m2", &["node", "ls"]);
+    lab.run_ok("m2", &["node", "ls"]);
     until_reachable(lab, "m2");
 }
 
 /// A demoted manager keeps no encrypted data.
 fn demoted(lab: &Lab) {
-    lab.until("the demotion is accepted", || (lab.ask("m1", &["node", "demote", "m2"]).code == 0).then_some(()));
+    lab.until("the demotion is accepted", || (lab.try_run("m1", &["node", "demote", "m2"]).code == 0).then_some(()));
     let disk = lab.disk("m2");
     lab.until("its keys and its log are gone", || (!disk.join("keyring.json").exists() && !disk.join("raft").exists()).then_some(()));
-    assert!(holds(&disk.join("identity.json"), "PRIVATE KEY"), "it starts without a key");
-    lab.until("the promotion is accepted", || (lab.ask("m1", &["node", "promote", "m2"]).code == 0).then_some(()));
+    assert!(contains_text(&disk.join("identity.json"), "PRIVATE KEY"), "it starts without a key");
+    lab.until("the promotion is accepted", || (lab.try_run("m1", &["node", "promote", "m2"]).code == 0).then_some(()));
     lab.until("it is a Raft member", || disk.join("keyring.json").exists().then_some(()));
     until_reachable(lab, "m2");
 }
 
 fn turned_off_and_on(lab: &mut Lab, old: &str) -> String {
-    lab.must("m1", &["update", "--autolock=false"]);
+    lab.run_ok("m1", &["update", "--autolock=false"]);
     for host in MANAGERS {
-        lab.until("its keys are not locked", || (!holds(&lab.disk(host).join("keyring.json"), "locked_with")).then_some(()));
+        lab.until("its keys are not locked", || (!contains_text(&lab.disk(host).join("keyring.json"), "locked_with")).then_some(()));
     }
-    assert!(lab.must("m1", &["status"]).out.contains("key on disk"));
-    assert_ne!(lab.ask("m1", &["unlock-key"]).code, 0);
+    assert!(lab.run_ok("m1", &["status"]).out.contains("key on disk"));
+    assert_ne!(lab.try_run("m1", &["unlock-key"]).code, 0);
     lab.kill_daemon("m3", "KILL");
     lab.start("m3");
     until_reachable(lab, "m3");
-    let new = lab.must("m1", &["update", "--autolock"]).out.trim().to_owned();
+    let new = lab.run_ok("m1", &["update", "--autolock"]).out.trim().to_owned();
     assert!(new.starts_with("CU1-") && new != old);
     MANAGERS.iter().for_each(|host| until_locked_with(lab, host, &new));
     new
 }
 
 /// A manager whose key is lost can leave without notifying the cluster, and then join again.
-fn given_up(lab: &mut Lab, key: &str) {
+fn leaves_without_the_key(lab: &mut Lab, key: &str) {
     until_locked_with(lab, "m3", key);
     restart(lab, "m3");
-    assert_ne!(lab.ask("m3", &["leave"]).code, 0);
-    lab.must("m3", &["leave", "--force"]);
-    assert!(lab.must("m3", &["status"]).out.contains("none; create one"));
+    assert_ne!(lab.try_run("m3", &["leave"]).code, 0);
+    lab.run_ok("m3", &["leave", "--force"]);
+    assert!(lab.run_ok("m3", &["status"]).out.contains("none; create one"));
     assert!(!lab.disk("m3").join("keyring.json").exists() && !lab.disk("m3").join("raft").exists());
-    lab.must("m1", &["node", "rm", "--force", "m3"]);
+    lab.run_ok("m1", &["node", "rm", "--force", "m3"]);
     lab.join("m1", "manager", &["m3"]);
     until_locked_with(lab, "m3", key);
 }

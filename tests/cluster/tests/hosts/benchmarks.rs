@@ -21,7 +21,7 @@ fn assert_positive(result: &Value, pointers: &str) {
 /// Runs `cluster bench ARGUMENTS` on a host, checks the given figures and returns the result.
 fn bench(lab: &Lab, host: &str, arguments: &str, positive: &str) -> Value {
     let words: Vec<&str> = ["bench"].into_iter().chain(arguments.split(' ')).collect();
-    let result: Value = serde_json::from_str(&lab.must(host, &words).out).expect("the output is one JSON object");
+    let result: Value = serde_json::from_str(&lab.run_ok(host, &words).out).expect("the output is one JSON object");
     assert_eq!(result["bench"], words[1]);
     assert_positive(&result, positive);
     result
@@ -36,7 +36,7 @@ fn json_output(command: &mut Command) -> Value {
 
 /// Returns the PID of a host's init process, as seen from outside the host.
 fn init_pid(lab: &Lab, host: &str) -> String {
-    std::fs::read_to_string(lab.folder().join(host).join("pid")).expect("the host is up").trim().to_owned()
+    std::fs::read_to_string(lab.directory().join(host).join("pid")).expect("the host is up").trim().to_owned()
 }
 
 /// Prepares `cluster bench ARGUMENTS` to run outside the hosts, where it can disrupt any of them.
@@ -72,7 +72,7 @@ fn on_one_node(lab: &Lab) {
 
 fn with_faults(lab: &Lab) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy/lab");
-    let [cut, heal] = ["unplug", "plug"].map(|verb| format!("'{}' {verb} '{}' w1", script.display(), lab.folder().display()));
+    let [cut, heal] = ["unplug", "plug"].map(|verb| format!("'{}' {verb} '{}' w1", script.display(), lab.directory().display()));
     let mut loss = bench_from_outside(lab, "m1", "loss --image web --node w1 --replicas 4 --rounds 1");
     assert_positive(&json_output(loss.args(["--cut", &cut, "--heal", &heal])), "/cut_to_replaced/median_ms");
 

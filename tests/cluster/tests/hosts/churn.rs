@@ -9,15 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use cluster_lab::kernel::{connections, forget_closed_after, leftovers, settled};
-use cluster_lab::traffic::{inside, load, load_within};
-use cluster_lab::{Chance, Lab, processes};
+use cluster_lab::traffic::{container_networks, load, load_within};
+use cluster_lab::{Lab, SeededRng, processes};
 
 const HOSTS: [&str; 2] = ["m1", "w1"];
 const SERVICES: usize = 200;
 const NETWORKS: usize = 20;
 
 /// A service that currently exists.
-struct Alive {
+struct LiveService {
     /// The service's network, or `None` for the default network.
     network: Option<usize>,
     replicas: usize,
@@ -28,8 +28,8 @@ struct Alive {
 /// The existing services and networks, by number.
 struct Churn<'a> {
     lab: &'a Lab,
-    chance: Chance,
-    services: BTreeMap<usize, Alive>,
+    chance: SeededRng,
+    services: BTreeMap<usize, LiveService>,
     networks: BTreeSet<usize>,
     /// How often each action was performed.
     done: BTreeMap<&'static str, usize>,
@@ -41,7 +41,7 @@ impl Churn<'_> {
             0 | 1 => self.toggle_network(),
             2..14 => self.toggle_service(),
             14 | 15 => self.scale(),
-            _ => self.ask(),
+            _ => self.send_requests(),
         }
     }
 
@@ -53,12 +53,12 @@ impl Churn<'_> {
         let number = self.chance.below(NETWORKS);
         let name = format!("net-{number}");
         if !self.networks.contains(&number) {
-            self.lab.must("m1", &["network", "create", &name]);
+            self.lab.run_ok("m1", &["network", "create", &name]);
             self.networks.insert(number);
             return self.count("networks created");
         }
         let used = self.services.values().any(|service| service.network == Some(number));
-        let removed = self.lab.ask("m1", &["network", "rm", &name]);
+        let removed = self.lab.try_run("m1", &["network", "rm", &name]);
         match removed.code {
             0 => {
                 assert!(!used, "{name} was removed, though services use it");
@@ -73,7 +73,7 @@ impl Churn<'_> {
         let number = self.chance.below(SERVICES);
         let name = format!("web-{number}");
         if self.services.remove(&number).is_some() {
-            self.lab.must("m1", &["service", "rm", &name]);
+            self.lab.run_ok("m1", &["service", "rm", &name]);
             return self.count("services removed");
         }
         let networks: Vec<usize> = self.networks.iter().copied().collect();
@@ -90,9 +90,9 @@ impl Churn<'_> {
         let mut words = vec!["service", "create", "--detach", "--name", &name, "--replicas", &count];
         words.extend(attached.iter().flat_map(|network| ["--network", network]));
         words.extend(published.iter().flat_map(|port| ["--publish", port]));
-        self.lab.must("m1", &[words.as_slice(), &["echo"]].concat());
+        self.lab.run_ok("m1", &[words.as_slice(), &["echo"]].concat());
         let way = port.map(|(port, protocol)| (port, if protocol == "tcp" { "new" } else { "udp" }));
-        self.services.insert(number, Alive { network, replicas, port: way });
+        self.services.insert(number, LiveService { network, replicas, port: way });
         self.count("services created");
     }
 
@@ -104,14 +104,14 @@ impl Churn<'_> {
     fn scale(&mut self) {
         let Some(number) = self.any_service() else { return };
         let replicas = self.chance.below(4);
-        self.lab.must("m1", &["service", "scale", "--detach", &format!("web-{number}={replicas}")]);
+        self.lab.run_ok("m1", &["service", "scale", "--detach", &format!("web-{number}={replicas}")]);
         self.services.get_mut(&number).unwrap().replicas = replicas;
         self.count("services scaled");
     }
 
     /// Sends requests to create conntrack entries. They may fail, because the service may not have
     /// converged.
-    fn ask(&mut self) {
+    fn send_requests(&mut self) {
         let Some((port, way)) = self.any_service().and_then(|number| self.services[&number].port) else { return };
         let host = HOSTS[self.chance.below(HOSTS.len())];
         let program_and_way = format!("{}:{port}", self.lab.ip(host));
@@ -135,15 +135,15 @@ fn used(lab: &Lab, network: &str) -> Option<u64> {
 }
 
 #[test]
-fn nothing_is_left_and_nothing_lost_when_services_and_networks_come_and_go_at_random() {
-    let lab = Lab::cluster_beside(&["m1"], &["w1"], &["client"]);
+fn random_service_and_network_churn_leaks_nothing() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["client"]);
     lab.import_echo(&HOSTS);
     HOSTS.iter().for_each(|host| forget_closed_after(&lab, host, 3));
     let bare: Vec<String> = HOSTS.iter().map(|host| settled(&lab, host)).collect();
     let seconds = std::env::var("CLUSTER_LAB_CHURN_SECONDS").ok().and_then(|text| text.parse().ok()).unwrap_or(20);
     let mut churn = Churn {
         lab: &lab,
-        chance: Chance::told("services and networks at random"),
+        chance: SeededRng::with_printed_seed("services and networks at random"),
         services: BTreeMap::new(),
         networks: BTreeSet::new(),
         done: BTreeMap::new(),
@@ -165,16 +165,16 @@ fn nothing_is_left_and_nothing_lost_when_services_and_networks_come_and_go_at_ra
     }
     // Connections between containers and to a VIP also create conntrack entries.
     let some = churn.services.iter().find(|(_, service)| service.network.is_none() && service.replicas > 0).map(|(number, _)| *number);
-    if let Some(container) = some.map(|number| inside(&lab, "m1", &format!("web-{number}")).remove(0)) {
+    if let Some(container) = some.map(|number| container_networks(&lab, "m1", &format!("web-{number}")).remove(0)) {
         let itself = cluster_lab::traffic::addresses(&lab, &container, &format!("web-{}", some.unwrap())).pop_first().unwrap();
         let _ = load_within(&lab, &container, &format!("{itself}:80"), 4, "new");
     }
     let followed: Vec<_> = HOSTS.iter().map(|host| connections(&lab, host)).collect();
 
     let names: Vec<String> = churn.services.keys().map(|number| format!("web-{number}")).collect();
-    lab.must("m1", &[vec!["service", "rm"], names.iter().map(String::as_str).collect()].concat());
+    lab.run_ok("m1", &[vec!["service", "rm"], names.iter().map(String::as_str).collect()].concat());
     for number in &churn.networks {
-        lab.until("the network is removed", || (lab.ask("m1", &["network", "rm", &format!("net-{number}")]).code == 0).then_some(()));
+        lab.until("the network is removed", || (lab.try_run("m1", &["network", "rm", &format!("net-{number}")]).code == 0).then_some(()));
     }
     for (host, bare) in HOSTS.iter().zip(&bare) {
         lab.until(&format!("{host} is back to its initial state: {bare}"), || {
@@ -194,24 +194,24 @@ fn nothing_is_left_and_nothing_lost_when_services_and_networks_come_and_go_at_ra
 /// Starts more containers than the hosts have prepared namespaces for, and kills the leader while
 /// scaling up and while scaling down.
 #[test]
-fn a_rush_of_containers_comes_and_goes_whole_though_the_leader_changes() {
+fn a_large_scale_up_and_down_completes_despite_leader_changes() {
     const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
     const REPLICAS: usize = 150;
     let mut lab = Lab::cluster(&MANAGERS, &[]);
     lab.import_echo(&MANAGERS);
     let bare = MANAGERS.map(|host| settled(&lab, host));
     let running = |lab: &Lab| MANAGERS.iter().map(|host| processes(lab, host, "/bin/echo")).sum::<usize>();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "0", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "0", "echo"]);
     for (before, replicas) in [(0, REPLICAS), (REPLICAS, 0)] {
         let leader = lab.leader(&MANAGERS);
-        lab.must(&leader, &["service", "scale", "--detach", &format!("web={replicas}")]);
+        lab.run_ok(&leader, &["service", "scale", "--detach", &format!("web={replicas}")]);
         lab.until("scaling has started", || (running(&lab) != before).then_some(()));
         lab.kill_daemon(&leader, "KILL");
         lab.start(&leader);
         lab.until_running(&lab.leader(&MANAGERS), "web", replicas);
         lab.until(&format!("{replicas} containers run"), || (running(&lab) == replicas).then_some(()));
     }
-    lab.must("m1", &["service", "rm", "web"]);
+    lab.run_ok("m1", &["service", "rm", "web"]);
     for (host, bare) in MANAGERS.iter().zip(&bare) {
         lab.until(&format!("{host} is back to its initial state: {bare}"), || {
             let now = leftovers(&lab, host);

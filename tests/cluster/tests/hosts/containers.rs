@@ -7,11 +7,11 @@ use serde_json::Value;
 
 fn shell_service(lab: &Lab, name: &str, flags: &[&str], script: &str) {
     let words = [&["service", "create", "--detach", "--name", name, "--entrypoint", "/bin/sh"], flags, &["web", "-c", script]].concat();
-    lab.must("m1", &words);
+    lab.run_ok("m1", &words);
 }
 
 /// Returns the stopped tasks of a service, newest first.
-fn ended(lab: &Lab, service: &str) -> Vec<Value> {
+fn stopped_tasks(lab: &Lab, service: &str) -> Vec<Value> {
     lab.list("m1", &["service", "ps", service, "--no-trunc", "--filter", "desired-state=shutdown"])
 }
 
@@ -21,7 +21,7 @@ fn a_crash_shows_its_exit_code_and_loops_ever_more_slowly() {
     shell_service(&lab, "crash", &["--restart-delay", "1s"], "exit 7");
     shell_service(&lab, "hungry", &["--limit-memory", "8M"], "x=aaaaaaaa; while :; do x=$x$x; done");
     shell_service(&lab, "none", &["--restart-condition", "none"], "exit 3");
-    lab.must("m1", &["service", "create", "--detach", "--name", "nowhere", "--restart-delay", "1s", "10.77.0.1:5000/none:1"]);
+    lab.run_ok("m1", &["service", "create", "--detach", "--name", "nowhere", "--restart-delay", "1s", "10.77.0.1:5000/none:1"]);
     let began = Instant::now();
     for (service, words) in [("crash", "exit code 7"), ("hungry", "OOMKilled"), ("none", "exit code 3"), ("nowhere", "cannot be reached")] {
         let shown = |task: &Value| task["Error"].as_str().is_some_and(|error| error.contains(words));
@@ -31,8 +31,8 @@ fn a_crash_shows_its_exit_code_and_loops_ever_more_slowly() {
         });
     }
     for service in ["crash", "nowhere"] {
-        lab.until(&format!("{service} was tried three times"), || (ended(&lab, service).len() >= 3).then_some(()));
-        let (tries, seconds) = (ended(&lab, service).len(), began.elapsed().as_secs());
+        lab.until(&format!("{service} was tried three times"), || (stopped_tasks(&lab, service).len() >= 3).then_some(()));
+        let (tries, seconds) = (stopped_tasks(&lab, service).len(), began.elapsed().as_secs());
         // The delays between attempts are 1, 2, 4 … s.
         assert!(tries <= 2 + usize::try_from(seconds.ilog2()).unwrap() + 1, "{service}: {tries} tries in {seconds} s");
     }
@@ -49,8 +49,9 @@ fn a_container_has_its_time_to_stop_and_no_more() {
         // The trap is only installed once the shell has reached it.
         lab.until("it waits", || (lab.shell("m1", "pgrep -c sleep").out.trim() >= "1").then_some(()));
     }
-    lab.must("m1", &["service", "scale", "polite=0", "deaf=0"]);
-    let state = |service: &str| ended(&lab, service).first().map(|task| task["CurrentState"].as_str().unwrap_or_default().to_owned());
+    lab.run_ok("m1", &["service", "scale", "polite=0", "deaf=0"]);
+    let state =
+        |service: &str| stopped_tasks(&lab, service).first().map(|task| task["CurrentState"].as_str().unwrap_or_default().to_owned());
     lab.until("both are gone", || {
         let gone = ["polite", "deaf"].iter().all(|service| state(service).is_none_or(|state| state.starts_with("Shutdown")));
         gone.then_some(())
@@ -58,12 +59,12 @@ fn a_container_has_its_time_to_stop_and_no_more() {
 }
 
 /// Returns whether the service responds to a request from `host` to the address `at`.
-fn answers(lab: &Lab, host: &str, at: &str) -> bool {
+fn responds(lab: &Lab, host: &str, at: &str) -> bool {
     lab.shell(host, &format!("curl -s -m 5 http://{at}/")).out.contains("container")
 }
 
 #[test]
-fn what_a_service_asks_of_its_host_it_has_as_long_as_it_asks() {
+fn host_access_options_apply_until_they_are_removed() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     traffic::serve(&lab, "w1", 8099);
     // Keep the receiver's write side open, because the log driver treats a close as a disconnect.
@@ -71,30 +72,30 @@ fn what_a_service_asks_of_its_host_it_has_as_long_as_it_asks() {
     let open = "--constraint node.hostname==w1 --privileged --pid host --security-opt apparmor=unconfined --host up:host-gateway \
                 --domainname shop.example --dns-search shop.example --publish 127.0.0.1:8080:80 \
                 --log-driver syslog --log-opt syslog-address=tcp://127.0.0.1:5514 --log-opt tag=till --log-opt max-file=2";
-    lab.must("m1", &[&["service", "create", "--name", "open"][..], &open.split_whitespace().collect::<Vec<_>>(), &["web"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "open"][..], &open.split_whitespace().collect::<Vec<_>>(), &["web"]].concat());
 
-    let inside = |script: &str| lab.must("m1", &["exec", "open", "sh", "-c", script]).out;
+    let inside = |script: &str| lab.run_ok("m1", &["exec", "open", "sh", "-c", script]).out;
     let status = "grep -E '^(CapEff|Seccomp:)' /proc/self/status | tr -s '\\t\\n' ' '";
     let is_open = || inside(status).ends_with("Seccomp: 0 ");
     assert!(is_open(), "{}", inside(status));
     assert!(inside("busybox wget -qO- http://up:8099/").len() > 1, "it reaches a program of its host");
     assert!(inside("cat /etc/hosts /etc/resolv.conf").contains("search shop.example"));
     let addresses = ["127.0.0.1:8080".to_owned(), format!("{}:8080", lab.ip("w1"))];
-    assert_eq!(addresses.each_ref().map(|at| answers(&lab, "w1", at)), [true, false], "its port is open at one address of its host");
-    assert!(!answers(&lab, "m1", &addresses[1]) && !answers(&lab, "m1", &addresses[0]));
-    assert!(lab.must("m1", &["service", "ps", "open"]).out.contains("127.0.0.1:8080->80/tcp"));
+    assert_eq!(addresses.each_ref().map(|at| responds(&lab, "w1", at)), [true, false], "its port is open at one address of its host");
+    assert!(!responds(&lab, "m1", &addresses[1]) && !responds(&lab, "m1", &addresses[0]));
+    assert!(lab.run_ok("m1", &["service", "ps", "open"]).out.contains("127.0.0.1:8080->80/tcp"));
     lab.until("its output is forwarded", || {
         lab.shell("w1", "cat /run/heard").out.contains(" till: container open.1 serves port 80").then_some(())
     });
 
-    let shown = || lab.must("m1", &["service", "inspect", "--pretty", "open"]).out;
+    let shown = || lab.run_ok("m1", &["service", "inspect", "--pretty", "open"]).out;
     for what in ["privileged mode", "the processes of its host", "the log driver syslog"] {
         assert!(shown().contains(what), "{what}: {}", shown());
     }
-    lab.must("m1", &["service", "update", "--privileged=false", "--pid", "private", "--log-driver", "local", "open"]);
+    lab.run_ok("m1", &["service", "update", "--privileged=false", "--pid", "private", "--log-driver", "local", "open"]);
     assert!(!is_open() && !shown().contains("of its host") && !shown().contains("privileged mode"), "{}", shown());
-    lab.must("m1", &["service", "rollback", "open"]);
+    lab.run_ok("m1", &["service", "rollback", "open"]);
     assert!(is_open(), "{}", inside(status));
     lab.shell("w1", "kill $(cat /run/listener)");
-    traffic::end_serving(&lab, "w1", 8099);
+    traffic::stop_serving(&lab, "w1", 8099);
 }

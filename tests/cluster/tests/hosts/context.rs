@@ -4,10 +4,10 @@ use cluster_lab::Lab;
 
 #[test]
 fn a_laptop_manages_a_cluster_through_ssh_and_with_an_access_token() {
-    let lab = Lab::cluster_beside(&["m1", "m2"], &[], &["laptop"]);
+    let lab = Lab::cluster_with_extra_hosts(&["m1", "m2"], &[], &["laptop"]);
     lab.serve_ssh(&["m1"]);
     let (m1, m2) = (lab.ip("m1"), lab.ip("m2"));
-    let ask = |words: &str| lab.ask_with_ssh("laptop", words);
+    let ask = |words: &str| lab.run_with_ssh("laptop", words);
     let must = |words: &str| {
         let answer = ask(words);
         assert_eq!(answer.code, 0, "{words}: {answer:?}");
@@ -20,12 +20,12 @@ fn a_laptop_manages_a_cluster_through_ssh_and_with_an_access_token() {
     must("service create --detach --name web web");
 
     // The active context on the remote side of ssh is ignored.
-    lab.must("m1", &["context", "create", "away", "--host", "ssh://root@10.77.0.99"]);
-    lab.must("m1", &["context", "use", "away"]);
+    lab.run_ok("m1", &["context", "create", "away", "--host", "ssh://root@10.77.0.99"]);
+    lab.run_ok("m1", &["context", "use", "away"]);
     assert!(must("service ls").contains("web"));
-    lab.must("m1", &["context", "use", "default"]);
+    lab.run_ok("m1", &["context", "use", "default"]);
 
-    let token = lab.must("m1", &["token", "create", "--role", "deploy", "ci"]).out;
+    let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "ci"]).out;
     must(&format!("context create far --host {m2} --token-file - <<'END'\n{token}END\n"));
     assert!(must("--context far status").starts_with("cluster      lab "));
     must("--context far service scale web=2");
@@ -45,7 +45,7 @@ fn a_laptop_manages_a_cluster_through_ssh_and_with_an_access_token() {
     let foreign = in_pipeline(&format!("CA1-deploy-{}-{secret}", "0".repeat(64)));
     assert!(foreign.code == 4 && foreign.err.contains("does not belong to the cluster that issued"), "{foreign:?}");
 
-    lab.must("m1", &["token", "rm", "ci"]);
+    lab.run_ok("m1", &["token", "rm", "ci"]);
     let ended = ask("--context far service ls");
     assert!(ended.code == 4, "{ended:?}");
     must("context rm far");

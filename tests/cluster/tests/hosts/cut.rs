@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use cluster_lab::Lab;
-use cluster_lab::traffic::{answered, begin, begin_at_rate, ended, load};
+use cluster_lab::traffic::{begin, begin_at_rate, finish_load, load, response_count};
 use serde_json::{Value, json};
 
 const ALL: [&str; 4] = ["m1", "w1", "w2", "w3"];
-const CUT: &str = "w2";
+const DISCONNECTED_HOST: &str = "w2";
 
 fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -20,7 +20,7 @@ fn unix_ms() -> u64 {
 
 /// Returns the addresses of the service's tasks on a host.
 fn addresses_on(lab: &Lab, host: &str) -> BTreeSet<String> {
-    let tasks = lab.must("m1", &["service", "ps", "web", "-q", "--no-trunc", "--filter", "desired-state=running"]);
+    let tasks = lab.run_ok("m1", &["service", "ps", "web", "-q", "--no-trunc", "--filter", "desired-state=running"]);
     let tasks: Vec<&str> = tasks.out.split_whitespace().collect();
     let inspected = lab.list("m1", &[&["service", "inspect"], tasks.as_slice()].concat());
     let there = inspected.iter().filter(|task| task["NodeHostname"] == host);
@@ -50,32 +50,32 @@ fn report(what: &str, answers: &Value, cut: u64, gone: u64) {
 }
 
 #[test]
-fn a_cut_cable_costs_only_requests_to_that_host_and_only_until_it_is_noticed() {
-    let lab = Lab::cluster_beside(&["m1"], &["w1", "w2", "w3"], &["client"]);
+fn a_disconnect_fails_only_requests_to_that_host_until_it_is_detected() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1", "w2", "w3"], &["client"]);
     lab.import_echo(&ALL);
     // A global service starts no replacement for a lost host, so only the effect of the disconnect
     // is measured.
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "--publish", "8080:80", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "--publish", "8080:80", "echo"]);
     let to = format!("{}:8080", lab.ip("m1"));
     lab.until("all replicas respond through m1", || {
         (load(&lab, "client", &to, 8, "new")["containers"].as_object().unwrap().len() == 4).then_some(())
     });
-    let theirs = addresses_on(&lab, CUT);
+    let theirs = addresses_on(&lab, DISCONNECTED_HOST);
     assert_eq!(theirs.len(), 1);
-    let names: BTreeSet<String> = lab.running("m1", "web").iter().filter(|task| task["Node"] == CUT).map(name).collect();
+    let names: BTreeSet<String> = lab.running("m1", "web").iter().filter(|task| task["Node"] == DISCONNECTED_HOST).map(name).collect();
     let clients = [begin(&lab, "client", &to, "keep", "5"), begin_at_rate(&lab, "client", &to, "new", 100)];
     pause(Duration::from_secs(1));
 
-    lab.unplug(CUT);
+    lab.unplug(DISCONNECTED_HOST);
     let cut = unix_ms();
     let known = || lab.shell("m1", "nft list ruleset").out;
     lab.until("m1 no longer forwards to the disconnected host", || {
-        (!theirs.iter().any(|address| leads_to(&known(), address))).then_some(())
+        (!theirs.iter().any(|address| forwards_to(&known(), address))).then_some(())
     });
     let gone = unix_ms();
     pause(Duration::from_secs(3));
-    let [keep, new] = clients.map(ended);
-    lab.plug(CUT);
+    let [keep, new] = clients.map(finish_load);
+    lab.plug(DISCONNECTED_HOST);
 
     for (what, answers) in [("persistent connections", &keep), ("one connection per request", &new)] {
         report(what, answers, cut, gone);
@@ -85,12 +85,12 @@ fn a_cut_cable_costs_only_requests_to_that_host_and_only_until_it_is_noticed() {
     let others: Vec<_> = failures(&keep).into_iter().filter(|(_, container)| !container.is_empty() && !names.contains(container)).collect();
     assert!(others.is_empty(), "connections to other hosts broke: {others:?}");
     assert!(!failures(&new).is_empty(), "the disconnect had no effect");
-    assert!(answered(&new) > 100, "{new}");
+    assert!(response_count(&new) > 100, "{new}");
     lab.until("it is back", || (load(&lab, "client", &to, 8, "new")["containers"].as_object().unwrap().len() == 4).then_some(()));
 }
 
 /// Returns whether a rule for a service or port forwards to `address`.
-fn leads_to(rules: &str, address: &str) -> bool {
+fn forwards_to(rules: &str, address: &str) -> bool {
     rules.lines().any(|line| line.contains("dnat") && line.split([' ', ':']).any(|word| word == address))
 }
 

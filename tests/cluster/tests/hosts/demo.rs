@@ -3,7 +3,7 @@
 #![expect(clippy::print_stderr, reason = "the test prints the demo's output")]
 
 #[test]
-fn the_demo_goes_as_it_is_shown() {
+fn the_demo_succeeds() {
     let shown = cluster_lab::lab::demo();
     eprintln!("{}", shown.out);
     assert_eq!(shown.code, 0, "{}", shown.err);

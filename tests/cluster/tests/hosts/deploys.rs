@@ -17,11 +17,11 @@ services:
 ";
 
 fn exec(lab: &Lab, task: &str, script: &str) -> String {
-    lab.ask("m1", &["exec", task, "sh", "-c", script]).out
+    lab.try_run("m1", &["exec", task, "sh", "-c", script]).out
 }
 
 fn volumes(lab: &Lab) -> Vec<String> {
-    lab.must("m1", &["volume", "ls", "-q"]).out.lines().map(ToOwned::to_owned).collect()
+    lab.run_ok("m1", &["volume", "ls", "-q"]).out.lines().map(ToOwned::to_owned).collect()
 }
 
 #[test]
@@ -30,12 +30,12 @@ fn a_built_image_runs_on_every_host_and_each_replica_keeps_its_anonymous_volumes
     let app = Project::new(&lab, "app");
     app.write("Dockerfile", "FROM web\nRUN mkdir /store && echo seed >/store/seed\nVOLUME /store\n");
     app.write("compose.yaml", STORE);
-    let plan = app.must(&lab, "m1", "plan");
+    let plan = app.run_ok(&lab, "m1", "plan");
     assert!(plan.err.contains("db would be built first") && !plan.err.contains("docker.io"), "{plan:?}");
-    let first = app.must(&lab, "m1", "deploy");
+    let first = app.run_ok(&lab, "m1", "deploy");
     assert!(first.err.contains("app-db keeps /spool, /store in an anonymous volume") && !first.err.contains("docker.io"), "{first:?}");
-    assert!(app.must(&lab, "m1", "plan").out.contains("no changes"));
-    assert!(app.must(&lab, "m1", "deploy").err.contains("no changes"));
+    assert!(app.run_ok(&lab, "m1", "plan").out.contains("no changes"));
+    assert!(app.run_ok(&lab, "m1", "deploy").err.contains("no changes"));
     assert_eq!(volumes(&lab).len(), 4, "{:?}", volumes(&lab));
 
     for slot in [1, 2] {
@@ -43,16 +43,16 @@ fn a_built_image_runs_on_every_host_and_each_replica_keeps_its_anonymous_volumes
     }
     let rows = || [1, 2].map(|slot| exec(&lab, &format!("app-db.{slot}"), "echo $LEVEL; cat /store/seed /store/row /spool/row"));
     app.write("compose.yaml", &STORE.replace("LEVEL: one", "LEVEL: two"));
-    app.must(&lab, "m1", "deploy");
+    app.run_ok(&lab, "m1", "deploy");
     let kept = ["two\nseed\n1\n1\n", "two\nseed\n2\n2\n"];
     assert_eq!(rows(), kept, "after a deploy");
     exec(&lab, "app-db.1", "touch /crashed; killall httpd");
     lab.until("the replica is replaced", || (exec(&lab, "app-db.1", "test -e /crashed || echo new") == "new\n").then_some(()));
     assert_eq!(rows(), kept, "after a crash");
 
-    let created = lab.must("m1", &["service", "create", "--detach", "--name", "alone", "app-db"]);
+    let created = lab.run_ok("m1", &["service", "create", "--detach", "--name", "alone", "app-db"]);
     assert!(created.err.contains("alone has an anonymous volume at /store"), "{created:?}");
-    app.must(&lab, "m1", "down --volumes");
+    app.run_ok(&lab, "m1", "down --volumes");
     assert_eq!(volumes(&lab), [] as [&str; 0]);
 }
 
@@ -63,10 +63,10 @@ fn a_running_replica_hands_its_unnamed_volume_to_the_named_one() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let app = Project::new(&lab, "app");
     let old = ["--label", "com.docker.stack.namespace=app", "--mount", "type=volume,target=/spool", "--constraint", "node.role==worker"];
-    lab.must("m1", &[&["service", "create", "--name", "app-db"][..], &old, &["web"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "app-db"][..], &old, &["web"]].concat());
     exec(&lab, "app-db", "echo kept >/spool/row");
     app.write("compose.yaml", "services: {db: {image: web, volumes: [/spool], deploy: {update_config: {monitor: 100ms}}}}");
-    app.must(&lab, "m1", "deploy");
+    app.run_ok(&lab, "m1", "deploy");
     assert_eq!((exec(&lab, "app-db", "cat /spool/row").as_str(), volumes(&lab).len()), ("kept\n", 1));
 }
 
@@ -87,22 +87,22 @@ services:
 fn a_repeated_deploy_runs_a_failed_job_again_and_fails_while_a_service_is_down() {
     let lab = Lab::cluster(&["m1"], &[]);
     let site = Project::new(&lab, "site");
-    let file = SITE.replace("FLAGS", &lab.folder().join("site").display().to_string());
+    let file = SITE.replace("FLAGS", &lab.directory().join("site").display().to_string());
     site.write("compose.yaml", &file);
     for _ in 0..2 {
-        let failed = site.ask(&lab, "m1", "deploy");
+        let failed = site.try_run(&lab, "m1", "deploy");
         assert!(failed.code != 0 && failed.err.contains("exit code 7"), "{failed:?}");
     }
     site.write("ready", "");
-    assert!(site.must(&lab, "m1", "deploy").err.contains("site-migrate has completed"));
-    assert!(site.must(&lab, "m1", "deploy").err.contains("no changes"));
+    assert!(site.run_ok(&lab, "m1", "deploy").err.contains("site-migrate has completed"));
+    assert!(site.run_ok(&lab, "m1", "deploy").err.contains("no changes"));
     assert_eq!(lab.list("m1", &["service", "ps", "site-migrate"]).len(), 3, "a job that has completed is not run again");
 
     site.write("compose.yaml", &file.replace("exec serve", "exit 9"));
-    assert_ne!(site.ask(&lab, "m1", "deploy").code, 0);
-    let again = site.ask(&lab, "m1", "deploy");
+    assert_ne!(site.try_run(&lab, "m1", "deploy").code, 0);
+    let again = site.try_run(&lab, "m1", "deploy");
     assert!(again.code != 0 && again.err.contains("no changes") && again.err.contains("exit code 9"), "{again:?}");
-    assert_eq!(site.ask(&lab, "m1", "deploy --detach").code, 0);
+    assert_eq!(site.try_run(&lab, "m1", "deploy --detach").code, 0);
     site.write("compose.yaml", &file);
-    site.must(&lab, "m1", "deploy");
+    site.run_ok(&lab, "m1", "deploy");
 }

@@ -24,7 +24,7 @@ fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
     create(&lab, "none", "--docker-access none");
     create(&lab, "root", "");
     ["reads", "full", "none", "root"].into_iter().for_each(|name| lab.until_running("m1", name, 1));
-    let inside = |lab: &Lab, name: &str, command: &str| lab.ask("m1", &["exec", name, "sh", "-c", command]);
+    let inside = |lab: &Lab, name: &str, command: &str| lab.try_run("m1", &["exec", name, "sh", "-c", command]);
     let rights = |lab: &Lab| {
         lab.until("the socket responds", || (inside(lab, "reads", "test -S /var/run/docker.sock && docker ps").code == 0).then_some(()));
         let refused = inside(lab, "reads", "docker volume create data");
@@ -51,7 +51,7 @@ fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
     rights(&lab);
     assert_eq!(lab.running("m1", "reads")[0]["ID"], tasks[0]["ID"]);
 
-    let token = lab.must("m1", &["token", "create", "--role", "deploy", "ci"]).out;
+    let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "ci"]).out;
     let deployer = format!("CLUSTER_HOST={} CLUSTER_TOKEN={} $CLUSTER_BIN", lab.ip("m1"), token.trim());
     for words in [
         &format!("service create -d --mount {SOCKET} web"),
@@ -63,17 +63,17 @@ fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
         let refused = lab.shell("m1", &format!("{deployer} {words}"));
         assert!(refused.code == 4 && refused.err.contains("operator"), "{words}: {refused:?}");
     }
-    let wrong = lab.ask("m1", &["service", "create", "-d", "--container-label", "cluster.docker-access=all", "web"]);
+    let wrong = lab.try_run("m1", &["service", "create", "-d", "--container-label", "cluster.docker-access=all", "web"]);
     assert!(wrong.err.contains("none, read or full"), "{wrong:?}");
 }
 
 #[test]
-fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
+fn a_remote_client_has_access_until_its_certificate_is_revoked() {
     let mut lab = Lab::boot(&["m1", "w1", "laptop"]);
     lab.start_with("m1", &["--docker-addr", "0.0.0.0:2376"]);
     lab.start("w1");
     lab.form(&["m1"], &["w1"]);
-    let (m1, folder) = (lab.ip("m1"), lab.folder().display());
+    let (m1, folder) = (lab.ip("m1"), lab.directory().display());
     let on = |host: &str, command: &str| {
         lab.shell(host, &format!("export DOCKER_CONFIG={folder}/{host}/docker NO_PROXY='*'; cd {folder}; {command}"))
     };
@@ -97,7 +97,7 @@ fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
     // Only a listed certificate is accepted. A missing, self-signed or node certificate is
     // rejected.
     let node: serde_json::Value = serde_json::from_slice(&std::fs::read(lab.disk("w1").join("identity.json")).unwrap()).unwrap();
-    std::fs::write(lab.folder().join("node.pem"), ["certificate", "key"].map(|part| node[part].as_str().unwrap()).concat()).unwrap();
+    std::fs::write(lab.directory().join("node.pem"), ["certificate", "key"].map(|part| node[part].as_str().unwrap()).concat()).unwrap();
     must("laptop", "tar xf admin.tar && openssl req -x509 -newkey ed25519 -nodes -subj /CN=admin -keyout own.key -out own.pem");
     let ping = |shown: &str| on("laptop", &format!("curl -sS --cacert tls/docker/ca.pem {shown} https://{m1}:2376/_ping")).out;
     assert_eq!(["", "--cert own.pem --key own.key", "--cert node.pem"].map(ping), ["", "", ""]);
@@ -109,7 +109,7 @@ fn another_machine_comes_with_a_certificate_until_that_is_revoked() {
     lab.until("the client receives events", || {
         must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(())
     });
-    lab.must("m1", &["context", "docker", "revoke", "admin"]);
+    lab.run_ok("m1", &["context", "docker", "revoke", "admin"]);
     lab.until("the client is disconnected", || follower.try_wait().unwrap());
     follower.wait().unwrap();
     assert!(on("laptop", "docker --context admin ps").err.contains("revoked"));

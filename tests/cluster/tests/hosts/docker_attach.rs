@@ -2,7 +2,7 @@
 
 use cluster_lab::Lab;
 
-use crate::docker::{ask, docker, refusal};
+use crate::docker::{docker, docker_error, try_docker};
 
 /// Returns the address of a container on the worker in the network `open`.
 fn address(lab: &Lab, container: &str) -> String {
@@ -14,24 +14,24 @@ fn address(lab: &Lab, container: &str) -> String {
 fn reaches(lab: &Lab, container: &str, to: &str) {
     let (fetch, seen) =
         (format!("exec {container} timeout 3 wget -qO- http://{to}/cgi-bin/index.cgi"), format!("client {}", address(lab, container)));
-    lab.until(&format!("{container} reaches {to}"), || ask(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
+    lab.until(&format!("{container} reaches {to}"), || try_docker(lab, "w1", &fetch).out.lines().any(|line| line == seen).then_some(()));
 }
 
 /// Waits until the service on the manager can reach `name`, or cannot if `wanted` is false.
 fn until_service_finds(lab: &Lab, name: &str, wanted: bool) {
     let fetch = ["exec", "web", "timeout", "3", "wget", "-qO-", &format!("http://{name}/cgi-bin/index.cgi")];
-    lab.until(&format!("the service finds {name}: {wanted}"), || ((lab.ask("m1", &fetch).code == 0) == wanted).then_some(()));
+    lab.until(&format!("the service finds {name}: {wanted}"), || ((lab.try_run("m1", &fetch).code == 0) == wanted).then_some(()));
 }
 
 #[test]
-fn a_plain_container_finds_services_by_name_and_holds_its_network() {
+fn a_standalone_container_resolves_services_and_keeps_its_network_in_use() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let id = docker(&lab, "m1", "network create -d overlay --attachable open");
     docker(&lab, "m1", "network create -d overlay closed");
-    lab.must("m1", &["service", "create", "--name", "web", "--network", "open", "--constraint", "node.role==manager", "web"]);
-    let closed = refusal(&lab, "w1", "run --rm --network closed web true");
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--network", "open", "--constraint", "node.role==manager", "web"]);
+    let closed = docker_error(&lab, "w1", "run --rm --network closed web true");
     assert!(closed.contains("not manually attachable") && closed.contains("--attachable"), "{closed}");
-    assert!(refusal(&lab, "w1", "run --rm --network nowhere web true").contains("network nowhere not found"));
+    assert!(docker_error(&lab, "w1", "run --rm --network nowhere web true").contains("network nowhere not found"));
 
     docker(&lab, "w1", "run -d --name one --restart always --network open web");
     assert_eq!(docker(&lab, "w1", "inspect -f '{{.NetworkSettings.Networks.open.NetworkID}}' one"), id);
@@ -46,7 +46,7 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     // shadow a service name.
     docker(&lab, "m1", "run -d --name far --network open --network-alias web --network-alias db --network-alias bank.example web");
     reaches(&lab, "one", "db");
-    let answers = |name: &str| ask(&lab, "w1", &format!("exec one nslookup -type=a {name} | sed -n '3,$s/^Address: //p'")).out;
+    let answers = |name: &str| try_docker(&lab, "w1", &format!("exec one nslookup -type=a {name} | sed -n '3,$s/^Address: //p'")).out;
     assert_eq!([answers("web").trim(), &(answers("bank.example") + &answers("db.open"))], [vip.split('/').next().unwrap(), ""]);
     let members = "network inspect -f '{{range .Containers}}{{println .Name}}{{end}}' open | cut -d . -f 1 | sort | xargs";
     assert_eq!(docker(&lab, "m1", members), "far web");
@@ -75,12 +75,12 @@ fn a_plain_container_finds_services_by_name_and_holds_its_network() {
     until_service_finds(&lab, "other", true);
     until_service_finds(&lab, "two", false);
     docker(&lab, "w1", "rename other two");
-    lab.until("the service is removed", || (lab.ask("m1", &["service", "rm", "web"]).code == 0).then_some(()));
-    let held = refusal(&lab, "m1", "network rm open");
+    lab.until("the service is removed", || (lab.try_run("m1", &["service", "rm", "web"]).code == 0).then_some(()));
+    let held = docker_error(&lab, "m1", "network rm open");
     assert!(held.contains("active endpoints") && held.contains("w1"), "{held}");
     docker(&lab, "w1", "network disconnect open two");
     docker(&lab, "w1", "rm -f one");
-    lab.until("the network is removed", || (ask(&lab, "m1", "network rm open").code == 0).then_some(()));
+    lab.until("the network is removed", || (try_docker(&lab, "m1", "network rm open").code == 0).then_some(()));
 
     // A host that leaves keeps its containers, but they lose their cluster addresses.
     docker(&lab, "m1", "network create -d overlay --attachable open");

@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 
 use cluster_lab::Lab;
 
-use crate::docker::{ask, docker};
+use crate::docker::{docker, try_docker};
 
 const STACK: &str = "
 services:
@@ -23,26 +23,26 @@ fn tasks(lab: &Lab, service: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_swarm_is_made_and_a_stack_comes_stays_as_it_is_and_goes() {
+fn docker_forms_a_swarm_and_deploys_redeploys_and_removes_a_stack() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     lab.start("m1");
     lab.start("w1");
-    assert!(ask(&lab, "m1", "node ls").err.contains("This node is not a swarm manager"));
+    assert!(try_docker(&lab, "m1", "node ls").err.contains("This node is not a swarm manager"));
     docker(&lab, "m1", "swarm init --advertise-addr eth0");
     let (old, token) = (docker(&lab, "m1", "swarm join-token -q worker"), docker(&lab, "m1", "swarm join-token -q --rotate worker"));
-    assert_ne!(ask(&lab, "w1", &format!("swarm join --token {old} {}", lab.address("m1"))).code, 0);
+    assert_ne!(try_docker(&lab, "w1", &format!("swarm join --token {old} {}", lab.address("m1"))).code, 0);
     docker(&lab, "w1", &format!("swarm join --token {token} {}:2377", lab.ip("m1")));
     lab.import("m1");
     lab.import("w1");
 
-    let file = lab.folder().join("stack.yml");
+    let file = lab.directory().join("stack.yml");
     std::fs::write(&file, STACK).unwrap();
-    std::fs::write(lab.folder().join("password"), "hunter2").unwrap();
+    std::fs::write(lab.directory().join("password"), "hunter2").unwrap();
     let deploy = format!("stack deploy --detach=false --resolve-image never -c {} shop", file.display());
     docker(&lab, "m1", &deploy);
     lab.until_running("m1", "shop_front", 2);
     assert_eq!(docker(&lab, "m1", "stack services shop --format '{{.Name}} {{.Replicas}}'"), "shop_front 2/2");
-    assert_eq!(lab.must("m1", &["exec", "shop_front", "cat", "/run/secrets/password"]).out, "hunter2");
+    assert_eq!(lab.run_ok("m1", &["exec", "shop_front", "cat", "/run/secrets/password"]).out, "hunter2");
     docker(&lab, "m1", &deploy);
     assert_eq!(lab.list("m1", &["service", "history", "shop_front"]).len(), 1, "redeploying the same file changes nothing");
 
@@ -54,17 +54,17 @@ fn a_swarm_is_made_and_a_stack_comes_stays_as_it_is_and_goes() {
 }
 
 #[test]
-fn docker_changes_a_service_of_ours_and_follows_it_to_the_end() {
+fn docker_updates_a_native_service_and_waits_for_convergence() {
     let lab = Lab::cluster(&["m1"], &[]);
     let ours = ["--readiness-cmd", "true", "--readiness-interval", "200ms", "--on-node-lost", "keep", "--update-monitor", "100ms"];
-    lab.must("m1", &[&["service", "create", "--name", "web"], &ours[..], &["web"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "web"], &ours[..], &["web"]].concat());
     let first = tasks(&lab, "web");
     docker(&lab, "m1", "service scale web=2");
     assert!(tasks(&lab, "web").is_superset(&first), "scaling replaces no task");
 
     docker(&lab, "m1", "service update --env-add RELEASE=2 web");
     lab.until("the update has replaced both", || Some(tasks(&lab, "web")).filter(|now| now.len() == 2 && now.is_disjoint(&first)));
-    let inspected = lab.must("m1", &["service", "inspect", "web"]).out;
+    let inspected = lab.run_ok("m1", &["service", "inspect", "web"]).out;
     assert!(["RELEASE=2", "Readiness", "OnNodeLost"].iter().all(|word| inspected.contains(word)), "{inspected}");
     docker(&lab, "m1", "service rollback --detach web");
     let both = "service inspect web --format '{{.Spec.TaskTemplate.ContainerSpec.Env}} {{.PreviousSpec.TaskTemplate.ContainerSpec.Env}}'";
@@ -98,7 +98,7 @@ fn an_exec_and_a_followed_log_outlive_the_leader() {
     both_show("before");
     lab.kill_daemon(&leader, "KILL");
     both_show("meanwhile");
-    lab.until("another manager leads", || (ask(&lab, other, "node update --label-add seen=yes m1").code == 0).then_some(()));
+    lab.until("another manager leads", || (try_docker(&lab, other, "node update --label-add seen=yes m1").code == 0).then_some(()));
     both_show("after");
     docker(&lab, other, "rm -f box");
     assert_eq!([shell, log].map(|mut client| client.wait().unwrap().code()), [Some(137), Some(0)]);

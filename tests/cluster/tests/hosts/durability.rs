@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use cluster_lab::{Chance, Lab};
+use cluster_lab::{Lab, SeededRng};
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 /// The number of rounds between two replacements of a manager.
-const CHANGE_EVERY: usize = 5;
+const ROUNDS_PER_REPLACEMENT: usize = 5;
 /// The size of one environment variable, close to the limit for a command-line argument.
-const VARIABLE: usize = 120_000;
+const ENV_VALUE_BYTES: usize = 120_000;
 
 fn rounds() -> usize {
     std::env::var("CLUSTER_LAB_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(6)
@@ -23,7 +23,7 @@ fn rounds() -> usize {
 
 /// The fault that a manager suffers in a round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum Fault {
     Kill,
     PowerCut,
     /// The manager keeps running.
@@ -31,16 +31,16 @@ enum End {
 }
 
 /// Kills all managers in half of the rounds. Otherwise, chooses a fault for each independently.
-fn ends(chance: &mut Chance) -> [End; 3] {
+fn choose_faults(chance: &mut SeededRng) -> [Fault; 3] {
     let all = chance.below(2) == 0;
-    MANAGERS.map(|_| if all { End::Kill } else { [End::Kill, End::PowerCut, End::Spared][chance.below(3)] })
+    MANAGERS.map(|_| if all { Fault::Kill } else { [Fault::Kill, Fault::PowerCut, Fault::Spared][chance.below(3)] })
 }
 
 /// Creates services through a manager until `stop` is set, and records the acknowledged ones.
 fn create(lab: &Lab, manager: &str, prefix: &str, acknowledged: &Mutex<BTreeSet<String>>, stop: &AtomicBool) {
     for attempt in 0.. {
         let name = format!("{prefix}-{manager}-{attempt}");
-        if lab.ask(manager, &["service", "create", "--detach", "--replicas", "0", "--name", &name, "web"]).code == 0 {
+        if lab.try_run(manager, &["service", "create", "--detach", "--replicas", "0", "--name", &name, "web"]).code == 0 {
             acknowledged.lock().unwrap().insert(name);
         }
         if stop.load(Ordering::Relaxed) {
@@ -52,11 +52,11 @@ fn create(lab: &Lab, manager: &str, prefix: &str, acknowledged: &Mutex<BTreeSet<
 /// Sends large writes to a manager until `stop` is set, to trigger snapshots and log compaction.
 fn fill(lab: &Lab, manager: &str, stop: &AtomicBool) {
     for attempt in 0.. {
-        let variables = [0, 1, 2, 3].map(|number| format!("V{number}={attempt}{}", "x".repeat(VARIABLE)));
+        let variables = [0, 1, 2, 3].map(|number| format!("V{number}={attempt}{}", "x".repeat(ENV_VALUE_BYTES)));
         let added = variables.iter().flat_map(|variable| ["--env-add", variable]);
         let words: Vec<&str> = ["service", "update", "--detach"].into_iter().chain(added).chain(["ballast"]).collect();
         // The write is allowed to fail.
-        let _ = lab.ask(manager, &words);
+        let _ = lab.try_run(manager, &words);
         if stop.load(Ordering::Relaxed) {
             return;
         }
@@ -65,7 +65,7 @@ fn fill(lab: &Lab, manager: &str, stop: &AtomicBool) {
 
 /// Runs one round of writes, injects the faults in the middle, and returns the acknowledged
 /// services.
-fn round(lab: &mut Lab, number: usize, ends: [End; 3]) -> BTreeSet<String> {
+fn round(lab: &mut Lab, number: usize, ends: [Fault; 3]) -> BTreeSet<String> {
     let (acknowledged, stop) = (Mutex::default(), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let (lab, acknowledged, stop) = (&*lab, &acknowledged, &stop);
@@ -76,23 +76,23 @@ fn round(lab: &mut Lab, number: usize, ends: [End; 3]) -> BTreeSet<String> {
         lab.until("some writes are acknowledged", || (acknowledged.lock().unwrap().len() >= 6).then_some(()));
         for (manager, end) in MANAGERS.into_iter().zip(ends) {
             match end {
-                End::Kill => drop(lab.shell(manager, "kill -KILL $(cat /run/daemon.pid)")),
-                End::PowerCut => lab.cut_power(manager),
-                End::Spared => {}
+                Fault::Kill => drop(lab.shell(manager, "kill -KILL $(cat /run/daemon.pid)")),
+                Fault::PowerCut => lab.cut_power(manager),
+                Fault::Spared => {}
             }
         }
         stop.store(true, Ordering::Relaxed);
     });
-    for (manager, end) in MANAGERS.into_iter().zip(ends).filter(|(_, end)| *end != End::Spared) {
-        lab.forget_daemon(manager);
-        if end == End::PowerCut { lab.power_on(manager) } else { lab.start(manager) }
+    for (manager, end) in MANAGERS.into_iter().zip(ends).filter(|(_, end)| *end != Fault::Spared) {
+        lab.wait_for_daemon_exit(manager);
+        if end == Fault::PowerCut { lab.power_on(manager) } else { lab.start(manager) }
     }
     acknowledged.into_inner().unwrap()
 }
 
 fn services(lab: &Lab) -> BTreeSet<String> {
     let services = lab.until("the services are listed", || {
-        let services = lab.ask("m1", &["service", "ls", "--format", "json"]);
+        let services = lab.try_run("m1", &["service", "ls", "--format", "json"]);
         (services.code == 0 && services.err.is_empty()).then(|| services.json())
     });
     services.iter().map(|service| service["Name"].as_str().unwrap().to_owned()).collect()
@@ -104,32 +104,34 @@ fn remove(lab: &Lab, names: &BTreeSet<String>) {
     lab.until("the services of this round are removed", || {
         let left: Vec<String> = services(lab).intersection(names).cloned().collect();
         let words: Vec<&str> = ["service", "rm"].into_iter().chain(left.iter().map(String::as_str)).collect();
-        (left.is_empty() || lab.ask("m1", &words).code == 0).then_some(())
+        (left.is_empty() || lab.try_run("m1", &words).code == 0).then_some(())
     });
 }
 
-fn seats(lab: &Lab, host: &str) -> usize {
+fn manager_count(lab: &Lab, host: &str) -> usize {
     lab.list(host, &["node", "ls"]).iter().filter(|node| node["ManagerStatus"].as_str().is_some_and(|status| !status.is_empty())).count()
 }
 
 /// Demotes a manager and promotes it again, which gives it an empty log and a new Raft ID.
 fn replace(lab: &Lab, manager: &str) {
     let other = if manager == "m1" { "m2" } else { "m1" };
-    lab.until("the demotion is accepted", || (lab.ask(other, &["node", "demote", manager]).code == 0).then_some(()));
-    lab.until("it is no longer a Raft member", || (seats(lab, other) == 2 && lab.ask(manager, &["service", "ls"]).code != 0).then_some(()));
-    lab.until("the promotion is accepted", || (lab.ask(other, &["node", "promote", manager]).code == 0).then_some(()));
-    lab.until("it is a Raft member", || (seats(lab, manager) == 3).then_some(()));
+    lab.until("the demotion is accepted", || (lab.try_run(other, &["node", "demote", manager]).code == 0).then_some(()));
+    lab.until("it is no longer a Raft member", || {
+        (manager_count(lab, other) == 2 && lab.try_run(manager, &["service", "ls"]).code != 0).then_some(())
+    });
+    lab.until("the promotion is accepted", || (lab.try_run(other, &["node", "promote", manager]).code == 0).then_some(()));
+    lab.until("it is a Raft member", || (manager_count(lab, manager) == 3).then_some(()));
 }
 
 #[test]
-fn no_acknowledged_write_is_lost_whatever_ends_the_managers() {
+fn no_acknowledged_write_is_lost_when_managers_crash() {
     let mut lab = Lab::cluster(&MANAGERS, &[]);
-    let mut chance = Chance::told("manager faults");
-    lab.must("m1", &["service", "create", "--detach", "--replicas", "0", "--name", "ballast", "web"]);
+    let mut chance = SeededRng::with_printed_seed("manager faults");
+    lab.run_ok("m1", &["service", "create", "--detach", "--replicas", "0", "--name", "ballast", "web"]);
     let (mut kept, mut removed) = (BTreeSet::from(["ballast".to_owned()]), BTreeSet::new());
     let mut writes = 0;
     for number in 0..rounds() {
-        let ends = ends(&mut chance);
+        let ends = choose_faults(&mut chance);
         let acknowledged = round(&mut lab, number, ends);
         writes += acknowledged.len();
         kept.extend(acknowledged);
@@ -141,7 +143,7 @@ fn no_acknowledged_write_is_lost_whatever_ends_the_managers() {
         removed = found.into_iter().filter(|name| name != "ballast").collect();
         remove(&lab, &removed);
         kept.retain(|name| name == "ballast");
-        if number % CHANGE_EVERY == CHANGE_EVERY - 1 {
+        if number % ROUNDS_PER_REPLACEMENT == ROUNDS_PER_REPLACEMENT - 1 {
             replace(&lab, MANAGERS[chance.below(3)]);
         }
     }

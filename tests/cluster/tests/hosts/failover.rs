@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use cluster_lab::{Following, Lab, Report, containers};
+use cluster_lab::{Lab, Report, StreamingCommand, containers};
 
 const KILLS: usize = 10;
 
@@ -12,16 +12,16 @@ fn the_next_scale_is_accepted_by_another_manager_and_no_container_is_touched() {
     let managers = ["m1", "m2", "m3"];
     let mut lab = Lab::cluster(&managers, &["w1", "w2"]);
     for worker in ["w1", "w2"] {
-        lab.must("m1", &["node", "update", "--label-add", "tier=web", worker]);
+        lab.run_ok("m1", &["node", "update", "--label-add", "tier=web", worker]);
     }
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "4", "--constraint", "node.labels.tier==web", "web"]);
-    lab.must("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "4", "--constraint", "node.labels.tier==web", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
     let before = containers(&lab, "m1", "web");
     assert_eq!(before.len(), 4);
     let count = "i=0; while :; do i=$((i+1)); echo $i; sleep 0.1; done";
     let pinned = ["--constraint", "node.labels.tier==web", "--entrypoint", "/bin/sh"];
-    lab.must("m1", &[&["service", "create", "--name", "count", "--replicas", "2"][..], &pinned, &["web", "-c", count]].concat());
-    let follower = Following::begin(&lab, "m1", &["service", "logs", "--follow", "count"]);
+    lab.run_ok("m1", &[&["service", "create", "--name", "count", "--replicas", "2"][..], &pinned, &["web", "-c", count]].concat());
+    let follower = StreamingCommand::begin(&lab, "m1", &["service", "logs", "--follow", "count"]);
     let mut report = Report::default();
     for round in 1..=KILLS {
         let leader = lab.leader(&managers);
@@ -30,21 +30,21 @@ fn the_next_scale_is_accepted_by_another_manager_and_no_container_is_touched() {
         lab.kill_daemon(&leader, "KILL");
         let scale = format!("idle={}", round % 2);
         lab.until("another manager accepts a write", || {
-            (lab.ask(other, &["service", "scale", "--detach", &scale]).code == 0).then_some(())
+            (lab.try_run(other, &["service", "scale", "--detach", &scale]).code == 0).then_some(())
         });
         report.add(killed.elapsed());
         lab.start(&leader);
     }
     report.print("leader killed -> next `service scale` accepted");
     assert_eq!(containers(&lab, "m1", "web"), before, "no container was touched");
-    has_all(&lab, follower);
+    assert_log_is_complete(&lab, follower);
 
     let leader = lab.leader(&managers);
     let down = managers.into_iter().find(|manager| *manager != leader).unwrap();
     lab.kill_daemon(down, "TERM");
     let told = lab.log_bytes(&leader);
     for round in 0..KILLS {
-        lab.must(&leader, &["service", "scale", "--detach", &format!("idle={}", round % 2)]);
+        lab.run_ok(&leader, &["service", "scale", "--detach", &format!("idle={}", round % 2)]);
     }
     let told = lab.log_bytes(&leader) - told;
     assert!(told < 10_000, "{told} bytes of log about a manager that is down:\n{}", lab.logs());
@@ -52,8 +52,8 @@ fn the_next_scale_is_accepted_by_another_manager_and_no_container_is_touched() {
 
 /// Waits until the log follower has caught up, and asserts that it received each task's numbers
 /// exactly once and in order.
-fn has_all(lab: &Lab, mut follower: Following) {
-    let last = numbers(lab.must("m1", &["service", "logs", "--tail", "1", "count"]).out.lines().map(str::to_owned));
+fn assert_log_is_complete(lab: &Lab, mut follower: StreamingCommand) {
+    let last = numbers(lab.run_ok("m1", &["service", "logs", "--tail", "1", "count"]).out.lines().map(str::to_owned));
     let mut heard = BTreeMap::new();
     lab.until("the follower has received the last numbers", || {
         for (task, said) in numbers(follower.new_lines()) {
@@ -82,12 +82,12 @@ fn numbers(lines: impl Iterator<Item = String>) -> BTreeMap<String, Vec<u64>> {
 #[test]
 fn without_a_quorum_writes_are_refused_and_containers_stay() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "2", "--constraint", "node.role==worker", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "2", "--constraint", "node.role==worker", "web"]);
     let before = containers(&lab, "m1", "web");
     lab.power_off("m2");
     lab.power_off("m3");
     let asked = Instant::now();
-    let refused = lab.ask("m1", &["service", "scale", "--detach", "web=3"]);
+    let refused = lab.try_run("m1", &["service", "scale", "--detach", "web=3"]);
     let mut report = Report::default();
     report.add(asked.elapsed());
     report.print("no quorum -> a write is refused");
@@ -98,6 +98,6 @@ fn without_a_quorum_writes_are_refused_and_containers_stay() {
         assert_eq!(alive.code, 0, "{container:?} was touched");
     }
     lab.power_on("m2");
-    lab.until("writes are accepted again", || (lab.ask("m1", &["service", "scale", "--detach", "web=3"]).code == 0).then_some(()));
+    lab.until("writes are accepted again", || (lab.try_run("m1", &["service", "scale", "--detach", "web=3"]).code == 0).then_some(()));
     lab.until_running("m1", "web", 3);
 }

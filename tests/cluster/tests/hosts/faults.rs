@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_lab::{Following, Lab, containers, serving};
+use cluster_lab::{Lab, StreamingCommand, containers, serving};
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -17,11 +17,11 @@ fn until_status(lab: &Lab, asked: &str, host: &str, wanted: &str) {
 }
 
 #[test]
-fn without_the_leaders_cable_another_leads_and_nobody_elses_containers_are_touched() {
+fn a_disconnected_leader_is_replaced_without_affecting_other_containers() {
     let lab = Lab::cluster(&MANAGERS, &["w1"]);
     let leader = lab.leader(&MANAGERS);
     let others: Vec<&str> = MANAGERS.into_iter().filter(|manager| *manager != leader).collect();
-    lab.must(others[0], &["service", "create", "--name", "web", "--mode", "global", "web"]);
+    lab.run_ok(others[0], &["service", "create", "--name", "web", "--mode", "global", "web"]);
     let before = containers(&lab, others[0], "web");
     assert_eq!(before.len(), 4);
     lab.unplug(&leader);
@@ -32,8 +32,8 @@ fn without_the_leaders_cable_another_leads_and_nobody_elses_containers_are_touch
     }
     let kept = containers(&lab, &next, "web");
     assert!(kept.is_subset(&before) && kept.len() >= 3, "{before:?} {kept:?}");
-    lab.must(&next, &["service", "create", "--detach", "--name", "meanwhile", "--replicas", "0", "web"]);
-    let alone = lab.ask(&leader, &["service", "create", "--detach", "--name", "alone", "--replicas", "0", "web"]);
+    lab.run_ok(&next, &["service", "create", "--detach", "--name", "meanwhile", "--replicas", "0", "web"]);
+    let alone = lab.try_run(&leader, &["service", "create", "--detach", "--name", "alone", "--replicas", "0", "web"]);
     assert_eq!(alone.code, 75, "{}{}", alone.out, alone.err);
 
     lab.plug(&leader);
@@ -48,7 +48,7 @@ fn without_the_leaders_cable_another_leads_and_nobody_elses_containers_are_touch
 #[test]
 fn a_worker_that_was_cut_off_gives_up_the_tasks_that_run_elsewhere() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "4", "--constraint", "node.role==worker", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "4", "--constraint", "node.role==worker", "web"]);
     assert_eq!(serving(&lab, "w1"), 2);
     lab.unplug("w1");
     lab.until("all run on w2", || (lab.running("m1", "web").iter().filter(|task| task["Node"] == "w2").count() == 4).then_some(()));
@@ -62,14 +62,14 @@ fn a_worker_that_was_cut_off_gives_up_the_tasks_that_run_elsewhere() {
 #[test]
 fn a_removed_node_stops_its_tasks_and_cannot_come_back() {
     let mut lab = Lab::cluster(&MANAGERS, &["w1"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
-    let up = lab.ask("m1", &["node", "rm", "w1"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
+    let up = lab.try_run("m1", &["node", "rm", "w1"]);
     assert!(up.code == 1 && up.err.contains("--force"), "{}", up.err);
-    lab.must("m1", &["node", "rm", "--force", "w1"]);
+    lab.run_ok("m1", &["node", "rm", "--force", "w1"]);
     lab.until("w1 runs nothing", || (serving(&lab, "w1") == 0).then_some(()));
     lab.kill_daemon("w1", "KILL");
     lab.start("w1");
-    lab.until("w1 reports why it has no session", || lab.must("w1", &["status"]).out.contains("removed").then_some(()));
+    lab.until("w1 reports why it has no session", || lab.run_ok("w1", &["status"]).out.contains("removed").then_some(()));
     assert_eq!((lab.list("m1", &["node", "ls"]).len(), lab.running("m1", "web").len(), serving(&lab, "w1")), (3, 3, 0));
 }
 
@@ -81,9 +81,9 @@ fn certificates_of_short_life_are_renewed_and_the_work_goes_on() {
     }
     lab.form(&MANAGERS, &["w1"]);
     lab.import("w1");
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "2", "--constraint", "node.role==worker", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "2", "--constraint", "node.role==worker", "web"]);
     let before = containers(&lab, "m1", "web");
-    let end = |host: &str| lab.must(host, &["status"]).out.lines().find(|line| line.starts_with("certificate")).map(str::to_owned);
+    let end = |host: &str| lab.run_ok(host, &["status"]).out.lines().find(|line| line.starts_with("certificate")).map(str::to_owned);
     let moment = |host: &str| end(host).and_then(|line| line.split(" on ").nth(1).map(str::to_owned));
     for host in ["m1", "m2", "m3", "w1"] {
         let mut seen = std::collections::BTreeSet::new();
@@ -93,13 +93,13 @@ fn certificates_of_short_life_are_renewed_and_the_work_goes_on() {
         });
     }
     assert_eq!(containers(&lab, "m1", "web"), before);
-    lab.must("m2", &["service", "scale", "web=3"]);
+    lab.run_ok("m2", &["service", "scale", "web=3"]);
     lab.until("all nodes are ready", || (lab.list("m3", &["node", "ls"]).iter().all(|node| node["Status"] == "Ready")).then_some(()));
-    come_back_after_all_certificates_have_ended(&mut lab, &["m1", "m2", "m3", "w1"]);
+    recover_after_all_certificates_have_expired(&mut lab, &["m1", "m2", "m3", "w1"]);
 }
 
 /// Simulates a cluster that was powered off for longer than its certificates are valid.
-fn come_back_after_all_certificates_have_ended(lab: &mut Lab, hosts: &[&str]) {
+fn recover_after_all_certificates_have_expired(lab: &mut Lab, hosts: &[&str]) {
     hosts.iter().for_each(|host| lab.power_off(host));
     let off = Instant::now();
     lab.until("all certificates have expired", || (off.elapsed() > Duration::from_secs(13)).then_some(()));
@@ -115,16 +115,16 @@ fn logs_name_a_host_that_is_off_and_follow_a_task_that_is_replaced() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let script = "echo begins; while :; do sleep 0.2; done";
     let words = ["service", "create", "--name", "say", "--mode", "global", "--entrypoint", "/bin/sh", "web", "-c", script];
-    lab.must("m1", &words);
-    let all = || lab.must("m1", &["service", "logs", "say"]).out.lines().count();
+    lab.run_ok("m1", &words);
+    let all = || lab.run_ok("m1", &["service", "logs", "say"]).out.lines().count();
     lab.until("all three tasks have logged a line", || (all() == 3).then_some(()));
-    let follow = Following::begin(&lab, "m1", &["service", "logs", "-f", "say"]);
-    lab.must("m1", &["service", "update", "--force", "--stop-grace-period", "100ms", "say"]);
+    let follow = StreamingCommand::begin(&lab, "m1", &["service", "logs", "-f", "say"]);
+    lab.run_ok("m1", &["service", "update", "--force", "--stop-grace-period", "100ms", "say"]);
     lab.until("three tasks have restarted", || (all() == 6).then_some(()));
     let followed: Vec<String> = (0..6).map(|_| follow.next_line()).collect();
     assert!(followed.iter().all(|line| line.ends_with("| begins")), "{followed:?}");
     lab.power_off("w2");
-    let logs = lab.ask("m1", &["service", "logs", "say"]);
+    let logs = lab.try_run("m1", &["service", "logs", "say"]);
     assert!(logs.out.contains("@m1") && logs.out.contains("@w1") && !logs.out.contains("@w2"), "{}", logs.out);
     assert!(logs.err.contains("w2"), "{}", logs.err);
 }
@@ -133,7 +133,7 @@ fn logs_name_a_host_that_is_off_and_follow_a_task_that_is_replaced() {
 fn a_host_that_boots_again_has_no_leftovers_of_before() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let create = ["service", "create", "--name", "web", "--replicas", "3", "--constraint", "node.role==worker", "web"];
-    lab.must("m1", &create);
+    lab.run_ok("m1", &create);
     let left = |lab: &Lab| {
         let count = |command: &str| lab.shell("w1", &format!("{command} | wc -l")).out.trim().parse::<usize>().unwrap();
         [count("grep overlay /proc/self/mounts"), count("find /sys/fs/cgroup/pids -mindepth 2 -type d"), serving(lab, "w1")]
@@ -145,6 +145,6 @@ fn a_host_that_boots_again_has_no_leftovers_of_before() {
     // The records and empty cgroups of containers lost in the power cut remain as long as their
     // tasks are in the history.
     lab.until("as many containers run as before", || (left(&lab)[2] == before[2]).then_some(()));
-    lab.must("m1", &["service", "rm", "web"]);
+    lab.run_ok("m1", &["service", "rm", "web"]);
     lab.until("nothing", || (left(&lab) == [0; 3]).then_some(()));
 }

@@ -30,12 +30,12 @@ pub(crate) fn responds(lab: &Lab, client: &str, arguments: &str) -> bool {
 }
 
 pub(crate) fn reaches(lab: &Lab, service: &str, address: &str) -> bool {
-    lab.ask("m1", &["exec", service, "timeout", "2", "wget", "-qO-", &format!("http://{address}")]).code == 0
+    lab.try_run("m1", &["exec", service, "timeout", "2", "wget", "-qO-", &format!("http://{address}")]).code == 0
 }
 
 /// Returns whether a container can resolve the name of a service and reach it.
 pub(crate) fn reaches_by_name(lab: &Lab, service: &str, name: &str) -> bool {
-    let response = lab.ask("m1", &["exec", service, "timeout", "2", "nslookup", "-type=a", name]).out;
+    let response = lab.try_run("m1", &["exec", service, "timeout", "2", "nslookup", "-type=a", name]).out;
     let address = response.split_once("Name:").and_then(|(_, rest)| rest.split_once("Address:")?.1.split_whitespace().next());
     address.is_some_and(|address| reaches(lab, service, &format!("{address}/cgi-bin/index.cgi")))
 }
@@ -43,7 +43,7 @@ pub(crate) fn reaches_by_name(lab: &Lab, service: &str, name: &str) -> bool {
 /// Creates the service `on-HOST` with one task there, a published port, and the route `HOST.test`.
 pub(crate) fn create_service(lab: &Lab, host: &str, port: u16) {
     let flags = format!("--name on-{host} --constraint node.hostname=={host} --publish {port}:80 --route http://{host}.test");
-    lab.must("m1", &["service", "create"].into_iter().chain(flags.split(' ')).chain(["web"]).collect::<Vec<_>>());
+    lab.run_ok("m1", &["service", "create"].into_iter().chain(flags.split(' ')).chain(["web"]).collect::<Vec<_>>());
 }
 
 /// Boots a manager, a host `w1` that will have the firewall, and their default gateway `world`.
@@ -70,7 +70,7 @@ fn form(lab: &Lab) {
 /// Runs the commands that `doctor` prints to open the cluster's ports. Each must use `program`.
 fn open_ports(lab: &Lab, program: &str) {
     let commands = lab.until("doctor sees the firewall", || {
-        let report = lab.ask("w1", &["doctor", "--format", "json"]).json().pop()?;
+        let report = lab.try_run("w1", &["doctor", "--format", "json"]).json().pop()?;
         let check = report["Checks"].as_array()?.iter().find(|check| check["Name"] == "firewall" && check["Result"] == "ok")?;
         let commands: Vec<String> = check["Fixes"].as_array()?.iter().filter_map(|fix| Some(fix.as_str()?.to_owned())).collect();
         (!commands.is_empty()).then_some(commands)
@@ -89,7 +89,7 @@ fn all_paths_work(lab: &Lab, when: &str) {
     until("DNS and the overlay from w1", &|| reaches_by_name(lab, "on-w1", "on-m1"));
     until("the overlay to w1", &|| reaches_by_name(lab, "on-m1", "on-w1"));
     until("outbound traffic", &|| reaches(lab, "on-w1", &format!("{}:8000", lab.ip("world"))));
-    let report = lab.must("m1", &["doctor", "w1"]).out;
+    let report = lab.run_ok("m1", &["doctor", "w1"]).out;
     for check in ["dns", "published port", "outbound", "overlay"] {
         assert!(report.contains(&format!("ok    {check} ")), "{when}: {report}");
     }
@@ -122,7 +122,7 @@ fn docker_stays_closed(lab: &Lab, container: &str) {
 
 fn leave(lab: &Lab) {
     let tag = sh(lab, "w1", "cat /var/lib/cluster/tag");
-    lab.must("w1", &["leave"]);
+    lab.run_ok("w1", &["leave"]);
     let traces = "nft list ruleset; iptables-legacy-save; ls /sys/class/net | grep '^cl[vp]'; ls -R /etc/firewalld";
     lab.until("no rule of the cluster is left", || (!lab.shell("w1", traces).out.contains(&tag)).then_some(()));
 }
@@ -208,7 +208,7 @@ fn firewalld_that_comes_later_and_reloads() {
     all_paths_work(&lab, "after a reload");
     let own_route = format!("{}/cgi-bin/index.cgi", lab.ip("w1"));
     let request = ["exec", "on-w1", "timeout", "2", "wget", "-qO-", "--header", "Host: m1.test", &format!("http://{own_route}")];
-    lab.until("a container reaches the ports that the default zone opens", || (lab.ask("m1", &request).code == 0).then_some(()));
+    lab.until("a container reaches the ports that the default zone opens", || (lab.try_run("m1", &request).code == 0).then_some(()));
 
     let container = start_docker(&lab);
     docker_works(&lab);
@@ -222,9 +222,9 @@ fn init_refuses_an_overlay_port_that_a_swarm_has() {
     let mut lab = Lab::boot(&["m1"]);
     lab.start("m1");
     sh(&lab, "m1", "ip link add swarm type vxlan id 4096 dstport 4789; ip link set swarm up");
-    let refused = lab.ask("m1", &["init"]);
+    let refused = lab.try_run("m1", &["init"]);
     assert!(refused.code != 0 && refused.err.contains("4789/udp is taken") && refused.err.contains("--data-port"), "{refused:?}");
-    lab.must("m1", &["init", "--data-port", "4790"]);
-    lab.until("the overlay is up", || lab.ask("m1", &["doctor"]).out.contains("ok    network").then_some(()));
+    lab.run_ok("m1", &["init", "--data-port", "4790"]);
+    lab.until("the overlay is up", || lab.try_run("m1", &["doctor"]).out.contains("ok    network").then_some(()));
     assert!(!sh(&lab, "m1", "nft list ruleset").contains("4789"));
 }

@@ -25,7 +25,7 @@ CMD ["/srv/run.sh"]
 #[test]
 fn an_image_is_built_and_a_service_runs_it() {
     let lab = Lab::cluster(&["m1"], &[]);
-    let folder = lab.folder().join("app");
+    let folder = lab.directory().join("app");
     let write =
         |name: &str, text: &str| assert!(fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(name), text)).is_ok(), "{name}");
     write("Dockerfile", DOCKERFILE);
@@ -37,31 +37,31 @@ fn an_image_is_built_and_a_service_runs_it() {
     let built = build("-t app:1 --build-arg GREETING=moin .");
     assert!(built.code == 0 && built.out.starts_with("sha256:") && built.err.contains("[made 3/3] RUN <<EOF"), "{built:?}");
 
-    lab.must("m1", &["service", "create", "--name", "app", "app:1"]);
+    lab.run_ok("m1", &["service", "create", "--name", "app", "app:1"]);
     lab.until("all expected lines are logged", || {
-        let said = lab.must("m1", &["service", "logs", "app"]).out;
+        let said = lab.run_ok("m1", &["service", "logs", "app"]).out;
         ["moin from the build", "builder", "notes.txt", "run.sh"].iter().all(|line| said.contains(line)).then_some(())
     });
-    assert!(!lab.must("m1", &["service", "logs", "app"]).out.contains("secret"));
+    assert!(!lab.run_ok("m1", &["service", "logs", "app"]).out.contains("secret"));
 
     // A failed build reports the line and the step's output, and creates no image.
     write("Dockerfile", "FROM web\nRUN echo trying; exit 3\n");
     let failed = build("-t app:2 .");
     assert!(failed.code != 0 && failed.err.contains("trying") && failed.err.contains(">   2 | RUN echo trying; exit 3"), "{failed:?}");
-    assert!(!lab.must("m1", &["image", "ls"]).out.contains("app:2"));
+    assert!(!lab.run_ok("m1", &["image", "ls"]).out.contains("app:2"));
 }
 
 #[test]
 fn an_image_that_one_host_has_built_runs_on_all_and_outlives_that_host() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1"]);
-    let folder = lab.folder().join("app");
+    let folder = lab.directory().join("app");
     assert!(
         fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("Dockerfile"), "FROM web\nRUN echo here >/www/page\n")).is_ok()
     );
     let built = lab.shell("m3", &format!("{} image build -t app {}", binary().display(), folder.display()));
     assert_eq!(built.code, 0, "{built:?}");
     lab.power_off("m3");
-    lab.must("m1", &["service", "create", "--name", "app", "--mode", "global", "app"]);
+    lab.run_ok("m1", &["service", "create", "--name", "app", "--mode", "global", "app"]);
     lab.until("it runs on all other hosts", || {
         let hosts: BTreeSet<String> = lab.running("m1", "app").iter().map(|task| task["Node"].to_string()).collect();
         (hosts.len() == 3).then_some(())
@@ -69,9 +69,9 @@ fn an_image_that_one_host_has_built_runs_on_all_and_outlives_that_host() {
 }
 
 #[test]
-fn a_build_is_told_as_asked_and_reads_what_it_is_given() {
+fn a_build_supports_each_progress_format_and_context_source() {
     let lab = Lab::cluster(&["m1"], &[]);
-    let folder = lab.folder().join("app");
+    let folder = lab.directory().join("app");
     let text = "FROM web\nCOPY . /app\nRUN ls -A /app >/list; date +%N >/now\n";
     let made = fs::create_dir_all(folder.join("sub"))
         .and_then(|()| fs::write(folder.join("Dockerfile"), text))
@@ -150,7 +150,7 @@ fn an_image_is_built_on_another_host() {
     assert_eq!(looked.code, 0, "{looked:?}");
     assert!(sent() - before < 10_000_000, "{} bytes were sent again", sent() - before);
 
-    lab.must("m1", &["service", "create", "--name", "app", "--mode", "global", "app:1"]);
+    lab.run_ok("m1", &["service", "create", "--name", "app", "--mode", "global", "app:1"]);
     lab.until_running("m1", "app", 2);
     let unknown = build("w7");
     assert!(unknown.code == 3 && unknown.err.contains("w7"), "{unknown:?}");
@@ -171,9 +171,9 @@ fn a_build_ends_with_its_daemon() {
 /// Two of five hosts are lost, each of which stores the image. The image is replicated again and
 /// runs on all remaining hosts.
 #[test]
-fn an_image_outlives_the_hosts_that_keep_it() {
+fn an_image_survives_the_loss_of_hosts_that_store_it() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1", "w2"]);
-    let folder = lab.folder().join("app");
+    let folder = lab.directory().join("app");
     assert!(
         fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("Dockerfile"), "FROM web\nRUN echo here >/www/page\n")).is_ok()
     );
@@ -193,18 +193,18 @@ fn an_image_outlives_the_hosts_that_keep_it() {
         lab.cut_power(lost[lost.len() - 1]);
         lab.until("others have copied it", || (keep(&left) >= 2).then_some(()));
     }
-    lab.must("m1", &["service", "create", "--name", "app", "--mode", "global", "app"]);
+    lab.run_ok("m1", &["service", "create", "--name", "app", "--mode", "global", "app"]);
     lab.until_running("m1", "app", 3);
-    lost.into_iter().for_each(|host| lab.forget_daemon(host));
+    lost.into_iter().for_each(|host| lab.wait_for_daemon_exit(host));
 }
 
 /// The update pauses after its first replica. The other hosts still prefetch the new image, and
 /// protect it from pruning.
 #[test]
-fn an_update_copies_its_image_to_the_hosts_whose_turn_comes_later() {
+fn an_update_prefetches_its_image_on_the_remaining_hosts() {
     let hosts = ["m1", "w1", "w2", "w3"];
     let lab = Lab::cluster(&hosts[..1], &hosts[1..]);
-    let folder = lab.folder().join("app");
+    let folder = lab.directory().join("app");
     let build = |release: &str| {
         let text = format!("FROM web\nRUN echo {release} >/www/page\n");
         assert!(fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("Dockerfile"), text)).is_ok());
@@ -220,19 +220,19 @@ fn an_update_copies_its_image_to_the_hosts_whose_turn_comes_later() {
         let has = |host: &&&str| fs::read_to_string(lab.disk(host).join("images/index.json")).is_ok_and(|index| index.contains(&digest));
         hosts.iter().filter(has).count()
     };
-    lab.must("m1", &["service", "create", "--name", "app", "--replicas", "4", "--update-monitor", "300ms", "app:1"]);
+    lab.run_ok("m1", &["service", "create", "--name", "app", "--replicas", "4", "--update-monitor", "300ms", "app:1"]);
     let first = containers(&lab, "m1", "app");
     assert_eq!((with_image(), first.len()), (1, 4), "only its builder has the second release");
-    lab.must("m1", &["service", "update", "--canary", "1", "--image", "app:2", "app"]);
+    lab.run_ok("m1", &["service", "update", "--canary", "1", "--image", "app:2", "app"]);
     lab.until("all hosts have it", || (with_image() == 4).then_some(()));
-    let prune = || hosts.iter().for_each(|host| drop(lab.must(host, &["image", "prune", "--all", "--force"])));
+    let prune = || hosts.iter().for_each(|host| drop(lab.run_ok(host, &["image", "prune", "--all", "--force"])));
     prune();
     let kept = || containers(&lab, "m1", "app").intersection(&first).count();
     assert_eq!((with_image(), kept()), (4, 3), "the pending update protects the image, and no old task has stopped for it");
 
-    lab.must("m1", &["rollout", "promote", "app"]);
+    lab.run_ok("m1", &["rollout", "promote", "app"]);
     assert_eq!((with_image(), kept()), (4, 0));
-    lab.must("m1", &["service", "rm", "app"]);
+    lab.run_ok("m1", &["service", "rm", "app"]);
     lab.until("the image is pruned once the service is gone", || {
         prune();
         (with_image() == 0).then_some(())
@@ -248,38 +248,38 @@ fn a_container_becomes_an_image_for_all_hosts() {
     assert_eq!(made.code, 0, "{made:?}");
     let words = "service create --name web --constraint node.hostname==w1 --secret password --env WHO=web --env FROM=w1 \
                  --mount source=data,target=/var/data/kept web";
-    lab.must("m1", &words.split_whitespace().collect::<Vec<_>>());
+    lab.run_ok("m1", &words.split_whitespace().collect::<Vec<_>>());
     lab.until_running("m1", "web", 1);
     let change = "mkdir /made && echo mine >/made/file && ln /made/file /made/link && echo lent >/var/data/kept/file && rm -r /www && \
                   mkdir /www && echo new >/www/page && rm /bin/vi";
-    lab.must("m1", &["exec", "web", "sh", "-ec", change]);
+    lab.run_ok("m1", &["exec", "web", "sh", "-ec", change]);
 
-    let refused = lab.ask("m1", &["commit", "-c", "USER a", "-c", "RUN x", "web", "snap:1"]);
+    let refused = lab.try_run("m1", &["commit", "-c", "USER a", "-c", "RUN x", "web", "snap:1"]);
     assert!(refused.code != 0 && refused.err.contains("change 2: instructions that change files are not allowed"), "{refused:?}");
     let words = ["commit", "-a", "Ann", "-m", "as it was", "-c", "CMD [\"sleep\", \"1000\"]", "-c", "ENV WHO=snap", "web", "snap:1"];
-    let made = lab.must("m1", &words);
+    let made = lab.run_ok("m1", &words);
     assert!(made.out.starts_with("sha256:") && made.out.lines().count() == 1, "{made:?}");
-    assert_eq!(lab.must("m1", &["exec", "web", "cat", "/made/file"]).out, "mine\n", "the container keeps running");
+    assert_eq!(lab.run_ok("m1", &["exec", "web", "cat", "/made/file"]).out, "mine\n", "the container keeps running");
 
-    lab.must("m1", &["service", "create", "--name", "snap", "--constraint", "node.hostname==m1", "--user", "0", "snap:1"]);
+    lab.run_ok("m1", &["service", "create", "--name", "snap", "--constraint", "node.hostname==m1", "--user", "0", "snap:1"]);
     lab.until_running("m1", "snap", 1);
     let look = "cat /made/file /www/page; stat -c %h /made/link; ls -Ad /made /www/* /bin/vi /run/* /var/* 2>/dev/null; echo $WHO $FROM";
-    let found = lab.must("m1", &["exec", "snap", "sh", "-c", look]).out;
+    let found = lab.run_ok("m1", &["exec", "snap", "sh", "-c", look]).out;
     assert_eq!(found, "mine\nnew\n2\n/made\n/www/page\nsnap w1\n", "the image has the container's changes, but not its mounts");
-    let history = lab.must("m1", &["image", "history", "--format", "json", "snap:1"]).out;
+    let history = lab.run_ok("m1", &["image", "history", "--format", "json", "snap:1"]).out;
     let newest: serde_json::Value = serde_json::from_str(history.lines().next().unwrap_or_default()).unwrap_or_default();
     assert_eq!(newest["Comment"], "as it was", "{history}");
-    let shown = lab.must("m1", &["image", "inspect", "snap:1"]).out;
+    let shown = lab.run_ok("m1", &["image", "inspect", "snap:1"]).out;
     assert!(shown.contains("\"Author\": \"Ann\""), "{shown}");
 }
 
 #[test]
-fn each_host_says_what_takes_its_disk() {
+fn each_host_reports_its_disk_usage() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let words = "service create --name web --constraint node.hostname==w1 --mount source=data,target=/data web";
-    lab.must("m1", &words.split_whitespace().collect::<Vec<_>>());
+    lab.run_ok("m1", &words.split_whitespace().collect::<Vec<_>>());
     lab.until_running("m1", "web", 1);
-    lab.must("m1", &["exec", "web", "sh", "-c", "head -c 3m /dev/zero >/data/a; head -c 5m /dev/zero >/b"]);
+    lab.run_ok("m1", &["exec", "web", "sh", "-c", "head -c 3m /dev/zero >/data/a; head -c 5m /dev/zero >/b"]);
     let found = lab.list("w1", &["system", "df"]);
     let counts = |host: &str, kind: &str| {
         let row = found.iter().find(|row| row["Node"] == host && row["Type"] == kind).cloned().unwrap_or_default();
@@ -312,5 +312,5 @@ fn an_image_store_on_its_own_file_system_shares_its_imports() {
     ["m1", "w1"].into_iter().for_each(|host| lab.start(host));
     lab.form(&["m1"], &["w1"]);
     lab.import("m1");
-    lab.must("m1", &["service", "create", "--name", "web", "--constraint", "node.hostname==w1", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--constraint", "node.hostname==w1", "web"]);
 }

@@ -5,16 +5,16 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use cluster_lab::{Chance, Lab, processes_anywhere};
+use cluster_lab::{Lab, SeededRng, processes_anywhere};
 use serde_json::Value;
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 
 /// A directory that containers on every host mount at `/shared`. Lab hosts share this machine's
 /// file system.
-struct Shared(tempfile::TempDir);
+struct SharedDirectory(tempfile::TempDir);
 
-impl Shared {
+impl SharedDirectory {
     fn new() -> Self {
         Self(tempfile::tempdir().unwrap())
     }
@@ -45,10 +45,10 @@ fn status(lab: &Lab, host: &str, name: &str) -> Option<Value> {
 #[test]
 fn a_job_completes_as_often_as_asked_however_many_leaders_die() {
     let mut lab = Lab::cluster(&MANAGERS, &["w1", "w2"]);
-    let shared = Shared::new();
-    let (mount, mut chance) = (shared.mount(), Chance::told("the delay before each leader is killed"));
+    let shared = SharedDirectory::new();
+    let (mount, mut chance) = (shared.mount(), SeededRng::with_printed_seed("the delay before each leader is killed"));
     let flags = ["--detach", "--mode", "replicated-job", "--replicas", "12", "--max-concurrent", "3", "--mount", &mount];
-    lab.must("m1", &job("load", &[&flags[..], &["--constraint", "node.role==worker"]].concat(), "hostname >>/shared/load; sleep 1"));
+    lab.run_ok("m1", &job("load", &[&flags[..], &["--constraint", "node.role==worker"]].concat(), "hostname >>/shared/load; sleep 1"));
     for _ in 0..2 {
         #[expect(clippy::disallowed_methods, reason = "a random delay, and there is no async runtime here")]
         std::thread::sleep(std::time::Duration::from_millis(300 + chance.below(700) as u64));
@@ -69,46 +69,46 @@ fn a_job_completes_as_often_as_asked_however_many_leaders_die() {
     let shown = lab.list("m1", &["service", "ls"]).pop().unwrap();
     assert!(shown["Replicas"].as_str().unwrap().contains("12/12 completed"), "{shown}");
 
-    lab.must("m1", &["service", "restart", "load"]);
+    lab.run_ok("m1", &["service", "restart", "load"]);
     let twice = (1..=12).map(|slot| (format!("load.{slot}"), 2)).collect();
     assert_eq!(shared.lines("load"), twice, "the restart ran the job again and waited for it");
     assert_eq!(status(&lab, "m1", "load").unwrap()["JobIteration"]["Index"], 2);
 }
 
 #[test]
-fn jobs_fail_run_everywhere_and_by_the_clock() {
-    let mut lab = Lab::cluster_beside(&["m1"], &["w1"], &["w2"]);
-    let shared = Shared::new();
+fn failing_global_and_scheduled_jobs() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["w2"]);
+    let shared = SharedDirectory::new();
     let mount = shared.mount();
     let tries = ["--mode", "replicated-job", "--restart-max-attempts", "2", "--restart-delay", "100ms", "--mount", &mount];
-    let failed = lab.ask("m1", &job("bad", &tries, "echo try >>/shared/bad; echo no luck; exit 3"));
+    let failed = lab.try_run("m1", &job("bad", &tries, "echo try >>/shared/bad; echo no luck; exit 3"));
     assert_eq!(failed.code, 7, "{}{}", failed.out, failed.err);
     assert!(failed.err.contains("exit code 3") && failed.err.contains("no luck"), "{}", failed.err);
     assert!(failed.err.contains("cluster service restart bad"), "{}", failed.err);
     assert_eq!(shared.lines("bad")["try"], 3, "once, and two restarts");
 
-    lab.must("m1", &job("each", &["--mode", "global-job", "--mount", &mount], "cat /etc/hostname >>/shared/each"));
+    lab.run_ok("m1", &job("each", &["--mode", "global-job", "--mount", &mount], "cat /etc/hostname >>/shared/each"));
     assert_eq!(shared.lines("each").values().sum::<usize>(), 2, "one on each node");
-    what_is_global_runs_on_a_node_that_joins_later(&mut lab, &shared);
+    global_tasks_run_on_a_node_that_joins_later(&mut lab, &shared);
 
     let clock = ["--mode", "replicated-job", "--schedule", "* * * * * *", "--time-zone", "Europe/Zurich", "--overlap", "forbid"];
-    lab.must("m1", &job("clock", &[&clock[..], &["--mount", &mount]].concat(), "echo run >>/shared/clock; sleep 2"));
+    lab.run_ok("m1", &job("clock", &[&clock[..], &["--mount", &mount]].concat(), "echo run >>/shared/clock; sleep 2"));
     lab.until("the job ran three times on its schedule", || (shared.lines("clock").get("run") >= Some(&3)).then_some(()));
     let at_work = lab.running("m1", "clock").len();
     assert!(at_work <= 1, "{at_work} runs at the same time");
-    lab.must("m1", &["service", "update", "--detach", "--schedule", "", "clock"]);
+    lab.run_ok("m1", &["service", "update", "--detach", "--schedule", "", "clock"]);
     a_run_is_replaced_by_the_next_one(&lab, &shared);
-    let bad = lab.ask("m1", &job("never", &["--mode", "replicated-job", "--schedule", "61 * * * *"], "true"));
+    let bad = lab.try_run("m1", &job("never", &["--mode", "replicated-job", "--schedule", "61 * * * *"], "true"));
     assert_eq!(bad.code, 1, "{}{}", bad.out, bad.err);
     assert!(bad.err.contains("--schedule"), "{}", bad.err);
 }
 
 /// A new node gets tasks of a global service and of a running global job, but not of a completed
 /// job.
-fn what_is_global_runs_on_a_node_that_joins_later(lab: &mut Lab, shared: &Shared) {
+fn global_tasks_run_on_a_node_that_joins_later(lab: &mut Lab, shared: &SharedDirectory) {
     let (mount, script) = (shared.mount(), "hostname >>/shared/long; until test -e /shared/end; do sleep 0.1; done");
-    lab.must("m1", &job("long", &["--detach", "--mode", "global-job", "--mount", &mount], script));
-    lab.must("m1", &["service", "create", "--name", "always", "--mode", "global", "web"]);
+    lab.run_ok("m1", &job("long", &["--detach", "--mode", "global-job", "--mount", &mount], script));
+    lab.run_ok("m1", &["service", "create", "--name", "always", "--mode", "global", "web"]);
     lab.until_running("m1", "long", 2);
     lab.start("w2");
     lab.import("w2");
@@ -124,13 +124,13 @@ fn what_is_global_runs_on_a_node_that_joins_later(lab: &mut Lab, shared: &Shared
 }
 
 /// A run is due every second, and no run finishes on its own.
-fn a_run_is_replaced_by_the_next_one(lab: &Lab, shared: &Shared) {
+fn a_run_is_replaced_by_the_next_one(lab: &Lab, shared: &SharedDirectory) {
     let mount = shared.mount();
     let clock =
         ["--mode", "replicated-job", "--schedule", "* * * * * *", "--overlap", "replace", "--stop-signal", "KILL", "--mount", &mount];
     let mark = shared.0.path().display().to_string();
     let script = format!("echo begun >>/shared/again; sleep 1000; echo done >>/shared/again # {mark}");
-    lab.must("m1", &job("again", &clock, &script));
+    lab.run_ok("m1", &job("again", &clock, &script));
     let mut most = 0;
     lab.until("it started three times", || {
         let at_work = processes_anywhere(&mark);

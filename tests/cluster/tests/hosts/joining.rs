@@ -9,14 +9,14 @@ fn a_wrong_token_or_address_joins_nothing_and_says_why() {
     for host in ["m1", "other", "w1"] {
         lab.start(host);
     }
-    lab.must("m1", &["init"]);
-    lab.must("other", &["init"]);
+    lab.run_ok("m1", &["init"]);
+    lab.run_ok("other", &["init"]);
     let address = lab.address("m1");
-    let token = lab.must("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
-    let foreign = lab.must("other", &["join-token", "worker", "-q"]).out.trim().to_owned();
+    let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
+    let foreign = lab.run_ok("other", &["join-token", "worker", "-q"]).out.trim().to_owned();
     let mut wrong = token.clone();
     wrong.replace_range(token.len() - 4.., "0000");
-    lab.must("m1", &["join-token", "worker", "--rotate", "-q"]);
+    lab.run_ok("m1", &["join-token", "worker", "--rotate", "-q"]);
     for (given, at, words) in [
         ("nonsense", address.as_str(), "not a join token"),
         (foreign.as_str(), address.as_str(), "cluster"),
@@ -24,9 +24,9 @@ fn a_wrong_token_or_address_joins_nothing_and_says_why() {
         (token.as_str(), address.as_str(), "token"),
         (token.as_str(), "10.77.0.99:4740", "10.77.0.99:4740"),
     ] {
-        let refused = lab.ask("w1", &["join", "--token", given, at]);
+        let refused = lab.try_run("w1", &["join", "--token", given, at]);
         assert!(refused.code != 0 && refused.err.contains(words), "{given} at {at}: {}{}", refused.out, refused.err);
-        let status = lab.must("w1", &["status"]).out;
+        let status = lab.run_ok("w1", &["status"]).out;
         assert!(status.contains("cluster      none"), "half-joined: {status}");
     }
     assert_eq!(lab.list("m1", &["node", "ls"]).len(), 1);
@@ -35,44 +35,44 @@ fn a_wrong_token_or_address_joins_nothing_and_says_why() {
 #[test]
 fn a_worker_leaves_and_joins_again_and_a_manager_is_promoted_and_demoted() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    lab.must("w1", &["leave"]);
+    lab.run_ok("w1", &["leave"]);
     assert_eq!(lab.list("m1", &["node", "ls"]).len(), 1);
-    let token = lab.must("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
-    lab.must("w1", &["join", "--token", &token, &lab.address("m1")]);
+    let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
+    lab.run_ok("w1", &["join", "--token", &token, &lab.address("m1")]);
     assert_eq!(lab.list("m1", &["node", "ls"]).len(), 2);
 
-    lab.must("m1", &["node", "promote", "w1"]);
+    lab.run_ok("m1", &["node", "promote", "w1"]);
     lab.until("w1 responds as a manager", || (lab.list("w1", &["node", "ls"]).len() == 2).then_some(()));
-    lab.must("m1", &["node", "demote", "w1"]);
-    lab.until("w1 is a worker again", || lab.ask("w1", &["node", "ls"]).err.contains("manager").then_some(()));
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
+    lab.run_ok("m1", &["node", "demote", "w1"]);
+    lab.until("w1 is a worker again", || lab.try_run("w1", &["node", "ls"]).err.contains("manager").then_some(()));
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     assert_eq!(lab.running("m1", "web").len(), 2);
 }
 
 /// Boots a manager and a host that will join it. Also returns the worker join token.
-fn manager_and_newcomer(flags: &[&str]) -> (Lab, String) {
+fn manager_and_joining_host(flags: &[&str]) -> (Lab, String) {
     let mut lab = Lab::boot(&["m1", "w1"]);
     lab.start("m1");
     lab.start_with("w1", flags);
-    lab.must("m1", &["init"]);
-    let token = lab.must("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
+    lab.run_ok("m1", &["init"]);
+    let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
     (lab, token)
 }
 
 /// Asserts that the join fails with all of `words` in its error, and leaves no partial state.
-fn refused(lab: &Lab, token: &str, words: &[&str]) {
-    let refused = lab.ask("w1", &["join", "--token", token, &lab.address("m1")]);
+fn assert_join_fails(lab: &Lab, token: &str, words: &[&str]) {
+    let refused = lab.try_run("w1", &["join", "--token", token, &lab.address("m1")]);
     for words in words {
         assert!(refused.code != 0 && refused.err.contains(words), "not `{words}`: {}{}", refused.out, refused.err);
     }
-    let status = lab.must("w1", &["status"]).out;
+    let status = lab.run_ok("w1", &["status"]).out;
     assert!(status.contains("cluster      none"), "half-joined: {status}");
     assert_eq!(lab.list("m1", &["node", "ls"]).len(), 1);
 }
 
 /// Asserts that the join succeeds and prints all of `words`.
-fn joins(lab: &Lab, token: &str, words: &[&str]) {
-    let joined = lab.must("w1", &["join", "--token", token, &lab.address("m1")]);
+fn assert_join_succeeds(lab: &Lab, token: &str, words: &[&str]) {
+    let joined = lab.run_ok("w1", &["join", "--token", token, &lab.address("m1")]);
     for words in words {
         assert!(joined.err.contains(words), "not `{words}`: {}", joined.err);
     }
@@ -81,7 +81,7 @@ fn joins(lab: &Lab, token: &str, words: &[&str]) {
 
 #[test]
 fn a_data_port_that_is_closed_in_a_direction_keeps_a_node_out() {
-    let (lab, token) = manager_and_newcomer(&[]);
+    let (lab, token) = manager_and_joining_host(&[]);
     for (host, hook, words) in [
         (
             "w1",
@@ -101,43 +101,51 @@ fn a_data_port_that_is_closed_in_a_direction_keeps_a_node_out() {
              nft add rule ip closed c udp dport 4789 drop"
         );
         assert_eq!(lab.shell(host, &rules).code, 0);
-        refused(&lab, &token, &["`data port` failed", words[0], words[1], "nothing was changed"]);
+        assert_join_fails(&lab, &token, &["`data port` failed", words[0], words[1], "nothing was changed"]);
         assert_eq!(lab.shell(host, "nft delete table ip closed").code, 0);
     }
-    joins(&lab, &token, &["10.84.0.0/14 is not in use on this host", "UDP 4789 is open both ways", "packets of 1500 bytes pass both ways"]);
+    assert_join_succeeds(
+        &lab,
+        &token,
+        &["10.84.0.0/14 is not in use on this host", "UDP 4789 is open both ways", "packets of 1500 bytes pass both ways"],
+    );
 }
 
 #[test]
 fn a_cable_that_drops_full_packets_keeps_a_node_out() {
-    let (lab, token) = manager_and_newcomer(&[]);
-    lab.narrow("w1", 1400);
-    refused(&lab, &token, &["`mtu` failed", "packets of 1500 bytes from 10.77.0.1 to 10.77.0.2", "lower the MTU", "nothing was changed"]);
+    let (lab, token) = manager_and_joining_host(&[]);
+    lab.set_link_mtu("w1", 1400);
+    assert_join_fails(
+        &lab,
+        &token,
+        &["`mtu` failed", "packets of 1500 bytes from 10.77.0.1 to 10.77.0.2", "lower the MTU", "nothing was changed"],
+    );
     // Now the host's interface has the lower MTU. Its own full-size packets pass, but the manager's
     // do not.
     assert_eq!(lab.shell("w1", "ip link set eth0 mtu 1400").code, 0);
-    refused(&lab, &token, &["`mtu` failed", "1400 on eth0 of this host", "1500 on the manager's host", "set the same MTU"]);
+    assert_join_fails(&lab, &token, &["`mtu` failed", "1400 on eth0 of this host", "1500 on the manager's host", "set the same MTU"]);
     assert_eq!(lab.shell("m1", "ip link set eth0 mtu 1400").code, 0);
-    joins(&lab, &token, &["packets of 1400 bytes pass both ways"]);
+    assert_join_succeeds(&lab, &token, &["packets of 1400 bytes pass both ways"]);
 }
 
 #[test]
 fn addresses_or_a_port_that_are_taken_keep_a_node_out() {
-    let (lab, token) = manager_and_newcomer(&[]);
+    let (lab, token) = manager_and_joining_host(&[]);
     assert_eq!(lab.shell("w1", "ip route add 10.85.0.0/16 dev eth0").code, 0);
-    refused(&lab, &token, &["`pool` failed", "10.84.0.0/14 overlaps 10.85.0.0/16", "a route on eth0", "nothing was changed"]);
+    assert_join_fails(&lab, &token, &["`pool` failed", "10.84.0.0/14 overlaps 10.85.0.0/16", "a route on eth0", "nothing was changed"]);
     assert_eq!(lab.shell("w1", "ip route del 10.85.0.0/16 dev eth0").code, 0);
     assert_eq!(lab.shell("w1", "ip link add other type vxlan id 9 dstport 4789 dev eth0 && ip link set other up").code, 0);
-    refused(
+    assert_join_fails(
         &lab,
         &token,
         &["`data port` failed", "UDP port 4789 of this host (10.77.0.2)", "the VXLAN device other", "nothing was changed"],
     );
     assert_eq!(lab.shell("w1", "ip link del other").code, 0);
-    joins(&lab, &token, &[]);
+    assert_join_succeeds(&lab, &token, &[]);
 }
 
 #[test]
 fn a_node_without_real_containers_joins_unchecked_and_is_told() {
-    let (lab, token) = manager_and_newcomer(&["--runtime", "fake"]);
-    joins(&lab, &token, &["not checked: this daemon uses the fake runtime"]);
+    let (lab, token) = manager_and_joining_host(&["--runtime", "fake"]);
+    assert_join_succeeds(&lab, &token, &["not checked: this daemon uses the fake runtime"]);
 }

@@ -1,7 +1,7 @@
 //! When a node is marked down, and how a leader behaves after losing its quorum.
 
 use cluster_lab::Lab;
-use cluster_lab::traffic::{answered, answerers, load};
+use cluster_lab::traffic::{load, responders, response_count};
 
 fn status(lab: &Lab, host: &str) -> String {
     let nodes = lab.list("m1", &["node", "ls"]);
@@ -11,7 +11,7 @@ fn status(lab: &Lab, host: &str) -> String {
 #[test]
 fn a_stalled_daemon_outlasts_a_dead_one_and_the_timeout_is_a_setting() {
     let mut lab = Lab::cluster(&["m1"], &["slow", "dead", "later"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     let task = |lab: &Lab| lab.running("m1", "web").into_iter().find(|task| task["Node"] == "slow").map(|task| task["ID"].clone());
     let before = task(&lab);
 
@@ -26,36 +26,36 @@ fn a_stalled_daemon_outlasts_a_dead_one_and_the_timeout_is_a_setting() {
     lab.until("the stalled node is back", || (status(&lab, "slow") == "Ready").then_some(()));
     assert!(before.is_some() && task(&lab) == before);
 
-    assert!(lab.ask("m1", &["update", "--node-timeout", "1s"]).err.contains("out of range"));
-    lab.must("m1", &["update", "--node-timeout", "10m"]);
+    assert!(lab.try_run("m1", &["update", "--node-timeout", "1s"]).err.contains("out of range"));
+    lab.run_ok("m1", &["update", "--node-timeout", "10m"]);
     lab.kill_daemon("slow", "KILL");
     lab.shell("m1", "sleep 5");
     assert_eq!(
         (status(&lab, "slow").as_str(), &lab.list("m1", &["status"])[0]["Cluster"]["NodeTimeoutMs"]),
         ("Disconnected", &600_000.into())
     );
-    lab.must("m1", &["update", "--node-timeout", "0"]);
+    lab.run_ok("m1", &["update", "--node-timeout", "0"]);
     lab.until("it is down by the default timeout", || (status(&lab, "slow") == "Down").then_some(()));
 }
 
 #[test]
 fn a_leader_without_a_quorum_stops_sending_traffic_to_dead_hosts() {
     const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
-    let mut lab = Lab::cluster_beside(&MANAGERS, &[], &["client"]);
+    let mut lab = Lab::cluster_with_extra_hosts(&MANAGERS, &[], &["client"]);
     lab.import_echo(&["m1"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--mode", "global", "--publish", "8080:80", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "--publish", "8080:80", "echo"]);
     let leader = lab.leader(&MANAGERS);
     let port = format!("{}:8080", lab.ip(&leader));
-    lab.until("all replicas respond", || (answerers(&load(&lab, "client", &port, 9, "new")).len() == 3).then_some(()));
+    lab.until("all replicas respond", || (responders(&load(&lab, "client", &port, 9, "new")).len() == 3).then_some(()));
     let followers: Vec<&str> = MANAGERS.into_iter().filter(|manager| *manager != leader).collect();
     followers.iter().for_each(|follower| lab.power_off(follower));
     lab.until("it no longer calls itself the leader", || {
-        (!lab.must(&leader, &["status"]).out.contains("leader       this host")).then_some(())
+        (!lab.run_ok(&leader, &["status"]).out.contains("leader       this host")).then_some(())
     });
-    lab.until("it responds to every request", || (answered(&load(&lab, "client", &port, 3, "new")) == 3).then_some(()));
-    assert_eq!(answered(&load(&lab, "client", &port, 16, "new")), 16);
+    lab.until("it responds to every request", || (response_count(&load(&lab, "client", &port, 3, "new")) == 3).then_some(()));
+    assert_eq!(response_count(&load(&lab, "client", &port, 16, "new")), 16);
     lab.power_on(followers[0]);
-    lab.until("the cluster accepts changes again", || (lab.ask(&leader, &["service", "rm", "web"]).code == 0).then_some(()));
+    lab.until("the cluster accepts changes again", || (lab.try_run(&leader, &["service", "rm", "web"]).code == 0).then_some(()));
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn a_join_outlasts_a_manager_that_misses_its_first_attempt() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     ["m1", "w1"].into_iter().for_each(|host| lab.start(host));
     lab.form(&["m1"], &[]);
-    let token = lab.must("m1", &["join-token", "worker", "-q"]).out;
+    let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out;
     let join = format!("{} join --token {} {}:4740", cluster_lab::binary().display(), token.trim(), lab.ip("m1"));
     // The first attempt has a timeout of 10 s.
     lab.while_stalled("m1", |lab| drop(lab.shell("w1", &format!("({join}; echo exit $?) >/run/join 2>&1 </dev/null & sleep 13"))));

@@ -11,7 +11,7 @@ const REPLICAS: usize = 6;
 fn tasks_of_a_cut_host_run_elsewhere_and_a_rebalance_brings_them_back() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2", "w3"]);
     let replicas = REPLICAS.to_string();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", &replicas, "--constraint", "node.role==worker", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", &replicas, "--constraint", "node.role==worker", "web"]);
     let rounds = std::env::var("CLUSTER_LAB_ROUNDS").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
     let on = |host: &str| lab.running("m1", "web").iter().filter(|task| task["Node"] == host).count();
     let mut report = Report::default();
@@ -30,7 +30,7 @@ fn tasks_of_a_cut_host_run_elsewhere_and_a_rebalance_brings_them_back() {
             let is_back = nodes.iter().any(|node| node["Hostname"] == "w3" && node["Status"] == "Ready");
             (is_back && cluster_lab::serving(&lab, "w3") == 0).then_some(())
         });
-        let moves = lab.must("m1", &["rebalance"]);
+        let moves = lab.run_ok("m1", &["rebalance"]);
         assert!(moves.out.contains("w3") || moves.err.contains("w3"), "{}{}", moves.out, moves.err);
         lab.until("the tasks are balanced again", || (["w1", "w2", "w3"].iter().all(|host| on(host) == 2)).then_some(()));
     }

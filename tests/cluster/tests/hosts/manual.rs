@@ -9,7 +9,7 @@
 use std::fs;
 use std::path::Path;
 
-use cluster_lab::{Answer, Lab};
+use cluster_lab::{CommandOutput, Lab};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
@@ -58,17 +58,17 @@ fn read_page(path: &str) -> String {
 }
 
 /// Runs a script in an empty directory on the user's machine, and asserts that it succeeds.
-fn run_script(lab: &Lab, name: &str, script: &str) -> Answer {
-    let directory = lab.folder().join(name);
+fn run_script(lab: &Lab, name: &str, script: &str) -> CommandOutput {
+    let directory = lab.directory().join(name);
     fs::create_dir(&directory).and_then(|()| fs::write(directory.with_extension("sh"), script)).expect("the script is written");
-    let (directory, tools, image) = (directory.display(), lab.folder().join("ssh"), lab.image().display());
+    let (directory, tools, image) = (directory.display(), lab.directory().join("ssh"), lab.image().display());
     let ran = lab.shell("admin", &format!("cd {directory} && PATH={}:$PATH timeout 600 sh -eux {directory}.sh {image}", tools.display()));
     assert!(ran.code == 0, "{name} exited with code {}:\n{}\n{}", ran.code, ran.out, ran.err);
     ran
 }
 
 /// Runs the examples of a page on hosts that have only an ssh server.
-fn run_examples(page: &str) -> (Lab, Answer) {
+fn run_examples(page: &str) -> (Lab, CommandOutput) {
     let lab = Lab::bare(&HOSTS);
     run_script(&lab, "mirror", SERVE_MIRROR);
     // Docker Hub is mirrored. The name server refuses all queries, so no external name resolves.
@@ -103,7 +103,7 @@ fn the_getting_started_examples_work() {
     let promised = |phrase: &str| prose.split_once(phrase).and_then(|(_, rest)| rest.split(['`', '.']).next()).expect("the page states it");
     assert!(ran.err.contains(&format!("error[{}]", promised("reports error `"))), "{ran:?}");
     assert!(ran.out.contains(&format!("exit code {}\n", promised("exits with code "))), "{ran:?}");
-    assert_eq!(lab.must("h1", &["service", "ls", "-q"]).out, "", "the last example removes all services");
+    assert_eq!(lab.run_ok("h1", &["service", "ls", "-q"]).out, "", "the last example removes all services");
 }
 
 #[test]

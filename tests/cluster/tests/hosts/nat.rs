@@ -27,10 +27,10 @@ fn hosts_behind_one_to_one_nat_have_an_overlay_and_share_images() {
     let mut lab = Lab::boot(&["m1", "w1", "gateway", "world"]);
     put_behind_nat(&lab);
     HOSTS.iter().for_each(|(host, _)| lab.start(host));
-    let initialized = lab.must("m1", &["init", "--advertise-addr", "198.51.100.1"]).err;
+    let initialized = lab.run_ok("m1", &["init", "--advertise-addr", "198.51.100.1"]).err;
     assert!(initialized.contains("10.84.0.0/14, so the hosts cannot reach"), "{initialized}");
-    let token = lab.must("m1", &["join-token", "worker", "-q"]).out;
-    let joined = lab.must("w1", &["join", "--token", token.trim(), "--advertise-addr", "198.51.100.2", "198.51.100.1:4740"]).err;
+    let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out;
+    let joined = lab.run_ok("w1", &["join", "--token", token.trim(), "--advertise-addr", "198.51.100.2", "198.51.100.1:4740"]).err;
     assert!(joined.contains("UDP 4789 is open both ways") && !joined.contains("skip"), "{joined}");
 
     // The worker fetches the image from the manager's registry.
@@ -46,7 +46,7 @@ fn hosts_behind_one_to_one_nat_have_an_overlay_and_share_images() {
         lab.until(&format!("{url} responds"), || responds(&lab, "world", url).then_some(()));
     }
     for (host, number) in HOSTS {
-        let report = lab.must("m1", &["doctor", host]).out;
+        let report = lab.run_ok("m1", &["doctor", host]).out;
         assert!(report.contains(&format!("behind NAT as 198.51.100.{number}")) && report.contains("ok    overlay"), "{report}");
     }
     assert!(lab.list("m1", &["node", "ls"]).iter().all(|node| node["NetworkFault"].is_null()));
@@ -57,12 +57,12 @@ fn a_setup_over_ssh_advertises_the_public_addresses() {
     let lab = Lab::bare(&["m1", "w1", "gateway", "world"]);
     put_behind_nat(&lab);
     for command in ["init root@198.51.100.1", "-H ssh://root@198.51.100.1 node add root@198.51.100.2"] {
-        let done = lab.ask_with_ssh("world", command);
+        let done = lab.run_with_ssh("world", command);
         assert!(done.code == 0 && !done.err.contains("skip"), "{done:?}");
     }
     for (host, number) in HOSTS {
         lab.until(&format!("the overlay of {host} works"), || {
-            let report = lab.ask("m1", &["doctor", host]).out;
+            let report = lab.try_run("m1", &["doctor", host]).out;
             (report.contains(&format!("behind NAT as 198.51.100.{number}")) && report.contains("ok    overlay")).then_some(())
         });
     }

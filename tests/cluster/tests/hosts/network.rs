@@ -9,7 +9,9 @@ use std::process::Child;
 use std::time::{Duration, Instant};
 
 use cluster_lab::kernel::{leftovers, settled};
-use cluster_lab::traffic::{self, Inside, addresses, answered, answering, ended, inside, load_within};
+use cluster_lab::traffic::{
+    self, ContainerNetwork, addresses, container_networks, finish_load, load_within, responding_targets, response_count,
+};
 use cluster_lab::{Lab, Report};
 use serde_json::Value;
 
@@ -19,7 +21,7 @@ const ALL: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
 
 /// Boots a five-node cluster with the image `echo`, and an extra host `client`.
 fn cluster() -> Lab {
-    let lab = Lab::cluster_beside(&MANAGERS, &WORKERS, &["client"]);
+    let lab = Lab::cluster_with_extra_hosts(&MANAGERS, &WORKERS, &["client"]);
     lab.import_echo(&ALL);
     lab
 }
@@ -29,22 +31,22 @@ fn load(lab: &Lab, host: &str, requests: usize) -> Value {
     traffic::load(lab, "client", &format!("{}:8080", lab.ip(host)), requests, "new")
 }
 
-/// Starts sending requests to port 8080 of a host until [`ended`] is called.
+/// Starts sending requests to port 8080 of a host until [`finish_load`] is called.
 fn begin(lab: &Lab, host: &str, way: &str) -> Child {
     let pause = std::env::var("CLUSTER_LAB_PAUSE").unwrap_or_else(|_| "5".to_owned());
     traffic::begin(lab, "client", &format!("{}:8080", lab.ip(host)), way, &pause)
 }
 
 /// Sends requests from a container's network to an address, and returns how many succeeded.
-fn reached(lab: &Lab, container: &Inside, address: &str, requests: usize) -> u64 {
-    answered(&load_within(lab, container, &format!("{address}:80"), requests, "new"))
+fn reached(lab: &Lab, container: &ContainerNetwork, address: &str, requests: usize) -> u64 {
+    response_count(&load_within(lab, container, &format!("{address}:80"), requests, "new"))
 }
 
 #[test]
 fn a_port_answers_on_every_host_a_name_in_every_container_and_nothing_crosses_networks() {
     let lab = cluster();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
-    lab.must("m1", &["service", "create", "--name", "probe", "--mode", "global", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "probe", "--mode", "global", "echo"]);
     lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     let client = lab.ip("client");
     for host in ALL {
@@ -59,7 +61,7 @@ fn a_port_answers_on_every_host_a_name_in_every_container_and_nothing_crosses_ne
         assert_eq!(own["failed"], 0, "from {host} itself: {own}");
     }
 
-    let probes = inside(&lab, "m1", "probe");
+    let probes = container_networks(&lab, "m1", "probe");
     assert_eq!(probes.len(), 5);
     for probe in &probes {
         let vip = addresses(&lab, probe, "web");
@@ -70,38 +72,38 @@ fn a_port_answers_on_every_host_a_name_in_every_container_and_nothing_crosses_ne
     }
 
     for network in ["red", "blue"] {
-        lab.must("m1", &["network", "create", network]);
-        lab.must("m1", &["service", "create", "--name", &format!("in-{network}"), "--mode", "global", "--network", network, "echo"]);
+        lab.run_ok("m1", &["network", "create", network]);
+        lab.run_ok("m1", &["service", "create", "--name", &format!("in-{network}"), "--mode", "global", "--network", network, "echo"]);
     }
-    let (red, blue) = (inside(&lab, "m1", "in-red"), inside(&lab, "m1", "in-blue"));
+    let (red, blue) = (container_networks(&lab, "m1", "in-red"), container_networks(&lab, "m1", "in-blue"));
     let reds = addresses(&lab, &red[0], "tasks.in-red");
     assert_eq!(reds.len(), 5);
     for address in &reds {
         assert_eq!(reached(&lab, &red[1], address, 2), 2, "the same network: {address}");
     }
     let others: Vec<String> = reds.iter().map(|address| format!("{address}:80")).collect();
-    assert!(answering(&lab, &blue[1], &others).is_empty(), "another network");
+    assert!(responding_targets(&lab, &blue[1], &others).is_empty(), "another network");
     assert!(addresses(&lab, &blue[0], "in-red").is_empty(), "a name of another network");
-    let refused = lab.ask("m1", &["network", "rm", "red"]);
+    let refused = lab.try_run("m1", &["network", "rm", "red"]);
     assert!(refused.code != 0 && refused.err.contains("in-red"), "{}", refused.err);
-    lab.must("m1", &["service", "rm", "in-red"]);
-    lab.until("the unused network is removed", || (lab.ask("m1", &["network", "rm", "red"]).code == 0).then_some(()));
+    lab.run_ok("m1", &["service", "rm", "in-red"]);
+    lab.until("the unused network is removed", || (lab.try_run("m1", &["network", "rm", "red"]).code == 0).then_some(()));
 }
 
 #[test]
 fn no_request_is_lost_while_a_service_is_updated_scaled_and_a_host_drained() {
     let lab = cluster();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     let loads = [begin(&lab, "m2", "keep"), begin(&lab, "w1", "new")];
-    lab.must("m1", &["service", "update", "--force", "web"]);
-    lab.must("m1", &["service", "scale", "web=20"]);
-    lab.must("m1", &["service", "scale", "web=5"]);
-    lab.must("m1", &["node", "update", "--availability", "drain", "w2"]);
+    lab.run_ok("m1", &["service", "update", "--force", "web"]);
+    lab.run_ok("m1", &["service", "scale", "web=20"]);
+    lab.run_ok("m1", &["service", "scale", "web=5"]);
+    lab.run_ok("m1", &["node", "update", "--availability", "drain", "w2"]);
     lab.until("w2 is empty", || lab.running("m1", "web").iter().all(|task| task["Node"] != "w2").then_some(()));
     lab.until_running("m1", "web", 5);
     for load in loads {
-        let answers = ended(load);
+        let answers = finish_load(load);
         let (requests, failed) = (&answers["requests"], &answers["failed"]);
         eprintln!("{requests} requests while the service changed, {failed} failed");
         assert_eq!(answers["failed"], 0, "{answers}\n{}", lab.logs());
@@ -109,9 +111,9 @@ fn no_request_is_lost_while_a_service_is_updated_scaled_and_a_host_drained() {
 }
 
 #[test]
-fn a_host_that_dies_costs_only_what_was_under_way_to_it() {
+fn a_dead_host_fails_only_requests_in_flight_to_it() {
     let mut lab = cluster();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     lab.power_off("w1");
     let died = Instant::now();
@@ -131,7 +133,7 @@ fn a_host_that_dies_costs_only_what_was_under_way_to_it() {
 #[test]
 fn a_cut_link_a_lost_leader_and_flushed_rules_heal() {
     let mut lab = cluster();
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
     let mut report = Report::default();
     lab.shell("w2", "nft flush ruleset");
@@ -177,17 +179,17 @@ fn services_and_networks_that_come_and_go_leave_nothing_behind() {
     for round in 0..rounds {
         let networks: Vec<String> = (0..2).map(|number| format!("net-{round}-{number}")).collect();
         let services: Vec<String> = (0..6).map(|number| format!("web-{round}-{number}")).collect();
-        networks.iter().for_each(|network| drop(lab.must("m1", &["network", "create", network])));
+        networks.iter().for_each(|network| drop(lab.run_ok("m1", &["network", "create", network])));
         for (number, service) in services.iter().enumerate() {
             let network = &networks[number % networks.len()];
             let port = format!("{}:80", 9000 + number);
             let words =
                 ["service", "create", "--detach", "--name", service, "--replicas", "2", "--network", network, "--publish", &port, "web"];
-            lab.must("m1", &words);
+            lab.run_ok("m1", &words);
         }
-        services.iter().rev().for_each(|service| drop(lab.must("m1", &["service", "rm", service])));
+        services.iter().rev().for_each(|service| drop(lab.run_ok("m1", &["service", "rm", service])));
         for network in &networks {
-            lab.until("the network is removed", || (lab.ask("m1", &["network", "rm", network]).code == 0).then_some(()));
+            lab.until("the network is removed", || (lab.try_run("m1", &["network", "rm", network]).code == 0).then_some(()));
         }
     }
     for (host, before) in ["m1", "w1"].into_iter().zip(before) {

@@ -49,22 +49,22 @@ fn a_service_runs_one_release_everywhere_until_it_is_updated() {
     let until = |what: &str, wanted: &str| lab.until(what, || (releases(&lab, &hosts) == wanted).then_some(()));
 
     push("1");
-    lab.must("m1", &["service", "create", "--name", "shop", "--replicas", "2", &image]);
+    lab.run_ok("m1", &["service", "create", "--name", "shop", "--replicas", "2", &image]);
     until("two of the first release", "11");
     assert_eq!(lab.list("m1", &["service", "ls"])[0]["Image"], image.as_str(), "the image is shown by its tag");
     push("2");
-    lab.must("m1", &["service", "scale", "shop=3"]);
+    lab.run_ok("m1", &["service", "scale", "shop=3"]);
     until("a new replica runs the same release", "111");
-    lab.must("m1", &["service", "update", "--image", &image, "shop"]);
+    lab.run_ok("m1", &["service", "update", "--image", &image, "shop"]);
     until("the same tag with other content is an update", "222");
-    lab.must("m1", &["service", "rollback", "shop"]);
+    lab.run_ok("m1", &["service", "rollback", "shop"]);
     until("a rollback restores the first release", "111");
 
     lab.shell("m1", "kill $(cat /run/registry.pid)");
-    let update = lab.must("m1", &["service", "update", "--image", &image, "shop"]);
+    let update = lab.run_ok("m1", &["service", "update", "--image", &image, "shop"]);
     assert!(update.err.contains("warning: could not resolve image"), "{}", update.err);
     assert_eq!(releases(&lab, &hosts), "111", "the service is unchanged if the tag cannot be resolved");
-    let pruned = lab.must("w1", &["image", "prune", "--all", "--force"]);
+    let pruned = lab.run_ok("w1", &["image", "prune", "--all", "--force"]);
     assert!(pruned.out.contains("deleted: sha256:") && pruned.out.contains("Total reclaimed space: "), "{}", pruned.out);
     assert_eq!(lab.list("w1", &["image", "ls"]).len(), 1, "an image in use is not pruned");
 }

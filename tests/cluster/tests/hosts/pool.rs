@@ -19,13 +19,13 @@ fn reasons(lab: &Lab, service: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn an_exhausted_network_is_named_and_what_waits_starts_when_addresses_are_given_back() {
+fn an_exhausted_network_is_reported_and_pending_tasks_start_when_addresses_are_freed() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    lab.must("m1", &["network", "create", "--subnet", "10.130.0.0/29", "small"]);
+    lab.run_ok("m1", &["network", "create", "--subnet", "10.130.0.0/29", "small"]);
     let create = |name: &str, replicas: usize| {
         let replicas = replicas.to_string();
         let words = ["service", "create", "--detach", "--name", name, "--replicas", &replicas, "--network", "small", "web"];
-        lab.must("m1", &words);
+        lab.run_ok("m1", &words);
     };
     create("first", ADDRESSES + 2);
     lab.until_running("m1", "first", ADDRESSES);
@@ -40,18 +40,18 @@ fn an_exhausted_network_is_named_and_what_waits_starts_when_addresses_are_given_
 
     create("second", 2);
     lab.until("the second service waits too", || reasons(&lab, "second").iter().any(|told| told.contains(words)).then_some(()));
-    let refused = lab.ask("m1", &["network", "rm", "small"]);
+    let refused = lab.try_run("m1", &["network", "rm", "small"]);
     assert!(refused.code != 0 && refused.err.contains("first") && refused.err.contains("second"), "{}", refused.err);
 
-    lab.must("m1", &["service", "scale", "--detach", "first=3"]);
+    lab.run_ok("m1", &["service", "scale", "--detach", "first=3"]);
     lab.until_running("m1", "second", 2);
     lab.until_running("m1", "first", 3);
     assert_eq!((reasons(&lab, "first"), reasons(&lab, "second")), (BTreeSet::new(), BTreeSet::new()));
 
-    lab.must("m1", &["service", "rm", "first", "second"]);
+    lab.run_ok("m1", &["service", "rm", "first", "second"]);
     lab.until("no address is in use", || {
         let network = lab.list("m1", &["network", "inspect", "small"]).pop()?;
         (network["Used"] == 0).then_some(())
     });
-    lab.must("m1", &["network", "rm", "small"]);
+    lab.run_ok("m1", &["network", "rm", "small"]);
 }

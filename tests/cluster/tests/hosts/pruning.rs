@@ -38,21 +38,21 @@ fn a_detached_deploy_is_pruned_by_the_next_leader_and_a_rollback_finds_its_secre
     let shop = Project::new(&lab, "shop");
     shop.write("key", "hunter2");
     shop.write("compose.yaml", &compose("first", &here));
-    shop.must(&lab, host, "deploy");
+    shop.run_ok(&lab, host, "deploy");
 
     // No node has the label, so the update cannot finish.
     shop.write("compose.yaml", &compose("second", labeled));
-    shop.must(&lab, host, "deploy --detach");
-    lab.must(host, &["service", "rollback", "shop-web"]);
-    assert_eq!(lab.must(host, &["exec", "shop-web", "cat", "/run/secrets/first"]).out, "hunter2");
+    shop.run_ok(&lab, host, "deploy --detach");
+    lab.run_ok(host, &["service", "rollback", "shop-web"]);
+    assert_eq!(lab.run_ok(host, &["exec", "shop-web", "cat", "/run/secrets/first"]).out, "hunter2");
 
-    shop.must(&lab, host, "deploy --detach");
+    shop.run_ok(&lab, host, "deploy --detach");
     assert_eq!(count(&lab, host, "first"), 2);
     lab.kill_daemon(&leader, "KILL");
     lab.until("a new leader accepts the label", || {
-        (lab.ask(host, &["node", "update", "--label-add", "ready=yes", host]).code == 0).then_some(())
+        (lab.try_run(host, &["node", "update", "--label-add", "ready=yes", host]).code == 0).then_some(())
     });
     lab.until("the leftovers are gone", || (count(&lab, host, "first") == 0).then_some(()));
     assert_eq!(count(&lab, host, "second"), 2);
-    assert_eq!(lab.must(host, &["exec", "shop-web", "cat", "/run/secrets/second"]).out, "hunter2");
+    assert_eq!(lab.run_ok(host, &["exec", "shop-web", "cat", "/run/secrets/second"]).out, "hunter2");
 }

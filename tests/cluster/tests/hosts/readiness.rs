@@ -10,7 +10,7 @@ use std::path::Path;
 use cluster_lab::{Lab, containers};
 
 #[test]
-fn what_is_not_ready_is_kept_and_gets_no_traffic() {
+fn an_unready_container_keeps_running_and_gets_no_traffic() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     // A container is not ready while a file with its name exists. Lab hosts share this machine's
     // file system.
@@ -20,7 +20,7 @@ fn what_is_not_ready_is_kept_and_gets_no_traffic() {
     let mount = format!("type=bind,source={},target=/busy", busy.path().display());
     let probe = ["--readiness-cmd", "test ! -e /busy/$(hostname)", "--readiness-interval", "200ms", "--readiness-retries", "1"];
     let service = ["service", "create", "--name", "web", "--replicas", "2", "--publish", "8080:80", "--mount", &mount];
-    let waited = lab.ask("m1", &[&service[..], &probe, &["--timeout", "3s", "web"]].concat());
+    let waited = lab.try_run("m1", &[&service[..], &probe, &["--timeout", "3s", "web"]].concat());
     assert_eq!(waited.code, 9, "{}{}", waited.out, waited.err);
     assert!(waited.err.contains("not ready"), "{}", waited.err);
     lab.until_running("m1", "web", 2);
@@ -42,16 +42,16 @@ fn what_is_not_ready_is_kept_and_gets_no_traffic() {
     fs::write(busy.path().join("web.2"), "").unwrap();
     lab.until("the unready container gets no traffic", || (answering() == names(&["web.1"])).then_some(()));
     assert_eq!(containers(&lab, "m1", "web"), first, "no container was replaced for it");
-    what_fails_its_health_check_is_replaced(&lab, busy.path(), &mount);
+    an_unhealthy_container_is_replaced(&lab, busy.path(), &mount);
 }
 
 /// The health check comes from the flag, because the image has none. A task fails it while a file
 /// with the task's name exists.
-fn what_fails_its_health_check_is_replaced(lab: &Lab, busy: &Path, mount: &str) {
+fn an_unhealthy_container_is_replaced(lab: &Lab, busy: &Path, mount: &str) {
     let check = "test ! -e /busy/$(hostname) || { echo what it does; echo too busy to live; exit 1; }";
     let flags =
         ["--health-cmd", check, "--health-interval", "200ms", "--health-retries", "2", "--restart-delay", "100ms", "--mount", mount];
-    lab.must("m1", &[&["service", "create", "--name", "live", "--replicas", "2"], &flags[..], &["web"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "live", "--replicas", "2"], &flags[..], &["web"]].concat());
     let tasks = || lab.list("m1", &["service", "ps", "live", "--no-trunc"]);
     assert!(tasks().len() == 2 && tasks().iter().all(|task| task["Health"] == "healthy"), "the command waited for it: {:?}", tasks());
     let first = containers(lab, "m1", "live");
@@ -61,7 +61,7 @@ fn what_fails_its_health_check_is_replaced(lab: &Lab, busy: &Path, mount: &str) 
         tasks().into_iter().find(|task| task["Name"] == "live.1" && task["Error"] == "unhealthy: too busy to live")
     });
     fs::remove_file(busy.join("live.1")).unwrap();
-    let said = lab.must("m1", &["service", "ps", "live", "--no-trunc"]).out;
+    let said = lab.run_ok("m1", &["service", "ps", "live", "--no-trunc"]).out;
     assert!(said.contains("    | what it does\n    | too busy to live\n"), "{said}");
     let inspected = lab.list("m1", &["service", "inspect", failed["ID"].as_str().unwrap()]).pop().unwrap();
     assert_eq!(inspected["Status"]["Health"]["Output"], "what it does\ntoo busy to live\n", "{inspected}");

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use cluster_lab::{Chance, Lab};
+use cluster_lab::{Lab, SeededRng};
 
 /// The number of consecutive promotion and demotion cycles.
 const CYCLES: usize = 8;
 
 fn role(lab: &Lab, host: &str) -> String {
-    let status = lab.must(host, &["status", "--format", "json"]).json().remove(0);
+    let status = lab.run_ok(host, &["status", "--format", "json"]).json().remove(0);
     status["Role"].as_str().unwrap_or_default().to_owned()
 }
 
@@ -21,7 +21,7 @@ fn until_settled(lab: &Lab, leader: &str, host: &str, is_manager: bool) {
         let node = lab.list(leader, &["node", "ls"]).into_iter().find(|node| node["Hostname"] == host)?;
         let listed = node["ManagerStatus"].as_str().is_some_and(|status| !status.is_empty());
         let says = role(lab, host) == if is_manager { "manager" } else { "worker" };
-        let serves = (lab.ask(host, &["node", "ls"]).code == 0) == is_manager;
+        let serves = (lab.try_run(host, &["node", "ls"]).code == 0) == is_manager;
         (listed == is_manager && says && serves).then_some(())
     });
 }
@@ -29,27 +29,27 @@ fn until_settled(lab: &Lab, leader: &str, host: &str, is_manager: bool) {
 #[test]
 fn roles_end_as_asked_however_fast_they_change() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
-    let mut chance = Chance::told("pauses between changes of roles");
+    let mut chance = SeededRng::with_printed_seed("pauses between changes of roles");
     for cycle in 0..CYCLES {
         for wish in ["promote", "demote"] {
-            lab.must("m1", &["node", wish, "w1"]);
+            lab.run_ok("m1", &["node", wish, "w1"]);
             #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
             std::thread::sleep(Duration::from_millis(chance.below(700).try_into().unwrap()));
         }
         if cycle % 4 == 3 {
             until_settled(&lab, "m1", "w1", false);
-            lab.must("m1", &["node", "promote", "w1"]);
+            lab.run_ok("m1", &["node", "promote", "w1"]);
             until_settled(&lab, "m1", "w1", true);
         }
     }
-    lab.must("m1", &["node", "demote", "w1"]);
+    lab.run_ok("m1", &["node", "demote", "w1"]);
     until_settled(&lab, "m1", "w1", false);
 
     // Demote the node right after it joins, and restart its daemon before it learns of the
     // demotion.
-    lab.must("w1", &["leave"]);
+    lab.run_ok("w1", &["leave"]);
     lab.join("m1", "manager", &["w1"]);
-    lab.must("m1", &["node", "demote", "w1"]);
+    lab.run_ok("m1", &["node", "demote", "w1"]);
     lab.kill_daemon("w1", "KILL");
     lab.start("w1");
     until_settled(&lab, "m1", "w1", false);
@@ -66,11 +66,11 @@ fn copy(lab: &Lab, host: &str) -> PathBuf {
 /// Returns whether a client with a copied identity can get the manager join token from a manager.
 fn gets_token(lab: &Lab, from: &str, copy: &Path) -> bool {
     let (address, identity) = (lab.address(from), copy.display().to_string());
-    lab.ask("thief", &["-H", &address, "--identity", &identity, "join-token", "manager", "-q"]).code == 0
+    lab.try_run("thief", &["-H", &address, "--identity", &identity, "join-token", "manager", "-q"]).code == 0
 }
 
 #[test]
-fn old_identities_of_managers_are_worth_nothing() {
+fn identities_of_former_managers_are_rejected() {
     let mut lab = Lab::boot(&["m1", "m2", "m3", "w1", "thief"]);
     for host in ["m1", "m2", "m3", "w1"] {
         lab.start(host);
@@ -85,12 +85,12 @@ fn old_identities_of_managers_are_worth_nothing() {
         assert!(gets_token(&lab, host, &copy), "the identity still belongs to a manager");
     }
 
-    lab.must("m2", &["node", "demote", "m1"]);
+    lab.run_ok("m2", &["node", "demote", "m1"]);
     until_settled(&lab, "m2", "m1", false);
     for host in ["m2", "m3"] {
         assert!(!gets_token(&lab, host, &copy), "{host} accepts a demoted manager");
     }
-    lab.must("m2", &["node", "rm", "--force", "m1"]);
+    lab.run_ok("m2", &["node", "rm", "--force", "m1"]);
     for host in ["m2", "m3"] {
         lab.until(&format!("{host} refuses a removed manager"), || (!gets_token(&lab, host, &copy)).then_some(()));
     }
@@ -107,13 +107,13 @@ fn old_identities_of_managers_are_worth_nothing() {
     // Each start raises its Raft term, and agents follow the leader with the highest term.
     for _ in 0..6 {
         lab.start("m1");
-        lab.until("the old manager leads alone", || (lab.ask("m1", &["node", "ls"]).code == 0).then_some(()));
+        lab.until("the old manager leads alone", || (lab.try_run("m1", &["node", "ls"]).code == 0).then_some(()));
         lab.kill_daemon("m1", "TERM");
     }
     lab.start("m1");
     let old = lab.address("m1");
     let status = lab.until("w1 has contacted the old manager", || {
-        let status = lab.must("w1", &["status"]).out;
+        let status = lab.run_ok("w1", &["status"]).out;
         (status.contains(&old) && (status.contains("Revoked") || status.contains("session      open"))).then_some(status)
     });
     assert!(status.contains("session      not open"), "w1 follows a removed manager: {status}");

@@ -21,24 +21,24 @@ services:
 
 #[test]
 fn a_stack_is_served_and_seen_and_leaves_nothing() {
-    let lab = Lab::in_the_world(&["m1"], &["w1"], &[]);
-    let file = lab.of_world("compose.yaml");
+    let lab = Lab::with_world(&["m1"], &["w1"], &[]);
+    let file = lab.world_path("compose.yaml");
     std::fs::write(&file, FILE).unwrap();
     let deploy = ["deploy", "--yes", "-f", &file];
-    assert!(lab.ask("m1", &deploy).err.contains("cluster route define staff"));
-    lab.must("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
+    assert!(lab.try_run("m1", &deploy).err.contains("cluster route define staff"));
+    lab.run_ok("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
     lab.shell("w1", "busybox httpd -p 80 -h /run/lock");
-    assert!(lab.must("m1", &deploy).err.contains("forwarding requests to port 80"));
-    assert!(lab.ask("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
+    assert!(lab.run_ok("m1", &deploy).err.contains("forwarding requests to port 80"));
+    assert!(lab.try_run("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
     lab.until("`why` reports the port conflict", || {
-        lab.must("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(())
+        lab.run_ok("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(())
     });
     lab.shell("w1", "kill $(pgrep -x busybox)");
     lab.until_served(&["m1", "w1"], "http://shop.test");
 
     assert!(lab.fetch("m1", "http://shop.test/admin").out.contains("password"));
     assert!(lab.fetch("w1", "--user ann:secret http://shop.test/admin").out.ends_with(&lab.ip(WORLD)));
-    let logged = lab.must("m1", &["logs", "--requests", "--raw", "shop-admin"]).json();
+    let logged = lab.run_ok("m1", &["logs", "--requests", "--raw", "shop-admin"]).json();
     assert_eq!(logged.iter().map(|line| &line["status"]).collect::<Vec<_>>(), [401, 200]);
     assert_eq!(lab.list("m1", &["route", "ls", "--filter", "service=shop-admin"])[0]["Requests"], 2);
     assert_eq!(lab.list("m1", &["top", "routes", "--filter", "name=shop-admin"])[0]["Revision"], 1);
@@ -62,19 +62,19 @@ fn a_stack_is_served_and_seen_and_leaves_nothing() {
     }
 
     let is_closed = |host| (lab.routers(host).is_empty() && lab.fetch(host, "http://shop.test").code == 7).then_some(());
-    lab.must("m1", &["node", "update", "--label-add", "cluster.router=off", "w1"]);
+    lab.run_ok("m1", &["node", "update", "--label-add", "cluster.router=off", "w1"]);
     lab.until("w1 no longer serves routes", || is_closed("w1"));
-    lab.must("m1", &["service", "rm", "shop-web", "shop-admin"]);
+    lab.run_ok("m1", &["service", "rm", "shop-web", "shop-admin"]);
     lab.until("nothing is left", || is_closed("m1"));
 }
 
 #[test]
-fn a_daemon_whose_disk_was_full_takes_no_guard_from_its_router() {
-    let mut lab = Lab::in_the_world(&["m1"], &["w1"], &[]);
-    lab.must("m1", &["service", "create", "--name", "web", "--route", "http://shop.test", "site"]);
+fn a_restart_after_a_full_disk_keeps_the_access_rules_of_a_route() {
+    let mut lab = Lab::with_world(&["m1"], &["w1"], &[]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--route", "http://shop.test", "site"]);
     lab.until_served(&["w1"], "http://shop.test");
     assert_eq!(lab.shell("w1", "ln -s /dev/full /var/lib/cluster/network/view.new").code, 0);
-    lab.must("m1", &["service", "update", "--route-add", "http://shop.test,deny=0.0.0.0/0", "web"]);
+    lab.run_ok("m1", &["service", "update", "--route-add", "http://shop.test,deny=0.0.0.0/0", "web"]);
     let is_guarded = |lab: &Lab| lab.fetch("w1", "http://shop.test").out.contains("access from your IP address is not allowed");
     lab.until("the deny rule is in effect", || is_guarded(&lab).then_some(()));
     assert!(lab.logs().contains("No space left"));
@@ -82,22 +82,22 @@ fn a_daemon_whose_disk_was_full_takes_no_guard_from_its_router() {
     lab.start("w1");
     assert!((0..30).all(|_| is_guarded(&lab)));
     lab.start("m1");
-    lab.must("m1", &["service", "update", "--route-add", "http://shop.test", "web"]);
+    lab.run_ok("m1", &["service", "update", "--route-add", "http://shop.test", "web"]);
     lab.until_served(&["w1"], "http://shop.test");
 }
 
 #[test]
 fn canaries_are_judged_by_their_answers() {
-    let lab = Lab::in_the_world(&["m1"], &[], &[]);
+    let lab = Lab::with_world(&["m1"], &[], &[]);
     let quick = ["--update-monitor", "0", "--rollback-monitor", "0", "--secret", "word"];
     let set_secret = |verb, word| lab.shell("m1", &format!("echo {word} | timeout 60 {} secret {verb} word -", binary().display()));
     assert_eq!(set_secret("create", "old").code, 0);
-    lab.must("m1", &[&["service", "create", "--name", "web", "--replicas", "2", "--route", "http://*"][..], &quick, &["site"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "web", "--replicas", "2", "--route", "http://*"][..], &quick, &["site"]].concat());
     lab.until_served(&["m1"], "http://shop.test");
-    let update = |variable, judge: &str| lab.ask("m1", &["service", "update", "--env-add", variable, "--canary", "50%", judge, "web"]);
+    let update = |variable, judge: &str| lab.try_run("m1", &["service", "update", "--env-add", variable, "--canary", "50%", judge, "web"]);
     let unvisited = update("A=1", "--judge=1s");
     assert!(unvisited.err.contains("too few requests"), "{}", unvisited.err);
-    lab.must("m1", &["rollout", "promote", "web"]);
+    lab.run_ok("m1", &["rollout", "promote", "web"]);
 
     let mut clients =
         lab.spawn_program(WORLD, "wrk", &["--threads=1", "--connections=4", "--duration=120", &format!("http://{}/", lab.ip("m1"))]);

@@ -34,20 +34,20 @@ fn sabotage(lab: &Lab) {
         sh(lab, host, &format!("{chain}; nft add rule ip bad c meta length 1-65535 {rule}"));
     }
     sh(lab, "policy", "iptables -P FORWARD DROP; echo 0 >/proc/sys/net/ipv4/ip_forward");
-    lab.narrow("cable", 1400);
+    lab.set_link_mtu("cable", 1400);
     sh(lab, "mtu", "ip link set eth0 mtu 1300");
     sh(lab, "moved", &format!("ip addr del {}/24 dev eth0; ip addr add 10.77.0.99/24 dev eth0", lab.ip("moved")));
     lab.cut_power("dead");
 }
 
-fn is_named_everywhere(lab: &Lab, host: &str, [check, message, fix]: [&str; 3]) {
+fn assert_reported_everywhere(lab: &Lab, host: &str, [check, message, fix]: [&str; 3]) {
     assert_eq!(state(lab, host), "degraded", "{host}");
     for command in [&["node", "ls"][..], &["status"], &["why", &format!("on-{host}")], &["node", "inspect", "--pretty", host]] {
-        let shown = lab.must("m1", command);
+        let shown = lab.run_ok("m1", command);
         assert!(format!("{}{}", shown.out, shown.err).contains(message), "{host}, {command:?}: {shown:?}");
     }
-    assert!(lab.must(host, &["status"]).out.contains(message), "{host}");
-    let doctor = lab.ask("m1", &["doctor", host]);
+    assert!(lab.run_ok(host, &["status"]).out.contains(message), "{host}");
+    let doctor = lab.try_run("m1", &["doctor", host]);
     assert!(doctor.code == 1 && doctor.out.contains(&format!("fail  {check} ")) && doctor.out.contains(fix), "{host}: {doctor:?}");
 }
 
@@ -57,7 +57,7 @@ fn each_sabotage_is_repaired_or_named_and_no_healthy_node_is_blamed() {
     let lab = Lab::cluster(&["m1"], &[&sabotaged[..], &["dead"]].concat());
     sabotaged.iter().zip(8000..).for_each(|(host, port)| create_service(&lab, host, port));
     assert_eq!(faults(&lab), BTreeMap::new());
-    lab.must("m1", &["doctor"]);
+    lab.run_ok("m1", &["doctor"]);
 
     sabotage(&lab);
     let (start, mut pending) = (Instant::now(), sabotaged.into_iter().zip(8000..).collect::<BTreeMap<_, _>>());
@@ -80,18 +80,18 @@ fn each_sabotage_is_repaired_or_named_and_no_healthy_node_is_blamed() {
     std::thread::scope(|scope| {
         for (host, expected) in RULES.map(|(host, _, expected)| (host, expected)).into_iter().chain(narrow) {
             let lab = &lab;
-            scope.spawn(move || is_named_everywhere(lab, host, expected));
+            scope.spawn(move || assert_reported_everywhere(lab, host, expected));
         }
     });
     assert!(works(8006) || state(&lab, "moved") == "degraded");
     assert!(works(8000) && state(&lab, "policy") == "ok");
 
-    lab.must("m1", &["service", "create", "--name", "new", "--replicas", "6", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "new", "--replicas", "6", "web"]);
     let failing = faults(&lab);
     assert!(lab.running("m1", "new").iter().all(|task| task["Node"].as_str().is_some_and(|node| !failing.contains_key(node))));
 
     RULES.iter().for_each(|(host, ..)| drop(sh(&lab, host, "nft delete table ip bad")));
-    lab.narrow("cable", 1500);
+    lab.set_link_mtu("cable", 1500);
     sh(&lab, "mtu", "ip link set eth0 mtu 1500");
     lab.until("the flags are cleared", || faults(&lab).keys().all(|host| host == "moved").then_some(()));
     assert_eq!(state(&lab, "overlay"), "ok");

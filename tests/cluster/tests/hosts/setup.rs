@@ -12,13 +12,13 @@ fn traces(lab: &Lab, host: &str) -> String {
 }
 
 #[test]
-fn bare_hosts_become_a_cluster_by_one_line_each_and_are_bare_again() {
+fn bare_hosts_are_set_up_and_uninstalled_with_one_command_each() {
     let lab = Lab::bare(&["h1", "h2", "h3", "h4"]);
     let nothing = traces(&lab, "h2");
     let at = |host: &str| format!("root@{}", lab.ip(host));
-    let made = lab.ask_with_ssh("admin", &format!("init --name bare {}", at("h1")));
+    let made = lab.run_with_ssh("admin", &format!("init --name bare {}", at("h1")));
     assert!(made.code == 0 && made.err.contains("Cluster bare is ready"), "{made:?}");
-    let cluster = |words: &str| lab.ask_with_ssh("admin", &format!("-H ssh://{} {words}", at("h1")));
+    let cluster = |words: &str| lab.run_with_ssh("admin", &format!("-H ssh://{} {words}", at("h1")));
 
     // If one host fails its checks, no host is changed.
     lab.shell("h4", "busybox nc -ll -p 4740 -e /bin/true >/dev/null 2>&1 &");
@@ -46,10 +46,10 @@ fn bare_hosts_become_a_cluster_by_one_line_each_and_are_bare_again() {
     );
     assert_eq!(daemons(), before, "repeating the command changes nothing");
 
-    let last = lab.ask_with_ssh("admin", &format!("uninstall {}", at("h1")));
+    let last = lab.run_with_ssh("admin", &format!("uninstall {}", at("h1")));
     assert!(last.code == 1 && last.err.contains("last manager") && last.err.contains("--force"), "{last:?}");
     lab.shell("h2", "mkdir -p /var/lib/cluster/volumes/db");
-    let gone = lab.ask_with_ssh("admin", &format!("uninstall {} {}", at("h2"), at("h3")));
+    let gone = lab.run_with_ssh("admin", &format!("uninstall {} {}", at("h2"), at("h3")));
     assert_eq!(gone.code, 0, "{gone:?}");
     let but_volumes = format!("/var/lib/cluster/volumes\n{nothing}");
     assert_eq!((traces(&lab, "h2"), traces(&lab, "h3")), (but_volumes, nothing), "{gone:?}");

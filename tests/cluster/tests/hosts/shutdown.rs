@@ -20,27 +20,27 @@ fn begin_shutdown(lab: &Lab, host: &str) {
 
 /// Creates the service `db` on a host, and returns the file in which it records its stop signal.
 fn create_database(lab: &Lab, host: &str) -> PathBuf {
-    let (notes, constraint) = (lab.folder().join("notes"), format!("node.hostname=={host}"));
+    let (notes, constraint) = (lab.directory().join("notes"), format!("node.hostname=={host}"));
     assert!(fs::create_dir(&notes).is_ok());
     let mount = format!("type=bind,source={},target=/notes", notes.display());
     let script = "trap 'echo INT >>/notes/signals; exit 0' INT; touch /notes/signals; while :; do sleep 0.1; done";
     let options = ["--name", "db", "--stop-signal", "SIGINT", "--mount", &mount, "--constraint", &constraint];
-    lab.must("m1", &[&["service", "create"][..], &options, &["web", "sh", "-c", script]].concat());
+    lab.run_ok("m1", &[&["service", "create"][..], &options, &["web", "sh", "-c", script]].concat());
     lab.until("the signal handler is installed", || Some(notes.join("signals")).filter(|signals| signals.exists()))
 }
 
 #[test]
 fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_the_boot() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
-    let notes = lab.folder().join("notes");
+    let notes = lab.directory().join("notes");
     fs::create_dir(&notes).unwrap();
     let mount = format!("type=bind,source={},target=/notes", notes.display());
     let stop = ["--stop-signal", "SIGINT", "--stop-grace-period", "60s", "--hostname", "on-{{.Node.Hostname}}", "--mount", &mount];
-    lab.must("m1", &[&["service", "create", "--name", "picky", "--mode", "global"][..], &stop, &["web", "sh", "-c", PICKY]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "picky", "--mode", "global"][..], &stop, &["web", "sh", "-c", PICKY]].concat());
     // It exits with 0 at its stop signal, which must not count as having finished.
     let once =
         ["--restart-condition", "on-failure", "--restart-delay", "100ms", "--on-node-lost", "keep", "--constraint", "node.hostname==w1"];
-    lab.must("m1", &[&["service", "create", "--name", "db"][..], &once, &["web"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "db"][..], &once, &["web"]].concat());
 
     begin_shutdown(&lab, "w1");
     lab.kill_daemon("w1", "TERM");
@@ -51,7 +51,7 @@ fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_th
     lab.power_off("w1");
     lab.power_on("w1");
     lab.until("the exit is explained", || {
-        lab.must("m1", &["service", "ps", "--no-trunc", "db"]).out.contains("the host shut down").then_some(())
+        lab.run_ok("m1", &["service", "ps", "--no-trunc", "db"]).out.contains("the host shut down").then_some(())
     });
     lab.until_running("m1", "db", 1);
     lab.until_running("m1", "picky", 2);
@@ -63,16 +63,16 @@ fn the_shutdown_unit_stops_containers_only_while_the_host_shuts_down() {
     let signals = create_database(&lab, "m1");
     lab.kill_daemon("m1", "KILL");
 
-    lab.must("m1", &["stop-containers", "/var/lib/cluster"]);
+    lab.run_ok("m1", &["stop-containers", "/var/lib/cluster"]);
     assert_eq!(fs::read_to_string(&signals).unwrap(), "");
     begin_shutdown(&lab, "m1");
-    lab.must("m1", &["stop-containers", "/var/lib/cluster"]);
+    lab.run_ok("m1", &["stop-containers", "/var/lib/cluster"]);
     assert_eq!(fs::read_to_string(&signals).unwrap(), "INT\n");
 
     lab.power_off("m1");
     lab.power_on("m1");
     lab.until("the exit is explained", || {
-        lab.ask("m1", &["service", "ps", "--no-trunc", "db"]).out.contains("the host shut down").then_some(())
+        lab.try_run("m1", &["service", "ps", "--no-trunc", "db"]).out.contains("the host shut down").then_some(())
     });
 }
 
@@ -86,7 +86,7 @@ fn a_host_with_a_full_disk_checks_its_network_and_shuts_down_in_order() {
     let signals = create_database(&lab, "w1");
     lab.shell("w1", "dd if=/dev/zero of=/var/lib/cluster/ballast bs=4k; iptables -P FORWARD DROP");
     lab.until("the firewall is repaired", || lab.shell("w1", "iptables -S FORWARD").out.contains("CLUSTER-").then_some(()));
-    lab.until("the checks pass", || (lab.ask("m1", &["doctor", "w1"]).code == 0).then_some(()));
+    lab.until("the checks pass", || (lab.try_run("m1", &["doctor", "w1"]).code == 0).then_some(()));
     begin_shutdown(&lab, "w1");
     lab.kill_daemon("w1", "TERM");
     assert_eq!(fs::read_to_string(signals).unwrap(), "INT\n", "{}", lab.logs());

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use cluster_lab::{Answer, Lab, binary};
+use cluster_lab::{CommandOutput, Lab, binary};
 
 const FILE: &str = r#"
 name: shop
@@ -45,12 +45,12 @@ impl Shop<'_> {
         assert!(made.is_ok(), "{name}: {made:?}");
     }
 
-    fn ask(&self, words: &str) -> Answer {
+    fn try_run(&self, words: &str) -> CommandOutput {
         self.lab.shell("m1", &format!("cd {} && {} {words} </dev/null", self.folder.display(), binary().display()))
     }
 
-    fn must(&self, words: &str) -> Answer {
-        let answer = self.ask(words);
+    fn run_ok(&self, words: &str) -> CommandOutput {
+        let answer = self.try_run(words);
         assert_eq!(answer.code, 0, "{words}: {answer:?}");
         answer
     }
@@ -65,40 +65,43 @@ impl Shop<'_> {
 #[test]
 fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    let shop = Shop { lab: &lab, folder: lab.folder().join("shop") };
+    let shop = Shop { lab: &lab, folder: lab.directory().join("shop") };
     shop.write("compose.yaml", FILE);
     shop.write("conf/motd", "first\n");
     shop.write("pw", "hunter2");
     shop.write("../site/index", "front");
     shop.write("../site/empty", "");
     shop.write("state/rows", "one\n");
-    let said = shop.must("deploy").err;
+    let said = shop.run_ok("deploy").err;
     assert!(said.contains("+ service shop-app") && said.contains("waits for service shop-migrate to complete"), "{said}");
     assert!(said.contains("port 5432 is published only on 127.0.0.1 of the hosts"), "{said}");
-    let seen = lab.must(
+    let seen = lab.run_ok(
         "m1",
         &["exec", "shop-app.2", "sh", "-c", "cat /etc/motd /run/secrets/pw; echo; echo $SLOT $MODE; wget -qO- http://side/ | head -c 1"],
     );
     assert!(seen.out.starts_with("first\nhunter2\n2 prod\n"), "{seen:?}");
 
     // Directories are uploaded too. Data that containers write there stays in the cluster.
-    assert_eq!(lab.must("m1", &["exec", "shop-app", "sh", "-c", "ls /srv; touch /srv/x || echo sealed"]).out, "empty\nindex\nsealed\n");
-    assert_eq!(lab.must("m1", &["exec", "shop-side", "sh", "-c", "ls -A /new; echo two >>/state/rows; cat /state/rows"]).out, "one\ntwo\n");
-    let logs = shop.must("logs --tail 1").out;
+    assert_eq!(lab.run_ok("m1", &["exec", "shop-app", "sh", "-c", "ls /srv; touch /srv/x || echo sealed"]).out, "empty\nindex\nsealed\n");
+    assert_eq!(
+        lab.run_ok("m1", &["exec", "shop-side", "sh", "-c", "ls -A /new; echo two >>/state/rows; cat /state/rows"]).out,
+        "one\ntwo\n"
+    );
+    let logs = shop.run_ok("logs --tail 1").out;
     assert!(logs.contains("shop-migrate.1@") && logs.contains("migrated"), "{logs}");
 
     // Repeating the deploy changes nothing, not even the Raft log.
-    let index = || lab.must("m1", &["status"]).out;
+    let index = || lab.run_ok("m1", &["status"]).out;
     let (app, side) = (shop.containers("shop-app"), shop.containers("shop-side"));
-    assert!(shop.must("deploy").err.contains("plan  shop: no changes"));
+    assert!(shop.run_ok("deploy").err.contains("plan  shop: no changes"));
     assert_eq!((shop.containers("shop-app"), shop.containers("shop-side")), (app.clone(), side.clone()), "{}", index());
 
     // When a file changes, only the services that use it are updated. Manual scaling is preserved.
-    lab.must("m1", &["service", "scale", "shop-side=2"]);
+    lab.run_ok("m1", &["service", "scale", "shop-side=2"]);
     let side = shop.containers("shop-side");
     shop.write("conf/motd", "second\n");
     shop.write("state/rows", "other\n");
-    let plan = shop.must("plan").out;
+    let plan = shop.run_ok("plan").out;
     assert!(
         plan.contains("~ config shop_app_conf_motd")
             && plan.contains("~ service shop-app")
@@ -106,29 +109,29 @@ fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
             && !plan.contains("state"),
         "{plan}"
     );
-    assert!(shop.must("deploy").err.contains("volume shop_state.folder already exists and keeps its data"));
-    assert_eq!(lab.must("m1", &["exec", "shop-app", "cat", "/etc/motd"]).out, "second\n");
+    assert!(shop.run_ok("deploy").err.contains("volume shop_state.folder already exists and keeps its data"));
+    assert_eq!(lab.run_ok("m1", &["exec", "shop-app", "cat", "/etc/motd"]).out, "second\n");
     assert!(shop.containers("shop-app").iter().all(|id| !app.contains(id)));
     assert_eq!(shop.containers("shop-side"), side);
 
     // A service that is no longer in the file is removed. An invalid file changes nothing.
     shop.write("compose.yaml", &FILE.replace("  side:\n", "  aside:\n"));
-    assert!(shop.must("deploy").err.contains("- service shop-side"));
+    assert!(shop.run_ok("deploy").err.contains("- service shop-side"));
     shop.write("compose.yaml", &FILE.replace("replicas", "replica"));
-    let wrong = shop.ask("deploy");
+    let wrong = shop.try_run("deploy");
     assert!(wrong.code != 0 && wrong.err.contains("compose.yaml:14") && wrong.err.contains("did you mean \"replicas\"?"), "{wrong:?}");
     shop.write("compose.yaml", FILE);
     // Remove the stack before it has converged, while another service uses one of its secrets.
-    lab.must("m1", &["service", "create", "--name", "outside", "--secret", "shop_db", "web"]);
-    shop.must("deploy --detach");
-    let down = shop.must("down").err;
+    lab.run_ok("m1", &["service", "create", "--name", "outside", "--secret", "shop_db", "web"]);
+    shop.run_ok("deploy --detach");
+    let down = shop.run_ok("down").err;
     assert!(down.contains("kept secret shop_db: it is used by outside") && down.contains("kept volume shop_data"), "{down}");
-    lab.must("m1", &["service", "rm", "outside"]);
-    assert!(shop.must("down --volumes").err.contains("removed volume shop_data"));
+    lab.run_ok("m1", &["service", "rm", "outside"]);
+    assert!(shop.run_ok("down --volumes").err.contains("removed volume shop_data"));
     for kind in ["service", "secret", "config", "stack", "volume"] {
-        assert_eq!(lab.must("m1", &[kind, "ls", "-q"]).out, "", "{kind}s are left");
+        assert_eq!(lab.run_ok("m1", &[kind, "ls", "-q"]).out, "", "{kind}s are left");
     }
-    assert_eq!(lab.must("m1", &["network", "ls", "-q"]).out.lines().count(), 1);
+    assert_eq!(lab.run_ok("m1", &["network", "ls", "-q"]).out.lines().count(), 1);
 }
 
 /// A stack with two built images: one named after its service, and one with an explicit name.
@@ -146,9 +149,9 @@ secrets: {token: {file: ./token}}
 "#;
 
 #[test]
-fn what_a_stack_says_how_to_build_is_built_and_runs() {
+fn a_deploy_builds_and_runs_the_images_of_a_stack() {
     let lab = Lab::cluster(&["m1"], &[]);
-    let shop = Shop { lab: &lab, folder: lab.folder().join("made") };
+    let shop = Shop { lab: &lab, folder: lab.directory().join("made") };
     shop.write("compose.yaml", BUILT);
     shop.write(
         "app/Dockerfile",
@@ -156,19 +159,19 @@ fn what_a_stack_says_how_to_build_is_built_and_runs() {
     );
     shop.write("token", "hush");
     shop.write("app/page", "one\n");
-    let page = |service: &str| lab.must("m1", &["exec", service, "cat", "/page"]).out;
-    let said = shop.must("deploy").err;
+    let page = |service: &str| lab.run_ok("m1", &["exec", service, "cat", "/page"]).out;
+    let said = shop.run_ok("deploy").err;
     assert!(said.contains("building made-app") && said.contains("building side:1"), "{said}");
     assert_eq!((page("made-app").as_str(), page("made-side").as_str()), ("one\nyou\n4\n", "one\n"));
-    assert!(shop.must("deploy").err.contains("no changes"));
-    assert_eq!(lab.must("m1", &["secret", "ls", "-q"]).out, "", "a build secret does not become a cluster secret");
+    assert!(shop.run_ok("deploy").err.contains("no changes"));
+    assert_eq!(lab.run_ok("m1", &["secret", "ls", "-q"]).out, "", "a build secret does not become a cluster secret");
 
     // Changed files give a new image, even though the tag is the same.
     shop.write("app/page", "two\n");
-    shop.must("deploy");
+    shop.run_ok("deploy");
     assert_eq!(page("made-app"), "two\nyou\n4\n");
     shop.write("app/Dockerfile", "FROM web\nRUN exit 7");
-    let failed = shop.ask("deploy");
+    let failed = shop.try_run("deploy");
     assert!(failed.code != 0 && failed.err.contains(">   2 | RUN exit 7"), "{failed:?}");
     assert_eq!(page("made-app"), "two\nyou\n4\n");
 }
@@ -195,10 +198,10 @@ networks: {back: {ipam: {config: [{subnet: 10.99.0.0/24}]}}}
 #[test]
 fn a_container_shares_the_network_of_another_and_follows_it() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    let shop = Shop { lab: &lab, folder: lab.folder().join("net") };
+    let shop = Shop { lab: &lab, folder: lab.directory().join("net") };
     shop.write("compose.yaml", TUNNEL);
-    shop.must("deploy");
-    let inside = |task: &str, script: &str| lab.must("m1", &["exec", task, "sh", "-c", script]).out;
+    shop.run_ok("deploy");
+    let inside = |task: &str, script: &str| lab.run_ok("m1", &["exec", task, "sh", "-c", script]).out;
     let together = || {
         for slot in ["1", "2"] {
             let [own, other] = ["app", "tunnel"].map(|service| inside(&format!("net-{service}.{slot}"), "ip -4 -o addr show dev eth0"));
@@ -211,7 +214,7 @@ fn a_container_shares_the_network_of_another_and_follows_it() {
 
     // When the tunnel's containers are replaced, the other service follows them.
     let before = shop.containers("net-app");
-    lab.must("m1", &["service", "update", "--force", "net-tunnel"]);
+    lab.run_ok("m1", &["service", "update", "--force", "net-tunnel"]);
     lab.until("both tasks are replaced", || {
         (lab.running("m1", "net-app").len() == 2 && shop.containers("net-app") != before).then_some(())
     });
@@ -220,9 +223,9 @@ fn a_container_shares_the_network_of_another_and_follows_it() {
         (tasks == [2, 2]).then_some(())
     });
     together();
-    let again = shop.must("deploy").err;
+    let again = shop.run_ok("deploy").err;
     assert!(again.contains("no changes"), "{again}");
-    let refused = lab.ask("m1", &["service", "create", "--network", "service:nobody", "web"]);
+    let refused = lab.try_run("m1", &["service", "create", "--network", "service:nobody", "web"]);
     assert!(refused.code != 0 && refused.err.contains("service nobody, which does not exist"), "{refused:?}");
-    shop.must("down");
+    shop.run_ok("down");
 }

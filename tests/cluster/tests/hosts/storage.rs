@@ -6,14 +6,14 @@
 use std::fs;
 use std::path::PathBuf;
 
-use cluster_lab::{Answer, Lab};
+use cluster_lab::{CommandOutput, Lab};
 
 /// Makes a large write, to fill the log quickly.
-fn big_write(lab: &Lab, host: &str, round: usize) -> Answer {
+fn big_write(lab: &Lab, host: &str, round: usize) -> CommandOutput {
     let ballast = ["B", "C", "D", "E"].map(|name| format!("{name}={round}{}", "x".repeat(100_000)));
     let added = ballast.iter().flat_map(|variable| ["--env-add", variable]);
     let words: Vec<&str> = ["service", "update", "--detach"].into_iter().chain(added).chain(["idle"]).collect();
-    lab.ask(host, &words)
+    lab.try_run(host, &words)
 }
 
 fn fill(lab: &Lab, host: &str) {
@@ -29,7 +29,7 @@ fn segments(lab: &Lab, host: &str) -> Vec<PathBuf> {
 }
 
 fn services(lab: &Lab, host: &str) -> Option<usize> {
-    let services = lab.ask(host, &["service", "ls", "--format", "json"]);
+    let services = lab.try_run(host, &["service", "ls", "--format", "json"]);
     (services.code == 0 && services.err.is_empty()).then(|| services.out.lines().count())
 }
 
@@ -40,8 +40,8 @@ fn a_manager_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     lab.start("m1");
     lab.form(&["m1"], &[]);
     lab.import("m1");
-    lab.must("m1", &["service", "create", "--name", "web", "web"]);
-    lab.must("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
     fill(&lab, "m1");
     let mut round = 0;
     let refused = lab.until("a write is refused", || {
@@ -57,11 +57,11 @@ fn a_manager_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     assert!(still.code != 0 && still.err.contains("full"), "{} {}", still.code, still.err);
     lab.shell("m1", "rm /var/lib/cluster/ballast");
     lab.until("writes are accepted again", || (big_write(&lab, "m1", round).code == 0).then_some(()));
-    lab.must("m1", &["service", "scale", "web=2"]);
+    lab.run_ok("m1", &["service", "scale", "web=2"]);
 }
 
 /// Writes until `m1`, whose disk is full, is no longer the leader, and returns the new leader.
-fn another_leads(lab: &Lab) -> String {
+fn write_until_another_leads(lab: &Lab) -> String {
     let mut round = 0;
     let leader = lab.until("another manager leads", || {
         round += 1;
@@ -81,11 +81,11 @@ fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
         lab.start(manager);
     }
     lab.form(&managers, &[]);
-    lab.must("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "idle", "--replicas", "0", "web"]);
     fill(&lab, "m1");
-    let leader = another_leads(&lab);
+    let leader = write_until_another_leads(&lab);
     lab.shell("m1", "rm /var/lib/cluster/ballast");
-    lab.must("m2", &["service", "create", "--detach", "--name", "after", "--replicas", "0", "web"]);
+    lab.run_ok("m2", &["service", "create", "--detach", "--name", "after", "--replicas", "0", "web"]);
     lab.kill_daemon(&leader, "KILL");
     lab.until("m1 has caught up", || (services(&lab, "m1") == Some(2)).then_some(()));
 
@@ -95,10 +95,10 @@ fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
     fill(&lab, "m1");
     lab.shell("m1", "truncate -s -512K /var/lib/cluster/ballast");
     // m1 may have been elected again.
-    let leader = another_leads(&lab);
+    let leader = write_until_another_leads(&lab);
     let segments = 3 * (8 << 20);
     (0..segments / 400_000).for_each(|round| drop(big_write(&lab, &leader, round)));
-    lab.must(&leader, &["node", "demote", "m1"]);
+    lab.run_ok(&leader, &["node", "demote", "m1"]);
     lab.until("m1 reports that it is a worker", || {
         let status = lab.shell("m1", "timeout 30 /proc/$(cat /run/daemon.pid)/exe status");
         assert_ne!(status.code, 124, "it hangs: {}", lab.logs());
@@ -115,7 +115,7 @@ fn a_torn_tail_is_dropped_and_a_damaged_record_stops_only_that_manager() {
     }
     lab.form(&managers, &[]);
     let create = |lab: &Lab, name: &str| {
-        lab.must("m1", &["service", "create", "--detach", "--name", name, "--replicas", "0", "web"]);
+        lab.run_ok("m1", &["service", "create", "--detach", "--name", name, "--replicas", "0", "web"]);
     };
     (0..5).for_each(|number| create(&lab, &format!("s{number}")));
 

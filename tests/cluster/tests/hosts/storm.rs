@@ -22,14 +22,14 @@ fn now() -> Option<u64> {
 }
 
 #[test]
-fn no_request_is_lost_but_with_the_host_that_had_it() {
+fn no_request_is_lost_except_on_a_failed_host() {
     let wanted: Option<u64> = std::env::var("CLUSTER_LAB_REQUESTS").ok().map(|count| count.parse().unwrap());
     let (updates, pause) = if wanted.is_some() { (20, 0) } else { (2, 100) };
-    let mut lab = Lab::in_the_world(&ALL[..3], &ALL[3..], &[]);
-    lab.name("shop.test", &ALL);
-    lab.certify("m1", 60, &[]);
+    let mut lab = Lab::with_world(&ALL[..3], &ALL[3..], &[]);
+    lab.set_dns_record("shop.test", &ALL);
+    lab.start_acme_server("m1", 60, &[]);
     let create = "service create --name web --replicas 5 --route https://shop.test,drain=4s --update-parallelism 3 --update-monitor 0 site";
-    lab.must("m1", &create.split(' ').collect::<Vec<_>>());
+    lab.run_ok("m1", &create.split(' ').collect::<Vec<_>>());
     lab.until_served(&ALL, "https://shop.test");
     assert_eq!(lab.orders(), [1, 1]);
     let mut visitors = Visitors::begin(&lab, "shop.test", pause, &ALL);
@@ -40,22 +40,22 @@ fn no_request_is_lost_but_with_the_host_that_had_it() {
         requests(&counts)
     };
     for host in ["m2", "w1"] {
-        lab.must("m1", &["node", "drain", host]);
-        lab.must("m1", &["node", "update", "--availability", "active", host]);
+        lab.run_ok("m1", &["node", "drain", host]);
+        lab.run_ok("m1", &["node", "update", "--availability", "active", host]);
     }
     after("two drains");
     for host in ALL {
         let routers = lab.routers(host);
         lab.kill_daemon(host, "TERM");
         lab.start(host);
-        lab.until("all are ready", || (lab.ask("m1", &["node", "ls"]).out.matches("Ready").count() == ALL.len()).then_some(()));
+        lab.until("all are ready", || (lab.try_run("m1", &["node", "ls"]).out.matches("Ready").count() == ALL.len()).then_some(()));
         assert_eq!(lab.routers(host), routers);
         lab.shell(host, &format!("kill -HUP {}", routers[0]));
         lab.until("a new router is running", || (lab.routers(host) != routers).then_some(()));
     }
     after("new daemons and new routers");
     for number in 1.. {
-        lab.must("m1", &["service", "update", "--force", "--update-order", ["start-first", "stop-first"][number % 2], "web"]);
+        lab.run_ok("m1", &["service", "update", "--force", "--update-order", ["start-first", "stop-first"][number % 2], "web"]);
         if Some(after(&format!("update {number}"))) >= wanted && number >= updates {
             break;
         }

@@ -23,7 +23,7 @@ fn broken_build(lab: &Lab) -> PathBuf {
 /// Passes the binary through a shell command. Its symbols are left out, because they would double
 /// the time of each transfer.
 fn derive_build(lab: &Lab, name: &str, filter: &str) -> PathBuf {
-    let build = lab.folder().join(name);
+    let build = lab.directory().join(name);
     let (from, to) = (binary().display().to_string(), build.display());
     let made = lab.shell("admin", &format!("strip -o {to}.stripped {from} && {filter} <{to}.stripped >{to} && rm {to}.stripped"));
     assert_eq!(made.code, 0, "{made:?}");
@@ -41,17 +41,17 @@ fn daemons(lab: &Lab) -> Vec<(String, String)> {
 }
 
 #[test]
-fn five_hosts_get_another_build_and_no_client_notices() {
+fn five_hosts_are_upgraded_and_no_client_notices() {
     let lab = Lab::bare(&HOSTS);
     let at = |hosts: &[&str]| hosts.iter().map(|host| format!("root@{}", lab.ip(host))).collect::<Vec<_>>().join(" ");
-    assert_eq!(lab.ask_with_ssh("admin", &format!("init {}", at(&["m1"]))).code, 0);
-    let cluster = |words: &str| lab.ask_with_ssh("admin", &format!("-H ssh://{} {words}", at(&["m1"])));
+    assert_eq!(lab.run_with_ssh("admin", &format!("init {}", at(&["m1"]))).code, 0);
+    let cluster = |words: &str| lab.run_with_ssh("admin", &format!("-H ssh://{} {words}", at(&["m1"])));
     for (flag, hosts) in [("--manager", ["m2", "m3"]), ("", ["w1", "w2"])] {
         let added = cluster(&format!("node add {flag} {}", at(&hosts)));
         assert_eq!(added.code, 0, "{added:?}");
     }
     lab.import_echo(&HOSTS);
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "--route", "http://*", "echo"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", "--route", "http://*", "echo"]);
     let (before, old) = (containers(&lab, "m1", "web"), daemons(&lab));
     let clients = ["m1", "w1"].map(|host| traffic::begin(&lab, "admin", &format!("{}:8080", lab.ip(host)), "new", "50"));
     let routed = traffic::begin_at_rate(&lab, "admin", &format!("{}:80", lab.ip("w1")), "new", 20);
@@ -77,7 +77,7 @@ fn five_hosts_get_another_build_and_no_client_notices() {
     assert_eq!(containers(&lab, "m1", "web"), before, "no container was touched");
     lab.until("the new version's router is running", || matches!(&lab.routers("w1")[..], [one] if !routers.contains(one)).then_some(()));
     for client in clients.into_iter().chain([routed]) {
-        let answers = traffic::ended(client);
+        let answers = traffic::finish_load(client);
         assert_eq!(answers["failed"], 0, "{answers}\n{}", lab.logs());
     }
 }

@@ -14,13 +14,13 @@ fn number(row: &Value, key: &str) -> f64 {
 }
 
 #[test]
-fn what_containers_use_is_seen_from_every_host() {
+fn resource_usage_is_visible_from_every_manager() {
     let lab = Lab::cluster(&["m1", "m2", "m3"], &["w1"]);
     let on_w1 = ["--constraint", "node.hostname==w1"];
     let busy = ["service", "create", "--name", "busy", "--limit-cpu", "0.5", "--limit-memory", "128M"];
     let work = ["web", "sh", "-c", "dd if=/dev/zero of=/dev/shm/held bs=1M count=40 2>/dev/null; while :; do :; done"];
-    lab.must("m1", &[&busy[..], &on_w1, &work].concat());
-    lab.must("m1", &[&["service", "create", "--name", "web", "--publish", "8080:80"][..], &on_w1, &["web"]].concat());
+    lab.run_ok("m1", &[&busy[..], &on_w1, &work].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", "web", "--publish", "8080:80"][..], &on_w1, &["web"]].concat());
     let tasks = lab.until("the busy one holds its memory", || {
         let tasks = lab.list("m2", &["top", "tasks"]);
         (tasks.len() == 2 && number(row(&tasks, "busy.1"), "Memory") > 40e6).then_some(tasks)
@@ -32,7 +32,7 @@ fn what_containers_use_is_seen_from_every_host() {
     assert!(number(busy, "PIDs") >= 1.0 && number(web, "Memory") < 20e6 && busy["MemoryLimit"] == 128 << 20, "{tasks:?}");
 
     let received = || {
-        let stats = lab.must("m3", &["stats", "--format", "{{.NetIO}}", "web.1"]).out;
+        let stats = lab.run_ok("m3", &["stats", "--format", "{{.NetIO}}", "web.1"]).out;
         stats.split(" / ").next().unwrap().trim().to_owned()
     };
     let before = received();

@@ -8,9 +8,9 @@ use cluster_lab::{Lab, Report, containers};
 #[test]
 fn a_service_runs_scales_and_survives_the_loss_of_a_host() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1", "w2"]);
-    lab.must("m1", &["service", "create", "--name", "web", "--replicas", "3", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "3", "web"]);
     assert_eq!(lab.running("m1", "web").len(), 3);
-    lab.must("m2", &["service", "scale", "web=5"]);
+    lab.run_ok("m2", &["service", "scale", "web=5"]);
     let tasks = lab.running("m3", "web");
     let hosts: BTreeSet<_> = tasks.iter().map(|task| task["Node"].as_str().unwrap().to_owned()).collect();
     assert_eq!((tasks.len(), hosts.len()), (5, 5), "five replicas on five hosts: {tasks:?}");
@@ -34,7 +34,7 @@ fn a_service_runs_scales_and_survives_the_loss_of_a_host() {
         lab.list("m1", &["node", "ls"]).iter().any(|node| node["Hostname"] == "w1" && node["Status"] == "Ready").then_some(())
     });
     assert_eq!(lab.running("m1", "web").len(), 5);
-    lab.must("m1", &["service", "rm", "web"]);
+    lab.run_ok("m1", &["service", "rm", "web"]);
     for host in ["m1", "m2", "m3", "w1", "w2"] {
         lab.until(&format!("nothing of web is left on {host}"), || {
             let left =

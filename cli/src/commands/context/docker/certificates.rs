@@ -68,7 +68,7 @@ impl TargetHost<'_> {
             )
             .fix("to manage this host's certificates, add --context default"));
         }
-        work(&Clients::of(self.data_dir)).map_err(|error| {
+        work(&Clients::new(self.data_dir)).map_err(|error| {
             let failure =
                 Failure::new("E0902", format!("cannot access the Docker client certificates in {}: {error}", self.data_dir.display()));
             match error.kind() {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_lab::{Answer, Lab, binary};
+use cluster_lab::{CommandOutput, Lab, binary};
 
 /// Starts a registry on port 5000, without TLS and with the password `geheim`. It stores its data
 /// in `/run/registry` and logs each request.
@@ -20,7 +20,7 @@ docker-registry serve /run/registry.yml >/run/registry.log 2>&1 </dev/null & ech
 "#;
 
 /// Returns how often the registry sent each blob.
-fn sent(lab: &Lab) -> BTreeMap<String, usize> {
+fn blob_download_counts(lab: &Lab) -> BTreeMap<String, usize> {
     let log = lab.shell("x1", r#"grep -o '"GET /v2/[^ ]*/blobs/[^ ]* HTTP[^"]*" 200' /run/registry.log"#).out;
     log.lines().fold(BTreeMap::new(), |mut sent, line| {
         *sent.entry(line.split(' ').nth(1).unwrap_or_default().to_owned()).or_default() += 1;
@@ -30,12 +30,12 @@ fn sent(lab: &Lab) -> BTreeMap<String, usize> {
 
 /// Starts a registry on `x1`, which is not in the cluster, pushes an image of `bytes` bytes, and
 /// returns the image's name.
-fn fill(lab: &Lab, registry: &str, bytes: u32) -> String {
-    fill_with(lab, REGISTRY, registry, bytes)
+fn start_registry_with_image(lab: &Lab, registry: &str, bytes: u32) -> String {
+    start_custom_registry_with_image(lab, REGISTRY, registry, bytes)
 }
 
-/// Like [`fill`], with the registry that `script` starts.
-fn fill_with(lab: &Lab, script: &str, registry: &str, bytes: u32) -> String {
+/// Like [`start_registry_with_image`], with the registry that `script` starts.
+fn start_custom_registry_with_image(lab: &Lab, script: &str, registry: &str, bytes: u32) -> String {
     lab.import("x1");
     lab.shell("x1", script);
     let (program, image) = (binary().display().to_string(), format!("{registry}/shop/web:1"));
@@ -45,7 +45,7 @@ fn fill_with(lab: &Lab, script: &str, registry: &str, bytes: u32) -> String {
     image
 }
 
-fn login(lab: &Lab, registry: &str, password: &str) -> Answer {
+fn login(lab: &Lab, registry: &str, password: &str) -> CommandOutput {
     let program = binary().display().to_string();
     lab.shell("m1", &format!("printf {password} | {program} login --username shop --password-stdin {registry}"))
 }
@@ -58,9 +58,9 @@ fn one_login_and_one_download_serve_all_hosts() {
     hosts.into_iter().for_each(|host| lab.start_with(host, &["--insecure-registry", &registry]));
     lab.form(&["m1", "m2"], &["w1"]);
 
-    let image = fill(&lab, &registry, 3_000_000);
+    let image = start_registry_with_image(&lab, &registry, 3_000_000);
     let login = |password: &str| login(&lab, &registry, password);
-    let refused = lab.ask("m1", &["image", "pull", &image]);
+    let refused = lab.try_run("m1", &["image", "pull", &image]);
     assert!(refused.code != 0 && refused.err.contains(&format!("cluster login {registry}")), "{refused:?}");
     let refused = login("wrong");
     assert!(refused.code != 0 && refused.err.contains("failed to log in"), "{refused:?}");
@@ -69,37 +69,37 @@ fn one_login_and_one_download_serve_all_hosts() {
     let logins = lab.list("m2", &["registry", "ls"]);
     assert_eq!((logins.len(), logins[0]["User"].as_str()), (1, Some("shop")));
 
-    lab.must("m1", &["service", "create", "--name", "shop", "--mode", "global", &image]);
+    lab.run_ok("m1", &["service", "create", "--name", "shop", "--mode", "global", &image]);
     lab.until_running("m1", "shop", 3);
-    let sent = sent(&lab);
+    let sent = blob_download_counts(&lab);
     assert!(sent.len() >= 2 && sent.values().all(|times| *times == 1), "{sent:?}");
 
     // A host that joins after the registry is gone gets the image from the other nodes.
     lab.shell("x1", "kill $(cat /run/registry.pid)");
     lab.join("m1", "worker", &["w2"]);
     lab.until_running("m1", "shop", 4);
-    lab.must("m1", &["logout", &registry]);
+    lab.run_ok("m1", &["logout", &registry]);
     assert_eq!(lab.list("m1", &["registry", "ls"]).len(), 0);
 }
 
 /// The download takes two seconds. Meanwhile the leader is killed, and another manager's disk is
 /// too full for the image.
 #[test]
-fn an_image_from_outside_comes_in_spite_of_a_lost_leader_and_a_full_disk() {
+fn an_external_image_is_pulled_despite_a_lost_leader_and_a_full_disk() {
     let (managers, hosts) = (["m1", "m2", "m3"], ["m1", "m2", "m3", "w1", "w2", "x1"]);
     let mut lab = Lab::boot(&hosts);
     let registry = format!("{}:5000", lab.ip("x1"));
     lab.shell("m2", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster");
     hosts.into_iter().for_each(|host| lab.start_with(host, &["--insecure-registry", &registry]));
     lab.form(&managers, &["w1", "w2"]);
-    let image = fill(&lab, &registry, 25_000_000);
+    let image = start_registry_with_image(&lab, &registry, 25_000_000);
     let known = login(&lab, &registry, "geheim");
     assert_eq!(known.code, 0, "{known:?}");
     lab.shell("m2", "head -c 45000000 /dev/zero >/var/lib/cluster/ballast");
     lab.shell("x1", "tc qdisc add dev eth0 root tbf rate 100mbit burst 64k latency 100ms");
 
     let words = ["service", "create", "--detach", "--name", "shop", "--constraint", "node.role==worker", "--replicas", "2", &image];
-    lab.must("m1", &words);
+    lab.run_ok("m1", &words);
     let leader = lab.leader(&managers);
     let received = || lab.shell("x1", "awk '/eth0/ { print $10 }' /proc/net/dev").out.trim().parse::<u64>().unwrap_or_default();
     let before = received();
@@ -111,7 +111,7 @@ fn an_image_from_outside_comes_in_spite_of_a_lost_leader_and_a_full_disk() {
 
 /// A registry behind nginx at port 5000, which logs each request. While `/run/limited` exists it
 /// responds as Docker Hub does at its limit.
-const COUNTING: &str = r#"
+const COUNTING_REGISTRY: &str = r#"
 mkdir -p /run/registry
 printf 'version: 0.1\nstorage: {filesystem: {rootdirectory: /run/registry}}\nhttp: {addr: "127.0.0.1:5001"}\n' >/run/registry.yml
 docker-registry serve /run/registry.yml >/dev/null 2>&1 </dev/null &
@@ -155,7 +155,7 @@ fn a_deploy_spares_the_pull_limit_and_fails_when_the_registry_refuses() {
     let registry = format!("{}:5000", lab.ip("x1"));
     hosts.into_iter().for_each(|host| lab.start_with(host, &["--insecure-registry", &registry]));
     lab.form(&["m1", "m2", "m3"], &["w1"]);
-    fill_with(&lab, COUNTING, &registry, 1_000);
+    start_custom_registry_with_image(&lab, COUNTING_REGISTRY, &registry, 1_000);
     for index in ["all s390x ppc64le riscv64 386 arm mips64le arm64 amd64", "foreign s390x"] {
         let stored = lab.shell("x1", &format!("set -- {index}\n{INDEX}"));
         assert_eq!(stored.code, 0, "{stored:?}");
@@ -165,12 +165,12 @@ fn a_deploy_spares_the_pull_limit_and_fails_when_the_registry_refuses() {
         let log = lab.shell("x1", "grep /manifests/ /run/requests; : >/run/requests").out;
         ["HEAD ", "GET "].map(|method| log.lines().filter(|line| line.starts_with(method)).count())
     };
-    let file = lab.folder().join("compose.yaml");
+    let file = lab.directory().join("compose.yaml");
     let service = |name| format!("  {name}: {{image: '{registry}/shop/web:all'}}\n");
     assert!(std::fs::write(&file, format!("name: shop\nservices:\n{}", ["a", "b", "c", "d", "e"].map(service).concat())).is_ok());
     // A follower must wait while the leader retries its requests to the registry.
     let follower = if lab.leader(&hosts[..3]) == "m2" { "m3" } else { "m2" };
-    let run = |words: &[&str]| lab.ask(follower, &[words, &["-f", &file.display().to_string()]].concat());
+    let run = |words: &[&str]| lab.try_run(follower, &[words, &["-f", &file.display().to_string()]].concat());
     requests();
 
     let deployed = run(&["deploy", "-y"]);
@@ -180,9 +180,9 @@ fn a_deploy_spares_the_pull_limit_and_fails_when_the_registry_refuses() {
     let [heads, gets] = requests();
     assert!(again.code == 0 && (1..=2).contains(&heads) && gets == 0, "{heads} HEAD, {gets} GET: {again:?}");
 
-    lab.must("m1", &["service", "create", "--detach", "--name", "foreign", &format!("{registry}/shop/web:foreign")]);
+    lab.run_ok("m1", &["service", "create", "--detach", "--name", "foreign", &format!("{registry}/shop/web:foreign")]);
     lab.until("the image's platform is named", || {
-        let why = lab.ask("m1", &["why", "foreign"]);
+        let why = lab.try_run("m1", &["why", "foreign"]);
         (why.out + &why.err).contains("linux/s390x, for which the image is built").then_some(())
     });
 
@@ -205,8 +205,8 @@ fn a_credential_helper_provides_the_current_password() {
     let registry = format!("{}:5000", lab.ip("x1"));
     ["m1", "x1"].into_iter().for_each(|host| lab.start_with(host, &["--insecure-registry", &registry]));
     lab.form(&["m1"], &[]);
-    let image = fill(&lab, &registry, 1_000);
-    let login = |helper: &str| lab.ask("m1", &["login", "--credential-helper", helper, &registry]);
+    let image = start_registry_with_image(&lab, &registry, 1_000);
+    let login = |helper: &str| lab.try_run("m1", &["login", "--credential-helper", helper, &registry]);
     for (helper, cause) in [("shop", "install it in the daemon's PATH"), ("../sh", "is not the name of a credential helper")] {
         let refused = login(helper);
         assert!(refused.code != 0 && refused.err.contains(cause), "{refused:?}");
@@ -224,9 +224,9 @@ chmod +x /usr/local/sbin/docker-credential-shop; echo geheim >/run/password"#
     assert_eq!(lab.list("m1", &["registry", "ls"])[0]["CredentialHelper"], "shop");
     for (change, cause) in [("echo expired >/run/password", "401 Unauthorized"), ("rm /run/password", "docker-credential-shop failed")] {
         lab.shell("m1", change);
-        let refused = lab.ask("m1", &["image", "pull", &image]);
+        let refused = lab.try_run("m1", &["image", "pull", &image]);
         assert!(refused.code != 0 && refused.err.contains(cause), "{refused:?}");
     }
     lab.shell("m1", "echo geheim >/run/password");
-    lab.must("m1", &["service", "create", "--name", "shop", &image]);
+    lab.run_ok("m1", &["service", "create", "--name", "shop", &image]);
 }

@@ -22,14 +22,14 @@ fn counts<const N: usize>(nodes: [(&str, usize); N]) -> BTreeMap<String, usize> 
 }
 
 fn create(lab: &Lab, name: &str, replicas: &str, flags: &[&str]) {
-    lab.must("m1", &[&["service", "create", "--name", name, "--replicas", replicas], flags, &["web"]].concat());
+    lab.run_ok("m1", &[&["service", "create", "--name", name, "--replicas", replicas], flags, &["web"]].concat());
 }
 
 #[test]
 fn tasks_spread_over_zones_gather_and_keep_apart() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     for (node, zone) in [("m1", "a"), ("w1", "b"), ("w2", "b")] {
-        lab.must("m1", &["node", "update", "--label-add", &format!("zone={zone}"), node]);
+        lab.run_ok("m1", &["node", "update", "--label-add", &format!("zone={zone}"), node]);
     }
     create(&lab, "zones", "4", &["--placement-pref", "spread=node.labels.zone"]);
     assert_eq!(spread(&lab, "zones"), counts([("m1", 2), ("w1", 1), ("w2", 1)]), "half in each zone");
@@ -47,28 +47,28 @@ fn tasks_spread_over_zones_gather_and_keep_apart() {
     assert_eq!((&why["Node"], why["Nodes"].as_array().unwrap().len()), (&json!(packed), 3), "{why}");
 
     let flags = ["service", "create", "--timeout", "2s", "--name", "other", "--platform", "linux/s390x", "web"];
-    assert_eq!(lab.ask("m1", &flags).code, 6);
-    let why = lab.must("m1", &["why", "other"]).out;
+    assert_eq!(lab.try_run("m1", &flags).code, 6);
+    let why = lab.run_ok("m1", &["why", "other"]).out;
     assert!(why.contains("it could run on 0 of 3 nodes") && why.contains("a node with the platform linux/s390x"), "{why}");
     let here = format!("linux/{}", std::env::consts::ARCH);
-    lab.must("m1", &["service", "update", "--platform-rm", "linux/s390x", "--platform-add", &here, "other"]);
+    lab.run_ok("m1", &["service", "update", "--platform-rm", "linux/s390x", "--platform-add", &here, "other"]);
     assert_eq!(lab.running("m1", "other").len(), 1);
 }
 
 /// Converts a timestamp from the cluster's output to Unix milliseconds.
-fn stamp(lab: &Lab, told: &Value) -> u64 {
+fn unix_millis(lab: &Lab, told: &Value) -> u64 {
     lab.shell("m1", &format!("date -d '{}' +%s%3N", told.as_str().unwrap())).out.trim().parse().unwrap()
 }
 
 /// Returns the creation time of a service's newest task.
-fn newest(lab: &Lab, service: &str) -> u64 {
+fn newest_task_time(lab: &Lab, service: &str) -> u64 {
     let tasks = lab.list("m1", &["service", "ps", service, "--no-trunc"]);
     let tasks = tasks.iter().flat_map(|task| lab.list("m1", &["service", "inspect", task["ID"].as_str().unwrap()]));
-    tasks.map(|task| stamp(lab, &task["CreatedAt"])).max().unwrap()
+    tasks.map(|task| unix_millis(lab, &task["CreatedAt"])).max().unwrap()
 }
 
 #[test]
-fn a_lost_node_keeps_what_is_to_stay_and_a_returning_one_gets_its_share_back() {
+fn node_loss_policies_and_auto_rebalance_apply() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let workers = ["--constraint", "node.role==worker"];
     create(&lab, "stay", "2", &[&workers[..], &["--on-node-lost", "keep"]].concat());
@@ -89,16 +89,16 @@ fn a_lost_node_keeps_what_is_to_stay_and_a_returning_one_gets_its_share_back() {
     lab.until("the task is replaced after its delay", || (spread(&lab, "later") == counts([("w1", 2)])).then_some(()));
     let down = lab.list("m1", &["node", "inspect", "w2"]).pop().unwrap();
     assert_eq!(down["Status"]["State"], "down", "{down}");
-    let (lost, came) = (stamp(&lab, &down["Status"]["Since"]), newest(&lab, "later"));
+    let (lost, came) = (unix_millis(&lab, &down["Status"]["Since"]), newest_task_time(&lab, "later"));
     assert!(came >= lost + 4_000, "replaced {} ms after its node was marked down", came - lost);
     let kept = lab.list("m1", &["service", "ps", "stay", "--filter", "desired-state=running"]);
     assert!(kept.len() == 2 && kept.iter().any(|task| task["Node"] == "w2"), "it still waits for its node: {kept:?}");
-    let rule = lab.must("m1", &["service", "update", "--on-node-lost", "replace", "--detach", "stay"]);
+    let rule = lab.run_ok("m1", &["service", "update", "--on-node-lost", "replace", "--detach", "stay"]);
     lab.until(&format!("the new policy is applied: {}", rule.err), || (spread(&lab, "stay") == counts([("w1", 2)])).then_some(()));
 }
 
 #[test]
-fn what_a_host_has_is_given_to_one_container_each() {
+fn each_generic_resource_goes_to_one_container() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     lab.start("m1");
     let spec = json!({
@@ -114,19 +114,19 @@ fn what_a_host_has_is_given_to_one_container_each() {
     lab.import("w1");
     let inside = |name: &str, resource: &str, replicas: &str, script: &str| {
         let words = ["service", "create", "--detach", "--name", name, "--replicas", replicas, "--generic-resource", resource];
-        lab.must("m1", &[&words[..], &["--entrypoint", "/bin/sh", "web", "-c", &format!("{script}; sleep 1000")]].concat());
+        lab.run_ok("m1", &[&words[..], &["--entrypoint", "/bin/sh", "web", "-c", &format!("{script}; sleep 1000")]].concat());
     };
     inside("gpu", "gpu=1", "3", "echo got $CLUSTER_RESOURCE_GPU");
     lab.until_running("m1", "gpu", 2);
     lab.until("each has one of its own", || {
-        let log = lab.must("m1", &["service", "logs", "gpu"]).out;
+        let log = lab.run_ok("m1", &["service", "logs", "gpu"]).out;
         (log.contains("got /dev/null") && log.contains("got /dev/zero")).then_some(())
     });
-    let why = lab.must("m1", &["why", "gpu"]).out;
+    let why = lab.run_ok("m1", &["why", "gpu"]).out;
     assert!(why.contains("insufficient gpu (1 requested, 0 free)"), "{why}");
 
     inside("fpga", "fpga=1", "1", "echo x >/dev/fpga0 || echo $FPGA: a full device");
     lab.until("the CDI device exists and behaves like /dev/full", || {
-        lab.must("m1", &["service", "logs", "fpga"]).out.contains("one: a full device").then_some(())
+        lab.run_ok("m1", &["service", "logs", "fpga"]).out.contains("one: a full device").then_some(())
     });
 }

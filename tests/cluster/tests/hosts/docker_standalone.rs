@@ -5,15 +5,15 @@ use std::os::unix::net::UnixStream;
 
 use cluster_lab::{Lab, processes};
 
-use crate::docker::{self, UNTIL, alone};
+use crate::docker::{self, UNTIL, standalone_lab};
 
 fn must(lab: &Lab, line: &str) -> String {
-    docker::must(lab, "m1", line)
+    docker::script_ok(lab, "m1", line)
 }
 
 #[test]
-fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
-    let mut lab = alone(&["m1", "client"]);
+fn containers_survive_a_daemon_crash_cluster_membership_and_a_power_loss() {
+    let mut lab = standalone_lab(&["m1", "client"]);
     let page = format!("until_ 'curl -sf -m 2 {}:8080/cgi-bin/index.cgi'", lab.ip("m1"));
     let answers = |lab: &Lab| assert_eq!(lab.shell("client", &format!("{UNTIL} {page}")).code, 0, "{}", lab.logs());
     let states = |lab: &Lab, wanted: &str| {
@@ -40,10 +40,10 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
     // The host joins and leaves a cluster. Docker can list tasks and exec into them, but cannot
     // modify them.
     lab.form(&["m1"], &[]);
-    lab.must("m1", &["service", "create", "--name", "shop", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "shop", "web"]);
     must(&lab, "task=$(docker ps -qf label=com.docker.swarm.service.name=shop) && docker exec $task true && ! docker rename $task mine");
     answers(&lab);
-    lab.must("m1", &["leave", "--force"]);
+    lab.run_ok("m1", &["leave", "--force"]);
     answers(&lab);
     assert_eq!(must(&lab, "docker inspect -f {{.State.Pid}} site"), pid);
 
@@ -57,10 +57,10 @@ fn they_live_through_the_daemons_end_a_cluster_and_a_loss_of_power() {
 }
 
 #[test]
-fn a_host_that_was_taken_over_has_no_way_into_the_networks_of_another() {
+fn a_compromised_host_cannot_reach_the_local_networks_of_another() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let address = must(&lab, "docker run -d --name db web >/dev/null && docker inspect -f {{.NetworkSettings.IPAddress}} db");
-    lab.must("m1", &["service", "create", "--name", "shop", "--constraint", "node.role==manager", "web"]);
+    lab.run_ok("m1", &["service", "create", "--name", "shop", "--constraint", "node.role==manager", "web"]);
     let task = must(&lab, "docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $(docker ps -qf name=shop)");
     let ask = |address: &str| format!("curl -sf -m 2 {address}/cgi-bin/index.cgi");
     must(&lab, &format!("until_ '{}'", ask(&address)));
@@ -77,8 +77,8 @@ fn a_host_that_was_taken_over_has_no_way_into_the_networks_of_another() {
 }
 
 #[test]
-fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
-    let lab = alone(&["m1"]);
+fn disconnected_or_stalled_clients_leak_nothing_and_block_nothing() {
+    let lab = standalone_lab(&["m1"]);
     must(&lab, "docker run -d --name site web sh -c 'while echo line; do sleep 0.2; done'");
     must(&lab, "docker exec site sh -c 'sleep 1002 & sleep 1002' >/dev/null 2>&1 & until_ 'pgrep -xf \"sleep 1002\"' && kill -9 $!");
     lab.until("the client's processes have exited", || (processes(&lab, "m1", "sleep.1002") == 0).then_some(()));
@@ -111,7 +111,7 @@ fn who_goes_away_or_does_not_read_leaves_nothing_and_holds_nobody() {
 }
 
 #[test]
-fn a_full_disk_is_named_and_costs_nothing_that_was_there() {
+fn a_full_disk_is_reported_and_loses_no_data() {
     let mut lab = Lab::boot(&["m1"]);
     lab.shell("m1", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster");
     lab.start("m1");
@@ -152,7 +152,7 @@ fn a_full_disk_is_named_and_costs_nothing_that_was_there() {
 
 #[test]
 fn a_client_with_a_newer_fixed_version_gets_that_versions_fields() {
-    let lab = crate::docker::alone(&["m1"]);
+    let lab = crate::docker::standalone_lab(&["m1"]);
     must(&lab, "docker run -d -v data:/data web && docker create web");
     let get = |path: &str, filter: &str| {
         must(&lab, &format!("curl -fsS --unix-socket /run/cluster/docker.sock 'http://docker{path}' | jq -c '{filter}'"))

@@ -4,12 +4,12 @@ use std::time::SystemTime;
 
 /// A source of random numbers (SplitMix64).
 #[derive(Debug)]
-pub struct Chance(u64);
+pub struct SeededRng(u64);
 
-impl Chance {
+impl SeededRng {
     /// Creates a generator and prints its seed with the label `what`.
     #[must_use]
-    pub fn told(what: &str) -> Self {
+    pub fn with_printed_seed(what: &str) -> Self {
         let given = std::env::var("CLUSTER_LAB_SEED").ok().and_then(|text| text.parse().ok());
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let seed = given.unwrap_or_else(|| u64::from(now.subsec_nanos()));
