@@ -346,7 +346,7 @@ fn a_canary_ends_the_waiting_and_says_how_to_go_on() {
     let mut progress = Progress::new(goal());
     let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.observe(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
-    insta::assert_snapshot!(describe_outcome(&step), @r#"Ended("the canaries of web are running: 1 of 2 places are updated: waiting to be promoted", Some("continue: cluster rollout promote web     or roll back: cluster service rollback web"))"#);
+    insta::assert_snapshot!(describe_outcome(&step), @r#"Finished("the canaries of web are running: 1 of 2 places are updated: waiting to be promoted", Some("continue: cluster rollout promote web     or roll back: cluster service rollback web"))"#);
 }
 
 #[test]
@@ -477,7 +477,7 @@ fn a_scheduled_job_is_not_waited_for_but_says_when_it_runs() {
     let mut view = job(1, JobStatus { next: Some(Timestamp(1_764_000_000_000)), ..JobStatus::default() });
     let schedule = Schedule { cron: "0 3 * * *".into(), time_zone: "UTC".into(), overlap: Default::default() };
     Arc::make_mut(&mut view.service.spec).schedule = Some(schedule);
-    insta::assert_snapshot!(describe_outcome(&Progress::new(goal()).observe(&view, &[], Duration::ZERO)), @r#"Ended("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
+    insta::assert_snapshot!(describe_outcome(&Progress::new(goal()).observe(&view, &[], Duration::ZERO)), @r#"Finished("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
     assert_eq!(Progress::new(WaitGoal { run: Some(1), ..goal() }).observe(&view, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
 }
 
@@ -532,7 +532,7 @@ fn a_drain_tells_what_moves_and_what_cannot() {
     web.2: moved to n2
     web.3: stopped
     ");
-    insta::assert_snapshot!(describe_outcome(&step), @r#"Ended("n1 is drained after 9.0 s: 3 tasks have left it", Some("to schedule tasks on it again: cluster node update --availability active n1"))"#);
+    insta::assert_snapshot!(describe_outcome(&step), @r#"Finished("n1 is drained after 9.0 s: 3 tasks have left it", Some("to schedule tasks on it again: cluster node update --availability active n1"))"#);
 }
 
 /// The task keeps running, and the output of its readiness check is reported as the cause.

@@ -290,7 +290,7 @@ async fn hostile_files_cost_nothing() {
     run("tar", &["--sparse", "--format=gnu", "-cf", "large.tar", "large"], host.context.path());
     for steps in ["COPY large /x\n", "ADD large.tar /x/\n", "RUN truncate -s 1099511627776 /x\n"] {
         let error = host.build(steps, &[]).await.0.unwrap_err().to_string();
-        assert!(error.contains("larger") || error.contains("more than"), "{error}");
+        assert!(error.contains("larger") || error.contains("more than") || error.contains("size limit"), "{error}");
     }
 }
 

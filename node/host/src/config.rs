@@ -262,7 +262,7 @@ mod tests {
         let wrong = Settings { certificate_seconds: Some(400 * 86_400), ..Settings::default() };
         assert!(wrong.into_config().unwrap_err().to_string().contains("a year"));
         let wrong: Settings = toml::from_str("registry-mirrors = [\"mirror.example\"]").unwrap();
-        assert!(wrong.into_config().unwrap_err().to_string().starts_with("registry-mirrors: `mirror.example`"));
+        assert!(wrong.into_config().unwrap_err().to_string().starts_with("registry-mirrors: invalid mirror `mirror.example`"));
         let relative: Settings = toml::from_str("data-dir = \"state\"").unwrap();
         let error = relative.into_config().unwrap_err().to_string();
         assert!(error.starts_with("data-dir: `state`"), "{error}");

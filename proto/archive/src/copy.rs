@@ -106,7 +106,8 @@ fn strip_ownership(dress: &mut FileMetadata) {
     dress.owner = None;
 }
 
-/// Puts a tar of [`pack`](crate::pack()) at `path`, by docker's rules: into a folder that is there under its own name, else in its place.
+/// Unpacks an archive from [`pack`](crate::pack()) at `path`, by the rules of `docker cp`: into an
+/// existing directory under its own name, and otherwise at `path` itself.
 ///
 /// # Errors
 /// What cannot be written, or is refused, with its path.

@@ -62,7 +62,7 @@ fn a_flag_of_docker_that_is_not_there_yet_is_refused_by_name() {
 }
 
 #[test]
-fn what_cannot_be_read_of_a_rollout_a_job_or_a_place_says_how_it_is_written() {
+fn invalid_rollout_job_and_placement_values_show_the_expected_syntax() {
     insta::assert_snapshot!(run(&["service", "update", "--update-failure-action", "stop", "web"]).text(), @"
     exit 2
     stderr:
@@ -124,7 +124,7 @@ fn a_network_of_another_kind_is_refused_by_name() {
 }
 
 #[test]
-fn an_unreachable_daemon_is_told_with_what_to_do() {
+fn an_unreachable_daemon_is_reported_with_a_fix() {
     insta::assert_snapshot!(run(&["-H", "unix:///nowhere/api.sock", "node", "ls"]).text(), @"
     exit 75
     stderr:
@@ -136,7 +136,7 @@ fn an_unreachable_daemon_is_told_with_what_to_do() {
 }
 
 #[test]
-fn a_socket_that_nobody_listens_on_is_told_apart() {
+fn a_stale_socket_has_its_own_error() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("left.sock");
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
@@ -186,7 +186,7 @@ fn a_wrong_configuration_of_the_daemon_names_the_place() {
 }
 
 #[test]
-fn a_daemon_does_not_start_on_a_host_that_lacks_something_and_says_what_mends_it() {
+fn a_daemon_reports_a_missing_dependency_and_how_to_install_it() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let mut daemon = command(&["daemon", "--data-dir", &path("data"), "--socket", &path("s"), "--listen-addr", "127.0.0.1:0"]);

@@ -1,11 +1,12 @@
-//! Which crate may see which. A new edge is a decision: it is made here, in design order, and shows in review.
+//! Checks which crate may depend on which. A new dependency is a design decision, so it must be added
+//! here, where a review sees it.
 
-#![expect(clippy::expect_used, reason = "a check that cannot look has failed")]
+#![expect(clippy::expect_used, reason = "a check that cannot read its input has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
-/// Crate to the crates of the project that it may depend on.
+/// Each crate, with the crates of the project that it may depend on.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-types", &[]),
     ("cluster-listener", &[]),
@@ -14,15 +15,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-state", &["cluster-types"]),
     ("cluster-task", &["cluster-types"]),
     ("cluster-decide", &["cluster-types", "cluster-state"]),
-    // Stands in for openraft's own.
+    // Replaces a dependency of openraft.
     ("base2histogram", &[]),
     ("cluster-raft", &["cluster-types", "cluster-api", "cluster-state"]),
     ("cluster-manager", &["cluster-types", "cluster-api", "cluster-state", "cluster-decide", "cluster-raft"]),
     ("cluster-image", &["cluster-types", "cluster-oci"]),
-    // Content and the API over it. What the cluster knows reaches it through a trait.
+    // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-network", &["cluster-types"]),
-    // Requests of the world. It gets the network view, and needs nothing of the kernel's part in it.
+    // The router receives the network view, and does not need the kernel side of the network.
     ("cluster-router", &["cluster-types"]),
     ("cluster-runtime", &["cluster-types", "cluster-archive", "cluster-image", "cluster-network"]),
     ("cluster-agent", &["cluster-types", "cluster-archive", "cluster-api", "cluster-task", "cluster-runtime"]),
@@ -96,9 +97,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("cluster-install", &["cluster-types", "cluster-api", "cluster-client", "cluster-host", "cluster-membership", "cluster-daemon"]),
     ("cluster-build", &["cluster-types", "cluster-archive", "cluster-dockerfile", "cluster-image", "cluster-runtime"]),
-    // Containers of no service: no manager hears of them.
+    // The managers know nothing about standalone containers.
     ("cluster-standalone", &["cluster-types", "cluster-archive", "cluster-image", "cluster-network", "cluster-runtime"]),
-    // A front end that the daemon serves. It reaches the cluster as any client does, and the host's images and builder directly.
+    // The Docker API reaches the cluster as a client, and the host's images and builder directly.
     (
         "cluster-docker-api",
         &[
@@ -118,7 +119,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("cluster-compose", &["cluster-types"]),
     ("cluster-dockerfile", &["cluster-types"]),
-    // No daemon: the daemon may serve front ends itself.
+    // The client must not depend on the daemon, which serves front ends itself.
     ("cluster-client", &["cluster-types", "cluster-api", "cluster-archive", "cluster-compose", "cluster-dockerfile"]),
     ("cluster-archive", &[]),
     ("cluster-fake-runtime", &["cluster-types", "cluster-archive", "cluster-runtime"]),
@@ -159,21 +160,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-golden", &[]),
     ("cluster-lab", &[]),
     ("cluster-cli-tests", &[]),
-    // Whatever takes bytes from outside.
+    // The crates that parse untrusted input.
     ("cluster-fuzz", &["cluster-types", "cluster-api", "cluster-raft", "cluster-manager", "cluster-image"]),
     ("cluster-seeds", &["cluster-types"]),
-    // Only what is pure: a simulated cluster needs no more.
+    // A simulated cluster needs only the pure crates.
     ("cluster-sim", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-decide", "cluster-task"]),
-    // The Raft group alone: the first simulation must not wait for openraft to be built.
+    // This simulator is separate, so that the other one can be built without openraft.
     ("cluster-sim-raft", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-raft"]),
 ];
 
-/// Decide, but never act: these reach no clock, disk, network or runtime, not even through a library.
+/// The crates that must not reach a clock, a disk, the network or a runtime, even through a library.
 const PURE: [&str; 7] =
     ["cluster-types", "cluster-oci", "cluster-state", "cluster-decide", "cluster-task", "cluster-compose", "cluster-dockerfile"];
 const IMPURE_LIBRARIES: [&str; 9] = ["tokio", "tonic", "openraft", "rand", "rustix", "nix", "libc", "tracing", "futures"];
 
-/// Crate to its dependencies, build and development ones left out.
+/// Returns the dependencies of each crate, without build and development dependencies.
 fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version", "1", "--offline"])
@@ -191,23 +192,33 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
 }
 
 #[test]
-fn crates_see_only_what_is_below_them() {
+fn crates_depend_only_on_the_allowed_crates() {
     let dependencies = dependencies();
     let known: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
     for (name, found) in &dependencies {
-        let allowed = known.get(name.as_str()).unwrap_or_else(|| panic!("{name} is a new crate: give it its place in edges.rs"));
+        let allowed = known.get(name.as_str()).unwrap_or_else(|| panic!("{name} is a new crate: add it to edges.rs"));
         for dependency in found.iter().filter(|dependency| dependencies.contains_key(*dependency)) {
-            assert!(allowed.contains(&dependency.as_str()), "{name} must not see {dependency}");
+            assert!(allowed.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
         }
     }
 }
 
 #[test]
-fn pure_crates_reach_nothing() {
+fn pure_crates_use_no_io_library() {
     let dependencies = dependencies();
     for name in PURE {
         for library in IMPURE_LIBRARIES {
-            assert!(!dependencies[name].contains(library), "{name} is pure and must not see {library}");
+            assert!(!dependencies[name].contains(library), "{name} is pure and must not depend on {library}");
         }
     }
+}
+
+#[test]
+fn the_client_only_binary_needs_no_crate_of_a_node_or_a_manager() {
+    let arguments = ["tree", "--offline", "--package", "cluster", "--no-default-features", "--edges", "normal", "--prefix", "none"];
+    let output = Command::new(env!("CARGO")).args(arguments).current_dir(cluster_tidy::root()).output().expect("cargo runs");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    let root = cluster_tidy::root().canonicalize().expect("the repository exists");
+    let uses = |directory: &str| tree.contains(&format!("({}/", root.join(directory).display()));
+    assert_eq!(["proto", "node", "manager"].map(uses), [true, false, false], "{tree}{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -101,10 +101,10 @@ mod tests {
         for (line, why) in [
             (&["--driver", "bridge", "back"][..], "the driver `bridge` is not supported: use overlay"),
             (&["-d", "overly", "back"], "unknown network driver `overly`"),
-            (&["--gateway", "10.0.0.1", "back"], "--gateway: a gateway of one's own choice is not supported yet"),
-            (&["--ipv6", "back"], "--ipv6: IPv6 in networks is not supported yet"),
-            (&["-o", "encrypted", "back"], "--opt: options of networks, such as encrypted, are not supported yet"),
-            (&["--subnet", "10.210.0.1/20", "back"], "`10.210.0.1/20` is no subnet"),
+            (&["--gateway", "10.0.0.1", "back"], "--gateway: custom gateways are not supported yet"),
+            (&["--ipv6", "back"], "--ipv6: IPv6 networks are not supported yet"),
+            (&["-o", "encrypted", "back"], "--opt: network driver options, such as encrypted, are not supported yet"),
+            (&["--subnet", "10.210.0.1/20", "back"], "`10.210.0.1/20` is not a valid subnet"),
             (&["--subnet", "10.1.0.0/20", "--subnet", "10.2.0.0/20", "back"], "cannot be used multiple times"),
             (&[], "NETWORK"),
         ] {

@@ -58,7 +58,7 @@ fn a_node_borrows_a_few_blocks_of_an_attachable_network_and_each_once() {
     assert_eq!((loans(&bed), bed.view().format()), (vec![1, 2, 3, 4], FormatVersion::BLOCK_LEASES));
     assert!(borrow(&mut bed, 1, 5).unwrap_err().to_string().contains("at most 64"));
     let fifth = NetworkStep::Claim(9, BlockOwner::Lent { node: node_id(1), loan: 5 });
-    assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("no more than 4"), "concurrent requests cannot exceed the limit");
+    assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("at most 4"), "concurrent requests cannot exceed the limit");
     assert_eq!(release(&bed.view(), node_id(2), &[1, 2]), [], "the leases belong to another node");
     let late = release(&bed.view(), node_id(1), &[1]);
     bed.apply(late.clone());
@@ -74,7 +74,7 @@ fn a_lent_block_is_nobody_elses_until_its_node_is_gone() {
     let web = bed.create(1, web(8));
     bed.settle();
     assert_eq!((bed.running(web).values().sum::<usize>(), bed.state.check()), (4, Vec::new()), "one of the four blocks holds the VIP");
-    assert!(refusal(&mut bed, Change::Network(net(), NetworkStep::Release(0))).contains("is lent"));
+    assert!(refusal(&mut bed, Change::Network(net(), NetworkStep::Release(0))).contains("is leased"));
     bed.remove(ObjectKey::Service(web));
     bed.settle();
     assert!(refusal(&mut bed, Change::Remove { key: ObjectKey::Network(net()), expect: None }).contains("on node node-2"));

@@ -96,5 +96,5 @@ fn a_version_stays_while_a_spec_names_it() {
     let remove = Change::Remove { key: ObjectKey::Named(DB), expect: None };
     let entry = Entry { request: RequestId::from_bits(9), at: Timestamp(0), mode: EntryMode::Each, changes: vec![remove] };
     let refused = state.apply(state.index().0 + 1, &entry).outcomes[0].clone().unwrap_err();
-    assert!(refused.to_string().contains("service web uses it"), "{refused}");
+    assert!(refused.to_string().contains("in use by service web"), "{refused}");
 }

@@ -66,7 +66,9 @@ async fn a_reader_resumes_on_the_next_leader_without_loss_or_repetition() {
     assert!(told.is_sorted_by(|one, next| (one.place, &one.id) != (next.place, &next.id)), "{told:#?}");
     assert_eq!(told.iter().map(same).collect::<Vec<_>>(), all.iter().take(told.len()).map(same).collect::<Vec<_>>());
     let lines: Vec<String> = all.iter().map(|event| format!("{} {} {}", event.r#type, event.name, event.words)).collect();
-    for line in ["cluster test begins", "node m1 joined as a manager", "service web created: 2 tasks of busybox", "task web.2 runs on w1"] {
+    for line in
+        ["cluster test created", "node m1 joined as a manager", "service web created: 2 tasks of busybox", "task web.2 is running on w1"]
+    {
         assert!(lines.iter().any(|told| told == line), "{line} is not in {lines:#?}");
     }
 }

@@ -146,7 +146,7 @@ async fn a_missing_image_is_told_with_its_cause() {
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![wanted(1, DesiredState::Running, "fake/missing")])).await;
     let status = session.wait_for_state(task(1), TaskState::Rejected).await;
-    assert_eq!(status.error.as_deref(), Some("image fake/missing: there is no such image"));
+    assert_eq!(status.error.as_deref(), Some("image fake/missing: no such image"));
 }
 
 #[tokio::test]

@@ -153,7 +153,7 @@ fn a_replica_waits_for_its_lost_node_and_says_so() {
     let number = home.bits();
     bed.set_node(number, NodeState::Down);
     bed.settle();
-    assert_eq!(errors(&bed, db), [format!("waits for node-{number}, which is down and has volume data")]);
+    assert_eq!(errors(&bed, db), [format!("waiting for node-{number}, which is down and has volume data")]);
     // A replacement also waits after the node is removed. Only a user can discard the data.
     bed.remove(ObjectKey::Node(home));
     bed.settle();
