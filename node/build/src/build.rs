@@ -28,7 +28,8 @@ pub(crate) struct Build<'a> {
     runner: OnceCell<Runner>,
     /// Serializes commands when they share resource limits.
     turn: Mutex<()>,
-    /// The required stages by index. Each channel receives its stage when it is complete.
+    /// One channel per required stage, keyed by stage index. The channel receives the stage's
+    /// result when the stage has been built.
     stages: BTreeMap<usize, watch::Sender<Option<Stage>>>,
 }
 

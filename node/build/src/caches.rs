@@ -1,5 +1,6 @@
 //! Cache mounts (`RUN --mount=type=cache`): directories that persist across builds. All builds that
-//! use the same ID share one. A new cache is empty or is populated from another source.
+//! use the same cache ID share one directory. A new cache starts empty or is populated from another
+//! source.
 
 use std::any::Any;
 use std::collections::BTreeMap;

@@ -9,7 +9,8 @@ use tokio::sync::{Mutex as Turn, OwnedMutexGuard, OwnedSemaphorePermit, Semaphor
 
 use crate::digests::DigestCache;
 
-/// The minimum and maximum number of concurrent steps. Within this range there is one per CPU.
+/// The lower and upper bounds of the concurrency limit. Within these bounds, the limit is one step
+/// per CPU.
 const CONCURRENT_STEPS_RANGE: (usize, usize) = (2, 16);
 
 /// The state that all builds on a host share.

@@ -50,7 +50,8 @@ fn collect_ignored(folder: &Path, path: &Path, ignored: &IgnorePatterns, hidden:
     Ok(is_seen)
 }
 
-/// Writes the whiteout layer. Its directories copy the metadata of those that they overlay.
+/// Writes the whiteout layer. Each directory in the layer gets the metadata of the context
+/// directory that it overlays.
 fn write_whiteouts(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
     let above: BTreeSet<&Path> = hidden.iter().flat_map(|path| path.ancestors().skip(1)).collect();
     for path in above.iter().filter(|path| !path.as_os_str().is_empty()) {

@@ -43,7 +43,8 @@ const SMALL_FILE_BYTES: u64 = 64 << 10;
 /// The file tree that a copy reads from.
 pub(crate) struct SourceTree {
     place: RootedDir,
-    /// Whether owners are preserved, as they are for stages and images.
+    /// Whether file owners are preserved. True when copying from a stage or an image, false for the
+    /// build context.
     keeps_owners: bool,
     /// The layer directories, lowest first.
     pub(crate) layers: Vec<PathBuf>,
@@ -84,7 +85,7 @@ impl SourceTree {
         Self { _hold: Some(hold), ..self }
     }
 
-    /// Expands a source to paths. A wildcard pattern may match none.
+    /// Expands a source into the paths that it matches. A wildcard pattern may match no paths.
     fn expand_pattern(&self, source: &str) -> Result<Vec<String>, String> {
         let is_pattern = |part: &str| part.contains(['*', '?', '[']);
         let mut paths = vec![String::new()];
@@ -188,8 +189,8 @@ fn resolve_owner(to: &RootedDir, owner: &str) -> Result<Owner, String> {
     }
 }
 
-/// Returns the destination directory and name of a file. If the destination is a symlink, its
-/// target is replaced.
+/// Returns the destination directory and file name for a copied file. If the destination is a
+/// symlink, the file that it points to is replaced.
 fn target(to: &RootedDir, target: &str, name: &str, is_one: bool, owner: Owner) -> Result<(OwnedFd, String), String> {
     if target.ends_with('/') || to.open(target, OFlags::PATH | OFlags::DIRECTORY).is_ok() {
         return Ok((to.ensure_dir(target, &owner)?, name.to_owned()));
@@ -220,7 +221,8 @@ struct Copier {
     excluded: IgnorePatterns,
     /// The current path, relative to the source.
     path: String,
-    /// The first copy of each hard-linked file, by device and inode.
+    /// The first copy made of each hard-linked file, keyed by the source's device and inode.
+    /// Further links to that file are linked to this copy.
     first: HashMap<(u64, u64), OwnedFd>,
 }
 

@@ -7,10 +7,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::fs::Stat;
 
-/// The capacity of the cache, about 5 MB.
+/// The maximum number of cache entries. A full cache uses about 5 MB.
 const MAX_ENTRIES: usize = 50_000;
-/// Two changes within one clock tick have the same ctime, so files changed more recently than this
-/// are not cached.
+/// Files that changed within this many seconds are not cached, because a second change within the
+/// same clock tick would leave the ctime unchanged.
 const CTIME_GRANULARITY_SECS: u64 = 1;
 
 /// A shared cache of file digests.

@@ -12,7 +12,7 @@ use crate::rooted_dir::RootedDir;
 /// Makes directory names unique within the process.
 static NEXT_DIR_NUMBER: AtomicUsize = AtomicUsize::new(0);
 
-/// The layer stack of a stage. Clones evolve independently.
+/// The layer stack of a stage. Adding a layer to a clone does not affect the original.
 #[derive(Clone)]
 pub(crate) struct StageLayers {
     workshop: Arc<TempDir>,
@@ -34,8 +34,9 @@ impl StageLayers {
         self.layers.pop()
     }
 
-    /// Puts a layer from the store on top. An overlay cannot contain a directory twice, so a lower
-    /// duplicate is removed, which gives the same view.
+    /// Puts a layer from the store on top of the stack. An overlay cannot contain the same
+    /// directory twice, so any earlier occurrence of the layer is removed. That does not change the
+    /// merged view.
     pub(crate) fn put(&mut self, layer: &Path) {
         self.layers.retain(|other| other != layer);
         self.layers.push(layer.to_owned());

@@ -71,8 +71,8 @@ pub struct BuildRequest {
     pub no_cache: bool,
     /// Whether to pull base images even if they are present.
     pub pull: bool,
-    /// The resource limits for commands. With a limit, commands run one at a time, so that it
-    /// applies to the build as a whole.
+    /// The resource limits for `RUN` commands. If any limit is set, commands run one at a time, so
+    /// that the limits apply to the build as a whole.
     pub limits: Limits,
     /// Labels for the image, which override those in the Dockerfile.
     pub labels: BTreeMap<String, String>,

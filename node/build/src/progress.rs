@@ -72,7 +72,7 @@ impl StepProgress<'_> {
     }
 
     async fn emit(&self, what: ProgressKind) {
-        // A closed channel is detected by `ProgressSender::closed`.
+        // Ignore send errors. The build detects a closed channel through `ProgressSender::closed`.
         let _ = self.teller.to.send(ProgressEvent { step: self.step, what }).await;
     }
 

@@ -1,5 +1,5 @@
-//! Runs `RUN` commands on a stage's file system. Each gets its own container, with the same
-//! privileges as a service's.
+//! Runs `RUN` commands on a stage's file system. Each command gets its own container, with the same
+//! privileges as a service's container.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -35,8 +35,8 @@ pub(crate) struct Runner {
     limits: Limits,
 }
 
-/// An image source that provides each command's layers and mounted trees, by the image name in its
-/// spec.
+/// An image source that gives the runtime each command's layers and mounted file trees, looked up
+/// by the image name in the command's container spec.
 #[derive(Default)]
 struct StepImages(Mutex<BTreeMap<String, StepImage>>);
 
@@ -112,7 +112,7 @@ impl Runner {
             let line = line.map_err(|error| error.to_string())?;
             let _ = say.send(lent.redact(visible_text(&String::from_utf8_lossy(&line.text)).to_owned())).await;
         }
-        // The log can end before the exit is reported.
+        // Wait for the exit status, because the log stream can end before the exit is reported.
         let ended = loop {
             let now = self.runtime.observe(config.task).await.map_err(|error| error.to_string())?;
             if now.phase == ContainerPhase::Exited {

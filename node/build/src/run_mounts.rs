@@ -11,7 +11,8 @@ use cluster_types::{FileKind, FileMount, MountKind, Payload, VolumeMount};
 use crate::caches::{CacheGuard, CacheMounts};
 use crate::copy::{self, SourceTree};
 
-/// Shorter secrets are not redacted, because they would match unrelated output.
+/// The minimum length of a secret that is redacted from the output. A shorter secret would match
+/// unrelated text.
 const MIN_REDACTED_BYTES: usize = 4;
 
 /// The resolved mounts of one `RUN` command. It holds their sources and cache locks while the

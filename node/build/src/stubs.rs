@@ -1,6 +1,6 @@
-//! Removes mount stubs from a layer. Mounting creates an empty file or directory for each missing
-//! mount point and copies up its parents. These are not the command's changes, so they do not
-//! belong in its layer.
+//! Removes mount stubs from a layer. Mounting creates an empty file or directory (a stub) for each
+//! missing mount point, and overlayfs copies the stub's parent directories into the writable layer.
+//! The command did not make these changes, so they do not belong in its layer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,14 +13,15 @@ use rustix::io::Errno;
 
 use crate::rooted_dir::is_opaque;
 
-/// The files mounted in every container. Like Docker, this leaves `/dev`, `/proc` and `/sys` in the
-/// layer if they had to be created.
+/// The files that are mounted in every container. `/dev`, `/proc` and `/sys` are not listed,
+/// because Docker also leaves those directories in the layer if it had to create them.
 const DEFAULT_MOUNT_POINTS: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
 
 /// The paths that mounting will create, relative to the root.
 pub(crate) struct MountStubs {
     missing: BTreeSet<PathBuf>,
-    /// The mode and owner of the existing parents of missing paths.
+    /// The mode and owner of each existing directory above a missing mount point. They show later
+    /// whether the command changed the directory, or overlayfs only copied it up.
     above: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 

@@ -115,8 +115,8 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })
 }
 
-/// Periodically removes unused images while the disk is nearly full, whatever filled it. Also
-/// returns the memory that builds and pushes have freed to the OS.
+/// Periodically removes unused images if the disk is nearly full, even if other data filled it.
+/// Also releases freed heap memory, such as that from builds and pushes, back to the OS.
 async fn reclaim_space(images: ImageStore) {
     loop {
         if let Err(error) = images.free_space().await {

@@ -37,7 +37,8 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     if let Err(error) = open_files::raise() {
         tracing::warn!(%error, "failed to raise the open file limit");
     }
-    // This must happen before any child process is spawned, because it would inherit the pipe.
+    // Read the unlock key before spawning any child process, because a child would inherit the pipe
+    // that carries the key.
     let key = key_handoff::take();
     // Read the path now, because an upgrade may replace the file before the daemon exits.
     let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("failed to find the daemon's binary"))?;
@@ -83,8 +84,8 @@ fn exec_new_binary(program: &Path, key: Option<UnlockKey>) -> DaemonError {
 }
 
 fn init_logging(format: LogFormat) {
-    // openraft logs every failed call, several times a second. `cluster-raft` logs each state
-    // change once instead.
+    // Show only errors from openraft, because it logs every failed call, several times a second.
+    // `cluster-raft` logs each state change once instead.
     let filter = tracing_subscriber::EnvFilter::try_from_env("CLUSTER_LOG").unwrap_or_else(|_| "info,openraft=error".into());
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // A second daemon in the same process, as in tests, uses the first one's subscriber.
@@ -113,7 +114,8 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let keeper = tokio::spawn(renewal::run(Arc::clone(&membership)));
     let follower = tokio::spawn(readdress::watch_address(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
-    // Clients of the Unix socket have no certificate, so this lookup never rejects a caller.
+    // The lookup is consulted only for callers with a certificate. Clients of the Unix socket have
+    // none, so they are never rejected.
     let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     notify_ready();
     let stop = CancellationToken::new();
@@ -147,7 +149,8 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     result.map(|()| if ending.get() == ExitAction::Stop { ExitAction::Stop } else { ExitAction::Upgrade(key) })
 }
 
-/// Resumes the stored membership, and starts the registry, which follows it.
+/// Resumes the node's stored cluster membership, and starts the registry and keeps it updated on
+/// membership changes.
 async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, DaemonError> {
     let registry = containers.images.as_ref().map(|images| Arc::clone(&images.registry));
     let publisher = registry.clone();

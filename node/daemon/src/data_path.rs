@@ -37,7 +37,7 @@ impl HostDataPath {
         let routers = Arc::new(routers);
         let (found, failures) = watch::channel(None);
         let checking = AbortOnDropHandle::new(tokio::spawn(network.clone().watch_health(found)));
-        // The router comes last: see `Node::network_fault`.
+        // The router's error must come last, because `Node::network_fault` relies on that order.
         let others = [names.last_error(), failures, routers.last_error()];
         let reporting = AbortOnDropHandle::new(tokio::spawn(merge_reports(network.report(), others, told)));
         let following = AbortOnDropHandle::new(tokio::spawn(sync_router(network.clone(), Arc::clone(&routers))));

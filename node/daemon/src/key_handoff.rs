@@ -11,8 +11,9 @@ use std::process::Command;
 use cluster_types::UnlockKey;
 use rustix::io::{FdFlags, fcntl_setfd};
 
-/// The environment variable that holds the process ID and the pipe's file descriptor. A child that
-/// inherits it ignores it, because its process ID differs.
+/// The environment variable that holds the daemon's process ID and the pipe's file descriptor. A
+/// child process that inherits the variable ignores it, because the process ID does not match its
+/// own.
 const HANDOFF_ENV_VAR: &str = "CLUSTER_BEQUEST";
 
 /// Makes the key available to `command`, which this process must then `exec`.

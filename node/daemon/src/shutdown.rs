@@ -1,5 +1,5 @@
-//! Stops the node when its host reboots or powers off. The unit is stopped before the network is,
-//! so containers can still finish their requests and reach their peers.
+//! Stops the node when its host reboots or powers off. systemd stops the daemon's unit before it
+//! stops the network, so containers can still finish their requests and reach their peers.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ pub(crate) async fn shut_down(membership: &Membership, runtime: &dyn Runtime) {
     }
 }
 
-/// Keeps systemd from killing the daemon while grace periods run.
+/// Repeatedly extends systemd's stop timeout, so that it does not kill the daemon during the
+/// containers' stop grace periods.
 async fn extend_timeout() {
     loop {
         // This does nothing without systemd.

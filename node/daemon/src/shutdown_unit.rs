@@ -1,8 +1,8 @@
-//! A transient systemd unit that stops the containers if the host shuts down while the daemon
-//! cannot do it: the daemon may be stopped, failing to start, or waiting for its unlock key.
+//! A transient systemd unit that stops the containers at host shutdown when the daemon cannot,
+//! because the daemon is stopped, is failing to start, or is waiting for its unlock key.
 //!
 //! The unit has no process. Its stop command runs after `cluster.service` has stopped, and before
-//! the network and the containers' scope do.
+//! the network and the containers' scope are stopped.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -17,7 +17,7 @@ use cluster_host::{files, machine};
 
 /// The unit's name.
 pub const UNIT: &str = "cluster-shutdown.service";
-/// Exists once the daemon has stopped the containers itself.
+/// A marker file that the daemon creates after it has stopped the containers itself.
 const STOPPED_MARKER: &str = "/run/cluster/containers-stopped";
 
 const PROPERTIES: [&str; 5] = [
@@ -25,13 +25,13 @@ const PROPERTIES: [&str; 5] = [
     "RemainAfterExit=yes",
     "Before=cluster.service",
     "After=network-online.target remote-fs.target",
-    // The containers' grace periods bound the wait.
+    // No timeout is needed, because the containers' grace periods already limit the wait.
     "TimeoutStopSec=infinity",
 ];
 
-/// Starts the unit in the background if this daemon is `cluster.service`.
+/// Starts the shutdown unit in the background if this daemon runs as `cluster.service`.
 pub(crate) fn install(data_dir: &Path) {
-    // The file normally does not exist.
+    // Remove any stale marker. Errors are ignored, because the file normally does not exist.
     let _ = fs::remove_file(STOPPED_MARKER);
     if !machine::is_in_service("self") {
         return;
@@ -45,7 +45,7 @@ pub(crate) fn install(data_dir: &Path) {
 }
 
 async fn start(data_dir: &Path) -> io::Result<()> {
-    // An earlier daemon may have created it.
+    // Try to start the existing unit first, because an earlier daemon may have created it.
     if run(Command::new("systemctl").args(["start", UNIT])).await.is_ok() {
         return Ok(());
     }
@@ -66,8 +66,8 @@ fn quote(path: &Path) -> String {
     format!("\"{}\"", path.to_string_lossy().replace('\\', "\\\\").replace('"', "\\\"").replace('$', "$$"))
 }
 
-/// Records that the daemon has stopped the containers, so that the unit does not apply their
-/// restart policies.
+/// Records that the daemon has stopped the containers. The shutdown unit then skips opening the
+/// runtime, which would restart containers according to their restart policies.
 pub(crate) fn mark_stopped() {
     if let Err(error) = fs::write(STOPPED_MARKER, "") {
         tracing::debug!(%error, "could not write {STOPPED_MARKER}");

@@ -18,8 +18,8 @@ use cluster_runtime::{ContainerConfig, ContainerEvent, LogLine, LogOptions, Prob
 /// busy.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The containers that the suite uses. The runtime must be able to prepare all except `missing`
-/// without network access.
+/// The container specs that the suite uses. The runtime must be able to prepare all of them except
+/// `missing` without network access.
 #[derive(Debug, Clone)]
 pub struct SuiteImages {
     /// Runs until it is stopped, then exits with a non-zero code.

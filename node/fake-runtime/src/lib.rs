@@ -44,7 +44,8 @@ pub struct FakeRuntime {
     containers: Mutex<BTreeMap<TaskId, FakeContainer>>,
     starts: Mutex<BTreeMap<TaskId, u32>>,
     probes: Mutex<BTreeMap<TaskId, Probes>>,
-    /// Prefetched images. An entry is live while its lease is held.
+    /// The prefetched images. An image counts as present only while its lease is held, which the
+    /// weak reference tracks.
     ahead: Mutex<BTreeMap<String, Weak<()>>>,
     events: broadcast::Sender<ContainerEvent>,
 }

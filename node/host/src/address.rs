@@ -47,8 +47,8 @@ pub enum AddressError {
 /// a manager that must be able to reach this node.
 ///
 /// # Errors
-/// The requested address is invalid, or none was requested and the host does not have exactly one
-/// candidate.
+/// Fails if the requested address is invalid, or if none was requested and the host does not have
+/// exactly one candidate address.
 pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Result<AdvertiseAddress, AddressError> {
     if let Some(asked) = asked {
         // Like Docker, accept an interface name such as eth0.
@@ -89,22 +89,25 @@ pub fn resolve(text: &str, port: u16) -> Result<SocketAddr, AddressError> {
     found.ok_or_else(|| if is_name { AddressError::Unknown(host.to_owned()) } else { AddressError::Invalid(text.to_owned()) })
 }
 
-/// The address to advertise when the user reached this host as `ssh_host`, if that is a sensible
-/// default. `manager` is absent for the first node.
+/// Returns the address of `ssh_host`, the name or address by which the user reached this host over
+/// SSH, if it is a suitable default advertise address. `manager` is `None` for the first node.
 #[must_use]
 pub fn from_ssh(ssh_host: &str, is_default_port: bool, manager: Option<&str>) -> Option<IpAddr> {
     let address = resolve(ssh_host, 0).ok()?.ip();
-    // A name may stand for a jump host or a load balancer, and another port for a forwarded one.
+    // An address that is not on a local interface may still reach this host through NAT. Assume so
+    // only for a literal IP address on the default SSH port: a host name may refer to a jump host
+    // or a load balancer, and another port suggests port forwarding.
     let is_translated = is_default_port && ssh_host.parse::<IpAddr>().is_ok();
     let manager = manager.and_then(|manager| resolve(manager, 0).ok()).map(|manager| manager.ip());
     is_ssh_default(address, is_local(address) || is_translated, manager).then_some(address)
 }
 
-/// Returns whether the SSH address is a suitable default. A cluster on a private network must stay
-/// on it when its hosts are set up through their public addresses, and vice versa.
+/// Returns whether the SSH address is a suitable default advertise address. It must be private if
+/// the manager's address is private, and public otherwise. This keeps a cluster on its private
+/// network even when its hosts are set up through their public addresses.
 fn is_ssh_default(address: IpAddr, leads_here: bool, manager: Option<IpAddr>) -> bool {
     let is_private = |address: IpAddr| match address {
-        // 100.64.0.0/10 is used by carriers and by VPNs.
+        // Also treat 100.64.0.0/10 as private, because carrier-grade NAT and VPNs use it.
         IpAddr::V4(address) => address.is_private() || (address.octets()[0] == 100 && address.octets()[1] & 0xc0 == 64),
         IpAddr::V6(_) => false,
     };
@@ -130,15 +133,15 @@ pub(crate) fn is_managed_interface(name: &str) -> bool {
     [LINK_PREFIX, OVERLAY_PREFIX].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// Whether an interface leads only to containers or virtual machines of this host: Docker's,
-/// Podman's, libvirt's, LXC's or a CNI plugin's.
+/// Returns whether an interface connects only to containers or virtual machines on this host,
+/// judging by the names that Docker, Podman, libvirt, LXC and CNI plugins use.
 fn is_container_bridge(name: &str) -> bool {
     let is_dockers = name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
     is_dockers || ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr", "flannel"].iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// The IPv4 addresses of the chosen interfaces that are up, without loopbacks and the daemons' own
-/// interfaces.
+/// Returns the IPv4 addresses of the interfaces that are up and match `is_chosen`. Loopback
+/// interfaces and interfaces created by a cluster daemon are skipped.
 fn interface_addresses(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)> {
     let links = getifaddrs().into_iter().flatten();
     let usable = links.filter(|link| {

@@ -13,7 +13,8 @@ use crate::generic_resources;
 
 /// The default path of the configuration file. The file is optional.
 pub const DEFAULT_FILE: &str = "/etc/cluster/config.toml";
-/// The directories with a subdirectory of certificates for each registry. Docker's is read too.
+/// The directories that hold registry certificates, with one subdirectory per registry. Docker's
+/// directory is included.
 pub const CERTIFICATE_DIRS: [&str; 2] = ["/etc/cluster/certs.d", "/etc/docker/certs.d"];
 
 /// The container runtime to use.
@@ -181,7 +182,8 @@ impl Settings {
         let longest = limits::MAX_CERTIFICATE_LIFETIME.as_secs();
         let seconds = self.certificate_seconds.unwrap_or(NINETY_DAYS);
         if seconds > longest {
-            // Removed nodes are remembered only for this long, so no certificate may last longer.
+            // The managers remember a removed node only for this long. A certificate with a longer
+            // lifetime would still be valid after its node's removal had been forgotten.
             let reason = format!("{seconds} s exceeds the maximum of {longest} s (a year)");
             return Err(ConfigError::Value { setting: "certificate-seconds", reason });
         }

@@ -9,8 +9,8 @@ use nix::ifaddrs::getifaddrs;
 
 use crate::address::is_managed_interface;
 
-/// The allowed prefix lengths of a pool. Smaller pools cannot hold enough nodes and networks, and
-/// no larger private range exists.
+/// The allowed prefix lengths of a pool. A pool smaller than a /20 cannot hold enough nodes and
+/// networks, and no private range is larger than a /8.
 const POOL_PREFIX_RANGE: std::ops::RangeInclusive<u8> = 8..=20;
 /// A network's prefix must be at least this many bits longer than the pool's.
 const MIN_SUBNET_BITS: u8 = 5;
@@ -120,9 +120,9 @@ pub fn subnets_of_host() -> Vec<Subnet> {
     used_subnets((std::net::Ipv6Addr::UNSPECIFIED, 0).into()).into_iter().map(|taken| taken.subnet).collect()
 }
 
-/// Parses a routing table in the format of `/proc/net/route`. Skips the default route and reject
-/// routes, which occupy no addresses, and the routes of this host's daemons, which are removed with
-/// their interfaces.
+/// Parses a routing table in the format of `/proc/net/route`. The default route and reject routes
+/// are skipped because they occupy no addresses. Routes created by cluster daemons on this host are
+/// skipped too, because they are removed along with their interfaces.
 fn parse_routes(table: &str) -> Vec<UsedSubnet> {
     table.lines().skip(1).filter_map(parse_route).filter(|taken| taken.subnet.prefix() > 0).collect()
 }

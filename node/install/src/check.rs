@@ -1,5 +1,6 @@
-//! Preflight checks of whether this host can become a node. Nothing is changed. Each result is
-//! reported as it is known, and the final error lists all failed checks.
+//! Preflight checks that determine whether this host can become a node. They change nothing on the
+//! host. Each result is reported as soon as it is known, and the final error lists all failed
+//! checks.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -160,14 +161,15 @@ fn disk() -> Result<String, Failure> {
     }
 }
 
-/// Reports the commands that open the cluster's ports, for each firewall that blocks ports by
-/// default. Returns them as fixes.
+/// Reports a warning for each firewall that blocks ports by default, with the commands that open
+/// the cluster's ports. Also returns those warnings, to be suggested as fixes if the network check
+/// fails.
 async fn firewall(config: &DaemonConfig, part: &SetupRole, tell: Reporter<'_>) -> Vec<String> {
     let (SetupRole::First(NewCluster { data_port, .. }) | SetupRole::Further { data_port, .. }) = part;
     let data_port = u16::try_from(*data_port).ok().filter(|port| *port != 0).unwrap_or(NetworkPool::for_new_cluster().data_port);
     let tcp = [config.listen.port(), REGISTRY_PORT, Scheme::Http.port(), Scheme::Https.port()].map(|port| (port, Protocol::Tcp));
-    // The rules cannot be listed before nftables is installed. The daemon's own checks find a
-    // closed port later.
+    // Ignore errors, because firewall rules cannot be listed until nftables is installed. The
+    // daemon's own checks will detect a blocked port later.
     let firewalls = preflight::port_commands(&[&tcp[..], &[(data_port, Protocol::Udp)]].concat()).await.unwrap_or_default();
     let fix = |found: preflight::PortCommands| {
         let save = if found.persistent { "" } else { ", then save the rules" };

@@ -21,8 +21,8 @@ const DAEMON_PATHS: [&str; 3] = ["/var/lib/cluster", "/run/cluster", service::LO
 /// The path at which the Debian package installs the unit.
 const PACKAGED_UNIT_PATH: &str = "/lib/systemd/system/cluster.service";
 
-/// The SHA-256 of the units that earlier releases wrote. `deploy/debian/postinst` has the same
-/// list.
+/// The SHA-256 digests of the systemd unit files that earlier releases installed.
+/// `deploy/debian/postinst` has the same list.
 const RELEASED_UNITS: [&str; 2] = [
     "491eb0ca1993e56f74ba36c237ff459fc5dc78b41583fdec6ff3b20c64be94b0",
     "92a830972a79650d1c19c23764d44504b31afe4fdc32b8fd55aae3ceb4521f14",
@@ -103,8 +103,8 @@ async fn create_group(begun: &mut UndoLog, tell: Reporter<'_>) {
     }
 }
 
-/// Returns whether the unit must be written: the host has none, or has an unmodified one from an
-/// earlier release.
+/// Returns whether the systemd unit file must be written. That is the case if the host has no unit
+/// file, or has an unmodified one from an earlier release.
 fn needs_unit() -> bool {
     match fs::read(service::UNIT_PATH) {
         Ok(unit) => RELEASED_UNITS.contains(&sha256_hex(&unit).as_str()),
@@ -112,8 +112,8 @@ fn needs_unit() -> bool {
     }
 }
 
-/// Returns the newly installed packages in the output of `apt-get --simulate`. Upgraded packages
-/// show their old version in brackets.
+/// Returns the newly installed packages in the output of `apt-get --simulate`. Upgraded packages,
+/// which are listed with their old version in brackets, are skipped.
 fn new_packages(plan: &str) -> Vec<String> {
     let installed = plan.lines().filter_map(|line| line.strip_prefix("Inst "));
     installed.filter_map(|rest| rest.split_once(' ')).filter(|(_, rest)| !rest.starts_with('[')).map(|(name, _)| name.to_owned()).collect()

@@ -1,7 +1,8 @@
-//! Installs, upgrades and removes `cluster` on this host. All of it runs as root.
+//! Installs, upgrades and removes `cluster` on this host. All code in this crate runs as root.
 //!
-//! The client's side of an installation sends the requests of [`cluster_client::setup`] over SSH. An
-//! upgrade is supervised by a process that the daemon starts, which rolls back a failed version.
+//! During an installation, the client sends this host the requests defined in
+//! [`cluster_client::setup`] over SSH. During an upgrade, the daemon starts a supervisor process,
+//! which rolls back to the old version if the new one fails.
 
 mod check;
 mod install;

@@ -11,12 +11,13 @@ use crate::undo_log::UndoLog;
 use crate::{Reporter, check, install, service, uninstall};
 use cluster_client::setup::{HostState, RemoteFailure, SetupRequest, SetupResponse, SetupRole, SshOrigin};
 
-/// Until the caller is gone.
+/// Serves setup requests from stdin until the client disconnects, then rolls back any unconfirmed
+/// changes.
 ///
-/// `describe` returns the message and the causes of a failure as the command line prints them.
+/// `describe` returns a failure's message and causes, formatted as the CLI prints them.
 ///
 /// # Errors
-/// A change could not be rolled back.
+/// Fails if a change could not be rolled back.
 pub async fn serve(describe: fn(&Failure) -> (String, Vec<String>)) -> Result<(), Failure> {
     let mut asks = BufReader::new(stdin()).lines();
     let mut begun = UndoLog::default();
@@ -52,8 +53,8 @@ async fn handle_request(ask: SetupRequest, begun: &mut UndoLog, tell: Reporter<'
     }
 }
 
-/// Advertises the address that ssh connected to, unless the user or the host's configuration sets
-/// another. Also returns whether that address was used.
+/// Sets the advertise address to the address that SSH connected to, unless the user or the host's
+/// configuration sets another. Also returns whether the SSH address was used.
 fn apply_ssh_address(mut part: SetupRole, via: &SshOrigin) -> Result<(SetupRole, bool), Failure> {
     let (advertise, manager) = match &mut part {
         SetupRole::First(first) => (&mut first.advertise, None),
@@ -69,7 +70,7 @@ fn apply_ssh_address(mut part: SetupRole, via: &SshOrigin) -> Result<(SetupRole,
 
 fn send(told: &SetupResponse) {
     if let Ok(line) = serde_json::to_string(told) {
-        // A disconnected client is detected when stdin closes.
+        // Ignore write errors. The request loop detects a disconnected client when stdin closes.
         let _ = writeln!(std::io::stdout(), "{line}");
     }
 }

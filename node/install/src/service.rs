@@ -120,8 +120,8 @@ pub(crate) async fn stop() -> Result<(), Failure> {
     Ok(())
 }
 
-/// Stops the containers of a host that shuts down without its daemon. The configuration file is
-/// ignored, because an error in it may be why the daemon is not running.
+/// Stops the containers when the host shuts down while its daemon is not running. The configuration
+/// file is ignored, because an error in that file may be why the daemon is not running.
 pub async fn stop_containers(data_dir: PathBuf) -> Result<(), Failure> {
     let settings = Settings { data_dir: Some(data_dir), ..Settings::default() };
     let config = settings.into_config().map_err(|error| Failure::new("E0203", error.to_string()))?;
@@ -137,7 +137,7 @@ pub(crate) fn is_alive(process: i32) -> bool {
 /// Returns the CPU time that a process has used, in clock ticks.
 pub(crate) fn cpu_ticks(process: i32) -> u64 {
     let state = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    // After the name, `utime` and `stime` are the 12th and the 13th field.
+    // `utime` and `stime` are the 12th and 13th fields after the command name.
     let fields = state.rsplit_once(") ").map_or("", |(_, rest)| rest).split(' ');
     fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<u64>().ok()).sum()
 }

@@ -7,11 +7,11 @@ use cluster_client::setup::MAX_STARTUP_TIME;
 
 /// How long a daemon may go without progress.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
-/// The CPU time that counts as progress, in clock ticks of 10 ms. A daemon that hangs still uses a
-/// little for its timers.
+/// How much CPU time the daemon must use to count as making progress, in clock ticks of 10 ms. A
+/// threshold is needed because even a hung daemon uses a little CPU time for its timers.
 const PROGRESS_TICKS: u64 = 200;
 
-/// The last progress of a starting daemon. Times are measured from its start.
+/// Tracks when a starting daemon last made progress. Times are measured from the daemon's start.
 #[derive(Debug)]
 pub(crate) struct Startup {
     progressed: Duration,

@@ -18,9 +18,10 @@ pub(crate) struct UndoLog(Vec<Change>);
 /// One change.
 #[derive(Debug)]
 pub(crate) enum Change {
-    /// A file was created, or replaced one that is kept as a backup next to it.
+    /// A file was created or replaced. A replaced file is kept as a backup in the same directory.
     File(PathBuf),
-    /// A directory or file that the daemon creates did not exist before, or was empty.
+    /// A file or directory that the daemon will create. It was missing or empty before setup, so a
+    /// rollback may delete it.
     Created(PathBuf),
     /// Debian packages were installed.
     Packages(Vec<String>),
@@ -65,7 +66,7 @@ impl UndoLog {
     /// Rolls back all changes. It continues after a failure, and the error lists every change that
     /// could not be reverted.
     pub(crate) async fn undo(&mut self) -> Result<(), Failure> {
-        // The staged binary no longer exists if it was installed.
+        // Ignore errors, because the staged binary no longer exists once it has been installed.
         let _ = fs::remove_file(STAGED_BINARY_PATH);
         let mut left = Vec::new();
         while let Some(change) = self.0.pop() {
@@ -93,7 +94,8 @@ impl Change {
             Self::Restarted => service::restart().await.map(drop),
             Self::Joined => {
                 let client = service::client().await?;
-                // The change is recorded before the join, which may have failed.
+                // This change is recorded before the join is attempted, so the join may have
+                // failed. There is nothing to leave in that case.
                 if call_with_timeout(client.local()?.status(pb::StatusRequest {})).await?.node_id.is_empty() {
                     return Ok(());
                 }

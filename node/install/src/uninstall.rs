@@ -67,7 +67,8 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
 pub async fn halt() -> Result<(), Failure> {
     service::stop().await?;
     if service::has_systemd() {
-        // The unit does not exist if the daemon has not run since the boot.
+        // Ignore errors, because the transient unit does not exist if the daemon has not run since
+        // boot.
         let _ = service::run("systemctl", &["stop", cluster_daemon::shutdown_unit::UNIT]).await;
     }
     let config = service::config()?;

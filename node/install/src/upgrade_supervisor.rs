@@ -1,9 +1,9 @@
 //! The upgrade supervisor (`cluster successor`): the host's side of an upgrade.
 //!
-//! The daemon starts it from the binary that is currently running. It receives the new binary,
-//! checks that it runs, and spawns a second process that installs it and signals the daemon to
-//! re-execute itself. That process waits until the daemon is healthy, and otherwise restores the
-//! old binary.
+//! The daemon starts the supervisor from the currently running binary. The supervisor receives the
+//! new binary, checks that the binary runs, and spawns a second process. The second process
+//! installs the new binary and signals the daemon to re-execute itself. It then waits for the
+//! daemon to become healthy, and restores the old binary if the daemon does not.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::Write as _;
@@ -26,7 +26,8 @@ use crate::startup::Startup;
 use cluster_client::setup::RunningBinary;
 use cluster_host::machine;
 
-/// The delay before the switch, so that the caller receives the response first.
+/// The delay before switching binaries, so that the client receives the response to its upgrade
+/// request first.
 const RESPONSE_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// How long an unhealthy daemon may take to exit before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,11 +97,11 @@ impl UpgradeSupervisor {
             check_runnable(&fresh)
         };
         if let Err(failure) = taken() {
-            // The file may not have been created.
+            // Ignore errors, because the file may not have been created.
             let _ = fs::remove_file(&fresh);
             return Err(failure);
         }
-        // The note exists only after a rollback.
+        // Delete the note that explains an earlier rollback, if there is one.
         let _ = fs::remove_file(&self.note);
         let words = std::env::args_os().skip(1).chain(["--watch".into()]);
         // Use a new process group, so that the child outlives this process and the daemon.
@@ -117,7 +118,7 @@ impl UpgradeSupervisor {
         let had_session = self.status().await.is_ok_and(|status| status.session_open);
         sleep(RESPONSE_GRACE_PERIOD).await;
         let (old, fresh) = (with_suffix(&program, "old"), with_suffix(&program, "new"));
-        // There is no old binary before the first upgrade.
+        // Delete the backup from the previous upgrade, if there is one.
         let _ = fs::remove_file(&old);
         fs::hard_link(&program, &old)?;
         fs::rename(&fresh, &program)?;
@@ -131,7 +132,7 @@ impl UpgradeSupervisor {
     }
 
     /// Waits until the daemon runs `program` and has reconnected to the leader, if it was connected
-    /// before. Its PID does not change.
+    /// before. The daemon keeps its PID, because it re-executes itself.
     async fn wait_until_healthy(&self, program: &Path, had_session: bool) -> Result<(), String> {
         let begun = Instant::now();
         let mut trouble = "the daemon is not responding".to_owned();
@@ -182,7 +183,8 @@ impl DaemonInvocation {
             sleep(POLL_INTERVAL).await;
         }
         if self.is_service {
-            // systemd may have hit its restart limit, or may be restarting the daemon already.
+            // Reset the unit's failed state, because systemd may have hit its restart limit. Ignore
+            // errors, because systemd may already be restarting the daemon.
             let _ = service::run("systemctl", &["reset-failed", "cluster"]).await;
             return service::run("systemctl", &["start", "cluster"]).await.map(drop);
         }

@@ -1,6 +1,7 @@
-//! The base layer, which lies below every image and has the files that serve as mount points in
-//! each container. Without it, an image that lacks one of them would need it created, and its
-//! parent directory copied up, at every start. The image's own files take precedence.
+//! The base layer, which lies below every image and contains the files that serve as mount points
+//! in each container. Without this layer, every start from an image that lacks such a file would
+//! have to create the file and copy its parent directory up into the overlay's writable layer. The
+//! image's own files take precedence.
 
 use std::fs;
 use std::io;

@@ -22,7 +22,7 @@ const SOCKET_NAME: &str = "docker.sock";
 /// The mount point of the socket's directory in a container. It is outside `/run` and `/dev`,
 /// because users mount over those.
 const CONTAINER_SOCKET_DIR: &str = "/.docker-api";
-/// Mounted at the target until the symlink is in place.
+/// The file that is mounted at the socket's target path until it is replaced by the symlink.
 const PLACEHOLDER: &str = "/dev/null";
 
 /// Returns whether a bind mount source refers to the host's Docker socket. The path does not have

@@ -17,8 +17,8 @@ use rustix::mount::{
     move_mount,
 };
 
-/// Features that a kernel may enable by default. With them the upper directory would not be a
-/// complete layer.
+/// The overlayfs features that we turn off, because a kernel may enable them by default. With any
+/// of them, the upper directory would not be usable as a self-contained layer.
 const DISABLED: [&str; 4] = ["redirect_dir", "metacopy", "index", "xino"];
 
 /// The directories of an overlay mount.
@@ -42,8 +42,9 @@ impl Overlay {
     /// `lowerdir+`, and for paths of more than 255 bytes.
     pub(crate) fn try_detached(&self) -> io::Result<Option<OwnedFd>> {
         let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
-        // Before Linux 6.5 every option is accepted here, and unknown ones cause errors in the
-        // kernel log when the mount is created. Later kernels reject them at once and silently.
+        // Detect kernels older than Linux 6.5 by passing an invalid option. They accept any option
+        // here and write an error to the kernel log only when the mount is created, so we do not
+        // try `lowerdir+` on them. Later kernels reject the option immediately without logging.
         if fsconfig_set_flag(&context, "no-such-option").is_ok() {
             return Ok(None);
         }

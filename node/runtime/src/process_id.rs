@@ -36,7 +36,8 @@ impl ProcessId {
     /// already exited.
     pub(crate) fn open(self) -> Option<OwnedFd> {
         let fd = pidfd_open(Pid::from_raw(self.pid)?, PidfdFlags::empty()).ok()?;
-        // Check after opening, because from then on the descriptor is bound to one process.
+        // Verify the start time after opening. The PID may have been reused before this point, but
+        // an open pidfd always refers to the same process.
         self.is_alive().then_some(fd)
     }
 }

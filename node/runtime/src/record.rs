@@ -2,9 +2,9 @@
 //! start it and to recover it after an agent crash. The agent writes `container.json`; the shim
 //! writes `state.json` and `exit.json`.
 //!
-//! Nothing is synced to disk during a task's normal lifecycle. After a power loss every container
-//! has exited, and one whose exit had not been reported counts as lost, as if the power had failed
-//! slightly earlier.
+//! Nothing is synced to disk during a task's normal lifecycle. This is safe because no container
+//! survives a power loss. A container whose exit had not been reported yet then counts as lost,
+//! just as if the power had failed before it exited.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -64,7 +64,7 @@ pub struct Record {
     /// The node's volumes directory.
     #[serde(default)]
     pub volumes: PathBuf,
-    /// The contents of anonymous volumes, by mount target.
+    /// The image layers that provide the contents of anonymous volumes, keyed by mount target.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub trees: BTreeMap<String, LayerSubtree>,
     /// The directory of the Docker API socket that is mounted into the container.

@@ -33,7 +33,7 @@ const MOUNT_CGROUPS: &str = "mount cgroup v2 writable: mount -t cgroup2 cgroup2 
 /// Returns the first feature that is missing.
 pub fn check() -> Result<(), MissingFeature> {
     check_system_calls()?;
-    // This also loads the modules.
+    // `fsopen` also loads the file system's kernel module if necessary.
     for name in ["overlay", "devpts", "mqueue"] {
         require(&format!("the file system `{name}` in its kernel"), STANDARD_KERNEL, fsopen(name, FsOpenFlags::FSOPEN_CLOEXEC))?;
     }
@@ -61,7 +61,8 @@ fn check_cgroups() -> Result<(), MissingFeature> {
     if layout == Layout::Unified {
         require("BPF device filters for cgroups", STANDARD_KERNEL, cgroup::probe_device_filter())?;
     }
-    // Containers without limits run without these controllers.
+    // A missing controller is only a warning, because containers without such a limit can still
+    // run.
     for controller in ["cpu", "memory", "pids"].into_iter().filter(|controller| !layout.has_controller(controller)) {
         tracing::warn!(
             controller,

@@ -41,7 +41,8 @@ pub struct ContainerConfig {
     /// The network parent: the task whose network namespace this container shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
-    /// Set for a standalone container, which has a task ID but belongs to no task.
+    /// The options of a standalone container, or `None` for a task's container. A standalone
+    /// container uses a task ID as its ID but belongs to no task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standalone: Option<StandaloneOptions>,
 }
@@ -216,8 +217,9 @@ pub trait Runtime: Send + Sync + 'static {
         Err(RuntimeError::Failed(format!("this node has no data for volume `{name}`")))
     }
 
-    /// Atomically imports a tar archive as a volume's data, even if the future is dropped. Existing
-    /// data is replaced only with `replace`, and never while a container uses the volume.
+    /// Imports a tar archive as a volume's data. The import is atomic, even if the future is
+    /// dropped. Existing data is replaced only with `replace`, and never while a container uses the
+    /// volume.
     async fn import_volume(&self, _: &str, _: Box<dyn Read + Send>, _replace: bool) -> Result<(), RuntimeError> {
         Err(RuntimeError::Failed("this runtime does not support volumes".to_owned()))
     }

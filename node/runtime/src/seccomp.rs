@@ -42,7 +42,8 @@ fn program(abis: &[Abi], capabilities: &Capabilities) -> io::Result<Vec<libc::so
 /// Returns the verdicts by call name. Calls that are not listed are forbidden.
 fn rules(capabilities: &Capabilities) -> BTreeMap<&'static str, Verdict> {
     let conditional = CONDITIONAL.iter().map(|(name, tests)| (*name, Verdict::AllowIf(tests)));
-    // C libraries fall back to `clone` after ENOSYS, but not after EPERM.
+    // Fail `clone3` with ENOSYS, because C libraries fall back to `clone` after ENOSYS but not
+    // after EPERM.
     let mut rules: BTreeMap<_, _> = conditional.chain([("clone3", filter::UNKNOWN)]).collect();
     let granted = WITH_CAPABILITY.iter().filter(|(name, _)| capabilities.contains(name)).map(|(_, calls)| *calls);
     let allowed = [ALWAYS, ALWAYS_32_BIT].into_iter().chain(granted).flat_map(str::split_ascii_whitespace);

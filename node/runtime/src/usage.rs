@@ -79,7 +79,8 @@ pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[UsageSource]) -> 
 }
 
 fn container(layout: &Layout, place: &UsageSource, links: &InterfaceCounters, texts: &mut ReadBuffer) -> Counters {
-    // Data sent by the host side of the veth pair is received by the container.
+    // The directions are swapped, because data sent by the host side of the veth pair is received
+    // by the container.
     let (sent, received) = place.link.as_ref().and_then(|link| links.get(link)).copied().unwrap_or_default();
     Counters { received, sent, ..CgroupReader { root: Path::new(ROOT), layout, name: &place.group, texts }.read() }
 }

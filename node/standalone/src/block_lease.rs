@@ -11,8 +11,9 @@ pub trait BlockLeaseClient: Send + Sync {
     /// Requests one block of a network, given by name or ID. `loan` is a unique ID for the lease.
     fn acquire<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), StandaloneError>>;
 
-    /// Releases leases. After an error they may still have been released, or be released later. An
-    /// empty list checks whether releasing is currently possible.
+    /// Releases leases. An error does not mean that the leases are still held: the release may have
+    /// succeeded, or may take effect later. Calling this with an empty list checks whether a
+    /// release is currently possible.
     fn release<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), StandaloneError>>;
 
     /// Publishes all DNS names in this host's blocks of a network to the other hosts.

@@ -37,8 +37,8 @@ pub struct Container {
     pub wish: StandaloneSpec,
     /// The current state.
     pub state: State,
-    /// Whether the container belongs to a task. It can then be inspected, entered and stopped, but
-    /// its service controls everything else.
+    /// Whether the container belongs to a task. Docker clients can inspect and stop such a
+    /// container and run commands in it, but its service controls everything else.
     #[serde(skip)]
     pub is_task: bool,
 }
@@ -49,7 +49,8 @@ pub struct Container {
 pub struct StandaloneSpec {
     /// The name, which is unique on the host.
     pub name: String,
-    /// The image reference as given. `spec` has the digest that it resolved to.
+    /// The image reference as the user gave it. `spec` holds the digest that the reference resolved
+    /// to.
     pub image: String,
     /// The image ID.
     pub image_id: String,

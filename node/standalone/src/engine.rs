@@ -77,13 +77,13 @@ struct Index {
     names: BTreeMap<String, String>,
     networks: BTreeMap<NetworkId, Network>,
     volumes: BTreeMap<String, Volume>,
-    /// The networks that are installed in the data path. A host without standalone containers has
-    /// no rules for them.
+    /// The networks that containers have used, which are the only ones installed in the data path.
+    /// A host without standalone containers therefore has no network rules for them.
     used: BTreeSet<NetworkId>,
     /// The most recently allocated address of each network.
     last: BTreeMap<NetworkId, Ipv4Addr>,
-    /// The leases whose release may have been requested. No more addresses are allocated from their
-    /// blocks, although the view still lists them.
+    /// The leases for which a release request may already have been sent. No more addresses are
+    /// allocated from their blocks, even while the network view still lists the blocks.
     ending: BTreeSet<u64>,
 }
 

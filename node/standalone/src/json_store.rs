@@ -21,8 +21,8 @@ impl JsonStore {
         Ok(Self(folder))
     }
 
-    /// Loads all readable objects. Other files are left in place, because another version may be
-    /// able to read them.
+    /// Loads all readable objects. Unreadable files are skipped but not deleted, because another
+    /// version may be able to read them.
     pub(crate) fn load<T: DeserializeOwned>(&self) -> Result<Vec<T>, StandaloneError> {
         let files = fs::read_dir(&self.0).map_err(|error| failed(&self.0, &error))?.flatten().map(|entry| entry.path());
         let read = |file: PathBuf| {

@@ -1,13 +1,13 @@
 //! Standalone containers: containers on one host that belong to no service, as created by
 //! `docker run` and `docker compose up`, with their networks and volumes.
 //!
-//! The managers do not track them, so they work without a cluster. To attach them to a cluster
-//! network, their host leases an address block. They use the same runtime and network as tasks, and
-//! likewise outlive the daemon. Unlike a task, a standalone container can be restarted with its
-//! files intact.
+//! The managers do not track standalone containers, so these containers work without a cluster. To
+//! attach one to a cluster network, its host leases an address block from the managers. They use
+//! the same runtime and network as tasks, and likewise outlive the daemon. Unlike a task, a
+//! standalone container can be restarted with its files intact.
 //!
 //! `container`, `restart`, `health`, `network` and `view` hold data and pure logic, and `engine`
-//! performs the I/O. The Docker API calls this crate. Its error messages match Docker's, because
+//! performs the I/O. The Docker API calls this crate. Error messages match Docker's, because
 //! clients depend on them.
 
 mod block_lease;

@@ -15,10 +15,11 @@ use crate::container::hex_id;
 /// The default network. Containers have no DNS names in it.
 pub const BRIDGE: &str = "bridge";
 
-/// The pool for subnets. It is within Docker's default range, after the first seven subnets that
-/// Docker allocates.
+/// The address pool from which subnets are allocated. It lies within Docker's default range, but
+/// starts after the first seven subnets that Docker allocates.
 const POOL: (Ipv4Addr, u8) = (Ipv4Addr::new(172, 24, 0, 0), 13);
-/// Gives 128 networks with 4,093 containers each.
+/// The prefix length of allocated subnets. It divides the pool into 128 networks of 4,093
+/// containers each.
 const SUBNET_PREFIX_LENGTH: u8 = 20;
 
 /// A host-local network.

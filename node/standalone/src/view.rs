@@ -1,5 +1,5 @@
-//! Builds the data path's view of host-local networks: their subnets, and each container with an
-//! address as a service with one task. This module performs no I/O.
+//! Builds the data path's view of host-local networks. The view lists their subnets, and represents
+//! each container that has an address as a service with one task. This module performs no I/O.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

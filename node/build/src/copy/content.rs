@@ -1,5 +1,5 @@
-//! Computes the digest of the files that an instruction copies, for the build cache. Modification
-//! times never count, and neither do the owners of context files.
+//! Computes the digest of the files that an instruction copies, for the build cache. The digest
+//! excludes modification times, and the owners of files in the build context.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -21,8 +21,9 @@ use crate::rooted_dir::{names, path_of};
 struct TreeHasher<'a> {
     /// The digest cache. It is not used for stages and images, whose files are read only once.
     known: Option<&'a DigestCache>,
-    /// The digest of the Dockerfile. Its content is ignored when it is copied as part of a
-    /// directory, so that editing a comment does not invalidate the cache.
+    /// The digest of the Dockerfile. When the Dockerfile is copied as part of a directory, its
+    /// content is left out of the digest, so that editing a comment in it does not invalidate the
+    /// cache.
     recipe: Option<[u8; 32]>,
     has_owners: bool,
     has_modes: bool,
@@ -70,12 +71,14 @@ impl SourceTree {
         for source in sources {
             for path in self.expand_pattern(source)? {
                 if is_fetched(&path) {
-                    // Mark downloaded files, because only local archives are extracted by default.
+                    // Add a marker for a downloaded file. It needs a different digest from an
+                    // identical local file, because only local archives are extracted by default.
                     reader.listing.add(&Seen { path: DOWNLOADS_DIR.as_bytes(), ..Seen::default() });
                 }
                 match self.place.open(&path, OFlags::PATH) {
                     Ok(file) => reader.add_source(&path, &file).map_err(|error| format!("{path}: {error}"))?,
-                    // This cannot match the digest of any successful copy.
+                    // Hash a placeholder for the missing file, so that the digest cannot match that
+                    // of any successful copy.
                     Err(_) => reader.listing.add(&Seen { path: path.as_bytes(), content: b"missing", ..Seen::default() }),
                 }
             }
@@ -85,7 +88,8 @@ impl SourceTree {
 }
 
 impl TreeHasher<'_> {
-    /// Adds a source. For a directory, only its contents count.
+    /// Adds a source to the digest. For a directory, only its contents are hashed, not its own name
+    /// or metadata.
     fn add_source(&mut self, path: &str, file: impl AsFd) -> io::Result<()> {
         let what = fstat(&file)?;
         let name = path.rsplit('/').next().unwrap_or_default();

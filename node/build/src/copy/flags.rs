@@ -32,7 +32,8 @@ impl Flags {
             Some("false") => Ok(Some(false)),
             Some(other) => Err(format!("invalid flag --{name}={other}: must be true or false")),
         };
-        // Downloads must not be copied as part of another source.
+        // Always exclude the downloads directory, which is overlaid on the build context and would
+        // otherwise be copied along with a source such as `.`.
         let excluded: Vec<&str> = all("exclude").chain([DOWNLOADS_DIR]).collect();
         Ok(Self {
             has_parents: switch("parents")?.unwrap_or_default(),

@@ -14,15 +14,17 @@ pub(super) struct DirectoryPair {
     pub(super) target: OwnedFd,
 }
 
-/// Returns the part of `path`, a match of `source`, that is preserved.
+/// Returns the part of `path` that is recreated at the destination: everything after the `/./`
+/// pivot in `source`. `path` is one match of the pattern `source`.
 pub(super) fn from_pivot<'a>(source: &str, path: &'a str) -> &'a str {
     let dropped = source.trim_start_matches("./").split_once("/./").map_or(0, |(before, _)| parts(before).len());
     let path = path.trim_start_matches('/');
     path.match_indices('/').nth(dropped.wrapping_sub(1)).map_or(path, |(place, _)| &path[place + 1..])
 }
 
-/// Creates the parent directories of a path with the owners and modes of the source's. Returns the
-/// innermost pair and the name of the entry to copy.
+/// Creates a path's parent directories at the destination, with the owners and modes that they have
+/// in the source. Returns the innermost source and destination directories, and the name of the
+/// entry to copy.
 pub(super) fn create_parents<'a>(
     from: &SourceTree,
     to: &RootedDir,

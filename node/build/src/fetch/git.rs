@@ -26,7 +26,7 @@ struct ProcessGroup(Child);
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        // The child has an ID until it has been reaped.
+        // `id` returns `None` once the child has been reaped, so a reused PID is never signaled.
         if let Some(pid) = self.0.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
             let _ = kill_process_group(pid, Signal::KILL);
         }
@@ -115,7 +115,7 @@ async fn text(stream: Option<impl tokio::io::AsyncRead + Unpin>) -> String {
     use tokio::io::AsyncReadExt as _;
     let mut bytes = Vec::new();
     if let Some(stream) = stream {
-        // Partial output is better than none.
+        // Ignore read errors and return the output read so far.
         let _ = stream.take(1 << 16).read_to_end(&mut bytes).await;
     }
     String::from_utf8_lossy(&bytes).into_owned()

@@ -38,7 +38,7 @@ impl RemoteFile {
     }
 
     /// Identifies the file's version by its checksum, or else by the response headers. Returns
-    /// `None` if they have no validator.
+    /// `None` if the response has neither an `ETag` nor both `Last-Modified` and `Content-Length`.
     pub(super) async fn version(&mut self, checksum: Option<&str>) -> Result<Option<String>, String> {
         if let Some(checksum) = checksum {
             return Ok(Some(format!("{} is sha256:{}", self.url, parse_checksum(checksum)?)));

@@ -74,7 +74,7 @@ fn compile_rule(rule: &Rule) -> Vec<Instruction> {
     if rule.kind != 'a' {
         checks.push(with_immediate(JNE_IMMEDIATE, REG_DEVICE_TYPE, if rule.kind == 'b' { 1 } else { 2 }));
     }
-    // A single rule must cover all requested access types.
+    // The rule matches only if it covers every requested type of access (read, write, mknod).
     checks.extend([
         with_registers(COPY, REG_CONTEXT, REG_ACCESS),
         with_immediate(AND, REG_CONTEXT, access),

@@ -22,8 +22,8 @@ impl Layout {
     /// Sets the limits of a new cgroup, skipping values that equal the kernel's defaults.
     pub(super) fn set_initial_limits(&self, group: &str, limits: &Limits, more: &StandaloneOptions) -> io::Result<()> {
         let free = files(*self == Self::Unified, &Limits { pids: MAX_PIDS, ..Limits::default() }, &StandaloneOptions::default());
-        // The default PID limit was not requested explicitly, so skip it on hosts without the pids
-        // controller.
+        // If the spec sets no PID limit, `pids.max` is only our default, so skip it on hosts
+        // without the pids controller instead of failing.
         let is_needed =
             |file: &&(&str, String)| !free.contains(file) && (file.0 != "pids.max" || limits.pids > 0 || self.has_controller("pids"));
         files(*self == Self::Unified, limits, more).iter().filter(is_needed).try_for_each(|file| self.write(group, file))

@@ -17,15 +17,15 @@ use super::{Layout, ROOT};
 const UNIT: &str = "cluster-containers.scope";
 /// The scope's cgroup, relative to the root of the tree.
 pub(crate) const CGROUP: &str = "/system.slice/cluster-containers.scope";
-/// The child cgroup for spawners and container monitors. A cgroup that enables controllers cannot
-/// have processes.
+/// The child cgroup for spawners and container monitors. They cannot run in the scope's own cgroup,
+/// because a cgroup that enables controllers for its children cannot contain processes.
 const SHIMS: &str = "shims";
 
 const PROPERTIES: [&str; 3] = [
     "Delegate=yes",
     "TasksMax=infinity",
-    // Units stop in reverse order, so containers are still running while one of these stops them at
-    // shutdown.
+    // systemd stops units in reverse start order. At shutdown, the scope therefore stays up until
+    // these services have stopped the containers gracefully.
     "Before=cluster.service cluster-shutdown.service",
 ];
 
@@ -61,7 +61,8 @@ pub(crate) fn join(pid: u32) -> io::Result<()> {
     if events.lines().any(|line| line == "populated 1") {
         return fs::write(shims.join("cgroup.procs"), pid.to_string());
     }
-    // The shell is the scope's first process, and moves ours in before it exits.
+    // A scope needs an initial process, so we start a shell in it. The shell moves `pid` into the
+    // scope and then exits.
     let script = format!("mkdir -p {0} && echo {pid} >{0}/cgroup.procs", shims.display());
     let output = Command::new("systemd-run")
         .args(["--scope", "--quiet", "--collect", "--slice=system.slice", "--description=cluster containers", "--unit", UNIT])

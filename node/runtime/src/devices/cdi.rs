@@ -101,7 +101,8 @@ fn read(file: &Path) -> Option<Spec> {
     parsed.inspect_err(|error| tracing::warn!(%error, file = %file.display(), "failed to parse a CDI spec")).ok()
 }
 
-/// Applies edits without duplicates. Devices from the same spec repeat its common edits.
+/// Applies edits, skipping those that are already present. Duplicates arise because a spec's common
+/// edits are applied once for each of its devices.
 fn add(more: &ContainerEdits, edits: &mut DeviceEdits) -> Result<(), String> {
     for entry in &more.env {
         push(&mut edits.env, entry.clone());

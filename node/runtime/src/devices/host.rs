@@ -10,7 +10,8 @@ use super::{Device, DeviceEdits, cdi};
 
 /// The host's device directory.
 const DEV_DIR: &str = "/dev";
-/// The entries of `/dev` that each container gets anyway, and that are not taken from the host.
+/// The entries of `/dev` that the runtime creates for every container, so they are not copied from
+/// the host.
 const PER_CONTAINER_DEVICES: [&str; 12] =
     ["console", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "tty", "urandom", "zero"];
 /// The maximum directory depth that is searched for devices.

@@ -37,7 +37,8 @@ pub(super) async fn adopt(shared: &Arc<Shared>) -> Result<(), RuntimeError> {
     Ok(())
 }
 
-/// Kills any container that runs from an unusable directory, because it could not be stopped later.
+/// Kills the task's container, if it is running. Called when the container's directory is unusable,
+/// because the runtime would have no way to stop the container later.
 async fn abandon(shared: &Shared, task: TaskId) {
     let Ok(Some(started)) = record::load::<StartRecord>(&shared.container_dir(task).state()) else { return };
     tracing::warn!(%task, "removing a container whose record is unreadable");
@@ -94,7 +95,8 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
             watch::spawn(shared, &container);
         }
         // A container prepared during this boot is still usable, unless its network namespace is
-        // gone or is shared and may now belong to another container.
+        // gone or is shared with another container. A shared namespace may belong to a different
+        // container by now.
         (None, None) if same_boot && has_network(&container.record) => {}
         // A standalone container is prepared again before each start, and its files must be kept.
         (None, None) if container.is_standalone() => {}

@@ -9,7 +9,7 @@ use crate::spec::{self, Accounts};
 use crate::{ContainerConfig, RuntimeError};
 
 impl EmbeddedRuntime {
-    /// Returns the parent cgroup of the containers of exported bundles.
+    /// Returns the parent cgroup for containers that are run from an exported bundle.
     #[must_use]
     pub fn cgroup_parent(&self) -> String {
         let [outside_scope, _] = self.shared.cgroup_parents();

@@ -63,8 +63,8 @@ pub struct LocalImage {
     pub settings: ImageSettings,
     /// The layer directories, lowest first. They are not removed while a container uses them.
     pub layers: Vec<PathBuf>,
-    /// The contents of anonymous volumes, by mount target. Volumes that are not listed get their
-    /// own directory.
+    /// The image layers that provide the contents of anonymous volumes, keyed by mount target. A
+    /// volume that is not listed here is backed by a directory of its own.
     pub trees: BTreeMap<String, LayerSubtree>,
 }
 

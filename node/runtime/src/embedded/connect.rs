@@ -23,7 +23,8 @@ pub(super) async fn connect(shared: &Shared, task: TaskId, port: u16) -> Result<
     let own = container.record.address.as_ref().and_then(|address| address.parse().ok());
     let addresses: Vec<SocketAddr> = [Some(Ipv4Addr::LOCALHOST), own].into_iter().flatten().map(|address| (address, port).into()).collect();
     let (sender, connected) = oneshot::channel();
-    // Use a dedicated thread, because it never leaves the container's network namespace.
+    // Use a dedicated thread rather than a pooled one, because the thread enters the container's
+    // network namespace and never switches back.
     let enter = move || drop(sender.send(connect_in_namespace(&process, &addresses)));
     std::thread::Builder::new().name("connect".to_owned()).spawn(enter).map_err(failed("spawn a thread"))?;
     let stream = connected.await.map_err(failed("get the result of the connection attempt"))?;

@@ -11,8 +11,8 @@ use cluster_types::ContainerPhase;
 use super::{EmbeddedRuntime, failed};
 use crate::{RuntimeError, disk, spec};
 
-/// The time limit for the whole measurement. A client is waiting, so partial sizes are reported
-/// after that.
+/// The time limit for the whole measurement. Partial sizes are reported when it expires, so that
+/// the client does not wait longer.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl EmbeddedRuntime {

@@ -67,9 +67,9 @@ fn cluster_resolv_conf(spec: &ContainerSpec, host_resolv_conf: &str) -> String {
     format!("nameserver {RESOLVER}\noptions {}\nsearch {search}\n", options.join(" "))
 }
 
-/// Returns the search domains of a resolv.conf, in which the last `search` or `domain` line
-/// applies. Without any the result is `.`, because resolvers would otherwise derive a domain from a
-/// hostname such as `web.3`.
+/// Returns the search domains from the last `search` or `domain` line of a resolv.conf. Returns `.`
+/// if there are none, because resolvers would otherwise derive a search domain from a hostname such
+/// as `web.3`.
 fn search_domains(resolv_conf: &str) -> String {
     let domains = |line: &str| {
         let mut words = line.split(['#', ';']).next()?.split_whitespace();

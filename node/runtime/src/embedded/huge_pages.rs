@@ -1,6 +1,7 @@
-//! Moves the in-memory copy of the shim binary into huge pages. Each forked process faults in the
-//! shim's code again, and the kernel maps a range of a huge page as quickly as one small page.
-//! Called by the agent's spawner client.
+//! Moves the in-memory copy of the shim binary into huge pages, which speeds up the shim's
+//! processes. Each forked process faults in the shim's code again, and one fault can map a whole
+//! range of a huge page in the time that it takes to map one small page. Called by the agent's
+//! spawner client.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -13,7 +14,8 @@ const MADV_COLLAPSE: libc::c_int = 25;
 /// Collapses the file into huge pages. Its contents are unchanged, even on failure.
 pub(super) fn collapse(file: &OwnedFd) -> io::Result<()> {
     let length = usize::try_from(rustix::fs::fstat(file)?.st_size).map_err(io::Error::other)?;
-    // With 64 KiB pages a huge page is 512 MiB, which is larger than the binary.
+    // Do nothing if the binary is smaller than one huge page. That happens on kernels with 64 KiB
+    // pages, where a huge page is 512 MiB.
     let Some(huge_page) = crate::page::huge_size().filter(|size| *size <= length) else { return Ok(()) };
     // SAFETY: the file is mapped inside a range that was just reserved, nothing reads the mapping,
     // and the range is unmapped afterwards.

@@ -1,8 +1,10 @@
-//! Migrates the data of a container's private volume to the anonymous volume that replaces it.
+//! Migrates the data of a container's private volume to the node-level anonymous volume that
+//! replaces it.
 //!
-//! A stack's service may have been started before its unnamed volumes were given names. Its
-//! containers then hold that data in their own directories. The first container that uses the named
-//! volume takes over the data of its predecessor, which has exited by then.
+//! A stack's service may have been started before its anonymous volumes were assigned generated
+//! names. The containers of such a service store the volume data in their own state directories.
+//! The first container that uses the generated name takes over the data from the previous container
+//! of the same replica, which has exited by then.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,8 +19,8 @@ use crate::record::private_dir;
 use crate::shim::copy_volume;
 use crate::{RuntimeError, spec};
 
-/// Fills each anonymous volume of `container` that has no data yet from the last container of the
-/// same replica.
+/// Fills each empty anonymous volume of `container` with the data from the previous container of
+/// the same replica.
 pub(super) async fn volumes(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
     for mount in &container.record.config.spec.container.mounts {
         let MountKind::Volume(volume) = &mount.kind else { continue };
@@ -50,7 +52,7 @@ fn predecessor(shared: &Shared, container: &Container) -> Option<Arc<Container>>
     siblings.filter(|other| other.phase() != ContainerPhase::Prepared).max_by_key(|other| other.observed().at).cloned()
 }
 
-/// Returns the directory of the unnamed volume that a container had at `target`.
+/// Returns the data directory of the private volume that `container` had mounted at `target`.
 fn own_data(container: &Container, target: &str) -> Option<PathBuf> {
     let mounts = spec::wanted_mounts(&container.record);
     let mut volumes = mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Volume(_)));

@@ -1,5 +1,5 @@
-//! Kills the containers of runtimes that will never be reopened, such as those of builds whose
-//! daemon was killed.
+//! Kills the containers of runtimes that will never be reopened, such as the runtime of a build
+//! that was running when the daemon was killed.
 
 use std::collections::BTreeSet;
 

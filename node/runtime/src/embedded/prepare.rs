@@ -94,8 +94,8 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
     }
 }
 
-/// Returns the network namespace and addresses of the network parent. The parent's ports are not
-/// included.
+/// Returns the network namespace and addresses of the network parent, which is the container whose
+/// network this one shares. The parent's ports are not included.
 fn share_network(shared: &Shared, config: &ContainerConfig, name: &str) -> Result<Attachment, RuntimeError> {
     let other = config.beside.and_then(|task| shared.map().get(&task).cloned());
     let other = other.filter(|other| other.phase() == ContainerPhase::Running);
@@ -116,7 +116,8 @@ pub(super) fn write_directory(shared: &Shared, record: &Record) -> std::io::Resu
     private_dir(&folder.0)?;
     let host = shared.config.network.as_ref().and_then(HostNetwork::host_address);
     etc_files::write(&folder, record, host)?;
-    // Write the record last. A directory without one was left by an agent that crashed here.
+    // Write the record last, so that recovery can recognize a directory without a record as
+    // incomplete.
     record::save(&folder.container(), record, record.config.is_durable())
 }
 

@@ -13,8 +13,8 @@ use super::Shared;
 use super::container::Container;
 use crate::record::ExitRecord;
 
-/// How long to wait for the network detach. An unreported exit would be worse than an address that
-/// is still in use.
+/// How long to wait for the network detach. After this timeout the exit is reported anyway, because
+/// never reporting it would be worse than reassigning an address that is still in use.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Releases the container's network, then marks it as exited.

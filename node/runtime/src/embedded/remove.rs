@@ -45,8 +45,8 @@ pub(super) async fn remove_group(layout: &Layout, group: &str) -> io::Result<()>
     remove().await
 }
 
-/// Removes the container from the table, and the parent cgroup if it was the last one. The table
-/// stays locked so that no container can start in between.
+/// Removes the container from the container map, and removes the parent cgroup if no containers
+/// remain. The map stays locked so that no container can start between the two steps.
 fn unregister(shared: &Shared, task: TaskId) {
     let mut containers = shared.map();
     containers.remove(&task);
@@ -74,7 +74,8 @@ pub(super) async fn kill_and_wait(shared: &Shared, container: &Container) -> Res
         .map_err(failed("watch the container monitor"))
 }
 
-/// Detaches a task's network and removes its directory, whether or not it is in the table.
+/// Detaches a task's network and removes its directory, whether or not the task is in the container
+/// map.
 pub(super) async fn discard(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
     detach(shared, task).await?;
     match tokio::fs::remove_dir_all(shared.container_dir(task).0).await {

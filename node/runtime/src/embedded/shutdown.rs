@@ -44,8 +44,9 @@ async fn stop_one(shared: &Arc<Shared>, container: &Container) {
     }
 }
 
-/// A task that exits with 0 here has not finished its work. The reason makes it count as failed
-/// after the boot, so that it is restarted.
+/// Adds an error to the exit record of a task that the host shutdown stopped. Such a task has not
+/// finished its work even if it exits with 0. The error makes the task count as failed after the
+/// reboot, so that it is restarted.
 fn record_reason(container: &Container) -> std::io::Result<()> {
     let path = container.folder.exit();
     match record::load::<ExitRecord>(&path)?.filter(|_| !container.is_standalone()) {

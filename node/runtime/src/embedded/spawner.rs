@@ -42,8 +42,8 @@ struct Process {
     child: Child,
 }
 
-/// The sealed copies that are in use, by path. Builds have their own runtimes, which share the copy
-/// with the node's runtime.
+/// The sealed in-memory copies of the shim binary that are in use, keyed by the binary's path. Each
+/// build has its own runtime, and this cache lets it share one copy with the node's runtime.
 static SEALED_BINARIES: Mutex<BTreeMap<PathBuf, Weak<OwnedFd>>> = Mutex::new(BTreeMap::new());
 
 fn sealed_copy(program: &Path) -> io::Result<Arc<OwnedFd>> {
@@ -102,9 +102,9 @@ impl Spawner {
     pub(super) async fn call(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
         match self.call_once(request, streams).await? {
             Some(reply) => Ok(Some(reply)),
-            // The request was lost with a killed spawner. No process is still handling it, or the
-            // pipe would be open, so it is safe to resend. The monitor rejects a request that was
-            // already carried out.
+            // The spawner was killed and the request was lost. Resending is safe: if a process were
+            // still handling the request, the reply pipe would still be open. If the request was
+            // already carried out, the monitor rejects the duplicate.
             None => self.call_once(request, streams).await,
         }
     }
@@ -151,7 +151,8 @@ impl Spawner {
 
     fn spawn(&self) -> io::Result<Process> {
         let (ours, theirs) = message::pair()?;
-        // The `/proc/self/fd` path is resolved before exec closes the descriptor.
+        // Executing the memfd through `/proc/self/fd` works despite close-on-exec, because the
+        // kernel resolves the path before it closes the descriptor.
         let child = Command::new(format!("/proc/self/fd/{}", self.program.as_raw_fd()))
             .arg0("cluster-shim")
             .args(&self.args)

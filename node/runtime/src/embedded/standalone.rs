@@ -126,8 +126,8 @@ impl EmbeddedRuntime {
     }
 }
 
-/// Removes the state and exit files. The state file goes first, because without an exit file it
-/// would mean that the container is running.
+/// Removes the state and exit files. The state file is removed first, because after a crash a state
+/// file without an exit file would mean that the container is running.
 fn clear_run_state(folder: &ContainerDir) -> io::Result<()> {
     [folder.state(), folder.exit()].into_iter().try_for_each(|file| match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -38,8 +38,8 @@ pub(super) async fn launch(
     let launching = shared.launches.read().await;
     if shared.is_shutting_down.load(std::sync::atomic::Ordering::SeqCst) {
         drop(launching);
-        // Never return: an error would be recorded as a failed start, and could keep the container
-        // from starting after the boot.
+        // The host is shutting down, so block forever. Returning an error would be recorded as a
+        // failed start, and could keep the container from starting after the reboot.
         return std::future::pending().await;
     }
     if container.record.config.beside.is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
@@ -75,7 +75,8 @@ pub(super) async fn launch(
     }
 }
 
-/// How long to wait for a start whose caller has gone away.
+/// How long to wait for a start that is still in progress although its caller, such as a previous
+/// agent, is gone.
 const PENDING_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until no start is in progress in a container's directory. The monitor holds a lock there

@@ -1,6 +1,6 @@
 //! Measures, exports, imports and removes the node's volumes. Every operation takes a volume name,
-//! because only the managers track which volumes exist. A volume is never removed unless they
-//! request it.
+//! because only the managers track which volumes exist. The node removes a volume only at the
+//! managers' request.
 
 mod transfer;
 
@@ -19,7 +19,8 @@ use crate::{RuntimeError, VolumeSize, disk, spec};
 
 pub(super) use transfer::{export, import};
 
-/// The time limit for measuring all requested volumes, because a client is waiting.
+/// The time limit for measuring all requested volumes. It is short because a client is waiting for
+/// the result.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The name prefix of directories that are being deleted. No volume name starts with it.
 const DELETING_PREFIX: &str = ".gone-";

@@ -17,8 +17,8 @@ static WATCHED: Mutex<Watched> = Mutex::new(Watched { inotify: None, folders: BT
 struct Watched {
     /// Created for the first follower.
     inotify: Option<Arc<OwnedFd>>,
-    /// The notification channel and follower count by watch descriptor, which is the same for all
-    /// followers of a directory.
+    /// The notification channel and follower count of each watched directory, keyed by inotify
+    /// watch descriptor. All followers of a directory share one watch descriptor.
     folders: BTreeMap<i32, (watch::Sender<()>, usize)>,
 }
 

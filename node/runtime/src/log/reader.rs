@@ -66,8 +66,8 @@ impl Reader {
 
     /// Reads more lines or waits for a change. Returns false at the end of the log.
     async fn advance(&mut self) -> io::Result<bool> {
-        // Check before reading: nothing is written after the marker appears, so no line can be
-        // missed.
+        // Check for the end marker before reading. Nothing is written after the marker appears, so
+        // if it exists now, the read below sees every remaining line.
         let ended = self.end_mark.exists() || !self.dir.exists();
         if self.fill()? {
             return Ok(true);
@@ -147,8 +147,8 @@ fn next_file_number(dir: &Path, number: u64) -> io::Result<Option<u64>> {
     }
 }
 
-/// Returns the file, positioned so that exactly `count` records follow. Returns `None` if the log
-/// has fewer and must be read from the start.
+/// Returns the log file that contains the `count`th record from the end, positioned at that record.
+/// Returns `None` if the log has fewer records and must be read from the start.
 fn tail_start(dir: &Path, count: u64) -> io::Result<Option<(u64, std::fs::File)>> {
     let mut wanted = count;
     for number in files::numbers(dir)?.into_iter().rev() {

@@ -29,7 +29,8 @@ impl LogWriter {
         let size = file.metadata()?.len();
         let mut writer = Self { dir: dir.to_owned(), limits, number, file, size, pending: [Vec::new(), Vec::new()], dropped: 0 };
         if size > 0 {
-            // A previous monitor may have been killed in the middle of a record.
+            // A previous monitor may have been killed in the middle of a record, so start on a new
+            // line.
             writer.append(b"\n");
         }
         Ok(writer)

@@ -41,13 +41,15 @@ pub(super) fn detached(overlay: &Overlay) -> io::Result<OwnedFd> {
 }
 
 fn mount_privately(overlay: &Overlay) -> io::Result<OwnedFd> {
-    // Any directory can be the mount point, because the layers are open before it is covered.
+    // Any directory can be the mount point, even a layer, because the layers are opened before the
+    // mount hides the directory.
     let target = overlay.lower.first().ok_or_else(|| io::Error::other("an overlay needs at least one layer"))?;
     unshare(CloneFlags::CLONE_FS | CloneFlags::CLONE_NEWNS)?;
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM)?;
     mount_at(overlay, target)?;
     let clone = open_tree(CWD, target, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
-    // The namespace may outlive the join, and would keep the upper directory in use until then.
+    // Unmount explicitly. The thread's mount namespace may briefly outlive the thread, and its
+    // mount would keep the upper directory busy.
     unmount(target, UnmountFlags::DETACH)?;
     Ok(clone)
 }

@@ -21,12 +21,14 @@ pub(super) const NATIVE: &[Abi] = if cfg!(target_arch = "aarch64") { ARM64 } els
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 compile_error!("the seccomp filter supports only x86_64 and aarch64");
 
-/// The last call that the profile has considered (`removexattrat`). Later ones count as unknown.
+/// The number of the newest system call that the profile covers (`removexattrat`). Higher numbers
+/// are treated as unknown calls.
 const LAST_KNOWN: u32 = 466;
 
 /// Distinguishes x32 calls from x86-64 calls, which have the same audit architecture.
 const X32_BIT: u32 = 0x4000_0000;
-/// The calls that x32 numbers from 512, because their arguments differ from those of x86-64.
+/// The calls that have separate x32 numbers, starting at 512, because their arguments differ
+/// between x32 and x86-64.
 const X32_RENUMBERED: &str = "
     rt_sigaction rt_sigreturn ioctl readv writev recvfrom sendmsg recvmsg execve ptrace rt_sigpending rt_sigtimedwait rt_sigqueueinfo
     sigaltstack timer_create mq_notify kexec_load waitid set_robust_list get_robust_list vmsplice move_pages preadv pwritev
@@ -75,7 +77,8 @@ fn table(name: impl Fn(usize) -> Option<&'static str>) -> Vec<(u32, &'static str
     (0..=LAST_KNOWN).filter_map(|number| Some((number, name(number as usize)?))).collect()
 }
 
-/// The `syscalls` crate names one aarch64 call differently from the kernel's headers.
+/// Returns an aarch64 call's name as in the kernel's headers. The `syscalls` crate uses a different
+/// name for one call.
 fn header_name(name: &str) -> &str {
     if name == "fstatat" { "newfstatat" } else { name }
 }

@@ -23,8 +23,8 @@ pub(super) enum Verdict {
 
 /// The verdict on a known call that the profile does not allow.
 pub(super) const FORBIDDEN: Verdict = Verdict::Refuse(libc::EPERM);
-/// The verdict on an unknown call. An older kernel would respond the same, so C libraries fall back
-/// to older calls.
+/// The verdict for an unknown call. An older kernel would also return ENOSYS, so C libraries fall
+/// back to older calls.
 pub(super) const UNKNOWN: Verdict = Verdict::Refuse(libc::ENOSYS);
 
 // Field offsets in `struct seccomp_data`.
@@ -38,7 +38,8 @@ pub(super) fn compile(architectures: BTreeMap<u32, Vec<(u32, Verdict)>>) -> io::
     let mut program = vec![read(ARCHITECTURE_OFFSET)];
     for (architecture, verdicts) in architectures {
         let section = [vec![read(NUMBER_OFFSET)], search(&ranges(verdicts))?].concat();
-        // A conditional jump can skip only 255 instructions.
+        // Skip the section with an unconditional jump, because a conditional jump can skip at most
+        // 255 instructions.
         let skip = instruction(BPF_JMP | BPF_JA, u32::try_from(section.len()).map_err(io::Error::other)?);
         program.extend([jump(BPF_JEQ, architecture, 1, 0), skip].into_iter().chain(section));
     }

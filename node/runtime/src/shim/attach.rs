@@ -28,8 +28,8 @@ use crate::terminal::resize;
 /// The size of one read from a client's input.
 const INPUT_CHUNK_BYTES: usize = 4096;
 
-/// The maximum output buffered per stream for the initial client. An exiting container can leave a
-/// full pipe of output.
+/// The maximum output buffered per stream for the initial client. It is large because a container
+/// can leave a full pipe of output when it exits.
 const MAX_PENDING_BYTES: usize = 2 << 20;
 
 /// The attach socket and the attached clients of one container.
@@ -72,8 +72,9 @@ impl AttachedClients {
         self.callers.iter().any(|caller| caller.pending_poll_fds().next().is_some())
     }
 
-    /// Flushes pending output after the container has exited. A child process does this, because
-    /// the monitor's exit notifies the agent and must not wait for a client.
+    /// Flushes pending output after the container has exited. A child process does the flushing,
+    /// because the agent detects the container's exit from the monitor's exit, so the monitor must
+    /// not wait for a slow client.
     pub(super) fn flush_in_background(mut self) {
         self.callers.retain(|caller| caller.pending_poll_fds().next().is_some());
         let Some(caller) = self.callers.first_mut() else { return };
@@ -92,7 +93,8 @@ impl AttachedClients {
         let door = self.door.iter().map(|door| PollFd::new(door.as_fd(), PollFlags::POLLIN));
         let callers = self.callers.iter().flat_map(move |caller| {
             let input = caller.input.iter().filter(move |_| is_read);
-            // `poll` always reports a closed pipe, which means that the client has disconnected.
+            // Poll with no events to detect a disconnected client: `poll` reports a closed pipe
+            // regardless of the requested events.
             let output = PollFd::new(caller.output[0].as_fd(), PollFlags::empty());
             input.map(|input| PollFd::new(input.as_fd(), PollFlags::POLLIN)).chain([output]).chain(caller.pending_poll_fds())
         });

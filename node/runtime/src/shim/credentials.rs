@@ -45,8 +45,8 @@ pub(super) fn apply(process: &Process) -> io::Result<()> {
     Ok(())
 }
 
-/// Permanently drops all other capabilities from the bounding set, including any that newer kernels
-/// add.
+/// Permanently drops every capability except `kept` from the bounding set, including any that newer
+/// kernels add.
 fn restrict_bounding_set(kept: CapabilitySet) -> io::Result<()> {
     for one in (0..64).map(|number| CapabilitySet::from_bits_retain(1 << number)).filter(|one| !kept.contains(*one)) {
         match rustix::thread::remove_capability_from_bounding_set(one) {

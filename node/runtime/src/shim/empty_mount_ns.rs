@@ -2,8 +2,9 @@
 //! as a copy of it.
 //!
 //! A copy of the host's namespace would include a mount for every other container's network
-//! namespace, to be cloned and unmounted at each start. An empty namespace is also safer: while the
-//! container's file system is assembled, no symlink in the image can reach the host.
+//! namespace, and each start would have to clone and then unmount all of those mounts. An empty
+//! namespace is also safer: while the container's file system is assembled, no symlink in the image
+//! can reach the host.
 
 use std::fs::File;
 use std::io;
@@ -28,8 +29,9 @@ impl EmptyMountNamespace {
     pub(super) fn enter(&self, root: BorrowedFd<'_>) -> io::Result<()> {
         setns(self.0.as_ref().map_err(|error| io::Error::other(error.to_string()))?, CloneFlags::CLONE_NEWNS)?;
         unshare(CloneFlags::CLONE_NEWNS)?;
-        // The empty root stays underneath. `..` cannot reach it, and a process that joins the
-        // namespace gets the topmost mount.
+        // Mount `root` on top of the empty root instead of replacing it. This is safe because `..`
+        // cannot reach the covered root, and a process that joins the namespace gets the topmost
+        // mount.
         mount::attach(root, File::open("/")?)?;
         fchdir(root)?;
         Ok(chroot(".")?)

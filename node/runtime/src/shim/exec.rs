@@ -23,7 +23,8 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs the command and sends the reply. Returns the supervisor's own exit code.
 pub(super) fn run(folder: &ContainerDir, exec: &Exec, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
     let begun = ExecChild::spawn(folder, exec, &streams);
-    // Close these copies, so that the client sees end-of-file when the last process closes them.
+    // Close the supervisor's copies of the streams, so that the client sees end-of-file once the
+    // command and its descendants have closed theirs.
     drop(streams);
     match begun {
         Ok(execution) if exec.detached => {
@@ -44,7 +45,7 @@ pub(super) fn send_result(code: io::Result<i32>, reply: &OwnedFd) {
 /// A user's command and its descendants.
 pub(super) struct ExecChild {
     pub(super) child: Pid,
-    /// `None` if the container is not running.
+    /// The command's cgroup, or `None` for a file copy in a stopped container.
     pub(super) group: Option<ExecCgroup>,
     /// Whether the command's descendants may outlive it.
     pub(super) spares: bool,

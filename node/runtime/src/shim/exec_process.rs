@@ -77,7 +77,8 @@ impl ExecProcess<'_> {
     pub(super) fn start(&self, streams: &Streams<'_>) -> io::Result<(Pid, File)> {
         let (failure, writer) = pipe_with(PipeFlags::CLOEXEC)?;
         nix::sys::prctl::set_dumpable(false)?;
-        // Only children enter the PID namespace. The fork fails if the container has exited.
+        // `setns` applies a PID namespace only to future children, so we fork afterwards. The fork
+        // fails if the container has exited.
         setns(&self.house.process, CloneFlags::CLONE_NEWPID)?;
         let child = fork::child(|| self.enter(streams, &writer))?;
         Ok((child, File::from(failure)))

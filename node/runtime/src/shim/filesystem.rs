@@ -41,7 +41,8 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
         symlinkat("/proc/kcore", &dev, "core").map_err(failed("create the symlinks in the container's /dev"))?;
     }
     for (name, value) in &spec.default_sysctls {
-        // This can fail if the host runs in a user namespace that does not map the group range.
+        // Ignore errors. Setting `ping_group_range` fails if the host runs in a user namespace that
+        // does not map the whole range of group IDs.
         let _ = set_sysctl(root, name, value);
     }
     spec.sysctls.iter().try_for_each(|(name, value)| set_sysctl(root, name, value))?;
@@ -103,7 +104,8 @@ fn make_device(root: BorrowedFd<'_>, device: &Device) -> io::Result<()> {
     let number = makedev(major?, minor?);
     let make = || mknodat(&parent, name, kind, Mode::from_raw_mode(device.mode), number);
     let usual = umask(Mode::empty());
-    // Outside `/dev`, the node may remain from an earlier run.
+    // A device node outside `/dev` may still exist from an earlier run of the container, so replace
+    // it.
     let made = make()
         .or_else(|error| if error == Errno::EXIST { unlinkat(&parent, name, AtFlags::empty()).and_then(|()| make()) } else { Err(error) });
     umask(usual);
@@ -134,7 +136,7 @@ fn protect_paths(root: BorrowedFd<'_>, spec: &Spec, null: &OwnedFd) -> io::Resul
     Ok(())
 }
 
-/// Opens those of the paths that exist on this kernel.
+/// Opens the paths that exist on this kernel and skips the others.
 fn open_existing(root: BorrowedFd<'_>, paths: &[&str]) -> Result<Vec<OwnedFd>, Errno> {
     paths.iter().map(|path| resolve_path::open(root, Path::new(path))).filter(|open| !matches!(open, Err(Errno::NOENT))).collect()
 }

@@ -62,8 +62,8 @@ fn report(keeper: &OwnedFd, reason: String, code: i32) -> i32 {
     code
 }
 
-/// The init's main loop. It only makes system calls and frees all memory except its stack, because
-/// every container has an init.
+/// The init's main loop. Every container has an init, so the loop is kept small: it only makes
+/// system calls, which lets it free all memory except its stack.
 fn supervise(program: Pid, all: SigSet) -> ! {
     // Closing the socket signals to the monitor that the command is running. The standard streams
     // stay open so that a replacement monitor can find the log pipes.

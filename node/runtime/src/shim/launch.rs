@@ -2,8 +2,8 @@
 //! from the inside and becomes its PID 1.
 //!
 //! When the setup is complete, the launcher notifies the monitor and waits. The command runs only
-//! after the monitor has written the state file, so nothing runs that the agent could not find. The
-//! launcher exits if the monitor dies.
+//! after the monitor has written the state file, so the agent can always find a running container.
+//! The launcher exits if the monitor dies.
 
 use std::fs::File;
 use std::io;
@@ -159,7 +159,8 @@ impl Launch<'_> {
 
     fn set_up_container(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
         let Record { layout, cgroup, config, .. } = self.record;
-        // A process that could inspect this one could use its host descriptors.
+        // Make this process non-dumpable, because a process that could inspect it could use its
+        // open host file descriptors.
         nix::sys::prctl::set_dumpable(false)
             .and_then(|()| nix::unistd::setsid())
             .map_err(failed("isolate the container's init process"))?;

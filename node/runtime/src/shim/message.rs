@@ -28,11 +28,11 @@ const MAX_DESCRIPTORS: usize = 4;
 /// The operation that a forked shim process performs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ShimOperation {
-    /// Starts the prepared container. Its secrets and configs are attached as one file, and this
-    /// holds the size of each.
+    /// Starts the prepared container. Its secrets and configs are concatenated in one attached
+    /// file, and the vector holds the size of each.
     Start(Vec<usize>),
-    /// Starts the container with a client's three streams attached. With `once`, the first becomes
-    /// the container's stdin.
+    /// Starts the container with a client's three streams attached. With `once`, the client's input
+    /// stream is used directly as the container's stdin.
     StartAttached { once: bool },
     /// Adopts a container whose monitor died.
     Adopt,

@@ -66,8 +66,9 @@ pub(super) fn start(folder: &ContainerDir, void: &EmptyMountNamespace, given: St
         StartPayload::Files(sizes, contents) => (sizes, contents),
         StartPayload::Client(mut callers, once) => {
             if let Some((input, theirs)) = callers.first_mut().zip(streams.input.as_mut()).filter(|_| once) {
-                // Give the client's pipe directly to the container. The monitor keeps the unused
-                // pipe.
+                // Use the client's pipe directly as the container's stdin, so that stdin closes
+                // when the client's input does. The client entry gets the original stdin pipe,
+                // which stays unused.
                 std::mem::swap(input, theirs);
                 ours.input = None;
             }
@@ -131,7 +132,8 @@ pub(super) fn adopt(folder: &ContainerDir, reply: OwnedFd) -> i32 {
     };
     let Ok(keeper_id) = ProcessId::of(std::process::id().cast_signed()) else { return 1 };
     let started = StartRecord { keeper: keeper_id, ..started };
-    // The socket must accept clients as soon as the state file names this monitor.
+    // Open the attach socket first, because clients may connect as soon as the state file names
+    // this monitor.
     let attached = AttachedClients::new(folder);
     if let Err(error) = record::save(&folder.state(), &started, false) {
         message::reply(&reply, &Reply::Failed(format!("cannot write the container's state: {error}")));

@@ -20,7 +20,8 @@ use crate::ProbeOutcome;
 use crate::process_id::ProcessId;
 use crate::record::ContainerDir;
 
-/// How long to wait to see whether a killed probe was caused by the container's exit.
+/// How long to wait for the container to exit after a probe was killed, to find out whether the
+/// container's exit killed the probe.
 const CONTAINER_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the check and sends the reply. Returns the prober's own exit code.
@@ -40,7 +41,8 @@ fn probe(folder: &ContainerDir, check: CheckKind) -> io::Result<ProbeOutcome> {
     let outcome = supervise(&guest, how.timeout);
     let cleared = guest.group.kill_and_remove();
     match outcome? {
-        // The kernel kills all processes in a container whose PID 1 exits.
+        // The kernel kills all processes in a container whose PID 1 exits, so this SIGKILL is not a
+        // failed check.
         ProbeOutcome::Exited { code, .. } if code == 128 + libc::SIGKILL && is_exiting(house.init) => Ok(container_exited()),
         _ if !house.init.is_alive() => Ok(container_exited()),
         ProbeOutcome::TimedOut { output } if !cleared => {
@@ -69,7 +71,7 @@ fn supervise(guest: &ExecProcess<'_>, time: Duration) -> io::Result<ProbeOutcome
     let ended = attended.wait_until(deadline)?;
     if !ended {
         guest.group.kill();
-        // The child may not have joined its cgroup yet.
+        // Also kill the child directly, because it may not have joined its cgroup yet.
         let _ = nix::sys::signal::kill(child, Signal::SIGKILL);
     }
     let status = waitpid(child, None)?;

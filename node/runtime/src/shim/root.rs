@@ -19,7 +19,8 @@ use crate::standalone::DOCKERENV_PATH;
 
 /// The maximum number of bytes read from `/etc/passwd` or `/etc/group`.
 const MAX_ACCOUNT_FILE_BYTES: u64 = 1 << 20;
-/// How many times to try a path resolution that concurrent mounts or renames interrupt.
+/// The maximum number of attempts to open a path. Concurrent mounts or renames can make an attempt
+/// fail with EAGAIN.
 const MAX_OPEN_ATTEMPTS: usize = 100;
 
 /// Creates the container's root as a detached mount.
@@ -27,7 +28,7 @@ pub(super) fn create(folder: &ContainerDir, record: &Record, is_staged: bool) ->
     if let Some(root) = overlay(folder, record)?.try_detached()? {
         return Ok(root);
     }
-    // The fallback needs a mount point.
+    // The `mount(2)` fallback needs a mount point, so it uses the staging directory.
     if !is_staged {
         staging::enter(folder)?;
     }
@@ -56,7 +57,8 @@ fn prepare(folder: &ContainerDir, record: &Record) -> io::Result<Vec<PathBuf>> {
     // The upper directory's mode becomes the mode of `/` in the container.
     rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
     if record.config.standalone.is_some() {
-        // This fails after the first start, when the file exists or the container has replaced it.
+        // Create `/.dockerenv`. Errors are ignored, because after the first start the file already
+        // exists or the container has replaced it.
         let _ = File::create_new(folder.upper().join(DOCKERENV_PATH.trim_start_matches('/')));
     }
     let floor = folder.base_layer();

@@ -1,6 +1,6 @@
-//! The staging directory: a tmpfs in a copy of the host's mount namespace, where the launcher
-//! assembles volumes, secrets and configs, which need paths. Most containers have none of these and
-//! skip the cost of copying the namespace.
+//! The staging directory: a tmpfs in a copy of the host's mount namespace. The launcher assembles
+//! volumes, secrets and configs there, because they need a path before they can be mounted into the
+//! container. Most containers have none of these and skip the cost of copying the namespace.
 
 use std::io;
 

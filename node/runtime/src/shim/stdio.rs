@@ -129,8 +129,8 @@ impl MonitorStdio {
     }
 }
 
-/// Reopens one of a process's standard streams if it is a pipe. A command that runs as PID 1 may
-/// have replaced its streams with anything.
+/// Reopens one of a process's standard streams if it is a pipe. The type is checked because a
+/// command that runs as PID 1 may have replaced its streams with anything.
 fn pipe_of(init: ProcessId, number: u8, way: OFlags) -> Option<File> {
     let flags = way | OFlags::NONBLOCK | OFlags::CLOEXEC | OFlags::NOCTTY;
     let file = File::from(rustix::fs::open(format!("/proc/{}/fd/{number}", init.pid), flags, Mode::empty()).ok()?);
@@ -150,8 +150,9 @@ pub(super) fn create_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedF
     let found = format!("/proc/self/fd/{}", theirs.as_raw_fd());
     nix::mount::mount(Some(found.as_str()), CONSOLE, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     message::send_packet(console.as_fd(), &[0], &[ours.as_fd()])?;
-    // A replacement monitor looks for the master side at descriptor 0. A command that runs as PID 1
-    // overwrites it with its own side.
+    // Keep the master side open as descriptor 0, where a replacement monitor looks for it. With
+    // `--init=false`, the command later replaces that descriptor with the container's side of the
+    // terminal.
     nix::unistd::dup2_stdin(&ours)?;
     Ok(theirs)
 }

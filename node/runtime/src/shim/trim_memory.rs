@@ -8,8 +8,8 @@ use std::ops::Range;
 /// The stack space to keep below the current frame.
 const STACK_MARGIN: usize = 16 * 1024;
 
-/// A value in the binary's read-only data, which the loader does not modify and the kernel can
-/// reload from the file.
+/// A marker whose address locates the binary's read-only data. That mapping is safe to discard,
+/// because the loader does not modify it and the kernel can reload it from the file.
 static RODATA_MARKER: [u8; 1] = [1];
 
 /// Discards the heap and the unused stack, then runs `goes_on`, which must never use the heap. Live

@@ -107,7 +107,7 @@ impl<'a> Contents<'a> {
 /// Creates the files in `dir`, each named after its index in the spec.
 pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
     let files = || contents.places.iter().enumerate().filter(|(_, (value, _))| !value.fills);
-    // tmpfs allocates whole pages.
+    // tmpfs allocates whole pages, so add slack for each file when sizing the mount.
     let page = crate::page::size() as u64;
     let size: u64 = files().map(|(_, (_, place))| place.end - place.start + 2 * page).sum();
     if size == 0 {
@@ -124,8 +124,8 @@ pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Mounts a tmpfs, with `noswap` if the kernel supports it (Linux 6.4). Unlike `mount(2)`,
-/// `fsconfig` rejects the option without an error in the kernel log.
+/// Mounts a tmpfs, with `noswap` if the kernel supports it (Linux 6.4). We use `fsconfig` because,
+/// unlike `mount(2)`, it rejects an unsupported option without writing an error to the kernel log.
 fn mount_tmpfs(dir: &Path, size: u64) -> io::Result<()> {
     let options = ["mode=0755".to_owned(), format!("size={size}"), "noswap".to_owned()];
     let create = |options| mount::new("tmpfs", options, MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV);

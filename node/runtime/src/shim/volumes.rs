@@ -60,8 +60,8 @@ fn name<'a>(volume: &'a VolumeMount, mount: &'a Mount) -> &'a str {
     if volume.name.is_empty() { &mount.target } else { &volume.name }
 }
 
-/// Returns the directory of a named volume. The managers validate names too, but an invalid one
-/// could refer to another directory.
+/// Returns the directory of a named volume. The managers already validate names, but we check again
+/// because an invalid name could refer to another directory.
 fn named_volume_dir(record: &Record, volume: &VolumeMount) -> Result<PathBuf, LaunchError> {
     match spec::is_volume_name(&volume.name) {
         true => Ok(record.volumes.join(&volume.name)),

@@ -76,8 +76,8 @@ const MASKED_PATHS: [&str; 12] = [
     "/sys/devices/virtual/powercap",
 ];
 
-/// The paths that are made read-only. The cgroup root is listed here because it must stay writable
-/// until its submounts exist.
+/// The paths that are made read-only after mounting. The cgroup root is in this list, rather than
+/// mounted read-only, because it must stay writable until its submounts exist.
 const READ_ONLY_PATHS: [&str; 6] = ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger", CGROUP_ROOT];
 
 /// The mount point of the cgroup hierarchies.
@@ -119,9 +119,9 @@ pub(super) fn system(record: &Record) -> Vec<Mount> {
     all
 }
 
-/// Mounts the container's own cgroup, or the whole hierarchy if it shares the host's cgroup
-/// namespace. The mounts are read-only unless it is privileged, because it could otherwise raise
-/// its limits.
+/// Returns the mounts for the container's own cgroup, or for the whole hierarchy if the container
+/// shares the host's cgroup namespace. The mounts are read-only unless the container is privileged,
+/// so that it cannot raise its own limits.
 fn cgroup_mounts(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
     let group = if isolation.shares_namespace(HostNamespace::Cgroup) { "" } else { &record.cgroup };
@@ -158,8 +158,8 @@ pub(super) fn container_mounts(record: &Record, folder: &ContainerDir) -> Result
         ));
     }
     all.extend(record.edits.mounts.iter().map(granted));
-    // Mount the symlink instead of creating it, because the target may be read-only or in a shared
-    // volume.
+    // Bind-mount the symlink to the Docker socket instead of creating it at the target, because the
+    // target may be read-only or in a shared volume.
     let sockets = docker_socket::targets(spec).filter(|_| record.docker_socket.is_some());
     all.extend(sockets.map(|target| Mount::of(target, MountSource::Link(folder.socket_link()), READ_ONLY)));
     Ok(all)
@@ -209,7 +209,8 @@ fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>,
             return Err(SpecError(format!("the mount source `{source}` is not an absolute path")));
         }
         MountKind::Bind { source } => (MountSource::Tree(source.into()), WRITABLE),
-        // Otherwise a device node in a volume would be usable in every container that mounts it.
+        // Mount volumes with `nodev`. Otherwise a device node in a volume would be usable in every
+        // container that mounts the volume.
         MountKind::Volume(_) => (MountSource::Tree(volumes.next().unwrap_or_default()), NO_DEVICES),
         MountKind::Tmpfs { size, mode } => {
             let options = [Some(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777)), size.map(|bytes| format!("size={bytes}"))];

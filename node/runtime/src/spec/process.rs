@@ -38,8 +38,9 @@ pub(crate) struct Process {
 pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, SpecError> {
     let spec = &record.config.spec.container;
     let mut user = accounts.resolve(spec.user.as_deref().unwrap_or(&record.image.user), &spec.groups)?;
-    // As in Docker, the primary group is also a supplementary group. Otherwise a program could drop
-    // it by changing its group, and bypass permissions that deny that group.
+    // As in Docker, the primary group is also a supplementary group. Otherwise a program could
+    // leave the group by changing its GID, and so bypass file permissions that deny access to that
+    // group.
     user.groups.insert(user.gid);
     Ok(Process {
         args: arguments(spec, &record.image)?,

@@ -13,8 +13,8 @@ use crate::cgroup::{Layout, ROOT};
 
 /// The sector size in the kernel's statistics, regardless of the disk's real one.
 const SECTOR_BYTES: u64 = 512;
-/// Interfaces whose traffic stays on the host or also passes another interface, and would be
-/// counted twice.
+/// The name prefixes of interfaces that are excluded from the host's traffic. Their traffic either
+/// stays on the host or is already counted on another interface.
 const INTERNAL_INTERFACE_PREFIXES: [&str; 8] = [LINK_PREFIX, OVERLAY_PREFIX, "lo", "veth", "docker", "br-", "virbr", "tap"];
 /// Block devices that are backed by another disk or by memory.
 const VIRTUAL_DISK_PREFIXES: [&str; 6] = ["loop", "ram", "zram", "dm-", "md", "sr"];
@@ -54,8 +54,8 @@ fn traffic(links: &InterfaceCounters) -> (u64, u64) {
     outer.fold((0, 0), |(received, sent), (_, (more, out))| (received + more, sent + out))
 }
 
-/// Sums the bytes read and written from `/proc/diskstats`. Partitions are listed after their disk
-/// and are already included in it.
+/// Sums the bytes read and written from `/proc/diskstats`. Partitions, which are listed after their
+/// disk, are skipped because the disk's counters already include them.
 fn disks(table: &str) -> (u64, u64) {
     let (mut disk, mut sum) = ("", (0, 0));
     for line in table.lines() {

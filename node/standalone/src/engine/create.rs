@@ -1,5 +1,5 @@
-//! Creates, renames and updates containers. Addresses and ports are allocated only at the start, so
-//! that a replacement can be created while the old container runs.
+//! Creates, renames and updates containers. Addresses and ports are not allocated until a container
+//! starts, so that a replacement can be created while the old container runs.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! Attaches standalone containers to cluster networks. The host leases address blocks for them and
-//! releases the blocks that are no longer used (docs/decisions/0032).
+//! Attaches standalone containers to cluster networks. The host leases address blocks for these
+//! containers and releases the blocks that are no longer used (docs/decisions/0032).
 //!
-//! The network view is the only record of which blocks are leased, so no lease is leaked by a crash
-//! or outlives the node's membership.
+//! The host keeps no list of its leases and reads them from the network view that the managers
+//! send. A crash therefore cannot leak a lease, and no lease outlives the node's membership.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -93,8 +93,8 @@ impl StandaloneEngine {
             .map_err(|_| late("the managers leased an address block, but this host has not received it yet"))
     }
 
-    /// Releases the leases that no container uses. They remain usable while no manager is
-    /// reachable.
+    /// Releases the leases that no container uses. While no manager is reachable, no new release is
+    /// started, so the blocks remain usable.
     async fn release_unused(&self, lender: &dyn BlockLeaseClient) -> Result<(), StandaloneError> {
         self.prune_released()?;
         if !self.unused_leases().is_empty() {
@@ -121,8 +121,8 @@ impl StandaloneEngine {
         Ok(())
     }
 
-    /// Returns the leases that are unused and not being released. A restarting container keeps
-    /// those of its networks.
+    /// Returns the leases that are unused and not already being released. A lease counts as used if
+    /// a container that is waiting to restart is attached to its network.
     fn unused_leases(&self) -> Vec<u64> {
         let (networks, book) = (self.leased_networks(), self.index());
         let needs = |container: &Container, network: &NetworkView, block: Subnet| {
@@ -133,8 +133,8 @@ impl StandaloneEngine {
         all.filter(|(network, _, block)| !book.all().any(|container| needs(&container, network, *block))).map(|(_, loan, _)| loan).collect()
     }
 
-    /// Replaces addresses that are no longer leased, for example after `leave` or a backup restore,
-    /// because they may be reassigned.
+    /// Replaces container addresses whose block is no longer leased to this host, for example after
+    /// `leave` or a backup restore, because the managers may reassign those addresses.
     async fn reconcile_addresses(&self) {
         let entries: Vec<_> = self.index().containers.values().cloned().collect();
         for entry in entries {
@@ -171,8 +171,9 @@ impl StandaloneEngine {
 }
 
 impl Index {
-    /// Returns an endpoint's leased network, and the container's current address there or else a
-    /// free one.
+    /// Returns the cluster network of an endpoint and an address for the container in this host's
+    /// leased blocks. The container keeps its current address if that is still usable; otherwise it
+    /// gets a free one.
     pub(super) fn leased_address<'a>(
         &self,
         networks: &'a [NetworkView],

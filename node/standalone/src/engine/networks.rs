@@ -36,7 +36,7 @@ impl StandaloneEngine {
         }
     }
 
-    /// Returns a cluster network that has a container on this host.
+    /// Returns a cluster network by ID, if a container on this host is attached to it.
     #[must_use]
     pub fn cluster_network(&self, id: NetworkId) -> Option<NetworkView> {
         if let ViewItem::Network(network) = &**self.config.network.view().get(&ViewKey::Network(id))? {
@@ -225,8 +225,9 @@ fn attributes(facts: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 impl Index {
-    /// Returns an endpoint's host-local network. A container connected to a cluster network stays
-    /// there even if a local network with the same name is created.
+    /// Returns an endpoint's host-local network, or `None` for a cluster network. A container that
+    /// is connected to a cluster network stays connected to it even if a local network with the
+    /// same name is created later.
     fn local_network(&self, container: &Container, endpoint: &Endpoint) -> Option<&Network> {
         if container.address(endpoint.network).is_some() {
             return self.networks.get(&endpoint.network);

@@ -20,7 +20,8 @@ impl StandaloneEngine {
         if force {
             self.kill_and_wait(container).await?;
         }
-        // The exit may have removed the container automatically.
+        // Locking fails if the container was auto-removed when it exited, and then there is nothing
+        // left to do.
         let Ok(_turn) = entry.lock_operations().await else { return Ok(()) };
         let advice = match entry.current().state.phase {
             Phase::Paused => "paused and must be unpaused first",
@@ -52,15 +53,15 @@ impl StandaloneEngine {
         Ok(())
     }
 
-    /// Deletes a container's resources. Its state file goes first, because after a crash the next
-    /// daemon removes containers that have none.
+    /// Deletes a container's resources. The state file is deleted first, so that after a crash the
+    /// next daemon finishes the removal: it removes every container that has no state file.
     pub(super) async fn discard(&self, entry: &Entry, volumes: bool) -> Result<(), StandaloneError> {
         let now = entry.current();
         self.containers.remove(&now.task.to_string())?;
         self.runtime().remove(now.task).await?;
         self.index().containers.remove(&now.id);
         for volume in now.wish.anonymous.iter().filter(|_| volumes) {
-            // This fails if another container uses the volume.
+            // Ignore errors, because a volume that another container uses cannot be removed.
             drop(self.remove_volume(volume).await);
         }
         Ok(())

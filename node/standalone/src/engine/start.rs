@@ -57,8 +57,8 @@ impl StandaloneEngine {
         let now = self.allocate_addresses(entry).await?;
         now.wish.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
         self.runtime().prepare_again(&now.config(beside)).await?;
-        // Take the time before the start, because clients request logs since then and must get the
-        // first line.
+        // Read the clock before starting the container. Clients request the logs since the start
+        // time, and a later timestamp could make them miss the first line.
         let started_ns = now_ns();
         let mut callers = entry.take_pending_clients();
         match callers.next() {
@@ -66,7 +66,7 @@ impl StandaloneEngine {
             None => self.runtime().start(now.task, &[]).await?,
         }
         for caller in callers {
-            // The container may have exited already.
+            // Ignore attach errors, because the container may have exited already.
             drop(self.runtime().attach(now.task).await.map(|execution| caller.send(execution)));
         }
         let (record, observed) = (self.runtime().record(now.task)?, self.runtime().observe(now.task).await?);
@@ -87,8 +87,8 @@ impl StandaloneEngine {
     async fn handle_start_failure(&self, entry: &Entry, error: &StandaloneError) {
         drop(entry.take_pending_clients());
         let now = entry.current();
-        // A PID 1 that failed to execute the command exits by itself. Preparing the container again
-        // releases its network.
+        // Wait for PID 1, which exits by itself after it fails to execute the command. Then prepare
+        // the container again to release its network.
         self.runtime().wait_for_exit(now.task).await;
         drop(self.runtime().prepare_again(&now.stopped_config()).await);
         entry.change(|Container { state, .. }| {

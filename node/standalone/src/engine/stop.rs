@@ -101,7 +101,8 @@ impl StandaloneEngine {
         Ok(Some(now))
     }
 
-    /// Waits for the process that the container had in `before` to exit.
+    /// Waits until the process that was running in the snapshot `before` has exited, even if the
+    /// container has restarted since.
     async fn wait_for_exit(&self, before: &Container) {
         match self.entry(before) {
             Ok(entry) => drop(entry.wait_until(|state| !state.phase.has_process() || state.ends > before.state.ends).await),

@@ -17,7 +17,7 @@ pub type PendingAttach = BoxFuture<'static, Option<Execution>>;
 pub enum WaitCondition {
     /// The container is not running.
     NotRunning,
-    /// The container exits the next time.
+    /// The container's next exit has occurred.
     NextExit,
     /// The container is removed.
     Removed,
@@ -58,7 +58,8 @@ impl StandaloneEngine {
         Ok(())
     }
 
-    /// Waits for a condition, relative to the state in `container`, and returns the exit code.
+    /// Waits for a condition and returns the exit code. Exits are counted from the state snapshot
+    /// in `container`.
     pub fn wait(&self, container: &Container, until: WaitCondition) -> BoxFuture<'static, i32> {
         let (before, runtime, task) = (container.state.clone(), self.runtime().clone(), container.task);
         let Ok(entry) = self.entry(container) else {

@@ -98,8 +98,8 @@ impl StandaloneEngine {
         Ok(())
     }
 
-    /// Creates a new container's volumes and adds it to the index, which protects them from
-    /// removal.
+    /// Creates a new container's volumes and adds the container to the index, which protects the
+    /// volumes from removal.
     pub(super) async fn acquire_volumes(&self, entry: &Arc<Entry>) -> Result<Arc<Container>, StandaloneError> {
         let _one = self.storing.lock().await;
         let mut mounts = entry.current().wish.spec.container.mounts.clone();
@@ -117,8 +117,8 @@ impl StandaloneEngine {
     }
 
     /// Checks that a mounted volume still exists. The managers do not track standalone containers,
-    /// so they may have removed or moved a service's volume. Creating an empty one would hide the
-    /// loss.
+    /// so they may have removed or moved a service's volume that this container uses. We fail
+    /// instead of creating an empty volume, which would hide the data loss.
     pub(super) fn check_volume(&self, mount: &Mount) -> Result<(), StandaloneError> {
         let MountKind::Volume(volume) = &mount.kind else { return Ok(()) };
         let gone = |_| {

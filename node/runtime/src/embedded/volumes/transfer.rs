@@ -23,7 +23,8 @@ const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// Streams a volume as a tar archive. The export fails at the end if the data was removed or
 /// replaced in the meantime, because the archive may be incomplete. It also fails if an import is
-/// in progress, because a move based on this archive would lose the imported data.
+/// in progress, because moving the volume to another node with this archive would lose the imported
+/// data.
 pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeError> {
     let data = shared.config.volumes_dir.join(validate_name(name)?).join("data");
     if !data.is_dir() {
@@ -90,8 +91,8 @@ impl Import<'_> {
         let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
         fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
         let taken = unpack(tar, &comes).map_err(failed("write the volume")).and_then(|()| self.swap_in(&comes, &keeps));
-        // The temporary directory now holds the old data or an incomplete import. If the rename
-        // fails, it no longer exists.
+        // Delete the temporary directory, which now holds the old data or an incomplete import. The
+        // rename fails if the directory no longer exists, and then there is nothing to delete.
         let gone = self.shared.config.volumes_dir.join(format!("{DELETING_PREFIX}{}-{}", self.name, now_ns()));
         if fs::rename(&comes, &gone).is_ok() {
             delete_in_background(vec![gone]);
@@ -99,9 +100,9 @@ impl Import<'_> {
         taken
     }
 
-    /// Swaps the imported data in. The launcher creates volumes under the same lock, so a container
-    /// gets either the old or the new data. Any container that got that far is already in the
-    /// table.
+    /// Swaps the imported data into place. The launcher sets up volumes under the same lock, so a
+    /// container gets either the old or the new data. A container whose launcher has already taken
+    /// the lock is registered with the runtime, so the in-use check below detects it.
     fn swap_in(&self, comes: &Path, keeps: &Path) -> Result<(), RuntimeError> {
         let data = keeps.join("data");
         let lock = private_dir(keeps).and_then(|()| File::open(keeps)).map_err(failed("open the volume"))?;

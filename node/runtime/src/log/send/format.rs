@@ -151,7 +151,7 @@ fn journal(source: &ContainerMetadata, tag: &str, line: &LogLine, piece: Option<
     let fields = [
         ("PRIORITY", severity(line).to_string()),
         ("SYSLOG_IDENTIFIER", tag.to_owned()),
-        // The journal's own timestamp is the time of receipt.
+        // Send the line's own timestamp, because the journal records only the time of receipt.
         ("SYSLOG_TIMESTAMP", time(line).to_string()),
         ("CONTAINER_TAG", tag.to_owned()),
         ("CONTAINER_NAME", source.name.clone()),

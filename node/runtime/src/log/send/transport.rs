@@ -59,7 +59,8 @@ impl LogConnection {
             LogSocket::Tcp(stream) => wait_for_close(stream).await,
             LogSocket::Unix(stream) => wait_for_close(stream).await,
             LogSocket::Udp(socket) => wait_for_error(socket).await,
-            // Sending on a Unix datagram socket fails immediately if there is no receiver.
+            // There is no failure to wait for, because sending on a Unix datagram socket fails
+            // immediately if there is no receiver.
             LogSocket::Datagram(_) => std::future::pending().await,
         }
     }
@@ -74,7 +75,8 @@ impl LogConnection {
         let limit = if self.is_stream() { IO_TIMEOUT } else { DATAGRAM_ERROR_TIMEOUT };
         match timeout(limit, self.wait_for_failure()).await {
             Ok(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
-            // Some receivers never close the connection first.
+            // A timeout counts as success, because some receivers never close their end of the
+            // connection.
             Ok(_) | Err(_) => Ok(()),
         }
     }

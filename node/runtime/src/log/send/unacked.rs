@@ -7,7 +7,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::LogCursor;
 
-/// How long after sending a line may still be lost in a receiver crash.
+/// How long to wait before a sent line counts as delivered. Until then, a receiver crash could
+/// still lose the line.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(1);
 
 /// The lines sent since the last confirmed cursor.
@@ -53,8 +54,8 @@ impl UnackedLines {
         }
     }
 
-    /// Returns the newly confirmed cursor, if any. `sent` is the total number of bytes written, of
-    /// which `left` have left this host.
+    /// Returns the newly confirmed cursor, if any. `sent` is the total number of bytes written to
+    /// the socket, and `left` is how many of those bytes have been delivered.
     pub(super) fn confirm(&mut self, sent: u64, left: u64) -> Option<LogCursor> {
         let mark = self.mark.take()?;
         if left < mark.sent {

@@ -46,7 +46,7 @@ fn copy_entry(from: &Path, to: &Path, what: &Metadata) -> io::Result<()> {
 fn copy_metadata(from: &Path, path: &Path, what: &Metadata) -> io::Result<()> {
     lchown(path, Some(what.uid()), Some(what.gid()))?;
     chmod(path, Mode::from_raw_mode(what.mode() & 0o7777))?;
-    // Opening a FIFO could block forever.
+    // Skip the extended attributes of a FIFO, because opening it could block forever.
     if !what.file_type().is_fifo() {
         attributes::write(File::open(path)?, &attributes::read(File::open(from)?)?)?;
     }
