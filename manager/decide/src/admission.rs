@@ -51,8 +51,8 @@ pub struct ReplacedNonces {
 }
 
 impl ReplacedNonces {
-    /// Decides whether to accept a new session. A session counts as live until it has sent no
-    /// message for `silence`.
+    /// Decides whether to accept a new session. The current session counts as live unless its last
+    /// message is older than `silence`.
     #[must_use]
     pub fn judge(&self, present: Option<&CurrentSession>, arrival: &AgentInstance, silence: Duration, now: Timestamp) -> AdmissionDecision {
         if self.replaced.contains(&arrival.nonce) {

@@ -64,9 +64,10 @@ fn resolve_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
     }
 }
 
-/// Returns whether a task must wait because its predecessor is held and still writes to a shared
-/// volume. The node serializes the two only after it is told to stop the predecessor, and a new
-/// leader whose clock is ahead may release the new task before that.
+/// Returns whether a task must wait because its predecessor is in `held` and still writes to a
+/// volume that both tasks use. The node makes the new task wait only once it has been told to stop
+/// the predecessor. After a failover, a leader whose clock is ahead could otherwise start the new
+/// task before then.
 fn waits_for_predecessor(view: &View, task: &Task, spec: &ServiceSpec, held: &BTreeSet<TaskId>) -> bool {
     let shares =
         |old: &Arc<Task>| (old.service, old.slot) == (task.service, task.slot) && old.volumes.iter().any(|id| task.volumes.contains(id));

@@ -20,7 +20,7 @@ const MIN_BAD_RESPONSES: u64 = 5;
 /// earlier checks.
 const FINAL_Z_SCORE: f64 = 1.96;
 const EARLY_Z_SCORE: f64 = 4.0;
-/// Users do not notice latencies below this.
+/// The lower bound of the threshold for a slow response. Users do not notice shorter latencies.
 const MIN_NOTICEABLE_LATENCY: Duration = Duration::from_millis(32);
 
 /// The response statistics of the canaries and of the other replicas.
@@ -32,7 +32,7 @@ pub struct CanaryComparison {
     pub old: ResponseStats,
 }
 
-/// Returns the first of the consecutive revisions whose task spec and ports match the current spec.
+/// Returns the oldest revision since which the task spec and ports have not changed.
 #[must_use]
 pub fn first_revision(view: &View, service: &Service) -> u64 {
     service.history.iter().rev().take_while(|revision| is_new(view, service, revision)).last().map_or(0, |revision| revision.number)

@@ -38,8 +38,8 @@ pub enum CertificateAction {
 /// The kind of failure of an attempt to order a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OrderFailure {
-    /// No quota was used: the name resolves elsewhere, or a server did not respond. The order is
-    /// kept.
+    /// The attempt used no quota, because the name does not resolve to the cluster or a server did
+    /// not respond. The order is kept.
     Transient,
     /// The ACME server's rate limit was reached, possibly for other names. This implies nothing
     /// about this name or its challenge type.
@@ -87,8 +87,9 @@ pub fn scheduled_actions(view: &View, now: Timestamp) -> Vec<(Timestamp, String,
     agenda
 }
 
-/// Returns the names that need their own certificate, and from when. An imported certificate is
-/// used until its last day.
+/// Returns the names that need their own certificate, each with the earliest time to order it. A
+/// name that an imported certificate covers needs none until shortly before that certificate
+/// expires.
 fn required_names(view: &View, can_have_wildcards: bool) -> BTreeMap<&str, Timestamp> {
     let mut imported: BTreeMap<&str, Timestamp> = BTreeMap::new();
     for issued in all(view).filter_map(|(_, it)| it.issued.as_ref()).filter(|issued| issued.renewal.is_none()) {
@@ -116,18 +117,20 @@ fn expires_at(view: &View, name: &str) -> Option<Timestamp> {
     Some(certificate_named(view, name)?.issued.as_ref()?.until)
 }
 
-/// Returns whether a name can rely on the wildcard certificate. A name that already has a
-/// certificate keeps renewing it until the wildcard is issued. No name waits for a wildcard that
-/// has been failing for an hour and is missing or about to expire.
+/// Returns whether a name can rely on the wildcard certificate instead of having its own. A name
+/// that already has a certificate keeps renewing it until the wildcard certificate is issued. A
+/// name also gets its own certificate if orders for the wildcard have been failing for an hour and
+/// the wildcard certificate is missing or about to expire.
 fn relies_on_wildcard(view: &View, name: &str, wildcard: &str) -> bool {
     let (until, setback) = (expires_at(view, wildcard), certificate_named(view, wildcard).and_then(|it| it.setback.as_ref()));
     let is_lost = setback.is_some_and(|it| it.retry_at.since(it.since) > HOUR && until < Some(it.retry_at.plus(DAY)));
     !is_lost && (until.is_some() || expires_at(view, name).is_none())
 }
 
-/// Returns when to replace an imported certificate that other names still depend on. A name's own
-/// certificate overwrites the imported one of the same name, so it is ordered after the others, or
-/// one hour before expiry at the latest.
+/// Returns the time until which the order for `name` is postponed, if the imported certificate
+/// stored under `name` also covers other names that still need it. A new certificate would
+/// overwrite the imported one, so it is ordered only after the other names have their own, or one
+/// hour before expiry at the latest.
 fn shared_until(view: &View, name: &str, names: &BTreeSet<&str>) -> Option<Timestamp> {
     let certificate = certificate_named(view, name)?;
     let imported = certificate.issued.as_ref().filter(|issued| issued.renewal.is_none() && issued.names.len() > 1)?;

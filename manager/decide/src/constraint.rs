@@ -12,8 +12,8 @@ pub fn unmet<'a>(node: &Node, constraints: &'a [Constraint]) -> Option<&'a Const
     constraints.iter().find(|constraint| !holds(node, constraint))
 }
 
-/// Returns whether a node satisfies a constraint. As in Swarm, a missing label equals no value:
-/// `==` fails and `!=` holds.
+/// Returns whether a node satisfies a constraint. As in Swarm, if the node lacks the label, `==` is
+/// false and `!=` is true.
 #[must_use]
 pub fn holds(node: &Node, constraint: &Constraint) -> bool {
     let wanted = constraint.value.as_str();
@@ -79,7 +79,8 @@ fn architecture(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Converts to lower case, without allocating in the common case that the text already is.
+/// Converts to lower case. Does not allocate if the text is already in lower case, which is the
+/// common case.
 fn lower(word: &str) -> Cow<'_, str> {
     if word.bytes().any(|byte| byte.is_ascii_uppercase()) { Cow::Owned(word.to_ascii_lowercase()) } else { Cow::Borrowed(word) }
 }

@@ -42,12 +42,13 @@ impl Dirty {
         Self { all: true, ..Self::default() }
     }
 
-    /// Records an event that the next view includes.
+    /// Adds the objects that an event affects to the set. The view of the next pass must include
+    /// the event.
     pub fn note(&mut self, event: &Event) {
         self.obsolete |= prune::labels(&event.object).and_then(obsolete_in).is_some();
         match &event.object {
-            // Only the creation of the cluster and its address pool matter, and the pool never
-            // changes.
+            // A full pass is needed only when the cluster is created. The only relevant cluster
+            // setting is the address pool, which never changes afterwards.
             Object::Cluster(_) => self.all |= event.kind == EventKind::Created,
             Object::Node(node) => {
                 self.nodes.insert(node.id);
@@ -55,7 +56,8 @@ impl Dirty {
             }
             Object::Service(service) => {
                 self.services.insert(service.id);
-                // VIPs may have been released.
+                // A service that was removed or whose VIPs changed may have freed addresses, which
+                // counts as a change in capacity.
                 let before = event.before.as_ref().and_then(Object::service).map(|before| &before.endpoint.vips);
                 self.room |= before.is_some_and(|before| event.kind == EventKind::Removed || *before != service.endpoint.vips);
             }
@@ -76,7 +78,8 @@ impl Dirty {
             Object::Named(named) => {
                 if let NamedContent::Volume(volume) = &named.content {
                     self.room = true;
-                    // The tasks that use the volume on that node must stop.
+                    // If the volume is being moved, the tasks that use it must stop, so its current
+                    // node needs to be reconciled.
                     self.nodes.extend(volume.node.filter(|_| volume.moving.is_some()));
                 }
             }

@@ -35,8 +35,8 @@ pub(crate) struct Draft<'a> {
     created: BTreeMap<ServiceId, Vec<TaskId>>,
     slots: BTreeMap<ServiceId, Rc<Slots>>,
     pools: Pools,
-    /// Changes to blocks and volumes. They go first in the plan, because an earlier step may depend
-    /// on them.
+    /// Changes to address blocks and volumes. They are placed at the start of the plan, because
+    /// changes that were recorded before them may depend on them.
     before: Vec<Change>,
     steps: Vec<Step>,
     notes: Vec<Note>,
@@ -46,8 +46,8 @@ pub(crate) struct Draft<'a> {
     carry: Dirty,
 }
 
-/// One change in the plan. A creation is resolved at the end, so that later changes can be folded
-/// into it.
+/// One change in the plan. A task creation holds only the ID until the plan is finished, so that
+/// later changes to the task can be folded into the creation.
 enum Step {
     Create(TaskId),
     Change(Box<Change>),
@@ -220,7 +220,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the services with unschedulable tasks if free capacity may have changed. Otherwise
-    /// carries them over to the next pass.
+    /// returns an empty set and carries those services over to the next pass.
     pub(crate) fn starved_due(&mut self, room_changes: bool) -> BTreeSet<ServiceId> {
         if room_changes || self.is_full() || self.dirty.room || !self.touched_nodes.is_empty() {
             return self.dirty.starved.clone();
@@ -264,8 +264,8 @@ impl<'a> Draft<'a> {
         self.wake_at = Some(self.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Returns the services with unschedulable tasks, whether or not free capacity changed. They
-    /// are carried over only if they are marked again.
+    /// Returns the services with unschedulable tasks, whether or not free capacity changed. A
+    /// service is carried over to the next pass only if `mark_starved` is called for it again.
     pub(crate) fn starved(&self) -> &BTreeSet<ServiceId> {
         &self.dirty.starved
     }
@@ -387,7 +387,8 @@ impl<'a> Draft<'a> {
         let is_new = self.view.task(id).is_none();
         let Some(task) = self.task(id) else { return false };
         self.touch(task.service);
-        // A rejected step produces no event, so keep the service dirty.
+        // The change may be rejected when it is applied. That produces no event, so we keep the
+        // service dirty for the next pass.
         self.carry.services.insert(task.service);
         let mut next = Task::clone(&task);
         next.meta.updated = self.now;
@@ -408,8 +409,8 @@ impl<'a> Draft<'a> {
     fn step_service(&mut self, id: ServiceId, step: &ServiceStep) {
         let Some(service) = self.service(id) else { return };
         let mut next = Service::clone(&service);
-        // A rollback has no effect here: the spec changes in the next pass, and the rest of this
-        // pass must not depend on it.
+        // `apply_to` ignores a rollback step. The restored spec appears in the next pass, and the
+        // rest of this pass must not depend on it.
         step.apply_to(&mut next);
         self.services.insert(id, Arc::new(next));
         self.touch(id);

@@ -48,8 +48,9 @@ pub fn held(view: &View, node: NodeId, traffic: &Traffic, now: Timestamp, grace:
         let is_known = reached.is_none_or(|reached| reached >= task.meta.version);
         let answers = task.addresses.iter().any(|has| traffic.answering.contains(&has.address));
         let routes = view.service(task.service).map(|service| &service.spec).or(view.spec_of(task)).map_or(&[][..], |spec| &spec.routes);
-        // A router keeps running while its daemon is down, and its in-flight requests are not
-        // reported during that time.
+        // Tasks with routes get the full drain time until every node has applied the change, even
+        // if no requests are reported: a router keeps serving while its daemon is down, and nothing
+        // reports its in-flight requests then.
         let limit = match (is_known, answers) {
             (true, false) => return None,
             (false, false) if routes.is_empty() => grace,
@@ -70,8 +71,8 @@ fn needs_draining(task: &Task) -> bool {
     task.desired > DesiredState::Running && task.status.state == TaskState::Running && !task.addresses.is_empty()
 }
 
-/// Returns `from + time` unless it has passed. A timestamp far in the future comes from a leader
-/// with a wrong clock and is ignored.
+/// Returns the deadline `from + time`, or `None` if it has passed. Also returns `None` if `from` is
+/// far in the future, because such a timestamp comes from a leader with a wrong clock.
 fn pending_deadline(from: Timestamp, time: Duration, now: Timestamp) -> Option<Timestamp> {
     Some(from.plus(time)).filter(|end| now < *end && from <= now.plus(time))
 }

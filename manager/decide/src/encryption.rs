@@ -1,9 +1,9 @@
-//! Enables encryption at rest on clusters that predate it, once a downgrade to a version that
-//! cannot read encrypted data is no longer expected.
+//! Enables encryption at rest on clusters that were created before the feature existed. Older
+//! versions cannot read encrypted data, so this step waits until a downgrade is no longer expected.
 //!
-//! That is one day after the last node was upgraded or reconnected for any other reason. New
-//! clusters are encrypted from the start, and operators can enable encryption at any time
-//! (`cluster update`). In both cases this step does nothing.
+//! It waits until one day after a node last connected, whether after an upgrade or for another
+//! reason. The step does nothing if encryption is already enabled: new clusters are encrypted from
+//! the start, and operators can enable encryption at any time with `cluster update`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,8 @@ const DOWNGRADE_WINDOW: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) fn step(draft: &mut Draft<'_>) {
     let Some(cluster) = draft.view.cluster().filter(|cluster| cluster.sealing.is_none()) else { return };
-    // A node that has never connected has not reported its version.
+    // Wait until every node supports encryption. A node that has never connected has not reported
+    // its version, so we wait for it too.
     if draft.nodes().any(|node| !node.supports(FormatVersion::ENCRYPTION) || node.status.state == NodeState::Unknown) {
         return;
     }

@@ -20,8 +20,8 @@ use crate::schedule::{RescheduleCheck, RetainedInstances};
 
 /// Reconciles each node that changed or whose timer expired.
 pub(crate) fn step(draft: &mut Draft<'_>) {
-    // One check is shared by all lost nodes, because they compete for the remaining capacity, and
-    // computing it scans all nodes and a service's tasks.
+    // All lost nodes share one `RescheduleCheck`, because their tasks compete for the same
+    // remaining capacity, and because building the check scans all nodes and a service's tasks.
     let mut elsewhere = None;
     for id in nodes_due(draft) {
         let tasks = stop_for_volume_moves(draft, draft.tasks_on(id));
@@ -34,7 +34,8 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
                 Availability::Pause => {}
             },
         }
-        // A full pass reconciles all services anyway.
+        // Mark the services that this node affects for reconciliation. A full pass reconciles all
+        // services anyway.
         let is_full = draft.is_full();
         for task in &tasks {
             if !is_full && depends_on_node(draft, id, task) {
@@ -59,8 +60,9 @@ pub(crate) fn is_lost(node: Option<&Arc<Node>>) -> bool {
     node.is_none_or(|node| node.status.state == NodeState::Down)
 }
 
-/// Returns the dirty nodes, plus down nodes with tasks of a changed service, whose node-loss policy
-/// may have changed. Nodes that went down in this pass are already dirty.
+/// Returns the dirty nodes, plus the down nodes that have tasks of a changed service, because the
+/// service's node-loss policy may have changed. Nodes that went down in this pass are already
+/// dirty.
 fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let mut due = draft.nodes_due();
     let down: BTreeSet<NodeId> = draft.view.nodes_down().filter(|node| !due.contains(node)).collect();
@@ -73,8 +75,9 @@ fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     due
 }
 
-/// Returns when to replace a task on a node that went down at `since`, or `None` for never. A zero
-/// delay ignores the timestamp, which may come from a leader whose clock was ahead.
+/// Returns when to replace a task on a node that went down at `since`, or `None` if the task is
+/// never replaced. With a zero delay the task is due immediately regardless of `since`, which may
+/// come from a leader whose clock was ahead.
 pub(crate) fn replacement_time(policy: NodeLossPolicy, since: Timestamp) -> Option<Timestamp> {
     match policy {
         NodeLossPolicy::Keep => None,
@@ -116,8 +119,8 @@ fn evict_tasks(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &s
     }
 }
 
-/// Stops the tasks on a drained node, except replicas, which `moving` replaces before it stops
-/// them.
+/// Stops the tasks on a drained node, except replicas. The `migration` step stops those after it
+/// has started their replacements.
 fn evict_from_drained_node(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
@@ -145,7 +148,7 @@ fn affects_update(draft: &Draft<'_>, node: NodeId, task: &Task) -> bool {
     goes_on || draft.node(node).is_some_and(|node| !constraint::is_eligible(node, placement))
 }
 
-/// Returns whether the task's slot has another wanted task.
+/// Returns whether the task's slot has another task that should run.
 fn shares_slot(draft: &Draft<'_>, task: &Task) -> bool {
     task.slot > 0 && draft.view.tasks_of_slot(task.service, task.slot).filter(|other| other.should_run()).nth(1).is_some()
 }
@@ -186,7 +189,8 @@ fn is_live(task: &Task) -> bool {
     task.should_run() && !task.status.state.is_terminal()
 }
 
-/// Returns whether a wanted task was orphaned, or was bound to a node that has been removed.
+/// Returns whether a task that should run was orphaned, or is bound to a node that has been
+/// removed.
 fn is_abandoned(task: &Task, node_is_gone: bool) -> bool {
     task.should_run() && (task.status.state == TaskState::Orphaned || (node_is_gone && task.slot == 0))
 }
@@ -195,8 +199,8 @@ fn sum(one: Reservation, other: Reservation) -> Reservation {
     Reservation { nano_cpus: one.nano_cpus.saturating_add(other.nano_cpus), memory: one.memory.saturating_add(other.memory) }
 }
 
-/// Returns whether the reservations exceed the capacity. Zero never does, so tasks without
-/// reservations stay on a node that has not reported its capacity.
+/// Returns whether the reservations exceed the capacity. A node that has not reported its capacity
+/// has a capacity of zero, which still fits tasks without reservations.
 fn exceeds(reserved: Reservation, capacity: Reservation) -> bool {
     reserved.nano_cpus > capacity.nano_cpus || reserved.memory > capacity.memory
 }

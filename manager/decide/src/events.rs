@@ -56,8 +56,8 @@ pub struct UserEvent {
     pub action: &'static str,
     /// The message, which follows the type and name: `failed on m2: exit code 1`.
     pub words: String,
-    /// Attributes with stable keys. A related object's name has its type as the key, and its ID has
-    /// the same key followed by `.id`.
+    /// Attributes with stable keys. A related object appears as two attributes: its name under its
+    /// type, such as `node`, and its ID under a key such as `node.id`.
     pub facts: Vec<(&'static str, String)>,
 }
 
@@ -92,10 +92,12 @@ impl UserEvent {
             Object::Service(service) => (service.spec.name.clone(), service::describe(service, before.and_then(Object::service), is_gone)),
             Object::Network(network) => (network.spec.name.clone(), network::describe(network, before.and_then(Object::network), is_gone)),
             Object::Named(named) => match &named.content {
-                // Only operators may see tokens, but read-only users can see events.
+                // Token changes produce no event, because read-only users can see events and only
+                // operators may see tokens.
                 NamedContent::Token(_) => return None,
                 NamedContent::Value(_) => (named.name.clone(), versioned_file::describe(named, before.and_then(Object::object), is_gone)),
-                // The tag's event covers the manifest.
+                // Manifests produce no event of their own, because the tag's event already reports
+                // the change.
                 NamedContent::Manifest(_) => return None,
                 NamedContent::Login(login) => {
                     (named.name.clone(), Some(EventDetails::new(if is_gone { "removed" } else { "set" }, format!("user {}", login.user))))

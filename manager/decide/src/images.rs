@@ -36,8 +36,8 @@ pub struct ManifestPush {
 pub enum ImageActor {
     /// A user.
     User,
-    /// A node alone. The real actor may be any client that reached the node's registry port, or an
-    /// attacker who controls the node.
+    /// A node acting without user credentials. The request may come from any client that reached
+    /// the node's registry port, or from an attacker who controls the node.
     Node(NodeId),
 }
 
@@ -130,9 +130,9 @@ fn owner(named: &Named) -> Option<NodeId> {
     }
 }
 
-/// Returns the changes that delete a tag, or a manifest and all its tags. Returns no changes if it
-/// does not exist. A manifest that a service runs or may roll back to only loses its tags, because
-/// tasks may still have to start on other nodes.
+/// Returns the changes that delete a tag, or a manifest and all its tags. Returns no changes if the
+/// reference matches nothing. If a service runs the manifest or may roll back to it, only the tags
+/// are deleted, because tasks may still need the image to start on other nodes.
 ///
 /// # Errors
 /// Returns [`NotOwnerError`] if the node does not own one of the objects.
@@ -234,9 +234,10 @@ fn address(node: &Node) -> Option<SocketAddr> {
     Some((host, node.description.registry?).into())
 }
 
-/// Returns whether an external image may be mirrored, so that one pull serves all nodes. A service
-/// must run it, or a mirrored index must list it. Nodes make these requests, and a compromised node
-/// must not be able to direct the managers to arbitrary servers.
+/// Returns whether an external image may be mirrored, so that one pull serves all nodes. The image
+/// must be run by a service or listed in an index that is already mirrored. The restriction exists
+/// because nodes request mirroring, and a compromised node must not be able to direct the managers
+/// to arbitrary servers.
 #[must_use]
 pub fn may_mirror(view: &View, image: &ImageRef) -> bool {
     let Some(digest) = image.digest.as_deref() else { return false };
@@ -291,8 +292,9 @@ fn required_blobs(view: &View, keepers: usize) -> BTreeMap<&str, u64> {
     let manifests = manifests.filter(|(_, manifest)| keepers > 1 || manifest.origin.is_none());
     let (vouched, loose): (Vec<_>, Vec<_>) = manifests.partition(|(_, manifest)| manifest.node.is_none());
     let all = loose.into_iter().chain(vouched).flat_map(|(digest, manifest)| {
-        // An entry of an external index is mirrored separately when a node pulls it. Fetching the
-        // others would use up the registry's pull limit.
+        // For an external index, only the index itself is required. Each manifest that it lists is
+        // mirrored separately when a node pulls it, because fetching all of them would use up the
+        // registry's pull limit.
         let is_external_index = manifest.origin.is_some() && manifest.config.is_none();
         let blobs = if is_external_index { &[] } else { manifest.blobs.as_slice() };
         blobs.iter().map(|blob| (blob.digest.as_str(), blob.size)).chain([(digest, manifest.size)])

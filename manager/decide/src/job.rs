@@ -6,14 +6,15 @@
 //! created, even on nodes that join later. Each task records its run (`iteration`), and tasks of
 //! other runs are stopped. `restart` replaces failed tasks, and this module creates all others:
 //! each slot from 1 to `total` completes once, lowest first, at most `max_concurrent` at a time. A
-//! stopping task counts for as long as it may be running, so two runs never overlap.
+//! stopping task counts toward that limit for as long as it may be running, so two runs never
+//! overlap.
 //!
-//! A completion must not be lost when its task is deleted. A completed task therefore stays wanted,
-//! and is not reaped, until the job status that records it is committed to the log. The status is
-//! written as a whole from one view and never regresses, so each slot counts once despite leader
-//! changes and lost plans. Completions are recorded in batches, when there are more of them than
-//! tasks that may run at once, and at the end. This keeps status writes cheap and the number of
-//! tasks small, however large `total` is.
+//! A completion must not be lost when its task is deleted. A completed task therefore keeps its
+//! desired state, and is not reaped, until the job status that records it is committed to the log.
+//! The status is written as a whole from one view and never regresses, so each slot counts once
+//! despite leader changes and lost plans. Completions are recorded in batches: whenever the
+//! unrecorded completions outnumber the tasks that may run at once, and at the end of the run. This
+//! keeps status writes cheap and the number of tasks small, however large `total` is.
 
 mod run;
 mod slot_states;

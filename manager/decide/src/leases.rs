@@ -10,8 +10,8 @@ use cluster_types::{BlockOwner, Change, LeasedNames, Network, NetworkId, Network
 
 use crate::allocate::pools::Pools;
 
-/// The maximum number of named, leased addresses per network. Every host in the network receives
-/// all of them when one changes.
+/// The maximum number of leased addresses with DNS names per network. The limit is needed because
+/// any change sends the whole list to every host in the network.
 const MAX_NAMED_ADDRESSES: usize = 1_024;
 
 /// The reason why a lease request failed. Docker clients recognize the first words of each message.

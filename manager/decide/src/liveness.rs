@@ -34,11 +34,11 @@ const RESTART_GRACE: Duration = Duration::from_secs(60);
 const GRACE_PERIODS: u32 = 4;
 /// The allowed range of a cluster's node timeout.
 pub const NODE_TIMEOUTS: RangeInclusive<Duration> = MIN_GRACE..=Duration::from_secs(60 * 60);
-/// The number of heartbeats per configured node timeout. A longer timeout also makes the sessions
-/// tolerate longer pauses.
+/// The number of heartbeat periods in a configured node timeout. A longer timeout therefore also
+/// lengthens the period, so that sessions tolerate longer pauses.
 const TIMEOUT_PERIODS: u32 = 6;
-/// The longest heartbeat period derived from a node timeout. Agents notice a lost leader after two
-/// periods.
+/// The upper limit of a heartbeat period that is derived from the node timeout. It is needed
+/// because agents take two periods to notice a lost leader.
 const MAX_DERIVED_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
 /// The minimum time for which a node may miss heartbeats while its daemon's port still accepts
 /// connections.
@@ -52,9 +52,9 @@ const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 pub struct Presence {
     /// When this manager became the leader, by its clock.
     pub leader_since: Timestamp,
-    /// When this leader last received a message from each node. An entry may outlive its session,
-    /// and the grace period runs from that time. Without an entry, it runs from when the node was
-    /// marked disconnected.
+    /// When this leader last received a message from each node. A node's grace period starts at
+    /// this time, even if its session has since ended. For a node without an entry, the grace
+    /// period starts when the node was marked disconnected.
     pub sessions: BTreeMap<NodeId, Timestamp>,
     /// The time without heartbeats after which a node is down; see [`grace`].
     pub grace: Duration,

@@ -46,7 +46,8 @@ pub enum MembershipChange {
         /// The member's Raft ID.
         raft_id: u64,
     },
-    /// Transfers leadership because the leader must leave. The new leader then removes it.
+    /// Transfers leadership because the current leader must leave the group. The new leader then
+    /// removes the old one.
     TransferLeadership {
         /// A reachable voter that stays in the group.
         to: u64,
@@ -57,10 +58,12 @@ pub enum MembershipChange {
 /// change is safe now.
 ///
 /// The view must include everything committed before this leader's term. Otherwise a member missing
-/// from the view would be removed. A leader that must leave transfers leadership first, because its
-/// removal may already be half done, which blocks all other changes. Next, unreachable members are
-/// removed (which only lowers the majority), then new members are added, and finally reachable
-/// members are removed.
+/// from the view would be removed.
+///
+/// Changes are tried in this order. First, a leader that must leave transfers leadership, because
+/// its own removal may already be half done, which would block all other changes. Next, unwanted
+/// members that are unreachable are removed, which only lowers the majority. Then new members are
+/// added, and finally the remaining unwanted members are removed.
 #[must_use]
 pub fn next_change(view: &View, group: &RaftGroup) -> Option<MembershipChange> {
     let wanted = desired_voters(view);
@@ -85,8 +88,8 @@ fn transfer(wanted: &BTreeMap<u64, NodeId>, group: &RaftGroup) -> Option<Members
     (!wanted.contains_key(&group.own)).then_some(MembershipChange::TransferLeadership { to: *heir })
 }
 
-/// Returns the Raft IDs that should be voters: those of nodes with the manager role and a Raft
-/// membership.
+/// Returns the Raft IDs that should be voters. These belong to the nodes that have the manager role
+/// and a Raft membership.
 fn desired_voters(view: &View) -> BTreeMap<u64, NodeId> {
     let managers = view.nodes().filter(|node| node.spec.role == Role::Manager);
     managers.filter_map(|node| Some((node.manager.as_ref()?.raft_id, node.id))).collect()

@@ -40,13 +40,13 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     }
 }
 
-/// Returns whether a task must move to another node. A task on a lost node is not migrated,
-/// although it may be replaced.
+/// Returns whether a task must move to another node. Returns false for a task on a lost node, which
+/// `enforce` handles instead.
 pub(crate) fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
     // Few nodes are drained, so most tasks need no node lookup.
     let is_asked = task.relocate || task.node.is_some_and(|node| draft.view.is_drained(node));
-    // A task that returned to its volume after a canceled volume move starts before it is
-    // considered again.
+    // After a canceled volume move, a task returns to the node that has its volume. Let it start
+    // there before trying to move it again.
     let comes_back = || task.status.state < TaskState::Running && draft.view.has_canceled_volume_move(task);
     is_asked && is_live(task) && task.holds_resources() && !comes_back() && !enforce::is_lost(task.node.and_then(|node| draft.node(node)))
 }
@@ -102,8 +102,8 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
         return is_updated();
     }
     let is_replaced = staying.iter().any(|task| task.status.is_serving());
-    // Keep the newest task that serves traffic, or else the oldest, which has had the most time to
-    // become ready.
+    // Only one of the tasks that must move keeps running until the replacement is ready: the newest
+    // that serves traffic, or else the oldest, which has had the most time to become ready.
     let runs = || leaving.iter().filter(|task| task.status.state == TaskState::Running);
     let kept = runs().rfind(|task| task.status.is_serving()).or_else(|| runs().next());
     let deadline = kept.and_then(|task| deadline(draft, task));
@@ -126,8 +126,8 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
     }
 }
 
-/// Returns whether the slot has at most one wanted task, which need not move. This is the common
-/// case and must be cheap.
+/// Returns whether the slot has at most one task that should run, and that task can stay on its
+/// node. This is the common case, so the check must be cheap.
 fn has_nothing_to_move(draft: &Draft<'_>, slot: Slot<'_>) -> bool {
     let mut wanted = slot.wanted();
     let first = wanted.next();
@@ -210,8 +210,8 @@ fn start_replacement(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, o
     let newest = slot.newest();
     let ended = matches!(newest.status.state, TaskState::Complete | TaskState::Failed | TaskState::Rejected);
     let has_failed = newest.id != old.id && ended && newest.spec_version == spec_version;
-    // The replacement may have failed during its own delay. A missing image must not be retried in
-    // a tight loop.
+    // If the last replacement failed before its own restart delay had elapsed, wait for the rest of
+    // that delay. Otherwise a missing image would be retried in a tight loop.
     let until = newest.meta.created.plus(policy::delay(policy, newest.failures));
     if let Some(until) = policy::pending_until(policy, newest.failures, until, draft.now).filter(|_| has_failed) {
         return draft.wake(until, service.id);

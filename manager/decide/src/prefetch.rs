@@ -24,8 +24,8 @@ const LOOKAHEAD_BATCHES: usize = 3;
 /// The lookahead is extended until it covers at least this many nodes.
 const MIN_LOOKAHEAD_NODES: usize = 5;
 
-/// The images to prefetch, by updating service and node. A single writer keeps it current by
-/// applying events.
+/// The images to prefetch, keyed by the service being updated and then by node. A single writer
+/// keeps the plan current by applying events.
 #[derive(Debug, Default)]
 pub struct PrefetchPlan(BTreeMap<ServiceId, BTreeMap<NodeId, Arc<ImagePrefetch>>>);
 

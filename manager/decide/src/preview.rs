@@ -59,7 +59,8 @@ pub struct Preview {
     /// The state that the update would reach unattended; an update with canaries waits for
     /// promotion. `None` if no tasks are replaced.
     pub update: Option<UpdateState>,
-    /// Whether the simulation converged. If not, the counts cover only its beginning.
+    /// Whether the simulation converged. If not, the counts cover only the rounds that were
+    /// simulated.
     pub settles: bool,
 }
 

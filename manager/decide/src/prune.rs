@@ -2,8 +2,9 @@
 //! nothing needs them.
 //!
 //! The mark is a label in the replicated state, so any leader finishes the work. An object is
-//! needed while a service or a task uses it, and while a rollback is still likely: during an update
-//! away from it, and until all services of its stack have converged.
+//! needed while a service or a task uses it. It is also needed while a rollback to a spec that uses
+//! it is still likely: during an update from that spec, and until all services of the object's
+//! stack have converged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,13 +23,14 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     for object in candidates(view) {
         let Some(stack) = labels(&object).and_then(obsolete_in) else { continue };
         let key = object.key();
-        // A removal can be rejected without an event, so check again in either case.
+        // Check the object again in the next pass even if we remove it now, because a rejected
+        // removal produces no event.
         draft.recheck_pruning();
         let is_occupied = |network| has_addresses(view, network) || draft.changes_blocks(key);
         if object.network().is_some_and(is_occupied) || is_needed(draft, key, stack) {
             continue;
         }
-        draft.note(key, format!("removing it, because it is no longer part of stack {stack}"));
+        draft.note(key, format!("removing the object, because it is no longer part of stack {stack}"));
         // The version check protects an object that a concurrent deploy has added back.
         draft.push(Change::Remove { key, expect: Some(object.meta().version) });
     }
@@ -62,7 +64,8 @@ fn is_needed(draft: &Draft<'_>, key: ObjectKey, stack: &str) -> bool {
     let used_at = |service, version| view.spec(service, version).is_some_and(|spec| uses(spec, key));
     let is_update_base =
         |service: &Service| service.update.as_ref().is_some_and(|update| !update.state.is_completed() && used_at(service.id, update.base));
-    // The state machine checks the view, while the draft has the updates that this pass starts.
+    // Check both the view and the draft. The state machine validates the removal against the
+    // services in the view, but only the draft has the updates that this pass starts.
     if view.services().chain(draft.services()).any(|service| uses(&service.spec, key) || is_update_base(service)) {
         return true;
     }

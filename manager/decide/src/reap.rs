@@ -36,7 +36,7 @@ pub fn reap(view: &View) -> Vec<Change> {
 }
 
 /// Returns the deletions for one service, which may have been removed. The result changes only when
-/// its tasks, its spec or one of their nodes changes.
+/// the service's spec, its tasks or the nodes of those tasks change.
 #[must_use]
 pub fn reap_service(view: &View, service: ServiceId) -> Vec<Change> {
     let history = history_limit(view, service);
@@ -75,7 +75,7 @@ fn retention(view: &View, task: &Task) -> Retention {
         DesiredState::Ready | DesiredState::Running => Retention::Keep,
         // The task was never sent to a node.
         DesiredState::Shutdown | DesiredState::Remove if state < TaskState::Assigned => Retention::Delete,
-        // A global service's history belongs to its node.
+        // A global service keeps its history per node, so the history is deleted with the node.
         DesiredState::Shutdown if state.is_terminal() && task.slot == 0 && !has_node(view, task) => Retention::Delete,
         DesiredState::Shutdown if state.is_terminal() => Retention::History,
         DesiredState::Shutdown => Retention::Keep,

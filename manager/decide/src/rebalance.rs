@@ -1,12 +1,13 @@
 //! Rebalancing: evens out a service's replicas over its eligible nodes. It plans the fewest moves
-//! after which no spread-preference value and no node has two more replicas than another that has
-//! free capacity.
+//! that balance the service. A service is balanced when no node has at least two more replicas than
+//! a node with free capacity, and the same holds for the groups of nodes that the spread
+//! preferences define.
 //!
-//! It only selects the tasks to move. [`crate::moving`] replaces them, and `schedule` picks the
-//! nodes using the same counts. The control service proposes the moves ([`Move::change`]) when a
-//! user requests a rebalance. The pass does so for services with automatic rebalancing, once the
-//! service and the nodes have been stable for a while. Services placed by binpacking or affinities
-//! are skipped, as are those already being migrated or updated.
+//! This module only selects the tasks to move. [`crate::migration`] replaces them, and `schedule`
+//! picks the nodes using the same counts. The control service proposes the moves ([`Move::change`])
+//! when a user requests a rebalance. The pass proposes them for services with automatic
+//! rebalancing, once the service and the nodes have been stable for a while. Services placed by
+//! binpacking or affinities are skipped, and so are services that are being migrated or updated.
 
 mod spread;
 
@@ -96,7 +97,8 @@ fn apply_moves(draft: &mut Draft<'_>, service: &Service, moves: &[Move]) {
     }
 }
 
-/// Returns the services to check. Free capacity matters only to those that are waiting for it.
+/// Returns the services with automatic rebalancing that need a check. If a node changed, that is
+/// all of them. Otherwise it is only the services that changed or are waiting for capacity.
 fn candidates(draft: &Draft<'_>) -> Vec<Arc<Service>> {
     let asks = |service: &Arc<Service>| service.spec.task.placement.auto_rebalance;
     if draft.nodes_due().is_empty() {

@@ -1,9 +1,9 @@
-//! Restarts tasks that exited while still wanted, and ends restart delays.
+//! Restarts tasks that exited although they should run, and ends restart delays.
 //!
 //! The replacement is created immediately with the desired state `Ready`, so that it has a node and
 //! its image when the delay ends. The start time is stored in the task, so any leader can continue.
 //! The service's current restart policy applies, regardless of the task's spec. A task that is not
-//! restarted stays wanted, so its slot remains filled permanently.
+//! restarted keeps its desired state, so its slot remains filled permanently.
 //!
 //! A replacement can also fail during its delay, for example if its image is missing. The next task
 //! is not created until that delay has passed, so a missing image is not retried in a tight loop.
@@ -42,8 +42,8 @@ pub(crate) fn waits_until(service: &Service, task: &Task, now: Timestamp) -> Opt
     policy::pending_until(&service.spec.task.restart, task.failures, task.not_before?, now)
 }
 
-/// Restarts a slot whose wanted tasks have all finished, if the policy allows it. Only the last of
-/// those tasks is considered.
+/// Restarts a slot if all of its tasks that should run have finished and the policy allows a
+/// restart. The policy is applied only to the newest of those tasks.
 fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
     let Some(last) = slot.wanted().rfind(|task| task.status.state.is_terminal()) else { return };
     let lives = slot.wanted().any(|task| !task.status.state.is_terminal());
@@ -76,8 +76,9 @@ fn condition(service: &Service) -> RestartCondition {
     }
 }
 
-/// Returns the number of restarts so far (for a job, in the current run). The retained history may
-/// be shorter than the allowed attempts, so without a window the task's failure count is used too.
+/// Returns the number of restarts so far (for a job, in the current run). They are counted from the
+/// task history, which may hold fewer tasks than the policy allows attempts. If the policy has no
+/// window, the task's failure count therefore serves as a lower bound.
 fn attempts(service: &Service, slot: Slot<'_>, ended: &Task) -> u64 {
     let window = service.spec.task.restart.window;
     let of_spec = slot.0.iter().filter(|task| (task.spec_version, task.iteration) == (ended.spec_version, ended.iteration));

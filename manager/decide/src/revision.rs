@@ -12,7 +12,8 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
         let spec = view.spec(service.id, revision.spec_version);
         spec.is_some_and(|spec| {
             let mut spec = ServiceSpec { mode: service.spec.mode, ..ServiceSpec::clone(spec) };
-            // A release that was retried and failed again is rolled back past all of its attempts.
+            // If a failed release was retried, its revisions differ only in `force_update`. Ignore
+            // that field, so that the rollback skips all attempts at the release.
             if service.update.as_ref().is_some_and(|update| update.state == UpdateState::Paused) && has_release_before(view, service) {
                 spec.task.force_update = service.spec.task.force_update;
             }

@@ -85,8 +85,8 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
         RolloutVerdict::Continue => {
             let batch = advance::batch(draft, service, config, &mut status, &survey);
             store(draft, service, status.clone());
-            // Tasks are created after the status is written, so that a truncated plan never leaves
-            // tasks of an unrecorded update.
+            // Tasks are created after the status is written. If only part of the plan is applied,
+            // there are then no tasks of an update that was never recorded.
             for place in survey.stale.iter().take(batch) {
                 replace::replace(draft, service, config, place);
             }

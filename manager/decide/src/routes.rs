@@ -32,7 +32,8 @@ pub fn are_changed_by(event: &Event) -> bool {
     before != after
 }
 
-/// Returns the index of the first published port that routers need (80 or 443).
+/// Returns the index of the spec's first published port that conflicts with the routers, which
+/// listen on ports 80 and 443.
 pub(crate) fn conflicting_port(spec: &ServiceSpec) -> Option<usize> {
     spec.ports.iter().position(|port| port.protocol == Protocol::Tcp && Scheme::ALL.map(Scheme::port).contains(&port.published))
 }
@@ -63,8 +64,8 @@ pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
     service.spec.routes.iter().map(of_route).chain(troubles).collect()
 }
 
-/// Lists the reasons why a route does not work. A rollback or two concurrent changes can produce a
-/// state that validation would reject.
+/// Lists the reasons why a route does not work. These include conflicts that validation normally
+/// rejects, because a rollback or two concurrent changes can still produce them.
 fn problems(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
     let name = &service.spec.name;
     let rival = all(view).find(|(other, theirs)| other.spec.name < *name && theirs.match_key() == route.match_key());

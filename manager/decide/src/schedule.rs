@@ -52,8 +52,8 @@ pub(crate) use reschedule_check::RescheduleCheck;
 pub use service_stats::ServiceStats;
 pub use why::{Explanation, NodeExplanation, NodeVerdict, Score, SpreadLevel, Subject, failure_after_volume_move, why};
 
-/// The minimum interval between updates of an unschedulable reason, whose amounts change with every
-/// task that starts or stops.
+/// The minimum interval between updates of an unschedulable reason. A reason includes free amounts,
+/// which change with every task that starts or stops.
 const REASON_UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The scheduling result for one task.
@@ -171,7 +171,8 @@ fn decide_group(
     let is_sidecar = spec.task.sidecar_of().is_some();
     let (bound, free): (Vec<&Task>, Vec<&Task>) = ready.into_iter().partition(|task| task.node.is_some() || is_sidecar);
     decisions.extend(bound.into_iter().map(|task| placing.bind(task)));
-    // Volumes can bind each task to a different node.
+    // Tasks with volumes are scheduled one at a time, because volumes can bind each task to a
+    // different node.
     let alike = if has_volumes(spec) { 1 } else { free.len().max(1) };
     free.chunks(alike).for_each(|alike| placing.spread(alike, decisions));
 }
@@ -199,7 +200,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
         if has_volumes(self.spec) { self.volumes(task).blocked_by_writer() } else { None }
     }
 
-    /// Schedules a task that is bound to a node: its own, or that of its network parent.
+    /// Schedules a task that is bound to a node, either directly or through its network parent.
     fn bind(&mut self, task: &Task) -> Decision {
         self.demand.ties = self.volumes(task).affinities();
         let companion = self.spec.task.sidecar_of().map(|name| sidecar::network_parent(self.draft, name, task)).transpose();
@@ -289,7 +290,8 @@ fn record_task_reason(draft: &mut Draft<'_>, task: &Task, reason: &str) {
     }
 }
 
-/// Schedules a wake-up for when the task may abandon the volumes of a lost node.
+/// Schedules a wake-up for the time when the task may abandon its volumes on a lost node and start
+/// with empty volumes.
 fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
     let Some(policy) = draft.spec_of(task).map(|spec| spec.task.on_node_lost) else { return };
     let NodeLossPolicy::Fresh { .. } = policy else { return };

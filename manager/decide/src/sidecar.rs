@@ -29,8 +29,9 @@ fn has_ended(task: &Task) -> bool {
     !task.should_run() || task.status.state.is_terminal()
 }
 
-/// Returns the task whose network a sidecar task should share, or the reason why there is none. Of
-/// two tasks in a slot, it picks the one that stays.
+/// Returns the task whose network a sidecar task should share, or the reason why there is none. If
+/// the parent's slot has two running tasks, prefers the task that is not being moved, then the
+/// newer task.
 pub(crate) fn network_parent(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Arc<Task>, String> {
     let service = draft.view.service_by_name(name).and_then(|service| draft.service(service.id));
     let service = service.ok_or_else(|| format!("shares the network of service {name}, which does not exist"))?;
@@ -50,8 +51,8 @@ pub(crate) fn network_parent(draft: &Draft<'_>, name: &str, task: &Task) -> Resu
     }
 }
 
-/// Returns why a service's network cannot be shared. Sharing host networking would grant access to
-/// the host.
+/// Returns the reason if a service's network cannot be shared. Host networking cannot be shared,
+/// because that would give the sidecar access to the host.
 pub(crate) fn sharing_error(service: &Service) -> Option<String> {
     let name = &service.spec.name;
     match &service.spec.task.network {

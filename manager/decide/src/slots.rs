@@ -1,7 +1,7 @@
 //! Groups a service's tasks by slot. For a global service, each node is a slot.
 //!
-//! A slot has at most one wanted task, or two during a start-first update or a migration. Its other
-//! tasks are its history.
+//! A task is wanted as long as its desired state is `Ready` or `Running`. A slot has at most one
+//! wanted task, or two during a start-first update or a migration. Its other tasks are its history.
 
 use std::sync::Arc;
 
@@ -50,13 +50,13 @@ impl<'a> Slot<'a> {
         SlotKey::of(&self.0[0])
     }
 
-    /// Returns the wanted tasks, oldest first.
+    /// Returns the tasks whose desired state is `Ready` or `Running`, oldest first.
     pub(crate) fn wanted(self) -> impl DoubleEndedIterator<Item = &'a Arc<Task>> {
         self.0.iter().filter(|task| task.should_run())
     }
 
-    /// Returns whether the slot has a wanted task. A finished task counts too, because the restart
-    /// policy decides whether to replace it.
+    /// Returns whether the slot has a task that should run. That task may have finished, in which
+    /// case the restart policy decides whether to replace it.
     pub(crate) fn is_filled(self) -> bool {
         self.wanted().next().is_some()
     }

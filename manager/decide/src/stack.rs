@@ -26,8 +26,8 @@ use crate::validate::{self, Problem};
 
 pub use anonymous::ephemeral_paths;
 
-/// The label that records the replica count that the files last requested. While they request the
-/// same count, manual scaling is preserved.
+/// The label that records the replica count that the compose files last requested. Manual scaling
+/// is preserved as long as the files request the same count.
 const REQUESTED_REPLICAS_LABEL: &str = "cluster.stack.replicas";
 
 /// The desired state of a stack.
@@ -41,8 +41,9 @@ pub struct StackSpec {
     pub services: Vec<StackService>,
     /// Whether to keep the stack's existing services that are not listed.
     pub keeps_others: bool,
-    /// If set, the stack's secrets and configs other than these, and its networks that are not
-    /// listed, are removed once nothing needs them. If `None`, all of them are kept.
+    /// If set, enables pruning and lists the secrets and configs to keep. The stack's other secrets
+    /// and configs, and its networks that are not in `networks`, are removed once nothing needs
+    /// them. If `None`, nothing is pruned.
     pub prune_except: Option<Vec<(FileKind, String)>>,
 }
 
@@ -82,7 +83,8 @@ pub struct StackService {
 pub struct Plan {
     /// The changes to propose, as one log entry.
     pub changes: Vec<Change>,
-    /// A description of each change for users, in the same order, except for the changes to marks.
+    /// A description of each change for users, in the same order. Changes that only mark or unmark
+    /// an object as obsolete have no description.
     pub steps: Vec<PlanStep>,
     /// Whether the last changes mark or unmark objects as obsolete.
     pub changes_marks: bool,
@@ -329,8 +331,8 @@ impl StackDraft<'_> {
     }
 }
 
-/// Keeps the old initial contents of volumes that already exist. They are already populated, so new
-/// contents are no reason to replace tasks.
+/// Keeps the old spec's initial contents for volumes that already exist. Such a volume is already
+/// populated, so changed initial contents must not cause its tasks to be replaced.
 fn keep_volume_seeds(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
     let (mounts, values) = (&new.task.container.mounts, &mut new.task.container.values);
     let is_there = |mount: &&Mount| match &mount.kind {

@@ -1,6 +1,7 @@
-//! Determines which secrets and configs a node must hold: only those of the tasks that it is about
-//! to start. A running container already has its files, so the node then drops them. The dispatcher
-//! calls this for each open session, and for each event to find the session to update.
+//! Determines which secrets and configs a node must hold. A node needs them only for the tasks that
+//! it is about to start. Once a container runs, it already has its files, so the node drops the
+//! data. The dispatcher calls this module for each open session, and for each event to find the
+//! session to update.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -24,8 +25,9 @@ pub fn for_node(view: &View, node: NodeId, told: &Assignments) -> SyncSet<FileCo
     all.map(|value| (value.key, Arc::new(value))).collect()
 }
 
-/// Returns the node that must drop a secret or config because a task started or finished. Such a
-/// status report changes nothing else that the node is sent.
+/// Returns the node that must drop a secret or config because a task started or finished. This
+/// needs its own check, because such a status report does not change any other data that is sent to
+/// the node.
 #[must_use]
 pub fn affected_node(event: &Event, view: &View) -> Option<NodeId> {
     let task = event.after().and_then(Object::task)?;

@@ -156,8 +156,9 @@ impl State {
         }
     }
 
-    /// Validates a new service. Its revision can only exist already if one entry creates, uses and
-    /// removes the same service, which no plan or user request does.
+    /// Validates a new service. A revision for this service and log index can already exist only if
+    /// one entry creates, uses and removes the service and then creates it again. No plan or user
+    /// request does that, but we reject it anyway.
     fn check_new_service(&self, service: &Service, stamp: Stamp) -> Result<(), Rejection> {
         let key = ObjectKey::Service(service.id);
         if self.revisions.get(service.id, stamp.index).is_some() {

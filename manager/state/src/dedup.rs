@@ -10,7 +10,7 @@ use cluster_types::{Rejection, RequestId};
 use imbl::{OrdMap, Vector};
 
 /// The number of requests whose outcomes are cached. A proposal is retried for only a few seconds,
-/// far less time than 10,000 further requests take.
+/// and it takes far longer for 10,000 newer requests to evict it.
 pub const DEDUP_CAPACITY: usize = 10_000;
 
 /// The result of each change in an entry.

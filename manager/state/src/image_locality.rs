@@ -12,7 +12,7 @@ use crate::revisions::Revisions;
 /// The first half of a digest, which is enough to distinguish images.
 type ImageKey = u128;
 
-/// The number of tasks that show that a node has an image.
+/// For each image and node, the number of tasks whose progress shows that the node has the image.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ImageLocality(OrdMap<(ImageKey, NodeId), u32>);
 
@@ -28,8 +28,8 @@ impl ImageLocality {
     /// exist.
     pub(crate) fn apply_event(&mut self, event: &Event, revisions: &Revisions) {
         let (before, after) = (event.before.as_ref().and_then(Object::task), event.after().and_then(Object::task));
-        // Nothing else can affect the index: a task's revision never changes, and its node is set
-        // only once.
+        // The index changes only if `has_pulled_image` changes, because a task's revision never
+        // changes and its node is set only once.
         if before.is_some_and(has_pulled_image) == after.is_some_and(has_pulled_image) {
             return;
         }

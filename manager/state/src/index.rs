@@ -231,8 +231,8 @@ impl<R: Unique> Index<R> for ByName<R> {
 pub(crate) struct TaskIndex {
     slots: OrdSet<(ServiceId, u64, TaskId)>,
     nodes: OrdSet<(NodeId, TaskId)>,
-    /// The number of tasks on each node. Every pass lists the nodes that have tasks, and skipping
-    /// through the task set for that would dominate its run time.
+    /// The number of tasks on each node. Every pass lists the nodes that have tasks, and deriving
+    /// that list from `nodes` would dominate the run time of the pass.
     counts: OrdMap<NodeId, u32>,
     sidecars: OrdSet<TaskId>,
 }
@@ -256,7 +256,7 @@ impl TaskIndex {
         self.nodes.range((node, MIN_TASK_ID)..=(node, MAX_TASK_ID)).map(|&(_, task)| task)
     }
 
-    /// Returns each service that has a task, once. Skips from service to service instead of
+    /// Returns the distinct services that have tasks. Skips from service to service instead of
     /// visiting every task.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
         let first = self.slots.get_min().map(|(service, _, _)| *service);
@@ -269,7 +269,7 @@ impl TaskIndex {
         self.sidecars.iter().copied()
     }
 
-    /// Returns each node that has a task, once.
+    /// Returns the distinct nodes that have tasks.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.counts.keys().copied()
     }

@@ -22,8 +22,8 @@ type HostPort = (u16, Protocol);
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct UsageIndex {
     nodes: OrdMap<NodeId, NodeUsage>,
-    /// The number of tasks that hold each port. The scheduler keeps this at one; it is not enforced
-    /// here.
+    /// The number of tasks that hold each port. The scheduler never assigns a port twice, but the
+    /// state machine does not enforce that, so we keep a count.
     ports: OrdMap<(NodeId, HostPort), u32>,
 }
 

@@ -28,7 +28,8 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
             check_current(service, *from)?;
             let spec = revisions.get(service.id, *to).ok_or_else(|| format!("spec version {} is not in its history", to.0))?;
             roll_back(service, *to, &Arc::clone(spec), author, stamp)?;
-            // Jobs have no rolling update: the restored spec starts a new run.
+            // Clear the update status of a job. Jobs have no rolling updates; the restored spec
+            // starts a new run instead.
             service.update = service.update.take().filter(|_| !service.spec.mode.is_job());
         }
         ServiceStep::Renew { object, number, author } => {
@@ -207,8 +208,8 @@ fn apply_canary_verdict(service: &mut Service, verdict: &str, promotes: bool, st
     Ok(())
 }
 
-/// Checks that a job's status only moves forward. Settled work must stay settled, because the tasks
-/// that prove it may already have been removed.
+/// Checks that a job's status only moves forward. A slot that is recorded as finished must stay
+/// finished, because its tasks may already have been removed.
 fn check_job_progress(service: &Service, job: &JobStatus) -> Result<(), String> {
     let found = service.job.clone().unwrap_or_default();
     if job.iteration < found.iteration {

@@ -16,8 +16,8 @@ use crate::dedup::Outcomes;
 use crate::removed_nodes::RemovedNode;
 use crate::{State, codec};
 
-/// The supported snapshot formats. The second is used if the state has named objects, which
-/// versions that only support the first would drop.
+/// The supported snapshot formats. `FORMAT_WITH_NAMED` is used if the state has named objects,
+/// because a version that supports only `FORMAT` would silently drop them.
 const FORMAT: u8 = 3;
 const FORMAT_WITH_NAMED: u8 = 4;
 const HEADER_LEN: usize = 5;

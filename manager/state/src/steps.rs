@@ -123,8 +123,8 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
     if (new.content.kind(), &new.name) != (named.content.kind(), &named.name) {
         return Err("its name and kind cannot be changed".to_owned());
     }
-    // Keep the content of secrets and configs, whose versions are written individually and must
-    // stay while in use. Keep the content of volumes as well.
+    // An update never replaces the content of a secret, config or volume. Secret and config
+    // versions are written by separate steps and must be kept while they are in use.
     let content = match &named.content {
         NamedContent::Value(_) | NamedContent::Volume(_) => named.content.clone(),
         NamedContent::Token(_)

@@ -132,8 +132,9 @@ pub(crate) fn spec_with_version(service: &Service, object: NamedId, number: u64)
     }
     let mut spec = ServiceSpec::clone(&service.spec);
     spec.task.container.set_file_version(object, number);
-    // Canary settings apply to a single update, so reset them. A plain canary count is kept,
-    // because log entries written by earlier versions were applied that way.
+    // Canary analysis and traffic share settings apply to a single update, so we reset them once
+    // that update is over. A canary count without those settings is kept, because earlier versions
+    // kept it when they applied such log entries.
     let is_over = service.update.as_ref().is_none_or(|update| update.promoted || update.state.is_completed());
     if is_over && (spec.update.judge.is_some() || spec.update.canary_share.is_some()) {
         spec.update = spec.update.with_canaries_of(UpdateConfig::default());

@@ -29,7 +29,7 @@ impl View {
         self.state.index
     }
 
-    /// Returns the timestamp that the leader gave that entry.
+    /// Returns the timestamp that the leader gave the last entry included in the view.
     #[must_use]
     pub fn time(&self) -> Timestamp {
         self.state.time
@@ -307,7 +307,7 @@ impl View {
         self.state.stock.nodes_with(image)
     }
 
-    /// Returns each host port that is in use by a task once, ordered by node.
+    /// Returns the distinct host ports that tasks use on each node, ordered by node.
     pub fn host_ports_in_use(&self) -> impl Iterator<Item = (NodeId, (u16, Protocol))> {
         self.state.loads.ports()
     }
@@ -325,13 +325,13 @@ impl View {
         self.state.clone()
     }
 
-    /// Returns each service that has tasks once, ordered by id. This includes removed services
+    /// Returns the distinct services that have tasks, ordered by id. This includes removed services
     /// whose tasks still exist.
     pub fn services_of_tasks(&self) -> impl Iterator<Item = ServiceId> {
         self.state.tasks.index().services()
     }
 
-    /// Returns each node that a task refers to once, ordered by id. This includes removed nodes
+    /// Returns the distinct nodes that tasks refer to, ordered by id. This includes removed nodes
     /// whose tasks still exist.
     pub fn nodes_of_tasks(&self) -> impl Iterator<Item = NodeId> {
         self.state.tasks.index().nodes()

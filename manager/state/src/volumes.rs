@@ -44,8 +44,8 @@ impl State {
         missing.map_or(Ok(()), |id| Err(refusal(task, format!("volume {id} no longer exists"))))
     }
 
-    /// Checks that a task has a volume for each one in its spec, and that they can be used on
-    /// `node`.
+    /// Checks that a task has been given a volume for each named volume in its spec, and that these
+    /// volumes can be used on `node`.
     pub(crate) fn check_task_volumes(&self, task: &Task, node: NodeId) -> Result<(), Rejection> {
         let named = self.revisions.get(task.service, task.spec_version).map_or(0, |spec| spec.task.container.volumes().count());
         if named != task.volumes.len() {
@@ -97,8 +97,8 @@ impl State {
         })
     }
 
-    /// Checks that a volume can be placed on a node. It cannot leave its current node while that
-    /// node is up or a task is waiting for it.
+    /// Checks that a volume can be placed on a node. A volume cannot leave its current node while
+    /// that node is up, or while a task is waiting for that node to return.
     pub(crate) fn check_volume_placement(&self, id: NamedId, node: NodeId) -> Result<(), Rejection> {
         let refuse = |reason: String| Err(Rejection::Refused { key: ObjectKey::Named(id), reason });
         let Some((_, volume)) = self.volume(id) else { return refuse("it is not a volume".to_owned()) };

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{BlockOwner, Change, Network, NetworkId, NetworkStep, TaskAddress, bug};
 
-/// The number of owners whose blocks are found by separate scans before all owners are indexed at
-/// once.
+/// The threshold for switching from scans to an index. A network's blocks are scanned once for each
+/// of the first few owners that are looked up. The next lookup indexes the blocks of all owners.
 const MAX_SINGLE_OWNER_SCANS: usize = 4;
 
-/// The networks that a pass has loaded, and the block changes that it needs, in order. These
-/// changes must precede any change that uses the blocks.
+/// The address allocator of one pass. Holds the networks loaded so far and an ordered list of block
+/// claims and releases, which must be applied before any change that uses those blocks.
 #[derive(Default)]
 pub(crate) struct Pools {
     networks: BTreeMap<NetworkId, Pool>,
@@ -65,7 +65,8 @@ struct FreeAddress {
 
 impl Pools {
     /// Allocates an address in each network from the owner's blocks. `seed` determines where the
-    /// search starts. Deriving it from an ID makes it unlikely that a freed address is reused soon.
+    /// search starts. Callers derive the seed from an ID, which makes it unlikely that a freed
+    /// address is reused soon.
     pub(crate) fn take(
         &mut self,
         view: &View,
@@ -250,7 +251,8 @@ impl Pool {
         (!self.free.is_empty()).then_some(if is_from_end { self.free.end.saturating_sub(1) } else { self.free.start })
     }
 
-    /// Returns the cost to an owner of losing an unused block.
+    /// Ranks how much it costs an owner to lose an unused block: 0 for a removed node, 1 for an
+    /// owner with other blocks, and 2 for an owner's only block.
     fn reclaim_cost(&mut self, view: &View, owner: BlockOwner) -> u8 {
         let is_gone = matches!(owner, BlockOwner::Node(node) if view.node(node).is_none());
         if is_gone { 0 } else { 2 - u8::from(self.owned(owner).len() > 1) }

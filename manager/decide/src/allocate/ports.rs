@@ -83,8 +83,8 @@ impl PortAllocator {
         self.record(service, PublishedPort { published, ..*port })
     }
 
-    /// Returns the name of another service that has the port, or the service that got it in this
-    /// pass.
+    /// Returns the name of the service that holds the port: either another service that already
+    /// publishes it, or any service that was allocated it earlier in this pass.
     fn holder(&self, draft: &Draft<'_>, own: ServiceId, (number, protocol): Port) -> Option<String> {
         let holder = draft.view.service_publishing(number, protocol).filter(|holder| holder.id != own && !bug!(PortTwice));
         holder.map(|holder| holder.spec.name.clone()).or_else(|| self.given.get(&(number, protocol)).cloned())

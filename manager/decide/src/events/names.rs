@@ -1,6 +1,6 @@
 //! Maps the IDs in state changes to names for events. The map is updated from the changes
-//! themselves, so every manager uses the same names whenever it processes them, and the last tasks
-//! of a removed service still have its name.
+//! themselves, so every manager uses the same names, no matter when it processes a change. Events
+//! about the last tasks of a removed service can also still show the service's name.
 
 use std::collections::{BTreeMap, VecDeque};
 

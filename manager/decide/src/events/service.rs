@@ -95,7 +95,8 @@ fn changed_run(service: &Service, before: &Service) -> Option<EventDetails> {
     (!is_known).then(|| EventDetails::new("update", format!("a scheduled run was {}", last.outcome)))
 }
 
-/// Describes a new shortage of nodes, addresses or ports. Recovery shows up as task events.
+/// Describes a new shortage of nodes, addresses or ports. The end of a shortage needs no event,
+/// because the events of the tasks show it.
 fn changed_shortage(service: &Service, before: &Service) -> Option<EventDetails> {
     let is_new = |reason: &str| before.unplaced.iter().all(|unplaced| unplaced.reason != reason);
     let no_node = service.unplaced.iter().find(|unplaced| is_new(&unplaced.reason));

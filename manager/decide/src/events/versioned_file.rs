@@ -10,7 +10,8 @@ pub(super) fn describe(named: &Named, before: Option<&Named>, is_gone: bool) -> 
     let told = match values.newest().map(|value| value.number) {
         _ if is_gone => EventDetails::new("remove", "removed"),
         _ if before.is_some_and(|before| before.labels != named.labels) => EventDetails::new("update", "updated: labels"),
-        // The first version is in the same log entry, and produces the event.
+        // The object was just created and has no version yet. Its first version follows in the same
+        // log entry and produces the `create` event.
         None => return None,
         Some(1) => EventDetails::new("create", "created"),
         Some(number) => EventDetails::new("update", format!("updated to version {number}")).with("version", number),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_state::View;
 use cluster_types::{Change, Named, NamedKind, ObjectKey, ServiceSpec, Timestamp};
 
-/// A manifest less than an hour old may be part of a push in progress.
+/// How long a new manifest is protected from pruning, because it may be part of a push in progress.
 const GRACE_MS: u64 = 60 * 60 * 1000;
 /// The maximum number of manifests removed by one call.
 const MAX_PRUNE_BATCH: usize = 1_000;

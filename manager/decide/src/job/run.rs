@@ -51,8 +51,9 @@ pub(super) fn next(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotSta
     status
 }
 
-/// Returns whether the spec requires a run, because it is the first or the task spec changed.
-/// `before` is the last spec that was evaluated.
+/// Returns whether the spec requires a new run. An unscheduled job runs when it is created and when
+/// its task spec changes. A scheduled job runs early only if the update is forced. `before` is the
+/// last spec that was evaluated.
 fn spec_requires_run(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bool {
     let task = &service.spec.task;
     match (&service.spec.schedule, before) {

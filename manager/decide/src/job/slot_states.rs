@@ -79,8 +79,8 @@ impl JobSlotStates {
     }
 }
 
-/// Returns whether a slot could get another task. A slot on an unavailable node may be retried when
-/// the node returns.
+/// Returns whether a slot could get another task now. If the slot's node is unavailable, its
+/// failure does not count as permanent, because the task may be retried when the node returns.
 fn can_run_task(draft: &Draft<'_>, service: &Service, place: SlotKey) -> bool {
     let takes = |node: &Arc<Node>| node.is_schedulable() && constraint::is_eligible(node, &service.spec.task.placement);
     place.node.is_none_or(|node| draft.node(node).is_some_and(takes))

@@ -39,8 +39,8 @@ fn is_replacement(task: &Task, other: &Arc<Task>) -> bool {
     task.slot > 0 && other.id != task.id && other.node != task.node && other.should_run() && !other.status.state.is_terminal()
 }
 
-/// Returns why a task has no working replacement: it cannot be scheduled, or the last attempt
-/// failed.
+/// Returns why a task has no working replacement: either the replacement cannot be scheduled, or
+/// the last replacement failed.
 fn blocking_reason(view: &View, task: &Task, replacement: Option<&Arc<Task>>) -> Option<String> {
     if let Some(reason) = replacement.and_then(|replacement| replacement.unschedulable_reason()) {
         return Some(reason.to_owned());

@@ -35,8 +35,8 @@ impl AffectedNodes {
     }
 }
 
-/// The nodes affected by one event. Thousands of tasks may share a network, whose members are then
-/// looked up only once.
+/// The nodes affected by one event. A network's members are represented by the network's ID, so
+/// that they are looked up only once even if thousands of its tasks change.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Audience {
     All,
@@ -74,8 +74,9 @@ fn of_event(event: &Event, view: &View) -> Vec<Audience> {
     }
 }
 
-/// Every view lists all peers. A node's readiness matters only to the nodes that send traffic to
-/// its tasks.
+/// Returns the nodes that a node change affects. A change to the peer entry affects all nodes,
+/// because every view lists all peers. A change in readiness affects only the nodes that send
+/// traffic to the node's tasks.
 fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Audience> {
     let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node));
     if before.map(peer) != after.map(peer) {
@@ -87,8 +88,9 @@ fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Audi
     view.tasks_on_node(id).filter(|task| takes_traffic(task)).flat_map(|task| senders(view, task)).collect()
 }
 
-/// Every view lists the peers' blocks, and a network's members also get its DNS names. A network's
-/// name and subnet never change.
+/// Returns the nodes that a network change affects. A change to the nodes' blocks affects all
+/// nodes, because every view lists the peers' blocks. A change to DNS names affects only the
+/// network's members. A network's name and subnet never change.
 fn of_network(before: Option<&Network>, after: Option<&Network>) -> Vec<Audience> {
     let of_nodes = |network: &Network| {
         let blocks = network.blocks.iter().filter(|(_, owner)| owner.node().is_some());
@@ -129,8 +131,9 @@ fn rollout_stage(service: &Service) -> impl PartialEq + use<> {
     (service.spec_version, service.update.as_ref().map(|update| (update.state, update.promoted)))
 }
 
-/// A task affects its own node when it attaches or detaches, and its senders when it starts or
-/// stops receiving traffic.
+/// Returns the nodes that a task change affects: the task's own node when the task attaches to or
+/// detaches from its networks, and the nodes that send to it when it starts or stops receiving
+/// traffic.
 fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Audience> {
     let changing = |is: fn(&Task) -> bool| before.into_iter().chain(after).filter(move |_| before.is_some_and(is) != after.is_some_and(is));
     let own = changing(is_attached).filter_map(|task| task.node).map(Audience::Node);

@@ -54,8 +54,8 @@ impl Fabric {
     }
 
     /// Applies the events since the fabric was built or last updated. `view` must include these
-    /// events. If it includes later ones, they must be passed in the next call. Unchanged items
-    /// keep their identity.
+    /// events. If `view` also includes later events, those must be passed in the next call.
+    /// Unchanged items keep the same `Arc`.
     pub fn apply_events(&mut self, view: &View, events: &[Event]) {
         let mut services = BTreeSet::new();
         let mut blocks_moved = false;
@@ -205,8 +205,8 @@ fn is_ready(object: &Object) -> bool {
     object.node().is_some_and(node_is_ready)
 }
 
-/// Returns whether a task event starts or stops the task's traffic. Nothing else that a view
-/// contains about a task ever changes.
+/// Returns whether a task starts or stops receiving traffic with this event. No other task change
+/// matters, because the task fields that appear in views never change.
 fn changes_traffic(event: &Event) -> bool {
     let takes = |object: &Object| object.task().is_some_and(takes_traffic);
     event.before.as_ref().is_some_and(takes) != event.after().is_some_and(takes)

@@ -19,7 +19,8 @@ pub(super) struct PreparedService {
     whole: Arc<ViewItem>,
     /// The service with only its first network, for nodes that only forward ingress traffic.
     first: Arc<ViewItem>,
-    /// Endpoints that only their own node may use, because that node is not ready and others are.
+    /// Endpoints on nodes that are not ready, by node. They are hidden from other nodes as long as
+    /// the service has an endpoint on a ready node.
     hidden: BTreeMap<NodeId, Vec<(NetworkId, EndpointView)>>,
 }
 

@@ -8,15 +8,15 @@ use cluster_types::{Event, FileContent, FormatVersion, NamedContent, Node, Objec
 
 use crate::{certificates, routes};
 
-/// Only this many of the newest challenges are served, because orders accumulate while an ACME
-/// server is failing and the item must fit in one message.
+/// The maximum number of ACME challenges served; the newest are kept. Orders accumulate while an
+/// ACME server is failing, and all challenges must fit in one message.
 const MAX_CHALLENGES: usize = 500;
 
 /// The routing settings, challenge responses and certificates, built once for all nodes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct RouterData {
-    /// `None` if everything has its default value, because nodes that run an older version cannot
-    /// read the item.
+    /// The view item with the routing settings and challenges. It is `None` if all values are the
+    /// defaults, because nodes that run an older version cannot read the item.
     item: Option<Arc<ViewItem>>,
     certificates: Arc<SyncSet<FileContent>>,
 }

@@ -31,8 +31,8 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, replicas: u64)
     }
 }
 
-/// Returns whether an empty slot lost its task to a failure. A slot that was scaled away keeps no
-/// history.
+/// Returns whether an empty slot still has tasks that are kept as history, which means that it lost
+/// its task to a failure. Scaling down marks all of a slot's tasks for removal.
 fn has_history(slot: Slot<'_>) -> bool {
     slot.0.iter().any(|task| task.desired < DesiredState::Remove)
 }
@@ -86,8 +86,9 @@ fn surplus_slots<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) 
     ranked.into_iter().skip(keep).map(|(_, slot)| slot).collect()
 }
 
-/// Ranks a slot by the number of better slots on its node. A slot without a node, with several
-/// tasks or with a task that must move ranks last.
+/// Returns a slot's position among the slots on the same node, counting them in `seen`. Slots with
+/// a higher rank are removed first. A slot without a node, with several tasks or with a task that
+/// must move gets the highest rank.
 fn rank(draft: &Draft<'_>, slot: Slot<'_>, seen: &mut BTreeMap<NodeId, u64>) -> u64 {
     let mut wanted = slot.wanted();
     let (Some(task), None) = (wanted.next(), wanted.next()) else { return u64::MAX };

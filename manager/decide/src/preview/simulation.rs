@@ -59,7 +59,8 @@ impl Simulation {
         self.apply(vec![change]).into_iter().collect()
     }
 
-    /// Alternates passes and nodes until nothing changes. Returns whether the simulation converged.
+    /// Alternates between running a pass and simulating the nodes until nothing changes. Returns
+    /// whether the simulation converged.
     pub(super) fn run_to_convergence(&mut self) -> bool {
         for _ in 0..MAX_ROUNDS {
             let view = self.state.view();
@@ -79,8 +80,8 @@ impl Simulation {
         false
     }
 
-    /// Returns whether advancing time would make progress: an update is running and no task is
-    /// unschedulable, which would block the update until it times out.
+    /// Returns whether advancing the clock would make progress, which requires a running update and
+    /// no unschedulable task. An unschedulable task would block the update until it times out.
     fn is_update_progressing(&self) -> bool {
         let view = self.state.view();
         let update = view.service(self.service).and_then(|service| service.update.as_ref());

@@ -137,8 +137,8 @@ impl Spread {
     }
 }
 
-/// Returns whether the service is placed by task counts alone, not by its data, and is not being
-/// updated.
+/// Returns whether the service can be rebalanced: it is not being updated, and its placement
+/// depends only on task counts, not on volumes, affinities or a network parent.
 fn can_rebalance(service: &Service) -> bool {
     let placement = &service.spec.task.placement;
     matches!(service.spec.mode, ServiceMode::Replicated { .. })

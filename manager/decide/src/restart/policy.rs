@@ -14,8 +14,9 @@ pub(crate) const STABLE_RUN_TIME: Duration = Duration::from_secs(10);
 /// The minimum delay from the second consecutive failure on, so that a crash loop cannot flood the
 /// log.
 pub(crate) const CRASH_LOOP_DELAY: Duration = Duration::from_secs(1);
-/// The minimum delay doubles too, up to at least this value. A task that fails immediately costs up
-/// to eight log writes for its creation, scheduling and reports.
+/// The crash loop delay doubles with each failure up to this value, or up to the policy's cap if
+/// that is higher. The value is chosen because a task that fails immediately costs up to eight log
+/// writes for its creation, scheduling and status reports.
 const CRASH_LOOP_DELAY_CAP: Duration = Duration::from_secs(8);
 /// Jitter adds at most the delay divided by this number.
 const JITTER_DIVISOR: u32 = 10;

@@ -67,10 +67,12 @@ fn available_parallelism(
     }
 }
 
-/// Returns how many more slots may be updated until the first batch has proved itself, so that a
-/// release that crashes after a few seconds costs only one batch. Each task of the batch must serve
-/// for the monitor period or pass its health checks. There is no limit after that, if the failure
-/// action is `continue`, or during a rollback.
+/// Limits an update to its first batch until that batch has proved healthy, so that a release that
+/// crashes after a few seconds costs only one batch. Returns the maximum number of slots in flight.
+///
+/// The batch is healthy once each of its tasks has served for the monitor period or passed its
+/// health checks. No limit applies after that, during a rollback, or if the failure action is
+/// `continue`.
 fn first_batch_limit(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -136,8 +138,8 @@ fn complete(
     (status.completed, status.not_before) = (Some(now), None);
 }
 
-/// Adds a note to the status message, once, if start-first order is not possible. The stored
-/// message is searched for the note, so its text must not change.
+/// Adds a note to the status message if start-first order is not possible. To add the note only
+/// once, we search the stored message for it, so its text must not change.
 fn note_order_change(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
     const STOP_FIRST_NOTE: &str = "; old tasks stop first, because ";
     match replace::why_stop_first(draft, service, config) {

@@ -24,14 +24,15 @@ pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateCo
         draft.stop(task);
     }
     let starts_first = runs.is_some() && config.order == UpdateOrder::StartFirst && why_stop_first(draft, service, config).is_none();
-    // A task on a lost node is still wanted, although it may not be running.
+    // `runs` is checked separately, because `may_run` is false for a running task on a lost node.
+    // The new task must still wait until that task has been told to stop.
     let waits = !starts_first && (runs.is_some() || slot.0.iter().any(|task| stop_timeout::may_run(draft, task)));
     let desired = if waits { DesiredState::Ready } else { DesiredState::Running };
     draft.create(service, NewTask { slot: number, node, desired, ..NewTask::running() });
 }
 
-/// Returns why start-first order is impossible, in which case the old and new tasks would wait for
-/// each other forever.
+/// Returns the reason if start-first order is requested but impossible, because the old and new
+/// tasks would wait for each other forever.
 pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: UpdateConfig) -> Option<String> {
     let (spec, placement) = (&service.spec, &service.spec.task.placement);
     if config.order == UpdateOrder::StopFirst {
@@ -61,22 +62,24 @@ fn is_held(task: &Task) -> bool {
     task.desired == DesiredState::Ready && task.not_before.is_none() && !task.status.state.is_terminal()
 }
 
-/// Returns a slot's held task and its old task, as long as the old task is wanted.
+/// Returns a slot's held task and its old task, or `None` if the old task has finished or been told
+/// to stop.
 fn held_and_old<'a>(slot: Slot<'a>) -> Option<(&'a Arc<Task>, &'a Arc<Task>)> {
     let held = slot.wanted().find(|task| is_held(task))?;
     let old = slot.wanted().find(|task| task.id != held.id && !task.status.state.is_terminal())?;
     Some((held, old))
 }
 
-/// Returns whether a new task is only waiting for the old task to stop. [`stop_timeout`] limits that
-/// wait, so the progress deadline does not apply.
+/// Returns whether a new task is only waiting for the old task to stop. [`stop_timeout`] limits
+/// that wait, so the progress deadline does not apply.
 pub(super) fn waits_for_old_task(slot: Slot<'_>, task: &Task) -> bool {
     is_held(task) && held_and_old(slot).is_none()
 }
 
-/// Stops the old tasks whose replacement is prepared or needs their capacity. It stays within the
-/// parallelism, because slots that timed out may all become ready at once. New tasks of a
-/// superseded update are stopped instead.
+/// Stops each old task whose replacement is prepared, or cannot be scheduled without the old task's
+/// capacity. The parallelism limit applies here too, because the replacements in slots that timed
+/// out may all become ready at once. If a replacement belongs to a superseded update, the
+/// replacement is stopped instead of the old task.
 pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &UpdateStatus, staleness: &mut Staleness, slots: &Slots) {
     // Leave tasks that this pass has already changed to the next pass.
     let pairs = slots.iter().filter_map(held_and_old).filter(|(new, old)| !draft.changes(new.id) && !draft.changes(old.id));
@@ -108,8 +111,8 @@ fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
         })
 }
 
-/// Cancels the held tasks of a paused update. The old tasks keep running, and any that crash or are
-/// drained are replaced with the same spec.
+/// Cancels the held tasks of a paused update. The old tasks keep running. If an old task crashes or
+/// its node is drained, its replacement uses the old spec.
 pub(super) fn cancel_held(draft: &mut Draft<'_>, slots: &Slots) {
     for (new, _) in slots.iter().filter_map(held_and_old) {
         draft.stop(new);
@@ -120,8 +123,9 @@ pub(super) fn cancel_held(draft: &mut Draft<'_>, slots: &Slots) {
 /// Returns whether it started one.
 pub(super) fn release_held(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) -> bool {
     let Some(held) = slot.wanted().find(|task| is_held(task)).filter(|_| held_and_old(slot).is_none()) else { return false };
-    // A node marked down could receive the order to start this task, while the managers cannot see
-    // that the old task is still running there.
+    // Keep the task held while its node is marked down. The old task may still be running there
+    // without the managers seeing it, and the node could still receive the order to start the new
+    // task.
     if held.node.is_some_and(|node| enforce::is_lost(draft.node(node))) {
         return false;
     }

@@ -31,7 +31,8 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) taken: u64,
     /// The end of the last monitor period, if it is in the future.
     pub(super) watched_until: Option<Timestamp>,
-    /// Like `watched_until`, but only for tasks without health checks.
+    /// Like `watched_until`, but only for tasks without health checks. The first batch does not
+    /// count as healthy before this time.
     pub(super) unproven_until: Option<Timestamp>,
     /// The last time that a slot's new task started serving.
     pub(super) progressed: Timestamp,
@@ -88,9 +89,10 @@ impl<'a> UpdateSlotStates<'a> {
         }
     }
 
-    /// Adds a slot that has only outdated tasks. If its node is unavailable, the slot cannot be
-    /// updated but may already be in flight. It then keeps its newest serving task, or is waited
-    /// for.
+    /// Adds a slot that has only outdated tasks. If the slot's node is unavailable, the slot cannot
+    /// be updated now, but an earlier update may have left it in flight. In that case, we keep its
+    /// newest serving task and stop the others. If no task is serving, the update waits for the
+    /// slot.
     fn add_stale(&mut self, draft: &mut Draft<'_>, slot: Slot<'a>, has_failed: bool) {
         if slot.is_filled() && accepts_replacement(draft, slot) {
             self.stale.push(StaleSlot { slot, has_failed });
@@ -124,14 +126,15 @@ impl<'a> UpdateSlotStates<'a> {
         u64::try_from(self.stale.len() + self.waiting.len()).unwrap_or(u64::MAX)
     }
 
-    /// Records a serving task. A slot that failed before does not count as progress just because it
-    /// runs briefly.
+    /// Records the monitor period and start time of a serving task. If the slot has failed before,
+    /// the start does not count as progress, because the task may again run only briefly.
     fn record_serving(&mut self, now: Timestamp, task: &Task, of_update: bool, has_failed: bool) {
         let Some(ran) = task.life.ran.filter(|_| of_update) else { return };
         let until = ran.plus(self.config.monitor);
         if until > now && task.status.state == TaskState::Running {
             self.watched_until = self.watched_until.max(Some(until));
-            // A task with health checks has already passed them, so it needs no further proof.
+            // A serving task with health checks has passed them, so the first batch need not wait
+            // for its monitor period.
             self.unproven_until = self.unproven_until.max(Some(until).filter(|_| task.status.health.is_none()));
         }
         if !has_failed {
@@ -156,11 +159,12 @@ impl<'a> UpdateSlotStates<'a> {
         !first
     }
 
-    /// Returns whether the update waits for a task. It does if the task replaces one that was
-    /// scheduled, or if the slot has been crash-looping during the update for longer than the task
-    /// history reaches. A slot that never had a node may never get one, so it does not block the
-    /// others. The replaced task may itself match the current spec, if a superseded update stopped
-    /// it.
+    /// Returns whether the update must wait for the slot's newest task. That is the case if the
+    /// task replaces a task that was scheduled. It is also the case if the slot has been
+    /// crash-looping for so long during the update that the replaced task has left the history.
+    ///
+    /// A slot that never had a node may never get one, so it does not block the other slots. Note
+    /// that the replaced task may itself match the current spec, if a superseded update stopped it.
     fn is_made_by_update(&self, draft: &Draft<'_>, staleness: &mut Staleness, (slot, newest): (Slot<'_>, &Task)) -> bool {
         let placed = |task: &Task| task.status.state >= TaskState::Assigned;
         let is_new = newest.spec_version > self.base;
@@ -176,8 +180,10 @@ fn failed_early(task: &Task, monitor: Duration) -> bool {
     task.life.ran.is_none_or(|ran| ended.since(ran) < monitor && !bug!(MonitorNotCounted))
 }
 
-/// Returns a superseded update's task that replaced a stopped task, if no task of its spec has run
-/// in the slot yet. The slot is down for as long as its node is unavailable.
+/// Detects a slot that a superseded update left without a running task, and returns that update's
+/// replacement task. In such a slot, the old task was stopped and no task of the replacement's spec
+/// has run yet. The slot stays down while its node is unavailable, so the current update counts it
+/// as in flight.
 fn superseded_task<'a>(slot: Slot<'a>) -> Option<&'a Arc<Task>> {
     let newest = slot.wanted().next_back().filter(|task| !task.status.state.is_terminal())?;
     let is_like = |task: &Arc<Task>| task.spec_version == newest.spec_version;

@@ -36,8 +36,9 @@ impl Staleness {
         differs || self.misplaced(draft, task)
     }
 
-    /// Returns whether a task violates the current placement. An unscheduled task uses the
-    /// placement that it was created with, so any change to that requires a new task.
+    /// Returns whether a task violates the current placement rules. A task without a node would be
+    /// scheduled by the rules of its own spec, so it must be replaced if the rules have changed at
+    /// all.
     fn misplaced(&self, draft: &Draft<'_>, task: &Task) -> bool {
         let placement = &self.spec.task.placement;
         match task.node.and_then(|node| draft.node(node)) {

@@ -94,8 +94,9 @@ fn reopened_status(draft: &Draft<'_>, update: UpdateStatus) -> UpdateStatus {
     }
 }
 
-/// Returns the last spec that ran everywhere. An unfinished update does not change it, and a
-/// rollback's target counts as good.
+/// Returns the version of the last spec that ran on all slots, which is the base for a rollback. An
+/// unfinished update keeps the previous base. The target of a rollback counts as a base even before
+/// the rollback has finished.
 fn base(draft: &Draft<'_>, service: &Service) -> Version {
     let in_force = match &service.update {
         Some(update) if !update.state.is_completed() && !update.state.is_rollback() => return update.base,

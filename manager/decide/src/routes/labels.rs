@@ -39,8 +39,9 @@ pub struct LabelRoutes {
     pub problems: Vec<Problem>,
 }
 
-/// Replaces a spec's label-derived routes with those of its current labels, and returns notes and
-/// errors. During a stack deploy, `stack` holds the specs that are deployed with it.
+/// Replaces a spec's label-derived routes with the routes that its current labels define, and
+/// returns notes and errors. During a stack deploy, `stack` holds the specs that are deployed with
+/// it.
 pub fn apply(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>) -> (Vec<String>, Vec<Problem>) {
     let sheet = LabelSet::of(spec);
     let old = view.service_by_name(&spec.name).filter(|_| stack.is_none());
@@ -104,12 +105,13 @@ struct LabelReader<'a> {
     read: LabelRoutes,
 }
 
-/// How specifically a router targets a route's scheme. Only Traefik's own configuration could tell
-/// whether a router without `tls` gets TLS from its entry point.
+/// How specifically a router targets a route's scheme, which decides between routers that claim the
+/// same route. This is a heuristic: a router without `tls` may get TLS from its entry point, which
+/// is set in Traefik's own configuration and not in the labels.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum SchemeMatch {
-    /// Applies to port 443 unless another router is exclusively for it. Many compose files have one
-    /// router on all entry points that redirects to HTTPS.
+    /// The router's HTTPS route is dropped if another router is exclusively for HTTPS. This handles
+    /// the many compose files that have one router on all entry points to redirect to HTTPS.
     Tentative,
     Shared,
     Exclusive,

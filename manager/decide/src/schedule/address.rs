@@ -1,5 +1,5 @@
-//! Allocates addresses for a group of tasks as they are assigned to nodes. If one node cannot get
-//! an address, another may.
+//! Allocates addresses for a group of tasks as they are assigned to nodes. Each node has its own
+//! address blocks, so an allocation that fails on one node may succeed on another.
 
 use std::collections::BTreeMap;
 

@@ -22,7 +22,8 @@ pub struct TaskRequirements {
     pub(super) generic: GenericRequests,
     /// The image reference.
     pub(super) image: String,
-    /// The spread preferences, parsed as keys. Validation rejects any that are not keys.
+    /// The spread preferences, parsed as constraint keys. Validation has already rejected
+    /// preferences that do not parse.
     pub(super) levels: Vec<ConstraintKey>,
     /// The volume affinities of the one task being scheduled.
     pub(super) ties: Vec<VolumeAffinity>,

@@ -1,8 +1,9 @@
 //! A node's generic resources: which instances are free, and which a task gets.
 //!
-//! Named instances are advertised by the node. For a kind that is only counted, instances are
-//! arbitrary numbers, so a task keeps its instance even if the count shrinks below that number.
-//! Called by the node set and by `enforce`.
+//! A node advertises either named instances or only a count. For a counted kind, the scheduler
+//! names the instances with arbitrary numbers. Only the total matters, so a task keeps its instance
+//! even if the node's count shrinks below the instance's number. Called by the node set and by
+//! `enforce`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +107,8 @@ impl InstancesInUse {
     }
 }
 
-/// Counts the instances that a node's tasks keep. Earlier tasks take precedence.
+/// Counts the instances used by the tasks that stay on a node. If the node has too few, the tasks
+/// that were added first keep theirs.
 #[derive(Debug, Default)]
 pub(crate) struct RetainedInstances(BTreeMap<String, u64>);
 

@@ -67,7 +67,8 @@ pub(super) fn admit(
 ) -> Result<TaskPlacement, String> {
     let index = node.and_then(|node| fleet.find(node)).ok_or("its node was removed")?;
     let room = &mut fleet.rooms[index];
-    // The per-node limit always holds, because a global service has one task per node.
+    // Pass a task count of 0 to skip the max-replicas-per-node check, because a global service has
+    // one task per node anyway.
     if let Some(refusal) = demand.first_failure(room, 0).or_else(|| takes(room.node.id)) {
         return Err(format!("its node {} {refusal}", room.node.description.hostname));
     }

@@ -31,7 +31,8 @@ pub(crate) fn fits_instead<'a>(draft: &Draft<'_>, tasks: &[Arc<Task>], mut pairs
     }
     pairs.retain(|(new, old)| {
         let place = old.node.and_then(|node| fleet.find(node));
-        // A global service has no per-node limit.
+        // A count of 0 skips the max-replicas-per-node check, which does not apply to a global
+        // service.
         let count = |place: usize| if new.slot == 0 { 0 } else { standing.tasks[place] };
         place.is_some_and(|place| demand(new).first_failure(&fleet.rooms[place], count(place)).is_none())
     });

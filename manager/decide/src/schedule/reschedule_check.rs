@@ -17,8 +17,8 @@ pub(crate) struct RescheduleCheck {
     services: BTreeMap<ServiceId, Search>,
 }
 
-/// The progress of the search for one service. Capacity only shrinks, so a node that rejected one
-/// replica also rejects the next.
+/// The progress of the search for one service. Each search resumes at the node where the last one
+/// ended: capacity only shrinks, so a node that rejected one replica would also reject the next.
 struct Search {
     demand: TaskRequirements,
     counts: BTreeMap<NodeId, u32>,

@@ -77,8 +77,9 @@ impl ServiceStats {
         }
     }
 
-    /// Returns whether a node must still pull the image. On a node where a task is being replaced,
-    /// it was prefetched ([`crate::ahead`]) or is unchanged.
+    /// Returns whether a node must still pull the image. A node on which a task is being replaced
+    /// counts as having the image, because either the image was prefetched ([`crate::prefetch`]) or
+    /// it has not changed.
     pub(super) fn lacks_image(&self, node: usize) -> bool {
         self.leaving[node] == 0 && !self.images.get(node).is_some_and(|has| *has)
     }

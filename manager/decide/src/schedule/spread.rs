@@ -106,7 +106,8 @@ pub(super) enum Group {
     Branches(BinaryHeap<Reverse<Branch>>),
 }
 
-/// One value at one level.
+/// The suitable nodes that share one label value at one level, and the service's task count for
+/// that value.
 pub(super) struct Branch {
     tasks: u32,
     group: Group,
@@ -179,8 +180,8 @@ impl Group {
         }
     }
 
-    /// Returns the penalty of the best node. Penalties sort first at every level, so it is the
-    /// smallest in the group.
+    /// Returns the penalty of the best node. Penalties sort first at every level, so this is the
+    /// smallest penalty in the group.
     fn penalty(&self) -> u32 {
         match self {
             Self::Nodes(heap) => heap.peek().map_or(0, |Reverse(rank)| rank.malus),

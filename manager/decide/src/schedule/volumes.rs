@@ -30,8 +30,8 @@ pub(super) struct VolumeAffinity {
     pub(super) nodes: Vec<NodeId>,
     /// The volume's location, for display after "is on".
     pub(super) place: String,
-    /// Whether the task may run there even if the node accepts no other tasks, because its
-    /// predecessor was stopped for a volume move that was canceled.
+    /// Whether the task may run on the volume's node even if that node is paused or drained. This
+    /// is allowed when the task's predecessor was stopped for a volume move that was then canceled.
     pub(super) returns: bool,
 }
 
@@ -74,8 +74,8 @@ impl TaskVolumes<'_> {
     }
 
     /// Returns the reason if the task must wait for a stopping task that may still write to one of
-    /// its volumes. Wanted tasks of other slots share the volume. A task that is only being
-    /// prepared never waits.
+    /// its volumes. Tasks of other slots that should keep running do not block it, because they
+    /// share the volume. A task that is only being prepared never waits.
     pub(super) fn blocked_by_writer(&self) -> Option<String> {
         let starts = self.task.desired == DesiredState::Running;
         self.spec.task.container.writable_volumes().filter(|_| starts).find_map(|mount| {
@@ -135,7 +135,8 @@ impl TaskVolumes<'_> {
     fn name(&self, mount: &VolumeMount) -> String {
         let node = self.task.node.and_then(|node| self.draft.node(node)).map(|node| &**node);
         let name = TemplateContext { service: self.task.service, spec: self.spec, task: self.task, node }.fill(&mount.name).into_owned();
-        // The name becomes a directory name, and label values can contain anything.
+        // Replace unsafe characters, because the name becomes a directory name and a template can
+        // insert arbitrary label values.
         name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "-")
     }
 
@@ -149,9 +150,9 @@ impl TaskVolumes<'_> {
         found.into_iter().collect()
     }
 
-    /// Returns whether a task may return to a volume whose move was canceled, before the node's
-    /// drain deadline. Job tasks may not: they were stopped when the node was drained, and would be
-    /// stopped again.
+    /// Returns whether a task may return to the node of a volume whose move was canceled. This is
+    /// allowed until the node's drain deadline. Job tasks may not return, because the drain that
+    /// stopped them would stop them again.
     fn returns_after_canceled_move(&self, id: NamedId, volume: &Volume) -> bool {
         if !matches!(self.spec.mode, ServiceMode::Replicated { .. }) {
             return false;
@@ -161,9 +162,9 @@ impl TaskVolumes<'_> {
         is_open && self.draft.view.volume_user(id).is_none()
     }
 
-    /// Returns whether the service may continue without the data: the volume's node has been lost
-    /// for long enough, and no other task uses the volume. Reads only the view, so decisions of
-    /// this pass must be applied first.
+    /// Returns whether the service may continue without the volume's data: the volume's node has
+    /// been lost for long enough, and no other task uses the volume. This reads the view and not
+    /// the draft, so the decisions of this pass affect it only in the next pass.
     fn may_abandon(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
         if volume.each_node || !matches!(policy, NodeLossPolicy::Fresh { .. }) {

@@ -252,8 +252,8 @@ impl Evaluation {
         });
         match (refusal, score) {
             (None, Some(score)) => NodeVerdict::Fits(score.clone()),
-            // Every node that passes the filters has a score, because a global service has no
-            // per-node limit.
+            // This case should not occur. Scores and filters could disagree only about the per-node
+            // limit of a global service, which has no such limit.
             (None, None) => NodeVerdict::Refused(FilterFailure::MaxReplicas(self.demand.placement.max_per_node)),
             (Some(refusal), _) => NodeVerdict::Refused(refusal),
         }

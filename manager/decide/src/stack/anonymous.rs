@@ -61,8 +61,8 @@ fn name_volumes(view: &View, stack: &str, wish: &mut StackService, old: Option<&
     (!paths.is_empty()).then_some(warning)
 }
 
-/// Returns the paths at which a container gets a volume that is deleted with it: its writable
-/// unnamed mounts, and the image's `declared` volumes that nothing is mounted on.
+/// Returns the paths at which a container gets a volume that is deleted with the container: its
+/// writable anonymous volume mounts, and the image's `declared` volumes that nothing is mounted on.
 #[must_use]
 pub fn ephemeral_paths(container: &ContainerSpec, declared: &[String]) -> Vec<String> {
     let is_unnamed = |mount: &&Mount| match &mount.kind {
@@ -103,7 +103,7 @@ fn volume_name(spec: &ServiceSpec, target: &str) -> String {
     let service: String = spec.name.chars().take(SERVICE_CHARACTERS).collect();
     let directory = path.rsplit('/').next().unwrap_or_default();
     let directory: String = directory.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).take(PATH_CHARACTERS).collect();
-    // A global service has separate volumes on each node.
+    // A global service needs no slot in the name, because it has separate volumes on each node.
     let slot = if spec.mode.is_global() { "" } else { "-{{.Task.Slot}}" };
     format!("{service}_{directory}-{checksum:08x}{slot}")
 }
@@ -119,7 +119,7 @@ fn anonymous(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, &VolumeMount)>
     })
 }
 
-/// Returns the service's wanted tasks on nodes that are not down.
+/// Returns the service's tasks that should run and are on nodes that are not down.
 fn placed<'v>(view: &'v View, service: &Service) -> impl Iterator<Item = (&'v Arc<Task>, &'v Arc<Node>)> {
     let tasks = view.tasks_of_service(service.id).filter(|task| task.should_run());
     tasks.filter_map(|task| Some((task, view.node(task.node?)?))).filter(|(_, node)| node.status.state != NodeState::Down)
@@ -130,7 +130,7 @@ fn placed<'v>(view: &'v View, service: &Service) -> impl Iterator<Item = (&'v Ar
 /// container's data at that path.
 pub(super) fn inherited(view: &View, old: &Service, spec: &ServiceSpec, author: &Author, ids: &mut IdStream) -> Vec<Named> {
     let mut volumes: Vec<Named> = Vec::new();
-    // The tasks of a global service stay on their nodes anyway.
+    // Skip global services, because their tasks stay on their nodes anyway.
     let added = anonymous(spec).filter(|(mount, _)| !spec.mode.is_global() && !old.spec.task.container.mounts.contains(mount));
     for (_, mount) in added {
         for (task, node) in

@@ -13,14 +13,15 @@ use crate::prune::{candidates, labels, uses};
 
 /// Returns the label changes for a deploy. `view` already includes the deploy's other changes.
 pub(super) fn marks(view: &View, wish: &StackSpec) -> Vec<Change> {
-    // An older leader would not unmark an object that a later deploy adds back.
+    // Mark objects only if every node supports pruning. A leader that runs an older version would
+    // not unmark an object that a later deploy adds back.
     let prunes = view.nodes().all(|node| node.supports(FormatVersion::SERVERS));
     let is_own = |object: &Object| labels(object).and_then(stack_of) == Some(&wish.name);
     candidates(view).filter(is_own).filter_map(|object| relabel(&object, prunes && has_left(view, wish, &object))).collect()
 }
 
-/// Returns whether the deploy prunes an object. One that the stack's services use stays even if it
-/// is not listed: it may be external, or a config that initialized a volume.
+/// Returns whether the deploy prunes an object. An object that the stack's services use stays even
+/// if it is not listed, because it may be external or a config that initialized a volume.
 fn has_left(view: &View, wish: &StackSpec, object: &Object) -> bool {
     let Some(files) = &wish.prune_except else { return false };
     let is_listed_network = |network: &Network| wish.networks.iter().any(|listed| listed.name == network.spec.name);
@@ -31,7 +32,8 @@ fn has_left(view: &View, wish: &StackSpec, object: &Object) -> bool {
         && !view.services().any(|service| belongs_to(service, &wish.name) && uses(&service.spec, object.key()))
 }
 
-/// Returns the change that sets or clears the mark, unless it is already as wanted.
+/// Returns the change that sets or clears the obsolete label, or `None` if the label is already
+/// correct.
 fn relabel(object: &Object, is_obsolete: bool) -> Option<Change> {
     let mut labels = labels(object).filter(|labels| labels.contains_key(OBSOLETE_LABEL) != is_obsolete)?.clone();
     if labels.remove(OBSOLETE_LABEL).is_none() {
@@ -42,7 +44,8 @@ fn relabel(object: &Object, is_obsolete: bool) -> Option<Change> {
         return Some(Change::Update { object: Object::Network(Arc::new(relabeled)), expect: network.meta.version });
     }
     let named = object.object()?;
-    // An update keeps the stored versions, so the secret's data need not be in the log again.
+    // Omit the versions. An update keeps the stored versions anyway, and this avoids writing the
+    // secret's data to the log again.
     let file = named.content.values()?;
     let content = NamedContent::Value(VersionedFile { kind: file.kind, is_template: file.is_template, versions: Vec::new() });
     Some(Change::Update { object: Object::Named(Arc::new(Named { labels, content, ..named.clone() })), expect: named.meta.version })

@@ -12,8 +12,8 @@ pub(super) fn is_needed(view: &View, service: &Service) -> bool {
         // A scheduled job runs again at its own time.
         Some(_) if service.spec.schedule.is_some() => false,
         Some(job) if job.ended.is_some() => job.completed < job.wanted,
-        // A run that is only backing off could wait for minutes. An active run is never
-        // interrupted.
+        // Restart a run whose unfinished tasks are all in a restart delay, because it could
+        // otherwise wait for minutes. A run with an active task is never interrupted.
         Some(_) => tasks().any(|task| is_backing_off(task)) && tasks().all(|task| is_backing_off(task) || task.status.state.is_terminal()),
         None if service.spec.mode.is_job() => false,
         None => tasks().any(|task| match policy.condition {

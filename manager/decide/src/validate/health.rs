@@ -18,7 +18,7 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
         problems.within("readiness", |problems| {
             spec(problems, readiness);
             if matches!(readiness.test, HealthTest::Inherit | HealthTest::None) {
-                problems.add("test", "a command is required, because images define only health checks");
+                problems.add("test", "a command is required, because a readiness check cannot be inherited from the image");
             }
         });
     }

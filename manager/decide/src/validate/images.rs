@@ -33,7 +33,8 @@ pub(super) fn login(problems: &mut Problems, registry: &str, login: &RegistryCre
     if let Some(helper) = &login.helper {
         return credential_helper(problems, helper, login);
     }
-    // A colon would be read as the start of the password.
+    // The user name must not contain a colon, because HTTP Basic authentication treats a colon as
+    // the start of the password.
     if login.user.is_empty() || login.user.contains(':') || login.user.len() > limits::MAX_CHANGE_MESSAGE_BYTES {
         problems.add("user", format!("{} is not a valid user name", Quoted(&login.user)));
     }

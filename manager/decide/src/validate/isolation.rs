@@ -39,7 +39,7 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
         }
     });
     if let Some(access) = container.labels.get(DOCKER_ACCESS_LABEL).filter(|access| !["none", "read", "full"].contains(&access.as_str())) {
-        problems.add("labels", format!("{DOCKER_ACCESS_LABEL} is {}: write none, read or full", Quoted(access)));
+        problems.add("labels", format!("invalid value for label {DOCKER_ACCESS_LABEL} ({}): must be none, read or full", Quoted(access)));
     }
     if isolation.shares_namespace(HostNamespace::Uts) && (container.hostname.is_some() || container.domain.is_some()) {
         problems.add(

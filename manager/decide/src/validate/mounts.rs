@@ -9,7 +9,8 @@ use super::syntax::{self, Quoted};
 use super::{Problems, volumes};
 use crate::template;
 
-/// The runtime mounts these and masks parts of them. A mount inside them could undo the masking.
+/// Top-level directories that cannot contain a mount target. The runtime mounts them and masks some
+/// of their paths, and another mount inside them could undo that masking.
 const KERNEL_MOUNTS: [&str; 2] = ["proc", "sys"];
 /// The longest path that the kernel accepts.
 const MAX_PATH_BYTES: usize = 4_095;

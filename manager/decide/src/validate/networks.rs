@@ -6,7 +6,7 @@ use cluster_types::{EndpointMode, NetworkMode, NetworkSpec, ServiceSpec, TaskSpe
 
 use super::{Problems, labels, name, syntax};
 
-/// Network modes, which a service can specify instead of a network name.
+/// Names that no network may have, because a service uses them to select a network mode.
 const RESERVED_NAMES: [&str; 2] = ["host", "none"];
 /// The subnet prefix lengths that users may request.
 const PREFIX_LENGTHS: std::ops::RangeInclusive<u8> = 8..=29;
@@ -35,7 +35,7 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
     let other = match &task.network {
         NetworkMode::Default => None,
         NetworkMode::Host => Some("cannot be combined with host networking: remove `networks`"),
-        NetworkMode::None => Some("cannot be combined with the network mode none: remove `networks`, or change the mode"),
+        NetworkMode::None => Some("cannot be combined with the network mode `none`: remove `networks`, or change the mode"),
         NetworkMode::Service(_) => Some("the container shares another service's network: remove `networks`, or set them on that service"),
     };
     if let NetworkMode::Service(other) = &task.network {
@@ -65,11 +65,12 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
     }
 }
 
-/// Validates fixed addresses. A fixed address is the service's VIP, which covers all of its tasks.
+/// Validates fixed addresses. A fixed address becomes the service's VIP, so it cannot be used with
+/// an endpoint mode that has no VIP.
 pub(super) fn addresses(problems: &mut Problems, spec: &ServiceSpec) {
     let asks = spec.task.networks.iter().position(|attachment| attachment.address.is_some());
     if let Some(place) = asks.filter(|_| spec.endpoint.mode == EndpointMode::Dnsrr) {
-        let reason = "a service with the endpoint mode dnsrr has no virtual IP: remove the address, or use the mode vip";
+        let reason = "a service with the endpoint mode `dnsrr` has no virtual IP: remove the address, or use the mode `vip`";
         problems.add(&format!("task.networks[{place}].address"), reason);
     }
 }

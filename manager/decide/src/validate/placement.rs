@@ -54,7 +54,8 @@ fn affinity(problems: &mut Problems, affinity: &Affinity) {
         problems.add("weight", format!("{} is out of range: must be from 1 to 100", affinity.weight));
     }
     match &affinity.target {
-        // An ID is also a valid name.
+        // The target may be a name or an ID. One check covers both, because every ID is also a
+        // valid name.
         AffinityTarget::With(service) | AffinityTarget::Without(service) if !syntax::is_name(service) => {
             problems.add("", format!("{} is not a valid service name or ID", Quoted(service)));
         }

@@ -13,7 +13,7 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         NetworkMode::Host => {
             Some("cannot be combined with host networking, where the container listens on the host directly: remove `ports`")
         }
-        NetworkMode::None => Some("cannot be combined with the network mode none: remove `ports`, or change the mode"),
+        NetworkMode::None => Some("cannot be combined with the network mode `none`: remove `ports`, or change the mode"),
         NetworkMode::Service(_) => Some("the container shares another service's network: publish the ports on that service"),
     };
     if let Some(reason) = network.filter(|_| !spec.ports.is_empty()) {

@@ -92,7 +92,8 @@ fn network_parent_error(view: &View, name: &str) -> Option<String> {
     }
 }
 
-/// Ingress traffic goes to a service's first network, so that network must not be internal.
+/// Checks that a service with ingress ports does not have an internal network as its first network,
+/// because ingress traffic goes to the first network.
 fn check_ingress_network(problems: &mut Problems, view: &View, spec: &ServiceSpec) {
     let first = spec.task.network_ids().next().and_then(|network| view.network(network));
     let Some(network) = first.filter(|network| network.spec.internal) else { return };
@@ -121,7 +122,8 @@ fn reserved_port_reason(view: &View, port: &PublishedPort) -> Option<&'static st
 /// the same port in host mode, because the scheduler keeps their tasks apart.
 fn conflicting_service<'a>(view: &'a View, port: &PublishedPort, own: Option<ServiceId>) -> Option<(&'a Service, PublishMode)> {
     let is_other = |service: &&Service| Some(service.id) != own;
-    // A service that no longer requests the port is about to release it.
+    // Ignore a service that holds the port but no longer requests it, because it is about to
+    // release the port.
     let asks = |service: &&Service| {
         service.spec.ports.iter().any(|asked| asked.protocol == port.protocol && [0, port.published].contains(&asked.published))
     };
@@ -129,7 +131,8 @@ fn conflicting_service<'a>(view: &'a View, port: &PublishedPort, own: Option<Ser
     if let Some(other) = given.filter(is_other) {
         return Some((other, PublishMode::Ingress));
     }
-    // A requested port may not have been allocated yet.
+    // Also check the specs of other services, because a port that they request may not have been
+    // allocated yet.
     let has_it = given.is_some();
     let clashes = |asked: &&PublishedPort| {
         let same = (asked.published, asked.protocol) == (port.published, port.protocol);

@@ -6,7 +6,7 @@ use cluster_types::{FailureAction, Ratio, ServiceSpec, UpdateConfig, limits};
 
 use super::{Problems, duration};
 
-/// A shorter progress deadline would expire before any task could start.
+/// The minimum progress deadline. A shorter deadline would expire before any task could start.
 const MIN_PROGRESS_DEADLINE: Duration = Duration::from_secs(1);
 
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
@@ -51,7 +51,7 @@ fn config(problems: &mut Problems, config: &UpdateConfig) {
 
 fn rollback(problems: &mut Problems, config: &UpdateConfig) {
     if config.failure_action == FailureAction::Rollback {
-        problems.add("failure_action", "cannot be rollback, because a rollback is never rolled back: use pause or continue");
+        problems.add("failure_action", "cannot be `rollback`, because a rollback is never rolled back: use `pause` or `continue`");
     }
     if config.canary > 0 {
         problems.add("canary", "does not apply to a rollback, which never waits for promotion: remove it");

@@ -17,11 +17,12 @@ const MAX_HOST_CHARS: usize = 253;
 /// The maximum size of a service's routes, and of the cluster-wide settings. Each is sent to every
 /// node within one message.
 const MAX_ROUTES_BYTES: usize = 128 << 10;
-/// The longest time that a router keeps running after its replacement starts.
+/// The maximum drain time of a route. It limits how long an old router keeps running after its
+/// replacement starts.
 const MAX_DRAIN: Duration = Duration::from_secs(24 * 3_600);
 /// The allowed bcrypt costs. Each step doubles the CPU time that a wrong password costs a host.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u32> = 4..=14;
-/// Headers that determine where a message ends.
+/// Headers that determine where a message ends, and that a route therefore cannot set.
 const FRAMING_HEADERS: [&str; 2] = ["content-length", "transfer-encoding"];
 
 /// Validates the routes of one spec.
@@ -174,7 +175,7 @@ pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpe
     }
     if let Some(place) = conflicting_port(spec) {
         if let Some(name) = others().map(|(other, _)| &other.spec.name).chain(spec.routes.first().map(|_| &spec.name)).next() {
-            let reason = format!("every host uses this port for routes, such as those of service {name}: use a route instead");
+            let reason = format!("every host uses this port for routes, because service {name} has a route: use a route instead of publishing the port");
             problems.add(&format!("ports[{place}].published"), reason);
         }
     } else if !spec.routes.is_empty()

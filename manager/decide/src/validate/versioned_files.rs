@@ -19,7 +19,8 @@ pub(super) fn name(problems: &mut Problems, name: &str) {
 
 pub(super) fn content(problems: &mut Problems, kind: FileKind, is_template: bool, data: &[u8]) {
     let (size, most) = (data.len(), kind.max_bytes());
-    // An application may only need a config file to exist, but an empty secret is a mistake.
+    // An empty config is allowed, because an application may only need the file to exist. An empty
+    // secret is a mistake.
     if data.is_empty() && kind == FileKind::Secret {
         problems.add("data", "must not be empty");
     } else if size > most {
@@ -34,8 +35,9 @@ pub(super) fn content(problems: &mut Problems, kind: FileKind, is_template: bool
     }
 }
 
-/// Each file needs its own path, where nothing else is mounted. A config that populates a volume
-/// must use that volume's path.
+/// Validates the targets and modes of a container's secrets and configs. Each file needs its own
+/// path, where nothing else is mounted. A config that populates a volume must use that volume's
+/// path.
 pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     let volumes = container.mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Volume(_)));
     let volumes: BTreeSet<&str> = volumes.map(|mount| mount.target.as_str()).collect();

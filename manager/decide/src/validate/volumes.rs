@@ -53,7 +53,8 @@ pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {
     }
 }
 
-/// A replica's volume determines its node, so the volume name must not depend on the node.
+/// Checks that a replica's volume names do not use node template fields. The volume determines the
+/// replica's node, so its name must be known before the node is chosen.
 pub(super) fn names(problems: &mut Problems, spec: &ServiceSpec) {
     for (place, mount) in spec.task.container.mounts.iter().enumerate().filter(|_| !spec.mode.is_global()) {
         let MountKind::Volume(volume) = &mount.kind else { continue };

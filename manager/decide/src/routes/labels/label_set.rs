@@ -13,7 +13,8 @@ const LABEL_PREFIX: &str = "traefik.";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LabelSet {
     pub(super) service: String,
-    /// Each value and whether it was read, by its lower-case key without `traefik.`.
+    /// Maps each key, in lower case and without `traefik.`, to its value and whether it has been
+    /// read.
     labels: BTreeMap<String, (String, Cell<bool>)>,
 }
 

@@ -124,8 +124,9 @@ impl MiddlewareLabels<'_> {
         for (option, key) in [("customrequestheaders.", "request-header"), ("customresponseheaders.", "response-header")] {
             options.extend(self.sheet.with_prefix(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
         }
-        // A response passes through the last middleware first, and a custom value overrides a fixed
-        // one.
+        // Later entries of `HEADERS` must override earlier ones, so that a custom value beats a
+        // fixed value. We add them in reverse, because a response passes through the last
+        // middleware first.
         for (option, name, fixed) in HEADERS.into_iter().rev() {
             let value = if fixed.is_some() { fixed.filter(|_| self.is_enabled(option)) } else { self.sheet.get(&self.key(option)) };
             options.extend(value.map(|value| ("response-header", format!("{name}: {value}"))));
