@@ -171,8 +171,8 @@ impl TaskMemory {
         if checks.health.is_none() && checks.readiness.is_none() {
             return true;
         }
-        // A task that was already reported as running without a health status keeps receiving
-        // traffic.
+        // If the task was already reported as running without a health status, start it as healthy
+        // and ready, so that it keeps receiving traffic.
         let known = self.status.state == TaskState::Running;
         let alive = if checks.health.is_some() && !known { HealthState::Starting } else { HealthState::Healthy };
         let health = self.status.health.get_or_insert(TaskHealth { state: alive, ready: known, output: String::new() });

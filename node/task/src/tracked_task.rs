@@ -19,7 +19,8 @@ pub struct TrackedTask {
     pub memory: TaskMemory,
     /// The last observed state of the container, with its timestamp converted to the agent's clock.
     pub observed: ObservedContainer,
-    /// The wall-clock time at which the observed state began.
+    /// The original wall-clock timestamp of `observed`, which is used to detect when the observed
+    /// state changes.
     began: Timestamp,
     /// Whether the container must be inspected before the next step.
     pub stale: bool,

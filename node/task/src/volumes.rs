@@ -16,8 +16,8 @@ use crate::TrackedTask;
 pub fn blocking_volume_writer(held: &BTreeMap<TaskId, TrackedTask>, task: TaskId) -> Option<TaskId> {
     let own = written_volume_names(held.get(&task)?)?;
     let is_in_the_way = |(id, other): &(&TaskId, &TrackedTask)| {
-        // A container that was asked to stop will stop, even if another leader briefly sends it
-        // traffic again.
+        // `stop_asked` counts regardless of the assignment. A container that was asked to stop will
+        // stop, even if a new leader briefly treats the task as running again.
         let leaves =
             other.memory.stop_asked || other.assignment.as_ref().is_none_or(|assignment| assignment.desired > DesiredState::Running);
         let runs = (TaskState::Starting..=TaskState::Running).contains(&other.memory.status.state);
