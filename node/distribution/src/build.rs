@@ -129,16 +129,17 @@ async fn run_build(
 }
 
 impl ContextSource {
-    /// Returns the key under which the context is cached for the next build, if the client supports
-    /// that. The last two parts of the fingerprint are omitted because they change with the
-    /// directory's content.
+    /// Returns the key under which the context is cached for the next build, or `None` if the
+    /// client cannot send incremental changes. The key omits the last two parts of the directory
+    /// fingerprint (`mark`), because they change with the directory's content.
     fn cache_key(&self) -> Option<String> {
         let disk = self.mark.rsplitn(3, '.').last().filter(|disk| self.compares && !disk.is_empty())?;
         Some(format!("{} {disk}", self.folder.display()))
     }
 
-    /// Returns a view of the context directory on this host. Returns `None` if the path is a
-    /// different directory here, or if the kernel cannot use it as an overlay layer.
+    /// Returns a view of the client's context directory if that directory is on this host, so that
+    /// it need not be uploaded. Returns `None` if the same path is a different directory on this
+    /// host, or if the kernel cannot use it as an overlay layer.
     async fn local_view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
         let Self { folder, mark, ignored, .. } = self;
         let look = move || {
@@ -152,7 +153,8 @@ impl ContextSource {
 /// Sends the listing of the cached context, if any, and then requests the files.
 async fn request_context(sent: Option<&RemoteContext>, tell: &ResponseSender) {
     let listing = sent.map(RemoteContext::listing);
-    // Send one chunk even for an empty listing, because it also requests the client's listing.
+    // Send one chunk even for an empty listing, because receiving a chunk is what prompts the
+    // client to send its own listing.
     let first = listing.iter().filter(|listing| listing.is_empty()).map(|_| Vec::new());
     let parts = first.chain(listing.iter().flat_map(|listing| listing.chunks(CHUNK_BYTES)).map(<[u8]>::to_vec));
     let kept = parts.map(|kept| pb::BuildImageResponse { event: pb::BuildEvent::Kept.into(), kept, ..Default::default() });

@@ -18,8 +18,9 @@ const MAX_INDEX_DEPTH: usize = 4;
 pub(crate) struct ImageVolumes(Mutex<BTreeMap<String, Vec<String>>>);
 
 impl ImageVolumes {
-    /// Returns the volume paths that `image` declares. An image without a digest is looked up only
-    /// on this host, because its registry did not resolve it.
+    /// Returns the volume paths that `image` declares. A reference without a digest is looked up
+    /// only on this host, because a missing digest means that the registry could not resolve the
+    /// tag.
     pub(crate) async fn get(&self, store: &ImageStore, image: &ImageRef) -> Result<Vec<String>, ImageError> {
         if let Some(local) = store.resolve(&image.to_string()) {
             return Ok(local.config.volumes);

@@ -35,10 +35,10 @@ pub struct NodeRegistry {
 }
 
 impl NodeRegistry {
-    /// Opens the registry of a host that runs real containers.
+    /// Opens this node's registry. Hosts that use the fake runtime do not have one.
     ///
     /// # Errors
-    /// The blob store cannot be opened.
+    /// Fails if the blob store cannot be opened.
     pub fn open(folder: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
         let depot = Arc::new(BlobStore::open(folder).map_err(DaemonError::host("failed to open the registry"))?);
         images.set_layer_sink(layer_sink(Arc::clone(&depot)));

@@ -12,7 +12,8 @@ use crate::registry::NodeRegistry;
 
 /// The timeout of a registry request. It is short because a user is waiting for the result.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(8);
-/// The timeout for finding an image's platforms. A service can do without them.
+/// The timeout for finding an image's platforms. It is short because a service can be scheduled
+/// without that information.
 const PLATFORMS_TIMEOUT: Duration = Duration::from_secs(5);
 
 struct HostTagResolver {

@@ -22,7 +22,7 @@ const MAX_DECODER_MEMORY: u64 = 256 << 20;
 /// Fails if the stream cannot be read.
 pub fn open<'a>(source: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut source = BufReader::with_capacity(128 << 10, source);
-    // A pipe may return one byte at a time.
+    // Use `read_to_end` rather than a single read, because a pipe may return one byte at a time.
     let mut start = Vec::new();
     source.by_ref().take(MAGIC_BYTES).read_to_end(&mut start)?;
     let source = Cursor::new(start.clone()).chain(source);

@@ -7,13 +7,13 @@ use cluster_types::{HealthSpec, HealthTest};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Docker omits unset fields or writes 0.
+/// The `Healthcheck` section. Docker omits unset fields or writes them as 0.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HealthcheckSection {
     #[serde(default)]
     test: Option<Vec<String>>,
-    /// In nanoseconds, like the other durations.
+    /// The interval in nanoseconds. The other durations use the same unit.
     #[serde(default)]
     interval: i64,
     #[serde(default)]

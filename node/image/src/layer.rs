@@ -119,9 +119,10 @@ impl<W: Write> TarWriter<'_, W> {
             return Ok(());
         }
         if what.nlink() > 1 && kind.is_file() && self.exists_in_lower(path, &what)? {
-            // The file was only copied up to create a hard link, so remove it and keep the new
-            // link. Its directory is already in the tar, so restore that directory's modification
-            // time.
+            // overlayfs copied this file up from a lower layer only because a hard link to it was
+            // created. Remove the unchanged copy and keep the new link. The removal changes the
+            // modification time of the parent directory, which is already in the tar, so restore
+            // that time.
             let above = whole.parent().unwrap_or(self.folder);
             let time = fs::symlink_metadata(above)?.mtime();
             fs::remove_file(&whole)?;

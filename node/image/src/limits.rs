@@ -20,8 +20,8 @@ pub(crate) const MAX_ARCHIVE_BYTES: u64 = 64 << 30;
 pub(crate) const MAX_LAYER_ENTRIES: u64 = 2_000_000;
 /// The maximum uncompressed size of a layer.
 pub(crate) const MAX_LAYER_BYTES: u64 = 32 << 30;
-/// The number of bytes that a layer may always write per compressed byte. Beyond that, it may use
-/// up to half of the free disk space.
+/// The compression ratio up to which a layer is always accepted. A layer with a higher ratio may
+/// use at most half of the free disk space.
 pub(crate) const MAX_COMPRESSION_RATIO: u64 = 300;
 /// The uncompressed size below which any compression ratio is accepted.
 pub(crate) const RATIO_EXEMPT_BYTES: u64 = 128 << 20;

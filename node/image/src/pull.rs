@@ -123,15 +123,16 @@ pub(crate) async fn fetch_manifest(inner: &Inner, image: &ImageRef) -> Result<Ve
     .await
 }
 
-/// Checks credentials against a registry. With `may_learn`, a registry with a verified certificate
-/// may name any HTTPS token server, which is returned if it was not already trusted.
+/// Checks credentials against a registry. If `may_learn` is set, a registry with a verified
+/// certificate may use any HTTPS token server. That token server is returned if it was not already
+/// trusted.
 pub(crate) async fn check_login(
     inner: &Inner,
     registry: &str,
     credentials: Credentials,
     may_learn: bool,
 ) -> Result<Option<String>, ImageError> {
-    // The name becomes part of a URL and of a path.
+    // Validate the registry name, because it becomes part of a URL and of a file path.
     if format!("{registry}/image").parse::<ImageRef>().is_err() {
         return Err(ImageError::Registry {
             registry: registry.escape_debug().to_string(),
@@ -191,8 +192,9 @@ async fn fetch_cluster_first(
     match from(own.in_place_of(&image.registry)).await {
         Err(missing) if !missing.is_disk_full() => {
             let fetched = external.await;
-            // If the cluster has the image but cannot serve it right now, its error is more useful
-            // than that of an external registry that may never have had the image.
+            // If the cluster registry has the image but cannot serve it right now, report the
+            // cluster registry's error. It is more useful than an error from an external registry
+            // that may never have had the image.
             fetched.map_err(|error| if matches!(missing, ImageError::NotFound { .. }) { error } else { missing })
         }
         outcome => outcome,

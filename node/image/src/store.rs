@@ -46,8 +46,8 @@ pub struct StoreConfig {
     /// Registries, as `host[:port]` or as subnets, whose certificates are not verified and that may
     /// use plain HTTP. All others need HTTPS, except on loopback.
     pub insecure: Vec<String>,
-    /// Pairs of a registry and a token server, both as `host[:port]`, to which that registry's
-    /// password may be sent.
+    /// The token servers that may receive a registry's password, as pairs of registry and token
+    /// server. Both are given as `host[:port]`.
     pub token_servers: Vec<(String, String)>,
     /// Mirrors, in the order in which they are tried.
     pub mirrors: Vec<Mirror>,

@@ -34,7 +34,7 @@ use page::Page;
 
 /// How long the rendered metrics are cached.
 const CACHE_TTL: Duration = Duration::from_secs(1);
-/// How long to wait for a membership change to finish before using the last known node.
+/// How long to wait for a membership change to finish. After that, the cached node handle is used.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The parts of the daemon that metrics are read from.

@@ -55,7 +55,8 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
             entries.extend(ConntrackEntry::read(body).filter(|found| found.matches(addresses, which)).map(|found| found.name));
         }
     };
-    // The target of DNAT is the source of the reply tuple.
+    // A flow that was translated to an address has that address as the source of its reply tuple,
+    // so `DnatUdp` needs to search only reply tuples.
     let sides: &[u16] = if which == FlushScope::DnatUdp { &[TUPLE_REPLY] } else { &[TUPLE_ORIG, TUPLE_REPLY] };
     let looks: Vec<Vec<u8>> = addresses.iter().flat_map(|address| sides.iter().map(|side| filter(*address, *side))).collect();
     let is_cheaper = is_full_dump_cheaper(netfilter, looks.len())?;
@@ -95,10 +96,10 @@ struct ConntrackEntry {
     /// The source address of the reply tuple.
     answers: Ipv4Addr,
     protocol: u8,
-    /// Whether this is a closed TCP connection. Such an entry is left to expire, because the client
-    /// may reconnect from the same port at any time. The kernel then replaces the entry with one
-    /// that often has the same ID, because it reuses the memory address, so deleting the old entry
-    /// could delete the new one.
+    /// Whether this is a closed TCP connection. Such an entry is left to expire, because deleting
+    /// it could break a new connection: if the client reconnects from the same port, the kernel
+    /// replaces the entry. The new entry often reuses the old entry's memory and therefore has the
+    /// same ID, so our delete request would match it.
     has_ended: bool,
     /// The attributes that identify the entry in a delete request.
     name: Vec<u8>,

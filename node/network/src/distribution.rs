@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Fixes {
     pub(crate) nftables: &'static str,
-    /// A kernel with all its modules.
+    /// The command that installs a kernel with all its modules.
     pub(crate) kernel: &'static str,
 }
 
@@ -19,7 +19,8 @@ pub(crate) fn fixes() -> Fixes {
     fixes_for(&os_release.unwrap_or_default())
 }
 
-/// `ID` names the distribution, and `ID_LIKE` those that it derives from, the closest first.
+/// Returns the installation commands for the distribution in an os-release file. It tries `ID`
+/// first, and then the parent distributions in `ID_LIKE`, which lists the closest first.
 fn fixes_for(os_release: &str) -> Fixes {
     let values = ["ID=", "ID_LIKE="].into_iter().filter_map(|key| os_release.lines().find_map(|line| line.strip_prefix(key)));
     values.flat_map(|value| value.trim_matches(['"', '\'']).split_whitespace()).find_map(known).unwrap_or(UNKNOWN)

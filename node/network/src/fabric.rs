@@ -19,7 +19,8 @@ pub use difference::{Operation, difference};
 /// The actual or desired kernel state that this crate manages.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Fabric {
-    /// The VXLAN device, or `None` if the node has no number or no underlay address.
+    /// The VXLAN device, or `None` if the node has not been assigned a node number or has no
+    /// underlay address.
     pub device: Option<VxlanDevice>,
     /// The FDB entries, neighbors, routes and policy rules.
     pub entries: BTreeSet<FabricEntry>,

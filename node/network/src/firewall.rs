@@ -95,8 +95,8 @@ fn ufw_commands(ports: &[(u16, Protocol)]) -> PortCommands {
 pub(crate) struct Firewalls {
     tag: String,
     firewalld: Firewalld,
-    /// The legacy iptables rules at the last synchronization. The kernel does not announce their
-    /// changes.
+    /// The legacy iptables rules at the last synchronization. The kernel sends no notification when
+    /// these rules change, so we detect changes by comparing with this copy.
     legacy: Option<Table>,
 }
 
@@ -138,8 +138,9 @@ impl Firewalls {
         let interfaces = Interfaces::new(&self.tag, snapshot.docker_bridges());
         let mut synced = SyncResult::default();
         for (backend, table) in &snapshot.iptables {
-            // Our policy in firewalld allows every destination, so Docker's containers must be
-            // protected here.
+            // Our firewalld policy lets our containers reach every destination, including Docker's
+            // containers. The iptables rules must therefore block that traffic, even if iptables
+            // accepts by default.
             let guards_docker = snapshot.firewalld.is_some() && !table.docker_bridges.is_empty();
             synced.record(backend.sync(table, &interfaces, is_wanted, guards_docker).await);
         }

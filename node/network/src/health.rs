@@ -15,7 +15,7 @@ pub(crate) mod verdict;
 pub enum Outcome {
     /// The path works.
     Passed,
-    /// The check does not apply to this host, or its result proves nothing.
+    /// The check does not apply to this host, or its result is inconclusive.
     Skipped,
     /// Something needs attention, but the node is not flagged for it.
     Warning,

@@ -92,9 +92,11 @@ struct HostNetworkInner {
     rules: Arc<Mutex<Netfilter>>,
     /// The number of transactions on our own table. It changes only while `rules` is locked.
     transactions: AtomicU32,
-    /// Locked before `state` where both are needed.
+    /// The state of the host's other firewalls. If both locks are needed, take this one before
+    /// `state`.
     firewall: Mutex<FirewallState>,
-    /// Locked for a whole round of checks, and before `state`.
+    /// The state of the data path checks. This lock is held for a whole round of checks, and must
+    /// be taken before `state`.
     checker: Mutex<Checker>,
     upstreams: Upstreams,
     /// The netlink socket for conntrack operations, which can be slow.
@@ -103,12 +105,13 @@ struct HostNetworkInner {
     /// The effective view: the latest view from the managers plus the local networks, without the
     /// endpoints of unreachable peers.
     view: watch::Sender<Arc<ViewItems>>,
-    /// Whether the node is disconnected from the managers, which normally report lost nodes.
+    /// Whether the node is disconnected from the managers. If so, it must detect failed peers
+    /// itself.
     is_alone: AtomicBool,
     askers: RwLock<BTreeMap<Ipv4Addr, DnsClient>>,
     /// The addresses of detached tasks whose conntrack entries have not been deleted yet.
     leaving: StdMutex<BTreeMap<Ipv4Addr, TaskId>>,
-    /// Held while those conntrack entries are being deleted.
+    /// Held while the conntrack entries of the addresses in `leaving` are being deleted.
     forgetting: Mutex<()>,
     /// Notified when a task is waiting for an address to be released.
     wanted_back: Notify,
@@ -118,7 +121,7 @@ struct HostNetworkInner {
     state: Mutex<State>,
 }
 
-/// The maximum number of items, and of endpoints, in a view that is saved on every change. Saving a
+/// The size limit, in items and in endpoints, up to which a view is saved on every change. Saving a
 /// larger view takes longer than applying a change, so the drift check saves it instead.
 const MAX_EAGERLY_SAVED_ITEMS: usize = 500;
 
@@ -145,7 +148,8 @@ struct State {
     host_ports: HostPorts,
     forwarding: Forwarding,
     underlay: Option<Underlay>,
-    /// Whether the advertised address was on an interface once and is on none now.
+    /// Whether the advertised address used to be assigned to an interface of this host but no
+    /// longer is.
     is_address_lost: bool,
     rules: RulesetDraft,
     guard: TableFingerprint,
@@ -215,7 +219,8 @@ impl HostNetwork {
     pub fn host_address(&self) -> Option<Ipv4Addr> {
         let view = self.view();
         let own = crate::rules::desired::own_view(&view)?;
-        // Outside a cluster, the node address is not assigned to any interface.
+        // Outside a cluster, the node address is not assigned to any interface, so we return the
+        // DNS server's address, which is also on this host.
         if local::is_local_only(&view) { Some(RESOLVER) } else { own.pool.node_address(own.number) }
     }
 
@@ -301,7 +306,7 @@ impl HostNetworkInner {
     fn save(&self, state: &mut State) {
         let Some(version) = state.unsaved.take() else { return };
         if let Err(error) = self.saved.save(version, self.underlay(), &state.told) {
-            // A full disk must not block traffic.
+            // The error is only logged, because a full disk must not block traffic.
             tracing::warn!(%error, "failed to save the network view");
         }
     }

@@ -2,8 +2,9 @@
 //! take such a port until it has been free for a full minute.
 //!
 //! Otherwise a server that restarts, for example for an upgrade, would lose its port to a service.
-//! The list is persisted so that the same holds for a server that starts after this daemon at boot.
-//! Port usage is read from `/proc`, because a trial bind could interfere with the port's owner.
+//! The list is persisted, so that a server that starts after this daemon at boot keeps its port
+//! too. Port usage is read from `/proc`, because a trial bind could interfere with the port's
+//! owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -26,7 +27,7 @@ const RELEASE_DELAY: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct HostPorts {
     file: PathBuf,
-    /// The ports, each with the time since which it has been free.
+    /// Maps each port to the time when it became free, or to `None` while it is in use.
     theirs: BTreeMap<PortKey, Option<Instant>>,
     /// How long a port must be free before it is dropped from the list.
     pub(crate) rest: Duration,
@@ -63,8 +64,9 @@ impl HostPorts {
             return Err(NetworkError::PortTaken { port: port.published, protocol: port.protocol });
         }
         let taken = ReservedPort::reserve(port);
-        // An outgoing connection may also occupy the port, but it does not need the port again
-        // afterwards.
+        // Record the port only if another program serves on it. The bind can also fail because an
+        // outgoing connection uses the port, but such a connection does not need the port again
+        // after it closes.
         if matches!(taken, Err(NetworkError::PortTaken { .. })) && !is_ours(key) && used_ports().contains(&key) {
             self.theirs.insert(key, None);
             self.save();
@@ -88,8 +90,9 @@ fn used_ports() -> BTreeSet<PortKey> {
     tables.into_iter().flat_map(|(table, protocol)| ports(table).into_iter().map(move |port| (port, protocol))).collect()
 }
 
-/// Returns those ports from one socket table in `/proc`. A TCP table lists the listeners first, so
-/// reading stops before the connections, of which there may be a hundred thousand.
+/// Returns the ports in one `/proc` socket table that are bound on addresses where published ports
+/// are served. A TCP table lists the listeners first, so we stop reading at the first connection;
+/// there may be a hundred thousand of them.
 fn ports(table: &str) -> Vec<u16> {
     // A kernel without IPv6 has no IPv6 tables.
     let Ok(file) = File::open(format!("/proc/thread-self/net/{table}")) else { return Vec::new() };

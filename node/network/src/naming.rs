@@ -23,8 +23,8 @@ pub const PROBE_MAGIC: [u8; 8] = *b"\x00CLPROBE";
 pub const VNI: u32 = 4096;
 /// The number of bytes that VXLAN adds to each packet.
 pub const VXLAN_OVERHEAD: u32 = 50;
-/// The mask of the mark bits that hold the number of the node through which a flow entered the
-/// cluster.
+/// The bit mask for the node number in a flow's mark. That number identifies the node through which
+/// the flow entered the cluster.
 pub const NODE_MARK: u32 = 0xffff;
 /// The mark bit of flows that arrived through a published port.
 pub const PUBLISHED_MARK: u32 = 0x1_0000;
@@ -38,7 +38,8 @@ pub const LOCAL_TABLE: u32 = 255;
 /// The TCP port that the check of published ports connects to.
 pub(crate) const CHECK_PORT: u16 = 9;
 
-/// The host's interface to a network namespace of the checks, and the link-local address behind it.
+/// The link to one of the network namespaces used by the data path checks: the name of the
+/// host-side interface, and the link-local address inside the namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CheckLink {
     pub(crate) name: String,
@@ -63,10 +64,11 @@ pub struct KernelNames {
     pub first_table: u32,
     /// The metric of the daemon's unreachable routes.
     pub metric: u32,
-    /// The interface through which the checks act as a container. No container has index 0.
+    /// The interface through which the checks act as a container. Its name uses index 0, which is
+    /// never assigned to a container.
     pub(crate) checker: CheckLink,
-    /// The interface through which the checks act as an external client. Its name matches none of
-    /// the rules for our interfaces.
+    /// The interface through which the checks act as an external client. Its name has a different
+    /// prefix, so the rules for our interfaces do not match it.
     pub(crate) check_client: CheckLink,
 }
 

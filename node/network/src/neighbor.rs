@@ -1,5 +1,5 @@
-//! A network namespace that stands in for another machine on the host's network. Benchmarks use it as
-//! an external client.
+//! A network namespace that stands in for another machine on the host's network. Benchmarks use it
+//! as an external client.
 
 use std::net::Ipv4Addr;
 use std::os::fd::AsRawFd as _;
@@ -14,11 +14,11 @@ use crate::{NetworkError, namespace, veth};
 const INTERFACE: &str = "eth0";
 const MTU: u32 = 1500;
 
-/// Creates the namespace at `path` with `address`, and connects it to the caller's namespace, which gets
-/// `router_address` and becomes its router.
+/// Creates the namespace at `path` with `address`, and connects it to the caller's namespace. The
+/// caller's namespace gets `router_address` and acts as the new namespace's router.
 ///
 /// # Errors
-/// The kernel rejects a step.
+/// Fails if a kernel operation fails.
 pub async fn create(path: &Path, address: Ipv4Addr, router_address: Ipv4Addr) -> Result<(), NetworkError> {
     let step = "creating the namespace of an external client";
     let host = std::fs::File::open("/proc/thread-self/ns/net").map_err(NetworkError::file(step))?;

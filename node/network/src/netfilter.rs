@@ -50,8 +50,9 @@ impl Netfilter {
     pub(crate) fn commit(&self, batch: &[u8]) -> Result<(), NetworkError> {
         let step = "updating the nftables rules";
         let (socket, _) = &*self.socket.lock().unwrap_or_else(PoisonError::into_inner);
-        // A batch is a single datagram. Root in a user namespace cannot enlarge the buffer, in
-        // which case only a large batch fails, when it is sent.
+        // A batch is sent as a single datagram, so the send buffer must be large enough for it.
+        // Root in a user namespace cannot enlarge the buffer. We ignore that error, because small
+        // batches still fit and a large one fails in `send`.
         let _ = sockopt::set_socket_send_buffer_size_force(socket, batch.len());
         socket.send(batch, 0).map_err(NetworkError::file(step))?;
         take_error(socket).map_or(Ok(()), |errno| Err(NetworkError::file(step)(errno.into())))

@@ -2,8 +2,9 @@
 //! neighbors, so that the drift check can skip reading them when nothing changed. It does not
 //! report what changed or which process changed it, so the daemon's own changes count too.
 //!
-//! Of an interface's sysctls, the kernel announces `rp_filter`, and enabling IPv6 is visible
-//! through new routes and addresses. The others change without a notification.
+//! Only two interface sysctls can be monitored this way: the kernel announces changes to
+//! `rp_filter`, and enabling IPv6 shows up as new routes and addresses. The other sysctls change
+//! without a notification.
 
 use rtnetlink::sys::Socket;
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
@@ -42,7 +43,7 @@ impl NetlinkMonitor {
     }
 
     /// Returns whether anything changed since the last call. Neighbor changes count only on the
-    /// VXLAN device, because on other interfaces they follow normal traffic.
+    /// VXLAN device, because on other interfaces normal traffic causes them all the time.
     pub(crate) fn take_changed(&self, overlay: Option<u32>) -> bool {
         let (mut any, mut message) = (false, [0; MESSAGE_PREFIX_BYTES]);
         for _ in 0..MAX_MESSAGES_PER_POLL {

@@ -31,7 +31,7 @@ pub(crate) fn replies(requests: &BTreeSet<(Ipv4Addr, u16)>, timeout: Duration) -
     set_socket_timeout(&socket, Timeout::Recv, Some(RECEIVE_TIMEOUT))?;
     let id: [u8; 2] = rand::random();
     for (host, size) in requests {
-        // Zeros do not change the checksum.
+        // Pad the request to `size` with zeros, which leave its checksum valid.
         let packet = [request(id).as_slice(), &vec![0; usize::from(size.saturating_sub(HEADER_BYTES))]].concat();
         // A failed send is treated as a missing reply.
         let _ = sendto(&socket, &packet, SendFlags::empty(), &SocketAddrV4::new(*host, 0));

@@ -87,8 +87,8 @@ fn bind_all(port: PublishedPort) -> Result<Vec<OwnedFd>, Errno> {
 ///
 /// `SO_REUSEADDR` is needed to bind a port that still has another program's connections in
 /// `TIME_WAIT`. However, two sockets with that option can share a port as long as neither listens.
-/// This socket therefore listens briefly and clears the option, which makes the kernel record it.
-/// It is shut down immediately, so it accepts no connections.
+/// To make the reservation exclusive, this socket listens briefly, clears the option, and is then
+/// shut down immediately, so it accepts no connections.
 fn bind_at(address: Ipv4Addr, port: PublishedPort) -> Result<OwnedFd, Errno> {
     let kind = match port.protocol {
         Protocol::Tcp => SocketType::STREAM,

@@ -76,7 +76,7 @@ impl ProbeExchange {
     /// Returns the received kinds and the first send error.
     ///
     /// Sending continues in the background until all rounds are done, because the other host may
-    /// still be waiting for probes. `kept` is dropped at that point.
+    /// still be waiting for probes. `kept` is held until the last round has been sent.
     pub async fn run(self, patience: Duration, kept: impl Send + 'static) -> (ReceivedProbes, Option<String>) {
         let Self { receiver, sender } = self;
         // The first round is sent before listening, because the other host's probes may already

@@ -46,7 +46,8 @@ pub async fn check() -> Result<(), MissingRequirement> {
     let kernel =
         |what: &str, error: NetworkError| MissingRequirement { what: format!("{what} ({error})"), fix: distribution::fixes().kernel };
     nft::check(FEATURE_TEST_RULES).await.map_err(|error| kernel("kernel support for nftables with NAT", error))?;
-    // The interfaces are created in a namespace that disappears with the socket.
+    // The test interfaces are created in a temporary namespace, which disappears when the socket is
+    // closed.
     let inside = namespace::run_in_anonymous(RouteSocket::open).await.map_err(|error| kernel("network namespaces", error))?;
     let links: [(&str, LinkMessage); 2] = [
         ("kernel support for `veth` interfaces", LinkVeth::new("one", "other").build()),

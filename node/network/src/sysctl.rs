@@ -61,9 +61,10 @@ const INTERFACE_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
 /// Sets the sysctls of one of our interfaces, preferably before it is up. Returns whether any had
 /// to be changed.
 pub(crate) fn configure_interface(link: &str) -> bool {
-    // Clients' packets also arrive through the overlay, which strict reverse path filtering would
-    // drop. The kernel uses the higher of the values for `all` and for the interface, so the loose
-    // mode (2) on our interfaces overrides a strict host (1) and weakens nothing else.
+    // Packets from external clients also arrive through the overlay, and strict reverse path
+    // filtering would drop them. The kernel uses the higher of the values for `all` and for the
+    // interface. Setting loose mode (2) on our interfaces therefore overrides a host-wide strict
+    // mode (1) without weakening the other interfaces.
     let rp_filter = if has_value("ipv4/conf/all/rp_filter", "0") { "0" } else { "2" };
     let changed = set_all(&format!("ipv4/conf/{link}"), &[("rp_filter", rp_filter)]);
     INTERFACE_SYSCTLS
@@ -74,21 +75,21 @@ pub(crate) fn configure_interface(link: &str) -> bool {
 /// The sysctls of a container's namespace. New interfaces have no IPv6, but the existing loopback
 /// interface keeps `::1`.
 ///
-/// `TIME_WAIT` is disabled. A client keeps its address and port when it connects through another
-/// host, but its TCP timestamps and sequence numbers differ per destination host. A server with the
-/// old connection in `TIME_WAIT` would mistake the new one for a delayed packet, and the client
-/// would wait a second or more. The hosts' conntrack tables still filter delayed packets.
+/// `TIME_WAIT` is disabled. A client may reconnect from the same address and port through another
+/// host, and its TCP timestamps and sequence numbers differ per destination host. A server with the
+/// old connection in `TIME_WAIT` would mistake the new connection for a delayed packet, and the
+/// client would wait a second or more. The hosts' conntrack tables still filter delayed packets.
 ///
-/// Without `TIME_WAIT` buckets, the kernel would also immediately drop connections that the client
-/// has not closed yet, unless `tcp_fin_timeout` exceeds one minute. With this value they last one
-/// minute, as usual.
+/// Disabling `TIME_WAIT` has a side effect: unless `tcp_fin_timeout` exceeds one minute, the kernel
+/// immediately drops connections that the server has closed but the client has not. With a timeout
+/// of 120 seconds, those connections last one minute, as usual.
 const CONTAINER_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
     [("ipv6/conf/default", &[("disable_ipv6", "1")]), ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")])];
 
 /// Sets the sysctls of a new container namespace.
 pub(crate) fn configure_container_namespace() {
-    // A private procfs is used because each namespace would leave identically named directory
-    // entries in the host's `/proc`, which slows down every later lookup.
+    // Mount a private procfs. If we used the host's `/proc`, each namespace would leave identically
+    // named directory entries in it, which slows down every later lookup.
     let own = fsopen("proc", FsOpenFlags::FSOPEN_CLOEXEC).and_then(|proc| {
         fsconfig_create(&proc)?;
         fsmount(&proc, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())

@@ -14,8 +14,8 @@ use cluster_types::{PeerView, ServiceView, ViewItem, ViewItems};
 
 use crate::rules::desired::own_view;
 
-/// The number of consecutive missed replies after which a peer is unreachable. A single packet may
-/// be lost.
+/// The number of consecutive missed replies after which a peer is unreachable. It is more than one
+/// so that a single lost packet is tolerated.
 const UNREACHABLE_AFTER_MISSES: u8 = 2;
 /// The number of pings sent to a peer that has never replied.
 const MAX_INITIAL_PINGS: u8 = 5;
@@ -60,8 +60,8 @@ impl PeerReachability {
         }
     }
 
-    /// Returns the view without the endpoints on unreachable peers. They are kept if a service has
-    /// no other endpoints in that network.
+    /// Returns the view without the endpoints on unreachable peers. If all of a service's endpoints
+    /// in a network are unreachable, they are kept.
     pub(crate) fn filter_view(&self, view: &Arc<ViewItems>) -> Arc<ViewItems> {
         let is_silent =
             |address: &Ipv4Addr| self.heard.get(address).is_some_and(|heard| heard.once && heard.missed >= UNREACHABLE_AFTER_MISSES);

@@ -24,7 +24,8 @@ use crate::{NetworkError, sysctl};
 const HOST_MAC: [u8; 6] = [0xee; 6];
 /// The name of the interface inside the container.
 const CONTAINER_INTERFACE: &str = "eth0";
-/// Without these attributes, the kernel creates one queue per CPU and then removes all but one.
+/// The attributes that request a single queue. Without them, the kernel creates one queue per CPU
+/// and then removes all but one.
 const ONE_QUEUE: [LinkAttribute; 2] = [LinkAttribute::NumTxQueues(1), LinkAttribute::NumRxQueues(1)];
 
 /// The container's end of its veth pair.

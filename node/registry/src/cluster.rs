@@ -17,8 +17,9 @@ pub trait Cluster: Send + Sync + 'static {
     async fn find_manifest(&self, repository: &Repository, wanted: &ManifestRef) -> Result<Option<Manifest>, ClusterError>;
 
     /// Atomically records a manifest under its digest and these tags. The manifest must be in the
-    /// blob store, and so must its blobs unless `fetch` has found them. Returns once everything is
-    /// replicated to enough nodes and committed to the Raft log.
+    /// local blob store. Each blob that it references must also be there, or must have been found
+    /// by `fetch`. Returns once everything is replicated to enough nodes and committed to the Raft
+    /// log.
     async fn publish(&self, caller: &Caller, repository: &Repository, tags: &[String], manifest: Manifest) -> Result<(), ClusterError>;
 
     /// Deletes a tag, or a manifest with all its tags. Returns whether it existed.
@@ -45,9 +46,10 @@ pub trait Cluster: Send + Sync + 'static {
     /// Makes a blob of this repository available in the local blob store, and returns its size as
     /// soon as the download has started.
     ///
-    /// Returns `None` if no node has the blob. Also returns `None`, even if the blob is stored
-    /// locally, if no manifest of the repository references it and no other node has leased it to
-    /// the repository (a client may push to several nodes).
+    /// Returns `None` if no node has the blob, or if the blob does not belong to the repository,
+    /// even if it is stored locally. A blob belongs to the repository if one of the repository's
+    /// manifests references it, or if another node has leased it to the repository (a client may
+    /// push to several nodes).
     async fn fetch(&self, repository: &Repository, digest: &Digest) -> Result<Option<u64>, ClusterError>;
 }
 
@@ -86,9 +88,10 @@ impl fmt::Debug for Caller {
 /// An action that requires authorization.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Log in. Old clients only send a password after an `Anonymous` request for this action fails
-    /// with `ClusterError::Unauthenticated`, so return that whenever a password might be needed.
-    /// Such clients can still do everything that `Anonymous` may do.
+    /// Log in. Old clients send a password only after an anonymous request for this action has
+    /// failed with `ClusterError::Unauthenticated`, so return that error whenever a password might
+    /// be needed later. A client without a password can still do everything that `Anonymous` may
+    /// do.
     Login,
     /// Read blobs, manifests and tags.
     Pull,

@@ -21,8 +21,8 @@ use crate::registry::content::{OCTET_STREAM, blob_response};
 use crate::registry::error::RegistryError;
 use crate::timeouts::with_timeouts;
 
-/// A callback that starts downloading a blob of the given size, which no node has, into the blob
-/// store. Its error is a message for users.
+/// A callback that starts downloading a blob into the blob store when no node has it. It receives
+/// the blob's digest and size, and its error is a message for users.
 pub type FetchBlob = Box<dyn Fn(Digest, u64) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 struct Peers {
@@ -50,7 +50,8 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
         && peers.depot.read(&digest).await?.is_none()
     {
         let brought = (peers.bring)(digest.clone(), size).await;
-        // If this node's disk may be the cause, the caller should try another node.
+        // If the fetch fails and this node is low on disk space, respond with 507 so that the
+        // caller tries another node.
         let status = if peers.depot.has_space_for_peer(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
         brought.map_err(|reason| RegistryError::new(status, "UNAVAILABLE", reason))?;
     }

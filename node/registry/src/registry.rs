@@ -63,8 +63,8 @@ impl Registry {
 
     async fn respond(&self, parts: Parts, body: Body) -> Result<Response, RegistryError> {
         if parts.headers.contains_key(header::ORIGIN) {
-            // Otherwise a web page in a browser on this host could push over loopback without
-            // logging in.
+            // Reject requests from browsers, which send `Origin`. Otherwise a web page open on this
+            // host could push over loopback without logging in.
             return Err(RegistryError::new(StatusCode::FORBIDDEN, "DENIED", "requests from web browsers are not allowed"));
         }
         let call = RequestInfo::parse(parts)?;

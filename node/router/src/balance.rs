@@ -11,7 +11,8 @@ const LATENCY_FLOOR: Duration = Duration::from_millis(2);
 const REMOTE_COST_FACTOR: f64 = 1.2;
 /// The period over which a new replica's share of requests grows from a tenth to full.
 const SLOW_START_PERIOD: Duration = Duration::from_secs(10);
-/// The half-life of the latency estimate, so that a replica that was slow once is tried again.
+/// The half-life of the latency estimate. The estimate decays so that a replica that was slow once
+/// is eventually tried again.
 const LATENCY_HALF_LIFE: Duration = Duration::from_secs(1);
 
 /// The load balancing inputs of one replica.

@@ -39,8 +39,8 @@ pub(crate) enum ControlRequest {
     Watch,
     /// Returns the traffic counters of the named services, or of all services if the list is empty.
     Traffic(Vec<String>),
-    /// Returns an [`AccessLogPage`] that starts at the given cursor, or else with the entries that
-    /// the query selects.
+    /// Returns an [`AccessLogPage`] that starts at the given cursor. Without a cursor, the query
+    /// determines where the page starts.
     Requests(AccessLogQuery, Option<u64>),
 }
 
@@ -56,8 +56,8 @@ pub(crate) struct HelloResponse {
 /// A certificate chain with its private key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CertificateBundle {
-    /// The ID of the certificate's object, and the time at which the cluster obtained the
-    /// certificate.
+    /// The ID of the certificate object in the cluster state, and the time at which the cluster
+    /// obtained the certificate.
     pub(crate) key: (NamedId, u64),
     pub(crate) pem: String,
 }

@@ -22,8 +22,8 @@ use crate::stats::{Attempts, QueuedRequest};
 use crate::table::RouteEntry;
 use crate::upload::Upload;
 
-/// The maximum number of retries of a request that a replica may have processed, and of one that no
-/// replica has processed.
+/// The retry limits. `MAX_RETRIES` applies if a replica may have processed the request, and
+/// `MAX_UNPROCESSED_RETRIES` applies if no replica has.
 const MAX_RETRIES: u32 = 2;
 const MAX_UNPROCESSED_RETRIES: u32 = 8;
 /// The minimum and maximum delay before retrying replicas that refused the connection.
@@ -49,8 +49,8 @@ enum AttemptError {
     ConnectFailed,
     /// The replica did not start processing the request.
     NotProcessed,
-    /// The connection closed before the response. A reused connection may merely have been closed
-    /// as idle.
+    /// The connection closed before the response arrived. If the connection was reused from the
+    /// pool (`was_used`), the replica may simply have closed it for being idle.
     ConnectionClosed { was_used: bool },
     /// Retrying on another replica would not help.
     Final(ErrorResponse),
@@ -97,8 +97,8 @@ impl Forwarder<'_> {
         self.entry.service.book.record_retry(&self.entry.way, replica);
     }
 
-    /// Chooses a replica from the latest table. If that replica has just been removed, the table is
-    /// loaded again, and the newer one no longer contains it.
+    /// Chooses a replica from the latest routing table. If the chosen replica has just been
+    /// removed, this reloads the table, which then no longer lists that replica, and chooses again.
     fn choose(&self, now: Instant) -> Option<InFlightRequest> {
         loop {
             let table = self.router.table.load();
@@ -108,8 +108,9 @@ impl Forwarder<'_> {
         }
     }
 
-    /// Waits for a replica, because the only one is being replaced or a new one is not listening
-    /// yet. Fails instead if all replicas have been failing for a long time.
+    /// Waits until a replica is available, for example while the only replica is being replaced or
+    /// a new one is not listening yet. Fails without waiting if all replicas have been failing for
+    /// a long time.
     async fn wait_for_replica(&mut self, begun: Instant, held: &mut Option<QueuedRequest>) -> Result<InFlightRequest, ErrorResponse> {
         let limits = self.router.limits;
         loop {

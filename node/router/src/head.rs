@@ -73,9 +73,9 @@ impl RequestHead {
     }
 
     /// Takes the client's address and scheme from a trusted load balancer's headers. The client is
-    /// the last address in `X-Forwarded-For` before the trusted ones, and earlier entries are
-    /// dropped because the client could have forged them. Returns the new `X-Forwarded-For` and
-    /// `X-Real-IP` values.
+    /// the rightmost address in `X-Forwarded-For` that is not a trusted load balancer. Entries to
+    /// its left are dropped, because the client could have forged them. Returns the new
+    /// `X-Forwarded-For` and `X-Real-IP` values.
     fn apply_forwarded_headers(&mut self, routing: &RoutingConfig) -> (HeaderValue, HeaderValue) {
         let mut way = self.client.to_string();
         for before in header_tokens(&self.parts.headers, &X_FORWARDED_FOR).rev().map_while(|word| word.parse::<IpAddr>().ok()) {
@@ -126,8 +126,8 @@ impl RequestHead {
         path::normalize(target).map(|plain| self.parts.uri = plain.into())
     }
 
-    /// Returns the request with its path as a lenient server would interpret it, if that may
-    /// differ.
+    /// Returns a copy of the request with the path as a lenient server would interpret it, or
+    /// `None` if the path has no characters that such a server treats differently.
     pub(crate) fn with_lenient_path(&self) -> Result<Option<Self>, ErrorResponse> {
         let Some(path) = path::lenient_path(self.parts.uri.path()) else { return Ok(None) };
         let mut loose = self.clone();
@@ -143,8 +143,8 @@ impl RequestHead {
         all.split(';').find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
     }
 
-    /// Returns whether the request can be retried. An upgrade request is treated like its method,
-    /// because a handshake without a response has opened nothing.
+    /// Returns whether the request can be retried. Only the method matters, even for an upgrade
+    /// request, because a handshake that got no response has not opened a tunnel.
     pub(crate) fn is_idempotent(&self) -> bool {
         self.parts.method.is_idempotent()
     }
@@ -187,15 +187,18 @@ fn next_hop_count(headers: &HeaderMap) -> Result<HeaderValue, ErrorResponse> {
     ["1", "2", "3"].get(rounds).copied().map(HeaderValue::from_static).ok_or(ErrorResponse::LOOP_DETECTED)
 }
 
-/// Replaces the client's hop-by-hop headers with those for the upstream connection. This runs
-/// before the router adds its own headers, so a client cannot have them removed.
+/// Replaces the client's hop-by-hop headers with the headers needed for the upstream connection.
+/// This runs before the router adds its own headers, so a client cannot get those removed by
+/// listing them in `Connection`.
 fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
     let takes_trailers = has_token(headers, &header::TE, "trailers");
-    // After an upgrade to HTTP/2, a client could send requests that bypass routing.
+    // Upgrades to HTTP/2 are not forwarded, because the client could then send requests that bypass
+    // routing.
     let is_http = |word: &str| ["h2", "http/"].iter().any(|front| has_normalized_prefix(word, front));
     let upgrade = headers.get(header::UPGRADE).filter(|_| may_upgrade && has_token(headers, &header::CONNECTION, "upgrade"));
     let upgrade = upgrade.filter(|it| it.to_str().is_ok() && !header_tokens(headers, &header::UPGRADE).any(is_http)).cloned();
-    // The router handles `Expect` itself. A CGI program would turn `Proxy` into HTTP_PROXY.
+    // Remove `Expect`, which the router handles itself, and `Proxy`, which a CGI program would turn
+    // into the `HTTP_PROXY` environment variable.
     strip_hop_by_hop(headers, |name| {
         ["expect", "proxy"].contains(&name)
             || (FORWARDING_HEADER_PREFIXES.iter().any(|it| has_normalized_prefix(name, it)) && (!is_trusted || name.contains('_')))
@@ -206,7 +209,8 @@ fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool
     if let Some(upgrade) = upgrade {
         headers.extend([(header::CONNECTION, HeaderValue::from_static("Upgrade")), (header::UPGRADE, upgrade)]);
     }
-    // HTTP/2 sends each cookie as a separate header, but older servers read only the first.
+    // Join multiple `Cookie` headers into one. HTTP/2 sends each cookie as a separate header, but
+    // older servers read only the first.
     if headers.get_all(header::COOKIE).iter().nth(1).is_some() {
         let all = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b"; "[..]);
         headers.insert(header::COOKIE, HeaderValue::from_bytes(&all).unwrap_or_else(|_| header_value("")));

@@ -10,8 +10,8 @@ pub(crate) struct Limits {
     pub(crate) head: Duration,
     /// The number of body bytes that a client must send within each [`Self::head`] period.
     pub(crate) pace: usize,
-    /// The timeout of an idle connection. It is longer than that of load balancers in front of the
-    /// router.
+    /// The timeout of an idle connection. It is longer than the idle timeouts of load balancers in
+    /// front of the router.
     pub(crate) idle: Duration,
     /// The timeout for a client that does not read its response.
     pub(crate) stall: Duration,

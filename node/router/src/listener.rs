@@ -117,8 +117,8 @@ async fn handshake(router: &Router, mut stream: TcpStream, address: &mut IpAddr,
 }
 
 impl ClientConnection {
-    /// Serves HTTP/1. Most connections are idle most of the time and hyper keeps 16 KB for each, so
-    /// hyper owns the connection only while it is active.
+    /// Serves HTTP/1. hyper keeps 16 KB of buffers per connection, and most connections are idle
+    /// most of the time. To save memory, we hand the connection to hyper only while it is active.
     async fn serve_http1(self: Arc<Self>, mut stream: TrackedStream) {
         while let Some(resting) = Box::pin(self.serve_until_idle(stream)).await {
             stream = resting;
@@ -126,8 +126,8 @@ impl ClientConnection {
         }
     }
 
-    /// Serves requests until the connection is idle and returns it, or returns `None` if it was
-    /// closed.
+    /// Serves requests until the connection is idle, and then returns its stream. Returns `None` if
+    /// the connection was closed.
     async fn serve_until_idle(self: &Arc<Self>, stream: TrackedStream) -> Option<TrackedStream> {
         let mut builder = http1::Builder::new();
         builder.max_header_size(MAX_HEADER_BYTES).max_buf_size(STREAM_BUFFER_BYTES as usize).header_read_timeout(None);

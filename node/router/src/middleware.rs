@@ -145,8 +145,9 @@ fn set_header(headers: &mut HeaderMap, name: &HeaderName, text: &HeaderValue) {
     }
 }
 
-/// Asks the authentication service whether to allow the request. The headers in `names` are taken
-/// from its response, and any that the client sent are removed.
+/// Asks the authentication service whether to allow the request. If it does, the headers listed in
+/// `names` are copied from the service's response to the request, and any values that the client
+/// sent for them are removed.
 async fn forward_auth(
     visit: &mut RequestContext<'_>,
     target: &ServiceUrl,
@@ -160,7 +161,8 @@ async fn forward_auth(
         head::remove(&mut visit.head.parts.headers, name);
         visit.head.parts.headers.extend(said.headers().get_all(name).iter().map(|text| (name.clone(), text.clone())));
     }
-    // The connection can be reused only after the response body has been read.
+    // Read the response body in the background, because the connection cannot be reused until the
+    // body has been read.
     tokio::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
     Ok(None)
 }

@@ -59,8 +59,8 @@ struct IdleConnections {
 /// A connection to a replica.
 pub(crate) struct UpstreamConnection {
     sender: RequestSender,
-    /// The time at which the last response started. The server's idle timer may have started then,
-    /// however slowly the client read the response.
+    /// The time at which the last response started. The server may have started its idle timer as
+    /// early as that, even if our client took much longer to read the response.
     pub(crate) answered: Option<Instant>,
 }
 
@@ -130,7 +130,8 @@ impl ConnectionPool {
     fn drive(self: &Arc<Self>, sender: RequestSender, driver: impl Future<Output = hyper::Result<()>> + Send + 'static) -> RequestSender {
         let pool = Arc::downgrade(self);
         tokio::spawn(async move {
-            // Any error is reported to the request.
+            // The result is ignored, because any error is also returned to the request that uses
+            // the connection.
             let _ = driver.await;
             pool.upgrade().inspect(|pool| pool.record_close());
         });

@@ -43,7 +43,8 @@ struct RouterProcess {
 pub fn main(trim: fn()) -> io::Result<()> {
     let socket = std::os::unix::net::UnixListener::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.local_addr().and_then(|_| socket.set_nonblocking(true))?;
-    // Each client connection may need an upstream connection, and some of those stay in the pool.
+    // Limit clients to two fifths of the file descriptors, because each client connection may need
+    // an upstream connection, and the pools keep additional idle ones open.
     let connections = Limits::default().connections.min(sandbox::raise_open_file_limit() / 5 * 2);
     let limits = Limits { connections, per_address: Limits::default().per_address.min(connections / 4 * 3), ..Limits::default() };
     // Both calls read host files, so they must run before the sandbox is entered.

@@ -148,8 +148,9 @@ impl Replica {
         tokio::spawn(Arc::clone(self).probe_while_draining());
     }
 
-    /// Keeps or restores a replica that is in the view. Returns false if it cannot be reused
-    /// because its connections were aborted.
+    /// Marks the replica as active because it is in the latest view, cancelling its drain if one
+    /// has started. Returns false if the replica cannot be reused because its connections were
+    /// already aborted.
     pub(crate) fn cancel_drain(&self, view: &EndpointView) -> bool {
         let mut goes_on = true;
         self.notice.send_if_modified(|notice| {
@@ -172,11 +173,12 @@ impl Replica {
             let silences = [ErrorKind::TimedOut, ErrorKind::HostUnreachable, ErrorKind::NetworkUnreachable];
             unanswered = if pool::dial(address).await.is_err_and(|error| silences.contains(&error.kind())) { unanswered + 1 } else { 0 };
         }
-        // Borrowing the notice prevents a concurrent `cancel_drain`.
+        // Abort the connections only if the replica is still draining. Holding the borrow of
+        // `notice` keeps `cancel_drain` from running at the same time.
         self.notice.borrow().inspect(|_| self.cords.abort_all());
     }
 
-    /// Waits until an endless stream must be closed because the replica is draining, and returns
+    /// Waits until a long-lived stream must be closed because the replica is draining, and returns
     /// the grace period for closing it. The deadline is chosen at random near the end of the drain
     /// timeout, so that clients do not all reconnect at once.
     pub(crate) fn wait_for_stream_deadline(&self) -> impl Future<Output = Duration> + use<> {

@@ -1,5 +1,6 @@
 //! Handles one request from its headers to the start of its response. The request passes through
-//! its route's middleware to a replica, and the response passes back through it in reverse order.
+//! its route's middleware to a replica, and the response passes back through the same middleware in
+//! reverse order.
 
 use std::sync::Arc;
 
@@ -60,7 +61,8 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
     } else if client.is_some() {
         response.headers_mut().insert(header::CONNECTION, header_value("close"));
     }
-    // gRPC always responds with 200, so its status codes for server errors are counted as 500.
+    // gRPC always responds with HTTP status 200, so we check `grpc-status` and count server errors
+    // as 500.
     let has_failed = visit.head.is_grpc()
         && response.headers().get("grpc-status").is_some_and(|it| ["2", "13", "14", "15"].iter().any(|code| it == code));
     note.record_response(if has_failed { 500 } else { response.status().as_u16() });
@@ -162,8 +164,9 @@ impl<'a> RequestContext<'a> {
     }
 }
 
-/// Returns the response to an HTTP-01 challenge from an ACME server, or to the leader's check that
-/// precedes it. Other tokens are forwarded to the service, which may order its own certificates.
+/// Returns the response to an HTTP-01 challenge from an ACME server, or to the self-check that the
+/// leader runs before such a challenge. Returns `None` for other tokens, so that they are forwarded
+/// to the service, which may order its own certificates.
 fn acme_challenge_response(table: &RoutingTable, head: &RequestHead) -> Option<String> {
     match head.parts.uri.path().strip_prefix(CHALLENGE_PATH)? {
         SELF_CHECK_TOKEN => table.node.map(|node| node.to_string()),

@@ -20,8 +20,8 @@ use crate::replica::Replica;
 use crate::table::RoutingTable;
 use crate::tls::Certificates;
 
-/// The drain timeout for streams at a service's last replica. It is short because the next replica
-/// may start only after this one stops, and requests wait for that.
+/// The drain timeout for streams at a service's last replica. It is short because the replacement
+/// replica may not start until this one has stopped, and new requests are queued in the meantime.
 const LAST_REPLICA_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which idle upstream connections are closed.
 const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
@@ -102,7 +102,7 @@ impl Router {
         let mut is_done = false;
         while !is_done {
             is_done = self.table.load().services.is_empty() && self.apply(&SyncUpdate::default()).is_empty();
-            // The last responses may still be in transit.
+            // Wait before finishing, because the last responses may still be in transit.
             tokio::time::sleep(LAST_REPLICA_DRAIN_TIMEOUT).await;
             is_done |= self.crowd.is_empty();
         }

@@ -31,8 +31,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The router processes of this host. They keep running when this is dropped.
 pub struct Routers {
     crew: Mutex<RouterSupervisor>,
-    /// The certificates, or `None` until the managers have sent them. Until then, an adopted router
-    /// keeps its own.
+    /// The certificates, or `None` until the managers have sent them. Until then, a router adopted
+    /// from a previous daemon keeps the certificates that it already has.
     certificates: watch::Sender<Option<Arc<SyncSet<CertificateBundle>>>>,
     wake: Arc<Notify>,
     answering: watch::Sender<BTreeSet<Ipv4Addr>>,
@@ -59,14 +59,15 @@ impl Routers {
         }
     }
 
-    /// Applies the latest view to all routers. `newest` is called once this call holds the lock.
-    /// Afterwards, [`draining`](Self::draining) includes the busy replicas that the view removed.
+    /// Applies the latest view to all routers. `newest` is called to get the view after the lock
+    /// has been acquired. When this returns, [`draining`](Self::draining) includes the replicas
+    /// that the view removed and that still have requests in flight.
     pub async fn apply(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
         self.set_view(newest, true).await;
     }
 
-    /// Applies a view that did not just come from the managers. It may have been loaded from a disk
-    /// that was full, and may be older than a running router's view.
+    /// Applies a cached view, as opposed to one just received from the managers. It may be older
+    /// than a running router's view, for example if the disk was too full to save a newer one.
     pub async fn apply_cached(&self, newest: impl FnOnce() -> Arc<ViewItems>) {
         self.set_view(newest, false).await;
     }

@@ -66,8 +66,8 @@ impl UpstreamService {
             .or_else(|| among(&self.replicas))
     }
 
-    /// Records a failure and ejects the replica if needed. At most a third of the replicas, or one
-    /// of two, are ejected, because the others must take their load.
+    /// Records a failure and ejects the replica if needed. At most a third of the replicas are
+    /// ejected (or one, if there are only two), because the others must take their load.
     pub(crate) fn record_failure(&self, replica: &Replica, now: Instant) {
         let most = if self.replicas.len() == 2 { 1 } else { self.replicas.len() / 3 };
         if replica.record_failure(now) && self.ejected(now).count() < most {

@@ -2,8 +2,8 @@
 //! unchanged parts of the previous table.
 //!
 //! An exact host takes precedence over a wildcard, a wildcard over `*`, and then the longer path
-//! wins. An explicit priority can override this. For that comparison, a route without one has the
-//! length of its equivalent Traefik rule as its priority.
+//! wins. An explicit priority can override this order. When priorities are compared, a route
+//! without an explicit priority uses the length of its equivalent Traefik rule.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -24,8 +24,8 @@ pub(crate) struct RoutingTable {
     pub(crate) node: Option<NodeId>,
     pub(crate) all: RoutingView,
     pub(crate) services: BTreeMap<ServiceId, Arc<UpstreamService>>,
-    /// The routes by host, highest rank first. Wildcards are stored without the star, so `*` is the
-    /// empty string.
+    /// The routes by host, highest rank first. Wildcard hosts are stored without the leading `*`,
+    /// so the key of the catch-all host `*` is the empty string.
     hosts: HashMap<String, Vec<RouteEntry>>,
     /// The services by name and alias.
     named: HashMap<String, Vec<Arc<UpstreamService>>>,
@@ -96,8 +96,9 @@ impl RoutingTable {
         self.best(scheme, &head.host, head.parts.uri.path(), takes)
     }
 
-    /// Resolves a middleware target in a route of `asker`. Two stacks may use the same alias, so an
-    /// alias resolves only within the asker's network or if it is unique.
+    /// Resolves the target of a middleware in one of the routes of the service `asker`. Two stacks
+    /// may use the same alias, so an alias resolves only if it is in the same network as `asker` or
+    /// is unique.
     pub(crate) fn target(&self, asker: &UpstreamService, target: &ServiceUrl) -> Option<RouteEntry> {
         let named = self.named.get(&target.host).map_or(&[][..], Vec::as_slice);
         let network = |service: &UpstreamService| service.view.networks.first().map(|first| first.network);
@@ -122,8 +123,8 @@ impl RoutingTable {
 }
 
 impl CompiledRoute {
-    /// Compiles a route. The managers have validated it, so this should not fail. If it does, the
-    /// route still matches its requests and rejects them.
+    /// Compiles a route. The managers have validated the route, so compilation should not fail. If
+    /// it does, the route still matches requests but rejects them all.
     fn of(route: &Route, routing: &RoutingConfig) -> Self {
         let rule = route.rule.as_ref().map(|rule| rule.parse::<Rule>().ok()?.compile(&Regex::new).ok());
         let steps: Option<Vec<CompiledMiddleware>> = routing.expand(&route.chain).map(CompiledMiddleware::compile).collect();

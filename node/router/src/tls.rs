@@ -59,8 +59,8 @@ impl Certificates {
         Ok(Self { usual, all: Mutex::default(), by_name: ArcSwap::default() })
     }
 
-    /// Applies a certificate update. Unparsable certificates are skipped, but the managers have
-    /// already validated each in the same way.
+    /// Applies a certificate update. Certificates that cannot be parsed are skipped. That should
+    /// not happen, because the managers have already validated them in the same way.
     pub(crate) fn apply(&self, news: &SyncUpdate<CertificateBundle>) {
         let mut all = self.all.lock();
         all.retain(|key, _| !news.full && !news.remove.contains(key));

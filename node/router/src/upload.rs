@@ -43,7 +43,7 @@ struct UploadState {
     kept: Option<Vec<Bytes>>,
     bytes: u64,
     most: u64,
-    /// The number of the attempt that may read.
+    /// The number of the current attempt. Only that attempt may read the body.
     turn: u32,
     moved: Instant,
     pace: Option<MinimumRate>,

@@ -38,8 +38,8 @@ impl Cluster for ClusterBackend {
         match (token(caller)?, act) {
             (Some(token), Action::Login | Action::Pull) => self.verify_token(&token, AccessLevel::Read).await,
             (Some(token), Action::Push | Action::Delete) => self.verify_token(&token, AccessLevel::Deploy).await,
-            // Always challenge an anonymous login. A client that succeeds here never sends the
-            // password that it may need later.
+            // Always challenge an anonymous login. If the login succeeded, the client would never
+            // send its password, even for later requests that need it.
             (None, Action::Login) => Err(ClusterError::Unauthenticated),
             (None, _) if self.is_here => Ok(()),
             (None, _) => Err(ClusterError::Unauthenticated),

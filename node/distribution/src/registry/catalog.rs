@@ -36,7 +36,8 @@ impl NodeRegistry {
         let found = match (digest, named) {
             (Some(digest), Some(named)) => {
                 let found = self.images.ensure(&ImageRef { digest: Some(digest), ..named.clone() }.to_string()).await;
-                // The image may have been fetched by digest only, without the name.
+                // An image that was fetched by digest may not have the requested name locally, so
+                // add the name to the result.
                 found.map(|(mut image, hold)| {
                     let name = named.to_string();
                     if !image.names.contains(&name) {

@@ -47,8 +47,9 @@ impl NodeRegistry {
     ) -> Result<PushedContent, Status> {
         let (image, _hold) = self.ensure_current(reference).await?;
         let manifest = self.images.manifest(&image.digest).map_err(|error| to_api_error(&error))?;
-        // A name of the form of an official image cannot be pushed to Docker Hub, so it stays in
-        // the cluster.
+        // A name without a registry or user, such as `web`, expands to `docker.io/library/web`.
+        // That namespace is reserved for Docker Hub's official images, so we publish the image in
+        // the cluster instead.
         if to.is_cluster_registry() || (to.registry == DEFAULT_REGISTRY && to.repository.starts_with("library/")) {
             let pushed = PushedContent { digest: image.digest.clone(), size: manifest.len() as u64 };
             return self.publish(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);

@@ -1,5 +1,6 @@
-//! Reconciles this node's blobs with the managers' assignment. Fetches missing blobs, and deletes
-//! those that are unreferenced or fully replicated on the other nodes that they are assigned to.
+//! Reconciles this node's blobs with the managers' assignment of blobs to nodes. It fetches
+//! assigned blobs that are missing. It deletes blobs that are unreferenced, and blobs that are
+//! assigned to other nodes once all of those nodes have a complete copy.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

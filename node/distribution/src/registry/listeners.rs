@@ -27,8 +27,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(super) async fn serve_loopback(registry: Arc<NodeRegistry>) {
     let routes = registry.routes(true);
     let listener = listen(Ipv4Addr::LOCALHOST.into()).await;
-    // Do this only after binding. Otherwise the image store could trust another program that has
-    // the port.
+    // Point the image store at this port only after binding it. Otherwise the store could pull
+    // images from another program that is listening there.
     registry.images.set_cluster_registry(format!("{}:{REGISTRY_PORT}", Ipv4Addr::LOCALHOST));
     listener::serve(listener, move |stream| std::future::ready(Ok((stream, routes.clone())))).await;
 }
@@ -84,8 +84,8 @@ async fn serve_at(registry: &Arc<NodeRegistry>, address: IpAddr) {
     serve(listener).await;
 }
 
-/// Behind 1:1 NAT, connections to the advertised address arrive at another one. Waits until this
-/// host is in that situation.
+/// Waits until this host is found to be behind 1:1 NAT, and returns the private address at which
+/// connections to the advertised address arrive. Never returns on a host that is not behind NAT.
 async fn private_address(advertised: IpAddr) -> IpAddr {
     loop {
         if let IpAddr::V4(advertised) = advertised
@@ -122,8 +122,9 @@ async fn listen(address: IpAddr) -> TcpListener {
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => return listener,
-            // The interface is not up yet, or the host is behind NAT. The node's network report
-            // covers a lost address.
+            // The address is not on any interface, because the interface is not up yet or the host
+            // is behind NAT. No warning is logged, because the node's network status already
+            // reports a lost address.
             Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
             Err(error) if !is_told => {
                 tracing::warn!(%address, %error, "the registry failed to listen: this node cannot receive cluster images until the port is available");

@@ -124,8 +124,9 @@ impl ManagerConnections {
         Err(ApiError::unavailable(format!("no manager is reachable ({})", silent.join("; "))))
     }
 
-    /// Returns the cached channel to a manager, creating it if necessary. Channels for users have
-    /// no client certificate, because managers accept a token only without one.
+    /// Returns the cached channel to a manager, creating it if necessary. Channels for user
+    /// requests have no client certificate, because managers accept an access token only on
+    /// connections without a client certificate.
     fn channel(&self, place: &LocalNode, address: &str, is_user: bool) -> Result<Channel, ApiError> {
         let mut channels = self.channels();
         let key = (address.to_owned(), is_user);

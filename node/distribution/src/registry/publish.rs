@@ -1,5 +1,5 @@
-//! Publishes an image that was built or imported on this host: replicates its blobs to their
-//! holders, and then registers its names with the managers.
+//! Publishes an image that was built or imported on this host: replicates its blobs to the nodes
+//! that are assigned to store them, and then registers its names with the managers.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -86,10 +86,10 @@ impl NodeRegistry {
     }
 
     /// Replicates an image to enough nodes and registers its names. Names published by a worker are
-    /// unverified and count as that host's own (`localhost:4750/NAME`).
+    /// marked as unverified and belong to that host. They are used as `localhost:4750/NAME`.
     ///
     /// # Errors
-    /// A blob cannot be fetched or replicated, or a name cannot be registered.
+    /// Fails if a blob cannot be fetched or replicated, or a name cannot be registered.
     async fn publish_one(&self, image: &Image) -> Result<(), ApiError> {
         let manifest = self.collect_blobs(image).await?;
         let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();

@@ -1,7 +1,7 @@
 //! A pull-through cache for external registries. One manager fetches a blob with the credentials
-//! that the managers store. The blob's holders fetch it from that manager, and all other nodes
-//! fetch it from the holders. The external registry thus gets one request, however many hosts need
-//! the blob.
+//! that the managers store. The blob's holders (the nodes assigned to store it) fetch it from that
+//! manager, and all other nodes fetch it from the holders. The external registry thus gets one
+//! request, however many hosts need the blob.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -98,7 +98,8 @@ impl Replicator {
         let found = ask!(self.link, None, list_own_images(request))?.items;
         Ok(found.into_iter().find_map(|named| {
             let Some(pb::named::Content::Manifest(manifest)) = named.content else { return None };
-            // An index has no configuration, and lists manifests.
+            // The blob is a manifest if it is the listed manifest itself, or if it is referenced by
+            // an index. An index has no configuration and references only manifests.
             let is_manifest = manifest.config.is_none() || named.name.ends_with(&digest);
             Some((manifest.origin?.parse().ok()?, is_manifest))
         }))
@@ -106,9 +107,9 @@ impl Replicator {
 }
 
 impl PeerSet {
-    /// Returns the nodes to request a fetch from, in order. Most nodes start with one of the blob's
-    /// holders, holders use the managers, and a manager uses only the managers ranked before it.
-    /// This order prevents circular waits.
+    /// Returns the nodes to ask, in order, to fetch a blob for this node. An ordinary worker asks
+    /// one of the blob's holders first, and then the managers. A holder asks only the managers. A
+    /// manager asks only the managers ranked before it. This order prevents circular waits.
     fn fetchers(&self, digest: &Digest) -> Vec<NodeId> {
         let (order, own) = self.order(digest);
         let is_before = |(place, node): &(usize, &NodeId)| !self.managers.contains(&self.own) || (*place < own && **node != self.own);

@@ -21,7 +21,8 @@ use super::now;
 
 /// How long the list of blob holders is cached.
 const PEER_CACHE_TTL: Duration = Duration::from_secs(5);
-/// How long the list is cached when a node that is not in it connects.
+/// The maximum age of the cached list of blob holders when a node that is not in the list connects.
+/// It is short because that node may have just joined.
 const UNKNOWN_PEER_CACHE_TTL: Duration = Duration::from_millis(500);
 /// The maximum number of nodes queried for a blob: its holders, and nodes that may still have it.
 const MAX_SOURCES: usize = 16;
@@ -81,7 +82,8 @@ impl Replicator {
     /// Returns whether the managers list `node` as a cluster node that stores blobs.
     pub(super) async fn is_node(&self, node: NodeId) -> bool {
         let knows = async |age| self.peers_with_max_age(age).await.is_ok_and(|others| others.addresses.contains_key(&node));
-        // The node may have joined since the list was cached.
+        // If the node is not in the cached list, check a fresher list, because the node may have
+        // just joined.
         knows(PEER_CACHE_TTL).await || knows(UNKNOWN_PEER_CACHE_TTL).await
     }
 
@@ -93,7 +95,8 @@ impl Replicator {
         if self.depot.read(digest).await?.is_some() {
             return Ok(true);
         }
-        // Fail early. Other nodes would stream this download and see it fail every time.
+        // Check for disk space before starting. Otherwise other nodes would stream from this
+        // download and see it fail on every attempt.
         if !self.depot.has_space(size) {
             return Err(BlobStoreError::Full.into());
         }
@@ -106,7 +109,8 @@ impl Replicator {
     pub(super) async fn copy(&self, digest: &Digest, size: u64) -> Result<bool, ReplicationError> {
         let is_coming = self.fetch(digest, size).await?;
         if is_coming {
-            // This waits for the download in progress.
+            // The stream is empty because `receive` only waits for the download that is already in
+            // progress.
             self.depot.receive(digest, size, stream::empty::<Result<Bytes, String>>(), now()).await?;
         }
         Ok(is_coming)
@@ -125,8 +129,8 @@ impl Replicator {
     async fn locate(&self, digest: &Digest, size: u64) -> Result<Option<BlobChunks>, ReplicationError> {
         let others = self.peers().await?;
         let sources = others.sources(digest);
-        // Any of these nodes may have the blob. The lease keeps it there until the download is
-        // complete.
+        // Ask each of these nodes to lease the blob. That shows which nodes have it, and keeps it
+        // there until our download is complete.
         let answers = join_all(sources.iter().map(|source| client::lease(&others.client, &source.peer, digest, None))).await;
         let having: Vec<Source> = sources.into_iter().zip(answers).filter(|(_, answer)| answer.is_ok()).map(|(source, _)| source).collect();
         if having.is_empty() { self.fetch_external(&others, digest, size).await } else { Ok(Some(others.read(having, digest, size))) }
@@ -148,8 +152,8 @@ impl Replicator {
         stream::iter(each.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect().await
     }
 
-    /// Replicates one blob. This node counts as a replica even if it is not a holder, because it
-    /// keeps the blob until the holders have it.
+    /// Replicates one blob. This node counts as a replica even if it is not one of the nodes
+    /// assigned to store the blob, because it keeps its copy until those nodes have theirs.
     async fn replicate_one(&self, others: &PeerSet, digest: &Digest) -> Result<(), ReplicationError> {
         let wanted = replication_factor(others.addresses.len());
         let (mut found, mut reason) = (1, "no other nodes are available".to_owned());
@@ -236,9 +240,9 @@ impl PeerSet {
         format!("https://{node}:{port}")
     }
 
-    /// Returns the other nodes to download a blob from or upload it to, in ranked order. A node
-    /// follows an incomplete download only on nodes ranked before it, which prevents circular
-    /// waits.
+    /// Returns the other nodes to download a blob from or upload it to, in ranked order. This node
+    /// may stream from a download that is still in progress only on nodes ranked before it, which
+    /// prevents circular waits.
     fn sources(&self, digest: &Digest) -> Vec<Source> {
         let (order, own) = self.order(digest);
         let others = order.into_iter().enumerate().filter(|(place, _)| *place != own);

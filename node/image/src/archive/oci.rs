@@ -34,7 +34,8 @@ pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> R
     let matches_host = |platform: &manifest::Platform| crate::platform::matches_host(&platform.os, &platform.architecture);
     let fitting: Vec<_> = listed.iter().filter(|entry| entry.platform.as_ref().is_none_or(matches_host)).collect();
     if fitting.is_empty() {
-        // This fails with an error that lists the available platforms.
+        // No entry matches this host. We call `select_for_host` only for its error, which lists the
+        // available platforms.
         manifest::select_for_host(&listed)?;
     }
     fitting.into_iter().map(|entry| candidate(inner, members, pins, entry)).collect()

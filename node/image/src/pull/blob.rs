@@ -90,7 +90,7 @@ impl BlobReader {
             sleep(pause).await;
             let request = self.registry.request(Method::GET, &self.path).header(RANGE, format!("bytes={}-", self.offset));
             match self.registry.call(&request).await {
-                // The registry may be restarting.
+                // Keep retrying, because the registry may be restarting.
                 Err(error) if error.is_unreachable() => {}
                 response => break response?,
             }

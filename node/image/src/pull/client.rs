@@ -39,7 +39,8 @@ impl Client {
         let tls = trust::client_config(trust, files)?;
         let build = |builder: ClientBuilder| {
             let builder = builder.user_agent(concat!("cluster/", env!("CARGO_PKG_VERSION"))).tls_backend_preconfigured(tls.clone());
-            // This name may be used without TLS, so no DNS server may decide its address.
+            // Always resolve `localhost` to the loopback addresses. It may be used without TLS, so
+            // a DNS server must not be able to point it elsewhere.
             let builder = builder.resolve_to_addrs("localhost", &[(Ipv4Addr::LOCALHOST, 0).into(), (Ipv6Addr::LOCALHOST, 0).into()]);
             let client = builder.connect_timeout(CONNECT_TIMEOUT).redirect(Policy::none()).build();
             client.map_err(|error| ImageError::io("cannot set up the registry client", io::Error::other(error_chain(error))))

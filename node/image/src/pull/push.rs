@@ -37,8 +37,8 @@ use crate::store::{Inner, blocking};
 const CHUNK_BYTES: usize = 64 << 10;
 /// The number of bytes between progress reports.
 const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
-/// After the last byte of a blob, the registry has this multiple of the stall timeout to verify and
-/// store it.
+/// After the last byte of a blob is sent, we wait this many times the stall timeout for the
+/// registry to verify and store the blob.
 const COMMIT_TIMEOUT_FACTOR: u32 = 5;
 /// The maximum number of layers whose compressed digests are cached.
 const MAX_CACHED_DIGESTS: usize = 1024;
@@ -171,8 +171,8 @@ impl Push<'_> {
                 Ok(true)
             }
             Err(error) if error.is_unreachable() => Err(error),
-            // A HEAD response has no body. If access was denied, the upload fails and reports the
-            // reason.
+            // Treat other errors as "not present". A HEAD response has no body with error details,
+            // so if access was denied, we let the upload fail and report the reason.
             Err(_) => Ok(false),
         }
     }

@@ -1,8 +1,8 @@
 //! Sends OCI distribution requests for one image to one registry, and handles authorization,
 //! redirects and retries.
 //!
-//! Credentials are bound to the origin that requested them, so they never follow a redirect.
-//! Response sizes are limited.
+//! Credentials are sent only to the origin that requested them, never to another origin after a
+//! redirect. Response sizes are limited.
 
 mod auth;
 

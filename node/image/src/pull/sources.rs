@@ -56,8 +56,9 @@ impl Purpose {
     }
 }
 
-/// Runs `work` against each source until it succeeds. If all fail, returns the registry's error,
-/// unless only a mirror responded.
+/// Runs `work` against each source until it succeeds. If all sources fail, returns the registry's
+/// error. If the registry was unreachable but a mirror responded, returns the mirror's error
+/// instead.
 pub(super) async fn try_in_order<T, F: Future<Output = Result<T, ImageError>>>(
     inner: &Inner,
     image: &ImageRef,
@@ -79,8 +80,9 @@ pub(super) async fn try_in_order<T, F: Future<Output = Result<T, ImageError>>>(
         }
     }
     let attempt = async { work(Registry::external(inner, image.clone(), credentials).await?.retrying_for(purpose.retry_window())).await };
-    // Behind a firewall that drops packets, the caller's timeout would otherwise hide the mirror's
-    // error.
+    // If a mirror has already returned an error, limit how long a lookup waits for the registry.
+    // Behind a firewall that drops packets, the caller would otherwise time out and never see the
+    // mirror's error.
     let limit = if purpose == Purpose::Lookup && refusal.is_some() { MIRROR_LOOKUP_TIMEOUT } else { Duration::MAX };
     match (tokio::time::timeout(limit, attempt).await, refusal) {
         (Ok(Err(error)), Some(refusal)) if error.is_unreachable() => Err(refusal),

@@ -102,8 +102,9 @@ pub(super) fn client_config(trust: Trust, files: &CertificateFiles) -> Result<Cl
     }
 }
 
-/// A verifier that behaves like rustls but, like Go, also accepts a server certificate that is
-/// itself trusted. `openssl req -x509` marks such a certificate as a CA, and rustls rejects CA
+/// A verifier that behaves like the default one in rustls, except that it also accepts a server
+/// certificate that is itself in the trust store, as Go does. This is needed for self-signed
+/// certificates from `openssl req -x509`: they are marked as CAs, and rustls rejects CA
 /// certificates as server certificates.
 #[derive(Debug)]
 struct Verifier {

@@ -26,7 +26,7 @@ const VERSION: u32 = 2;
 /// [`MAX_DEFAULT_BYTES`].
 const DEFAULT_DISK_DIVISOR: u64 = 10;
 const MAX_DEFAULT_BYTES: u64 = 20 << 30;
-/// The size that is charged for a step in addition to its files.
+/// The size that each cached step counts toward the cache limit in addition to its files.
 const STEP_OVERHEAD_BYTES: u64 = 1 << 10;
 
 /// The build cache of a store.
@@ -237,8 +237,8 @@ impl BuildCache {
         self.remove_unused_layers(index)
     }
 
-    /// Removes the layers that no step or build uses. Returns the size of those that belong to no
-    /// image either.
+    /// Removes the layers that no cached step or running build uses. Returns the number of bytes
+    /// freed, which excludes layers that an image still uses.
     fn remove_unused_layers(&mut self, index: &Index) -> u64 {
         let known: BTreeSet<&Digest> = self.steps.values().map(|step| &step.folder).collect();
         let users = &self.users;

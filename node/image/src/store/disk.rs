@@ -21,7 +21,7 @@ use crate::error::ImageError;
 #[derive(Debug)]
 pub(crate) struct Disk {
     root: PathBuf,
-    /// Locked as long as the store is open.
+    /// The lock file, which stays locked as long as the store is open.
     lock: File,
 }
 

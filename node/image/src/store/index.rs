@@ -114,8 +114,9 @@ impl Index {
         if let Ok(image) = reference.parse::<ImageRef>() {
             let named = |image: &ImageRef| self.names.get(&image.to_string()).and_then(|digest| self.images.get(digest));
             let found = match &image.digest {
-                // The record's index digest may have been replaced by that of another index with
-                // the same image. The name still has the old digest.
+                // Fall back to looking up the name `repository@digest`. A record stores only one
+                // index digest, which is replaced if the same image is pulled through another
+                // index, but the name keeps the old digest.
                 Some(digest) => self.by_digest(digest).or_else(|| named(&ImageRef { tag: None, ..image.clone() })),
                 None => named(&image),
             };

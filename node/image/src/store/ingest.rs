@@ -41,15 +41,15 @@ struct LayerStack {
     paths: Vec<PathBuf>,
     fresh: Vec<StagedLayer>,
     chain: Option<Digest>,
-    /// The number of bytes that the layers contained themselves, and the number that they copied
-    /// from lower layers.
+    /// `brought` is the number of bytes that came from the layers' own archives, and `copied` is
+    /// the number of bytes that the layers copied from lower layers.
     brought: u64,
     copied: u64,
 }
 
 impl LayerStack {
-    /// Returns how many bytes the next layer may copy from lower layers. In total, layers may copy
-    /// as much as they contain themselves, plus a fixed allowance.
+    /// Returns how many bytes the next layer may copy from lower layers. The total copied by all
+    /// layers is limited to the size of their own content, plus a fixed allowance.
     fn copy_budget(&self) -> u64 {
         self.brought.saturating_add(RATIO_EXEMPT_BYTES).saturating_sub(self.copied)
     }

@@ -41,8 +41,9 @@ impl Unpacker {
         self.jail.open_dir(path).map_err(|error| disk_error(raw, error))
     }
 
-    /// Creates one directory that has no entry in the archive. It copies the metadata from the
-    /// lower layers, so that it does not override theirs.
+    /// Creates one directory that has no entry in the archive. If the directory exists in a lower
+    /// layer, its metadata is copied, so that its owner and mode do not change in the merged file
+    /// system.
     fn create_implicit_dir(&mut self, parent: &Path, name: &OsStr, raw: &[u8]) -> Result<(), UnpackError> {
         let folder = self.jail.open_dir(parent).map_err(|error| disk_error(raw, error))?;
         let existing = jail::lstat(&*folder, name).map_err(|error| disk_error(raw, error))?;

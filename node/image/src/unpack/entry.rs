@@ -266,8 +266,8 @@ impl Unpacker {
         Ok(())
     }
 
-    /// Applies a whiteout, which only affects lower layers. An entry of this layer is kept, and a
-    /// directory of this layer becomes opaque.
+    /// Applies a whiteout, which only affects lower layers. If this layer has a file with the same
+    /// name, the file is kept. If it has a directory with that name, the directory becomes opaque.
     fn whiteout(&mut self, at: &EntryContext<'_>) -> Result<(), UnpackError> {
         let parent = self.ensure_dir(&at.name.parent, at.raw)?;
         let place = || -> io::Result<()> {

@@ -28,7 +28,8 @@ pub(super) fn check_consistency<R: Read>(entry: &tar::Entry<'_, R>, extensions: 
             sanitize(raw)
         )));
     }
-    // The tar crate misses a size record that follows a value containing a newline.
+    // Also compare with the size record that we parsed ourselves, because the tar crate misses a
+    // size record that follows a value containing a newline.
     if let Some(stated) = extensions.number(b"size").filter(|stated| !sparse && *stated != effective) {
         return Err(UnpackError::Invalid(format!(
             "{} has two sizes: {header} in its header, {stated} in its extended header",
@@ -41,8 +42,8 @@ pub(super) fn check_consistency<R: Read>(entry: &tar::Entry<'_, R>, extensions: 
     Ok(())
 }
 
-/// Validates a global header. It may contain a comment but no names or sizes, because only some
-/// parsers apply those.
+/// Validates a global header. It may contain a comment but no names or sizes, because parsers
+/// disagree on whether those apply to later entries.
 pub(super) fn global_header<R: Read>(entry: &mut tar::Entry<'_, R>) -> Result<(), UnpackError> {
     let mut text = Vec::new();
     entry.take(crate::limits::MAX_ENTRY_HEADER_BYTES).read_to_end(&mut text).map_err(read_error)?;
@@ -55,7 +56,8 @@ pub(super) fn global_header<R: Read>(entry: &mut tar::Entry<'_, R>) -> Result<()
 pub(super) fn metadata(header: &tar::Header, extensions: &Extensions, raw: &[u8]) -> Result<FileMetadata, UnpackError> {
     let id = |key: &[u8], id: io::Result<u64>| {
         let id = extensions.number(key).map_or(id, Ok).map_err(read_error)?;
-        // `chown` treats the highest ID as "leave unchanged" (similar to CVE-2024-40635).
+        // Reject `u32::MAX`, because `chown` treats that ID as "leave unchanged" (similar to
+        // CVE-2024-40635).
         let id = u32::try_from(id).ok().filter(|id| *id != u32::MAX);
         id.ok_or_else(|| UnpackError::Invalid(format!("{} has a UID or GID outside the valid 32-bit range", sanitize(raw))))
     };

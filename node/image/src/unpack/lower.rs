@@ -110,8 +110,8 @@ impl LowerEntry {
     }
 }
 
-/// Returns the extended attributes of a file that an image is allowed to set; see
-/// [`is_allowed_xattr`].
+/// Returns a file's extended attributes, keeping only the ones that an image may set (see
+/// [`is_allowed_xattr`]).
 fn attributes(file: &std::fs::File) -> io::Result<Vec<(OsString, Vec<u8>)>> {
     let mut names = vec![0; 64 << 10];
     let length = match rustix::fs::flistxattr(file, names.as_mut_slice()) {

@@ -53,8 +53,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<EntryKind, String> {
     Ok(EntryKind::Whiteout(EntryPath { last: OsStr::from_bytes(gone).to_owned(), parent: name.parent }))
 }
 
-/// Splits a path, or returns `None` for the root. Absolute paths, which kaniko, ko and Nix write,
-/// start at the layer's root.
+/// Splits a path into its parent directory and file name, or returns `None` for the root. Absolute
+/// paths, which kaniko, ko and Nix write, are treated as relative to the layer's root.
 pub(super) fn split(bytes: &[u8]) -> Result<Option<EntryPath>, String> {
     if bytes.len() > MAX_PATH_BYTES {
         return Err(format!("the path {} is longer than {MAX_PATH_BYTES} bytes", sanitize(bytes)));

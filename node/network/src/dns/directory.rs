@@ -90,8 +90,8 @@ impl Directory {
         directory
     }
 
-    /// Adds the standalone containers of other hosts. This host's own are skipped, because its
-    /// local information is more current than the managers'.
+    /// Adds the standalone containers of other hosts. Containers on this host are skipped, because
+    /// the host has more current information about them than the managers do.
     fn add_standalone(&mut self, network: &NetworkView) {
         let known = self.names.entry(network.id).or_default();
         for (address, names) in network.names.iter().filter(|(address, _)| !network.lent.iter().any(|(_, own)| own.contains(**address))) {
@@ -125,8 +125,8 @@ impl Directory {
     /// Returns the addresses of a lowercase name as seen from `networks`, or `None` if the name
     /// does not exist there.
     pub(super) fn addresses(&self, name: &str, networks: &[NetworkId]) -> Option<&[Ipv4Addr]> {
-        // A standalone container's name is never qualified with a network name, because a network
-        // may be called `net`.
+        // A standalone container resolves only by its bare name, not as `<name>.<network>`.
+        // Otherwise, in a network called `net`, a container could shadow an external `.net` domain.
         let lent = || self.entry(name, networks, NamePriority::Standalone).map(|entry| entry.addresses.as_slice());
         self.unqualified(name, networks).or_else(lent).or_else(|| {
             let (front, last) = name.rsplit_once('.')?;

@@ -25,7 +25,8 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Creates a response to a query of which only the header was parsed.
+    /// Creates a response from the query's header alone, for use when the rest of the query has not
+    /// been parsed.
     pub(super) fn for_header(query: &Metadata, code: ResponseCode) -> Self {
         let mut message = Message::response(query.id, query.op_code);
         message.metadata = Metadata::response_from_request(query);

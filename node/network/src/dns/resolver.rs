@@ -79,8 +79,9 @@ impl Resolver {
         }
     }
 
-    /// Forwards a query to the container's own upstream servers, or else to the host's. Returns
-    /// `None` if none responds. The question is taken from `failure`.
+    /// Forwards a query to the container's own upstream servers, or to the host's if it has none.
+    /// Returns `None` if no server responds. `failure` is the prepared error response, which is
+    /// used here only for the question that it contains.
     pub(super) async fn forward(&self, asker: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
         let own = (self.lookup)(asker).map(|client| client.servers).filter(|servers| !servers.is_empty());
         if let Some(servers) = own {

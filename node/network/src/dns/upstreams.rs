@@ -25,8 +25,8 @@ pub struct Upstreams {
 struct UpstreamState {
     stamp: Option<FileStamp>,
     servers: Vec<SocketAddr>,
-    /// Whether the last query got a response. It is `None` until one has, because a host may have
-    /// no DNS servers on purpose.
+    /// Whether the last forwarded query got a response. It stays `None` until the first response
+    /// arrives, so that a host that deliberately has no DNS servers is not reported as failing.
     responded: Option<bool>,
 }
 
@@ -73,9 +73,9 @@ impl Upstreams {
         }
     }
 
-    /// Returns whether the servers still respond, or `None` if they never have. A test query is
-    /// sent only after a container's query got no response, to distinguish unreachable servers from
-    /// one slow name.
+    /// Returns whether the servers still respond, or `None` if they never have. If a container's
+    /// last query got no response, this sends a test query to find out whether the servers are
+    /// unreachable or only that name was slow to resolve.
     pub(crate) async fn check_responding(&self) -> Option<bool> {
         if self.read.lock().unwrap_or_else(PoisonError::into_inner).responded? {
             return Some(true);

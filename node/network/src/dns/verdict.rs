@@ -24,7 +24,7 @@ pub struct QueryContext<'a> {
     pub directory: &'a Directory,
 }
 
-/// The way in which a query is handled.
+/// The action to take for a query.
 #[derive(Debug, Clone, PartialEq)]
 pub enum QueryAction {
     /// Send this response.

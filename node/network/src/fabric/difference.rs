@@ -21,7 +21,9 @@ pub enum Operation {
 enum Key {
     Tunnel(Mac),
     Neighbour(std::net::Ipv4Addr),
-    /// Unreachable routes have their own metric and therefore a separate key.
+    /// A route's table, its destination, and whether it is an unreachable route. Unreachable routes
+    /// have their own metric, so the kernel treats them as distinct from other routes to the same
+    /// destination.
     Route(u32, Subnet, bool),
     Policy(PolicyRule),
 }

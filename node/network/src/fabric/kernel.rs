@@ -83,8 +83,9 @@ pub(crate) async fn route_to(handle: &Handle, destination: Ipv4Addr) -> Option<C
     Some(route)
 }
 
-/// The underlay of a host whose advertised `address` is on no interface: the interface of the route
-/// to that address, or else to `peer`.
+/// Returns the underlay of a host whose advertised `address` is not on any of its interfaces, as is
+/// the case behind NAT. It uses the source address of the route to `address`, or failing that, of
+/// the route to `peer`.
 pub(crate) async fn underlay_behind_nat(
     handle: &Handle,
     seen: &KernelState,

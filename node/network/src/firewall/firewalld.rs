@@ -18,7 +18,8 @@ const COMMAND: &str = "firewall-cmd";
 #[derive(Debug)]
 pub(super) struct Firewalld {
     zone: String,
-    /// firewalld limits the name of a policy to 18 characters.
+    /// The name of the policy. It is abbreviated because firewalld limits policy names to 18
+    /// characters.
     policy: String,
     places: KernelNames,
     /// The services and ports that were copied from the default zone, as pairs such as
@@ -26,8 +27,8 @@ pub(super) struct Firewalld {
     copied: BTreeSet<Opening>,
     /// The digest of firewalld's rules when they were last compared.
     compared: Option<u32>,
-    /// Whether firewalld has been reloaded since the files were written. A second reload would not
-    /// help.
+    /// Whether firewalld has been reloaded since the files were written. If the zone or the policy
+    /// is still missing after that, we report an error instead of reloading again.
     has_reloaded: bool,
 }
 
@@ -39,8 +40,8 @@ impl Firewalld {
         Self { zone, policy, places: KernelNames::of(tag), copied: BTreeSet::new(), compared: None, has_reloaded: false }
     }
 
-    /// Creates or removes the zone and the policy. `chains` are those of a running firewalld.
-    /// Returns whether anything had to change.
+    /// Creates or removes the zone and the policy. `chains` holds the names of firewalld's chains,
+    /// or `None` if firewalld is not running. Returns whether anything had to change.
     pub(super) async fn sync(&mut self, chains: Option<&BTreeSet<String>>, is_wanted: bool) -> Result<bool, NetworkError> {
         let is_loaded = |name: &String| chains.is_some_and(|chains| chains.iter().any(|chain| chain.contains(name.as_str())));
         if !is_wanted {
@@ -91,11 +92,13 @@ impl Firewalld {
         })
     }
 
-    /// Zones and policies can only be added to the permanent configuration, which takes a reload to
-    /// apply. A file that exists is kept, because the operator may have added to it.
+    /// Writes the zone and policy files and reloads firewalld. The reload is needed because zones
+    /// and policies can only be added to the permanent configuration. Existing files are kept,
+    /// because the operator may have edited them.
     async fn create(&mut self) -> Result<(), NetworkError> {
         for (path, content) in self.files().into_iter().filter(|(path, _)| !path.exists()) {
-            // A partial file would keep firewalld from starting.
+            // Write to a temporary file and rename it, because a partial file would keep firewalld
+            // from starting.
             let draft = path.with_extension("new");
             let write = || {
                 path.parent().map_or(Ok(()), fs::create_dir_all)?;
@@ -121,7 +124,8 @@ impl Firewalld {
         let zone = format!("--zone={}", self.zone);
         let (wanted, present) = (openings(default_zone), openings(&program::run(COMMAND, &[&zone, "--list-all"], "").await?));
         for (verb, openings) in [("add", &wanted - &present), ("remove", &(&self.copied - &wanted) & &present)] {
-            // One command takes only one kind of change.
+            // `firewall-cmd` accepts only one kind of change per call, so services and ports are
+            // changed separately.
             for group in Vec::from_iter(openings).chunk_by(|one, other| one.0 == other.0) {
                 let flags: Vec<String> = group.iter().map(|(kind, name)| format!("--{verb}-{kind}={name}")).collect();
                 program::run(COMMAND, &[&zone].into_iter().chain(&flags).map(String::as_str).collect::<Vec<_>>(), "").await?;
@@ -134,7 +138,7 @@ impl Firewalld {
     async fn remove(&mut self, is_loaded: bool) -> Result<bool, NetworkError> {
         (self.copied, self.compared) = (BTreeSet::new(), None);
         for (path, _) in self.files().into_iter().rev() {
-            // firewalld keeps a backup of each file that it changes.
+            // Also remove the backup that firewalld creates whenever it changes a file.
             let _ = fs::remove_file(path.with_extension("xml.old"));
             if path.exists() {
                 fs::remove_file(&path).map_err(NetworkError::file("removing the cluster's zone and policy from /etc/firewalld"))?;

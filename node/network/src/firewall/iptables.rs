@@ -34,7 +34,7 @@ impl Backend {
     /// Reads the `filter` table. Returns `None` if it does not exist, or if iptables is not
     /// installed or cannot interpret it.
     pub(super) async fn read(self) -> Result<Option<Table>, NetworkError> {
-        // Listing a legacy table would create it.
+        // Check that the legacy table exists first, because listing it would create it.
         let names = || std::fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
         if self == Self::Legacy && !names().lines().any(|name| name == "filter") {
             return Ok(None);
@@ -74,8 +74,8 @@ pub(super) fn changes(table: &Table, ours: &Interfaces, is_wanted: bool, guards_
     for (hook, base) in Hook::ALL.into_iter().flat_map(|hook| table.at(hook).map(move |base| (hook, base))) {
         let name = format!("CLUSTER-{}-{}", ours.tag, base.name);
         let (existing, others) = (table.chain(&name), base.rules_except(&name));
-        // The rules stay once they exist, because a firewall accepts everything for a moment while
-        // it reloads.
+        // Once our chain exists, keep it even if the firewall no longer drops by default, because a
+        // firewall briefly accepts everything while it reloads.
         let is_needed = is_wanted && (existing.is_some() || table.drops_by_default(base) || guards_docker && hook == Hook::Forward);
         let rules: Vec<String> = ours.rules(hook).iter().map(Allowance::iptables).collect();
         if is_needed && existing.is_none_or(|chain| !chain.rules.iter().map(|rule| &rule.text).eq(&rules)) {

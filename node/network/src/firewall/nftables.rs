@@ -57,13 +57,13 @@ impl ListedChain {
         Hook::ALL.into_iter().find(|hook| filters && self.hook.as_deref() == Some(hook.name()))
     }
 
-    /// This includes the table with which firewalld drops everything during a reload and in its
-    /// panic mode.
+    /// Returns whether the chain belongs to firewalld. The prefix also matches the table that
+    /// firewalld uses to drop all traffic during a reload and in panic mode.
     fn is_of_firewalld(&self) -> bool {
         self.table.starts_with("firewalld")
     }
 
-    /// Returns whether this chain identifies its table as that of a cluster daemon.
+    /// Returns whether this chain shows that its table belongs to a cluster daemon.
     fn marks_our_table(&self) -> bool {
         self.table.starts_with(TABLE_PREFIX) && self.name == "martian"
     }
@@ -120,8 +120,8 @@ impl ForeignTable {
     pub(super) fn parse(name: String, listing: &str, iptables_reads: bool) -> Result<Self, NetworkError> {
         let objects = decode(listing)?.nftables;
         let rules = || objects.iter().filter_map(|object| object.rule.as_ref());
-        // An iptables that we cannot run, such as one in a container, leaves its own kind of
-        // expression.
+        // The table may be managed by an iptables binary that we cannot run, such as one in a
+        // container. We recognize that case by the `xt` expressions in the rules.
         let is_of_iptables = iptables_reads || rules().flat_map(|rule| &rule.expr).any(|statement| statement.get("xt").is_some());
         let chain = |listed: &ListedChain| Chain {
             name: listed.name.clone(),
@@ -149,8 +149,9 @@ impl ForeignTable {
     fn changes(&self, hook: Hook, ours: &Interfaces, is_wanted: bool) -> String {
         let (table, name) = (&self.name, format!("cluster-{}-{}", ours.tag, hook.name()));
         let rules: Vec<String> = ours.rules(hook).iter().map(Allowance::nftables).collect();
-        // The versions of nft print rules differently, so the jump carries a digest of the rules
-        // for the comparison.
+        // Different versions of nft print rules differently, so we cannot compare their text.
+        // Instead, we store a digest of the rules in the comment of the jump rule and compare the
+        // digest.
         let comment = format!("managed by cluster, revision {:08x}", hash(&rules.join("\n")));
         let existing = self.table.chain(&name);
         let (mut removals, mut jumps, mut is_correct) = (String::new(), String::new(), true);

@@ -59,7 +59,7 @@ pub(super) struct Rule {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Chain {
     pub(super) name: String,
-    /// Set for the base chains that we may change.
+    /// The chain's hook. It is set only for base chains that we may change.
     pub(super) hook: Option<Hook>,
     pub(super) policy_drops: bool,
     pub(super) rules: Vec<Rule>,
@@ -86,7 +86,7 @@ impl Rule {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Table {
     pub(super) chains: Vec<Chain>,
-    /// The bridges that Docker's rules in this table name.
+    /// The bridges that appear in Docker's rules in this table.
     pub(super) docker_bridges: BTreeSet<String>,
 }
 

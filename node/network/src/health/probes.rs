@@ -18,12 +18,13 @@ use crate::{NetworkError, ping};
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// The size of the smallest echo request.
 const SMALL_PACKET_BYTES: u16 = 28;
-/// An echo request of this size and its reply are fragmented at each sender's own MTU. That finds a
-/// peer whose packets are too large for this host, even if this host's packets pass.
+/// The size of an echo request that is so large that both the request and the reply are fragmented,
+/// each at its sender's MTU. This detects a peer whose packets are too large to reach this host,
+/// even if this host's packets reach the peer.
 const FRAGMENTED_PACKET_BYTES: u16 = 9000;
 
-/// Returns whether the cluster's DNS server responds to a container. It refuses the sandbox's
-/// query, which counts as a response.
+/// Returns whether the cluster's DNS server responds to a container. The server answers the
+/// sandbox's query with REFUSED, which is enough to show that it is reachable.
 pub(crate) async fn dns(container: &Sandbox) -> Result<bool, NetworkError> {
     let query = || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
@@ -40,7 +41,8 @@ pub(crate) async fn published_port(client: &Sandbox, container: &Sandbox) -> Res
     client.run(|| Ok(TcpStream::connect_timeout(&(GATEWAY, CHECK_PORT).into(), PROBE_TIMEOUT).is_ok())).await
 }
 
-/// Checks whether a container reaches those `targets` that the host itself reaches.
+/// Pings `targets` from a container. Outbound traffic counts as blocked only if the host gets a
+/// reply from a target that did not reply to the container.
 pub(crate) async fn outbound(container: &Sandbox, host: &Sandbox, targets: Vec<Ipv4Addr>) -> Result<Outbound, NetworkError> {
     let requests: BTreeSet<(Ipv4Addr, u16)> = targets.into_iter().map(|target| (target, SMALL_PACKET_BYTES)).collect();
     let replies = ping(container, requests.clone()).await?;

@@ -12,7 +12,7 @@ use crate::naming::KernelNames;
 /// may still repair the cause.
 const FAILURE_THRESHOLD: u32 = 3;
 
-/// The name of the overlay's check.
+/// The name of the overlay check.
 pub(crate) const OVERLAY: &str = "overlay";
 
 /// The addresses of another node.
@@ -38,7 +38,7 @@ pub(crate) enum Reachability {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outbound {
     Reached(Ipv4Addr),
-    /// The host gets a reply that the container does not get.
+    /// The host gets a reply, but the container does not.
     Blocked,
     /// Neither the host nor the container gets a reply.
     Unanswered,
@@ -61,7 +61,8 @@ pub(crate) fn dns(places: &KernelNames, responds: bool) -> Check {
         .fix(firewall_fix(places, "input and output"))
 }
 
-/// `responds` is `None` if the host's DNS servers have never responded to a container's query.
+/// Evaluates the check of the host's DNS servers. `responds` is `None` if they have never responded
+/// to a container's query.
 pub(crate) fn upstream_dns(responds: Option<bool>) -> Check {
     let check = |outcome, detail| Check::new("upstream dns", outcome, detail);
     match responds {
@@ -92,8 +93,8 @@ pub(crate) fn outbound(places: &KernelNames, outbound: Outbound) -> Check {
     }
 }
 
-/// Evaluates the overlay probes. One working peer proves that this node works, and a peer that is
-/// down proves nothing.
+/// Evaluates the overlay probes. One reachable peer is enough to show that the overlay works on
+/// this node. Peers that are down are ignored.
 pub(crate) fn overlay(results: &[(Peer, Reachability)], underlay: &Underlay, port: u16) -> Check {
     let with = |wanted: Reachability| -> Vec<String> {
         results.iter().filter(|(_, reach)| *reach == wanted).map(|(peer, _)| peer.underlay.to_string()).collect()

@@ -13,7 +13,8 @@ use crate::{namespace, veth};
 /// How long to wait for more containers to stop before deleting conntrack entries. Each deletion
 /// scans the whole table, which takes about 10 ms of CPU time even if it is empty.
 const CONNTRACK_BATCH_DELAY: Duration = Duration::from_millis(200);
-/// The maximum number of times that this delay is repeated while containers keep stopping.
+/// The maximum number of times that `CONNTRACK_BATCH_DELAY` is repeated while containers keep
+/// stopping.
 const MAX_CONNTRACK_BATCH_DELAYS: usize = 5;
 /// How long to wait for the previous task to release an address, or for a network to appear in the
 /// view.
@@ -78,11 +79,8 @@ impl HostNetwork {
         if had_ports { self.write_rules(&mut state).await } else { Ok(()) }
     }
 
-    /// Changes the addresses of a running container. Connections of the addresses that it keeps are
+    /// Changes the addresses of a running container. Connections that use an unchanged address are
     /// preserved.
-    ///
-    /// # Errors
-    /// Fails if the container is not attached or a kernel operation fails.
     pub async fn readdress(&self, task: TaskId, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;

@@ -33,7 +33,8 @@ impl HostNetwork {
         self.apply_reachability(&mut state).await;
     }
 
-    /// Applies the view again if the set of unreachable peers has changed it.
+    /// Recomputes the effective view from the set of unreachable peers, and applies it if it has
+    /// changed.
     async fn apply_reachability(&self, state: &mut State) {
         let (old, new) = (self.view(), state.view());
         if state.closed || Arc::ptr_eq(&old, &new) || old == new {

@@ -18,11 +18,11 @@ use crate::sysctl;
 const DRIFT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval at which the kernel state is read if there are no netlink notifications.
 const FULL_READ_INTERVAL: Duration = Duration::from_secs(60);
-/// The interval at which the kernel state is read while many containers start or stop. Each causes
-/// notifications, but only the final state matters.
+/// The interval at which the kernel state is read while many containers start or stop. Every start
+/// and stop causes notifications, but only the final state matters.
 const CHURN_READ_INTERVAL: Duration = Duration::from_secs(10);
-/// The change in the number of containers between two checks above which [`CHURN_READ_INTERVAL`]
-/// applies.
+/// If the number of containers changes by more than this between two checks,
+/// [`CHURN_READ_INTERVAL`] applies.
 const CHURN_THRESHOLD: usize = 10;
 
 /// Decides when the kernel state must be read.
@@ -30,9 +30,9 @@ struct ChangeDetector {
     news: NetlinkMonitor,
     /// The time at which the kernel state was last verified or repaired.
     looked: Option<Instant>,
-    /// The host's underlay address at that time.
+    /// The host's underlay address at the time `looked`.
     underlay: Option<Ipv4Addr>,
-    /// The interface index of the VXLAN device at that time.
+    /// The interface index of the VXLAN device at the time `looked`.
     overlay: Option<u32>,
     /// The number of attached containers at the last check.
     attached: usize,
@@ -105,7 +105,8 @@ impl HostNetwork {
         }
         let underlay = self.underlay();
         if lookout.is_due(state, underlay) {
-            // If the repair fails, the next check reads the state again.
+            // Clear the timestamp first, so that the next check reads the state again if the repair
+            // fails.
             lookout.looked = None;
             lookout.overlay = self.repair_fabric(state, repaired).await?;
             (lookout.looked, lookout.underlay) = (Some(Instant::now()), underlay);

@@ -21,7 +21,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// the background.
 const SYNC_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The firewalls and the circumstances of their last synchronization.
+/// The host's firewalls and a record of their last synchronization.
 pub(super) struct FirewallState {
     firewalls: Firewalls,
     last: Option<LastSync>,

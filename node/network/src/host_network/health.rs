@@ -22,8 +22,8 @@ const RECHECK_DELAY: Duration = Duration::from_secs(1);
 const PEER_BATCH_SIZE: usize = 8;
 /// The maximum number of peers that a diagnosis probes.
 const MAX_DIAGNOSED_PEERS: usize = 32;
-/// An address that is reserved for documentation. Its route is the default route; no packet is sent
-/// to it.
+/// The address whose route we look up to find the default route. It is reserved for documentation,
+/// and no packet is sent to it.
 const DEFAULT_ROUTE_LOOKUP_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 
 /// The state that the checks keep between rounds.

@@ -23,8 +23,8 @@ impl HostNetwork {
         if let Err(error) = self.shared.saved_local.save(Version::default(), None, &items) {
             tracing::warn!(%error, "failed to save the host-local networks");
         }
-        // The local items may use addresses from a block leased in the latest view, so that view
-        // must be saved for the next daemon too.
+        // The local items may use addresses from a block that was leased in the latest view. Save
+        // that view too, so that the two are consistent after a daemon restart.
         self.shared.save(&mut state);
         let was_in_cluster = self.is_in_cluster();
         state.local = items;
@@ -62,8 +62,8 @@ pub(super) fn merge_views(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<Vi
     let is_free = |item: &ViewItem| subnet(item).is_none_or(|subnet| !taken.iter().any(|taken| taken.overlaps(subnet)));
     let view = Arc::make_mut(&mut told);
     view.extend(local.iter().filter(|(_, item)| is_free(item)).map(|(key, item)| (*key, Arc::clone(item))));
-    // The rules need a node number, so a host outside a cluster gets a placeholder. Its pool is not
-    // used by any network, and it has no overlay.
+    // Generating the rules requires a node number, so a host outside a cluster gets a placeholder
+    // node entry. No network uses the placeholder's address pool, and no overlay is created for it.
     let pool = Subnet::containing(Ipv4Addr::new(169, 254, 2, 0), 24).map(|pool| NetworkPool { pool, network_prefix: 24, data_port: 0 });
     if let Some(pool) = pool {
         view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(LocalNodeView { node: NO_NODE, number: 1, pool })));

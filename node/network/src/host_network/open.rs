@@ -17,7 +17,8 @@ impl HostNetwork {
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
         let ledger = AttachmentStore::open(config.dir.join("attachments"))?;
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("creating the network namespaces directory"))?;
-        // A full disk must not prevent the daemon from adopting its running containers.
+        // Errors are ignored, because a full disk must not prevent the daemon from adopting its
+        // running containers.
         let _ = File::create_new(config.dir.join(pool::BLANK_FILE));
         let handle = connect()?;
         let news = NetlinkMonitor::open()?;
@@ -104,9 +105,11 @@ impl HostNetwork {
     }
 }
 
-/// Opens an rtnetlink connection that a dedicated thread serves until the handle is dropped. Even
-/// listing interfaces waits for a kernel lock that is held for a third of a second while hundreds
-/// of namespaces are destroyed, and a blocked async worker would delay the daemon's heartbeats.
+/// Opens an rtnetlink connection that runs on a dedicated thread until the handle is dropped.
+///
+/// It needs its own thread because even listing interfaces waits for a kernel lock, and the kernel
+/// holds that lock for a third of a second while hundreds of namespaces are destroyed. Blocking an
+/// async worker for that long would delay the daemon's heartbeats.
 fn connect() -> Result<rtnetlink::Handle, NetworkError> {
     let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket"))?;
     let served = std::thread::Builder::new().name("netlink".to_owned()).spawn(|| futures::executor::block_on(connection));

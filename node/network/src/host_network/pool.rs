@@ -10,8 +10,8 @@ use std::time::Duration;
 
 /// The number of namespaces to keep ready. Creating one takes a fifth of a container's start time.
 const POOL_SIZE: usize = 32;
-/// The pool is refilled only after no namespace has been taken for this long, so that starting
-/// containers go first.
+/// The pool is refilled only after no namespace has been taken for this long, so that refilling
+/// does not delay containers that are starting.
 const REFILL_DELAY: Duration = Duration::from_millis(100);
 /// The containers' MTU while the underlay's MTU is unknown.
 const DEFAULT_MTU: u32 = 1500 - VXLAN_OVERHEAD;
@@ -38,8 +38,9 @@ impl HostNetwork {
             }
         }
         state.last = index;
-        // A hard link is cheaper than a new file, for which ext4 searches past all recently deleted
-        // inodes. If linking fails, a new file is created instead.
+        // Create the mount point as a hard link, which is cheaper than a new file: to allocate an
+        // inode, ext4 has to skip all recently deleted ones. If linking fails, a new file is
+        // created instead.
         let _ = std::fs::hard_link(self.shared.config.dir.join(BLANK_FILE), self.netns(index));
         match namespace::create(self.netns(index), self.veth_setup(index, mtu(state))).await {
             Ok(inside) => Ok(PreparedNamespace { index, inside }),

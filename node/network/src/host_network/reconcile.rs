@@ -50,8 +50,8 @@ impl HostNetwork {
         put.and(wrote).and(removed)
     }
 
-    /// Enables IP forwarding, or restores it if the host has no networks. It runs after the rules
-    /// that restrict forwarding are written.
+    /// Enables IP forwarding, or restores the original setting if the host has no networks. It runs
+    /// after the rules that restrict forwarding are written.
     async fn reconcile_forwarding(&self, state: &mut State) -> Result<(), NetworkError> {
         if self.is_in_cluster() {
             return sysctl::enable_forwarding().map(drop);
@@ -133,9 +133,9 @@ impl HostNetwork {
         }
     }
 
-    /// Finds the interface for the overlay. An advertised address that is on no interface is
-    /// assumed to be a public address behind 1:1 NAT, unless an interface had it before, in which
-    /// case the host has lost it.
+    /// Finds the interface for the overlay. If no interface has the advertised address, we assume
+    /// that it is a public address behind 1:1 NAT. However, if an interface had the address
+    /// earlier, the host has lost it, and this returns `None`.
     pub(super) async fn find_underlay(&self, state: &mut State, seen: &kernel::KernelState) -> Option<Underlay> {
         state.is_address_lost = false;
         let file = self.shared.config.dir.join("local-address");

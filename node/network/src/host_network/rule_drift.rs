@@ -1,9 +1,9 @@
 //! Writes the nftables table and detects external changes to it.
 //!
-//! The kernel counts nftables transactions in a generation number. Only after a foreign transaction
-//! is the table listed and compared with a reference listing. Listing thousands of services is
-//! slow, so the reference listing is taken once the rules have been unchanged for a while, without
-//! blocking other work.
+//! The kernel counts nftables transactions in a generation number. When that number shows a
+//! transaction by another program, we list the table and compare it with a reference listing.
+//! Listing thousands of services is slow, so the reference listing is taken only after the rules
+//! have been unchanged for a while, and without blocking other work.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::atomic::Ordering;
@@ -48,8 +48,8 @@ impl HostNetwork {
             let batch = batch(&table, &steps);
             netfilter.commit(&batch)?;
             shared.transactions.fetch_add(1, Ordering::Relaxed);
-            // Incremental changes repair nothing, so the drift check must still detect earlier
-            // external changes.
+            // An incremental change does not undo earlier external changes. Start from the last
+            // generation known to be correct, so that the drift check still detects them.
             Ok(TableFingerprint::written(known, netfilter.generation()?))
         };
         tokio::task::spawn_blocking(write).await.map_err(NetworkError::kernel("updating the nftables rules"))?

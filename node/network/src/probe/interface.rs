@@ -28,8 +28,8 @@ pub async fn interface(address: Ipv4Addr) -> Result<Option<Interface>, NetworkEr
 }
 
 /// Returns the interface that the overlay uses on a host with this advertised address. Behind 1:1
-/// NAT no interface has that address, so the interface of the route to it is used, or else that of
-/// the route to `peer`.
+/// NAT, no interface has that address. In that case we use the interface that routes to the
+/// advertised address, or failing that, the interface that routes to `peer`.
 ///
 /// # Errors
 /// Fails if the interfaces cannot be listed.
@@ -38,7 +38,8 @@ pub async fn overlay_interface(advertised: Ipv4Addr, peer: Option<Ipv4Addr>) -> 
         rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for connectivity probes"))?;
     let connection = tokio::spawn(connection);
     let find = async {
-        // No daemon has the empty tag, so no VXLAN device matches.
+        // We do not need the daemon's VXLAN device here, so we pass an empty tag, which matches no
+        // device.
         let seen = kernel::read_interfaces(&handle, &KernelNames::of("")).await?;
         match seen.underlay(advertised) {
             Some(underlay) => Ok(Some(underlay)),

@@ -23,8 +23,8 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    /// Opens a socket on an ephemeral source port, like VXLAN packets use, so that a stateful
-    /// firewall does not treat the other host's probes as replies.
+    /// Opens a socket on an ephemeral source port, as VXLAN does, so that a stateful firewall does
+    /// not treat the other host's probes as replies.
     pub(super) async fn open(way: ProbePath, mtu: u32) -> Result<Self, NetworkError> {
         let step = "opening a socket for connectivity probes";
         let socket = UdpSocket::bind((way.own, 0)).await.map_err(NetworkError::kernel(step))?;

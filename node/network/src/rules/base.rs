@@ -12,32 +12,34 @@ use crate::naming::{CHECK_PORT, KernelNames, LINK_PREFIX, NODE_MARK, OVERLAY_PRE
 
 /// Returns the text of the base chains.
 ///
-/// - `martian` allows 127.0.0.0/8 only on loopback, although the host's interfaces may route it,
-///   and drops container packets with a spoofed source.
-/// - `zoning` puts external flows in a conntrack zone per forwarding node. A client may connect to
-///   two nodes from one source port and reach the same container through both, in which case the
-///   second flow gets another port.
+/// - `martian` drops packets to 127.0.0.0/8 that do not arrive on loopback, because our interfaces
+///   would otherwise route them. It also drops container packets with a spoofed source.
+/// - `zoning` puts external flows in a separate conntrack zone for each forwarding node. A client
+///   may connect to two nodes from one source port and reach the same container through both. The
+///   zones keep the two flows apart, and the second flow gets another port.
 /// - `origin` marks an external flow with the node that forwarded it, so that replies return
 ///   through that node.
 /// - `underlay` accepts VXLAN packets only from cluster nodes, and never from inside the overlay.
-///   Connectivity probes are exempt from the first rule.
+///   Connectivity probes may also come from hosts that are not nodes.
 /// - `sealed` prevents a container in an internal network from reaching anything on its host except
 ///   the DNS server.
 /// - `prerouting` and `output` translate service VIPs and published ports. Containers in internal
 ///   networks cannot use published ports. Within 127.0.0.0/8, only 127.0.0.1 has published ports,
 ///   because systemd-resolved uses port 53 on another address there.
-/// - `confined` lets the HTTP router connect only to containers, because on loopback the registry
-///   would trust it as this host. VXLAN packets that encapsulate its traffic count as its own and
-///   are allowed, which is safe because it cannot send UDP itself.
+/// - `confined` lets the HTTP router connect only to containers. If it could connect over loopback,
+///   the registry would trust it as a local client. The kernel attributes the VXLAN packets that
+///   carry the router's traffic to the router, so UDP to the VXLAN port is allowed. This is safe
+///   because the router cannot send UDP itself.
 /// - `forward` lets the members of a network reach only each other, and external clients reach only
 ///   published ports. It drops container packets to a host's VXLAN port, even replies, because they
 ///   would arrive with this host's address and be accepted as overlay traffic.
-/// - `postrouting` applies SNAT where replies could not otherwise return to the sender: for
-///   containers, for this host itself, and for a peer whose packet is forwarded back to that peer,
-///   where the reply would be delivered to the peer's own programs.
+/// - `postrouting` applies SNAT where replies could not otherwise return to the sender. This covers
+///   traffic from containers, traffic from this host itself, and a peer's packets that are
+///   forwarded back to that same peer. In the last case, the reply would otherwise be delivered
+///   directly to the peer's own programs.
 ///
-/// The data path checks (`health`) have their own published port and may send anywhere. Nothing
-/// else can reach them.
+/// The namespaces of the data path checks (`health`) have their own published port and may send
+/// anywhere. Nothing else can reach them.
 pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Addr) -> String {
     let (device, nodes, port) = (&places.device, own.pool.nodes(), own.pool.data_port);
     let (checker, checker_address, client) = (&places.checker.name, places.checker.address, &places.check_client.name);

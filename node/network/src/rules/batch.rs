@@ -38,8 +38,8 @@ const LIST_SET_ID: u16 = 4;
 /// The name template of anonymous maps. The kernel fills in a number, and within a batch the maps
 /// are identified by IDs that we assign.
 const ANONYMOUS_MAP_NAME: &str = "__map%d";
-/// The maximum number of elements per message. Their attribute holds 64 KB, and an element with the
-/// longest chain name takes less than 400 bytes.
+/// The maximum number of elements per message. The attribute that contains the elements is limited
+/// to 64 KB, and an element with the longest chain name takes less than 400 bytes.
 const MAX_ELEMENTS_PER_MESSAGE: usize = 128;
 
 /// Encodes a complete transaction on a table.
@@ -81,8 +81,8 @@ impl Batch<'_> {
         self.message(NEW_RULE, CREATE | APPEND, &[put_text(RULE_CHAIN, chain), expressions]);
     }
 
-    /// Creates the anonymous map of the next rule, from selector values to addresses. The kernel
-    /// deletes it with that rule.
+    /// Creates the anonymous map that the next rule uses to map selector values to addresses. The
+    /// kernel deletes the map together with that rule.
     fn map(&mut self, size: u32, addresses: &[Ipv4Addr]) {
         self.maps += 1;
         self.message(NEW_SET, CREATE, &declaration(self.maps, size));

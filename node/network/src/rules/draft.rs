@@ -101,7 +101,9 @@ impl RulesetDraft {
     /// changed or a changed service conflicts with another.
     fn update_services(&mut self, basis: &RuleInputs) -> Option<RulesetChange> {
         let old = &self.basis;
-        // A host without a node number has no table.
+        // If the base chains are empty, the host had no node number and therefore no nftables
+        // table. There is then nothing to update incrementally, so the caller must generate the
+        // whole table.
         let same = old.tag == basis.tag && old.is_router == basis.is_router;
         if self.rules.base.is_empty() || !same || old.forwards != basis.forwards || old.closed != basis.closed {
             return None;

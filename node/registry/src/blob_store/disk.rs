@@ -16,12 +16,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cluster_oci::{Algorithm, Digest};
 
-/// Blobs must leave free the disk size divided by this number, up to [`MAX_RESERVE_BYTES`], because
-/// a manager's Raft log may be on the same disk.
+/// The free space reserve, which blobs may not use, is the disk size divided by this number, up to
+/// [`MAX_RESERVE_BYTES`]. It is needed because a manager's Raft log may be on the same disk.
 const RESERVE_DIVISOR: u64 = 50;
 const MAX_RESERVE_BYTES: u64 = 512 << 20;
-/// The disk is low when less than its size divided by this number is free, up to
-/// [`MAX_LOW_DISK_BYTES`].
+/// Disk space counts as low when the free space is less than the disk size divided by this number.
+/// That threshold is capped at [`MAX_LOW_DISK_BYTES`].
 const LOW_DISK_DIVISOR: u64 = 10;
 const MAX_LOW_DISK_BYTES: u64 = 10 << 30;
 
@@ -75,8 +75,8 @@ impl Disk {
         self.door.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Durably moves a written file into the store. `promise` creates its lease under the same
-    /// lock.
+    /// Durably moves a written file into the store. The callback `promise` creates the blob's
+    /// lease, and runs under the lease lock together with the move.
     pub(super) fn commit(&self, file: &File, path: &Path, digest: &Digest, promise: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         file.sync_all()?;
         let blob = self.blob(digest);

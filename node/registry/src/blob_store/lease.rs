@@ -1,11 +1,11 @@
-//! Leases, which protect a blob from garbage collection for an hour. A client does not upload a
-//! blob that is reported as present, and only references it in a manifest later. Deleting the blob
-//! in between would break the image.
+//! Leases, which protect a blob from garbage collection for an hour. When the registry reports that
+//! it has a blob, a client skips uploading the blob and later pushes a manifest that references it.
+//! Deleting the blob in between would break the image.
 //!
-//! A lease belongs to a repository, and a blob that only has a lease is visible in that repository
-//! alone. Each lease is a file, so that it survives a daemon restart. The file name is a hash of
-//! the repository name, the content is the repository name, and the modification time is the
-//! expiry.
+//! A lease belongs to a repository. A blob that no manifest references yet is visible only in the
+//! repositories that have leased it. Each lease is a file, so that it survives a daemon restart.
+//! The file name is a hash of the repository name, the content is the repository name, and the
+//! modification time is the expiry.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -69,7 +69,8 @@ impl Disk {
                     fs::remove_file(given)?;
                 }
             }
-            // This fails if the directory still contains leases.
+            // Remove the blob's lease directory if it is now empty. The call fails harmlessly
+            // otherwise.
             let _ = fs::remove_dir(digest);
         }
         Ok(())

@@ -49,8 +49,8 @@ impl PartialBlob {
         Ok(())
     }
 
-    /// Returns the file's digest, using the algorithm of `like`. If that differs from the running
-    /// hash, the file is read again.
+    /// Returns the file's digest, using the same algorithm as the digest `like`. If the running
+    /// hash uses a different algorithm, the file is read again.
     pub(super) fn digest(&self, file: &File, like: &Digest) -> io::Result<Digest> {
         let found = self.hash.clone().finish();
         if found.algorithm() == like.algorithm() { Ok(found) } else { Ok(Self::from_file(like.algorithm(), file)?.hash.finish()) }

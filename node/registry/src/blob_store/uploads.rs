@@ -30,8 +30,9 @@ const EVICTION_BATCH_SIZE: usize = MAX_UPLOADS / 16;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// An upload that receives no data for this long is always removed.
 const EXPIRY_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long a request waits for another one that is writing to the same upload. That is usually the
-/// client's previous connection, which has not been detected as broken yet.
+/// How long a request waits for another request that is writing to the same upload. The other
+/// request is usually on the client's previous connection, which has not been detected as broken
+/// yet.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The length and hash of an upload's file. `None` after a restart or an error, in which case the
@@ -42,13 +43,13 @@ type UploadState = Arc<tokio::sync::Mutex<Option<PartialBlob>>>;
 pub(super) struct Uploads {
     disk: Arc<Disk>,
     all: Mutex<HashMap<String, UploadState>>,
-    /// No existing upload becomes idle before this time. This avoids scanning all uploads for every
-    /// rejected request.
+    /// The earliest time at which an existing upload can become idle. Until then, eviction is
+    /// skipped, which avoids scanning all uploads for every rejected request.
     busy_until: Mutex<Timestamp>,
 }
 
-/// Exclusive write access to an upload. It moves into the blocking threads, so a canceled request
-/// does not release it during a write.
+/// Exclusive write access to an upload. The writer is moved to the blocking thread for each write,
+/// so the lock stays held until the write ends even if the request is canceled.
 struct UploadWriter {
     path: PathBuf,
     file: File,

@@ -51,15 +51,16 @@ pub enum PeerError {
 pub struct Source {
     /// The node's address: `https://10.0.0.2:4750`.
     pub peer: String,
-    /// Whether to follow a download that is still in progress on that node. Nodes must never follow
-    /// each other in a cycle, or themselves, because they would wait forever. To prevent that, use
-    /// an order that all nodes agree on, and only follow earlier nodes.
+    /// Whether to stream the blob even if that node is still downloading it. Nodes must never wait
+    /// for each other's downloads in a cycle, or for their own, because they would wait forever. To
+    /// prevent that, use an order that all nodes agree on, and set this only for earlier nodes.
     pub follow: bool,
 }
 
-/// Leases a blob that is stored or being downloaded on a node for an hour, and returns its size. If
-/// `repository` is given, the blob must already be leased to it there; a client may have pushed the
-/// blobs of one image to different nodes.
+/// Leases a blob on another node for an hour, and returns its size. The node must have the blob or
+/// be downloading it. If `repository` is given, the blob must already be leased to that repository
+/// on that node. This finds blobs when a client has pushed the parts of one image to different
+/// nodes.
 ///
 /// # Errors
 /// Fails if the node does not have the blob or is unreachable.

@@ -1,7 +1,7 @@
-//! Authentication. Clients only send a password after a challenge, and the oldest ones can only
-//! pull anonymously from a registry with token authentication. The registry therefore has a token
-//! endpoint: a client with valid credentials gets a token that encodes them, and a client without
-//! credentials gets an anonymous token.
+//! Authentication. Clients send a password only after a challenge, and the oldest clients cannot
+//! pull anonymously unless the registry uses token authentication. The registry therefore has a
+//! token endpoint: a client with valid credentials gets a token that encodes them, and a client
+//! without credentials gets an anonymous token.
 
 use axum::response::Response;
 use base64::Engine as _;
@@ -17,7 +17,8 @@ use super::error::RegistryError;
 use super::request::RequestInfo;
 use crate::cluster::{Action, Caller};
 
-/// The path of the token endpoint. No repository name can start with an underscore.
+/// The path of the token endpoint. It cannot collide with a repository, because repository names
+/// cannot start with an underscore.
 pub(super) const TOKEN_PATH: &str = "/v2/_token";
 /// How long a client may cache a token. The credentials in it are checked on every request
 /// regardless.
@@ -56,7 +57,7 @@ pub(super) fn caller(headers: &HeaderMap) -> Result<Caller, RegistryError> {
         )
     };
     Ok(match read().ok_or_else(wrong)? {
-        // Podman and Skopeo send this when they have no credentials.
+        // Podman and Skopeo send an empty name and password when they have no credentials.
         (name, password) if name.is_empty() && password.is_empty() => Caller::Anonymous,
         (name, password) => Caller::Login { name, password },
     })

@@ -70,8 +70,8 @@ impl Registry {
         let tags = tags(call, wanted)?;
         let read = self.store(call, at, wanted, body).await?;
         let digest = read.manifest.digest.clone();
-        // Check even a manifest that is already published, because a concurrent delete could remove
-        // it along with its blobs.
+        // Check the references even if the manifest is already published, because a concurrent
+        // delete could remove it along with its blobs.
         let manifest = self.check_references(at, read).await?;
         let subject = manifest.subject.clone();
         self.cluster.publish(&call.caller, at, &tags, manifest).await?;

@@ -47,8 +47,8 @@ impl Registry {
         for name in sources {
             let source = Repository { mirrored: None, name };
             let may_read = self.cluster.authorize(&call.caller, Some(&source), Action::Pull).await.is_ok();
-            // The blob must be stored or downloading on this node, because no manifest in this
-            // repository records its location yet.
+            // `open_blob` fetches the blob to this node. That is necessary because no manifest in
+            // the target repository references the blob yet, so it could not be located later.
             if may_read && self.open_blob(&source, digest).await?.is_some() && self.depot.lease(digest, &at.to_string(), now).await? {
                 return Ok(true);
             }

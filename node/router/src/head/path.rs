@@ -39,8 +39,9 @@ pub(super) fn lenient_path(path: &str) -> Option<String> {
     Some(decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next()).collect::<Vec<_>>().join("/"))
 }
 
-/// Decodes percent-encoded alphanumeric characters and those in `signs`. Returns `None` if a `%`
-/// lacks two hex digits, because decoding the following text could produce them.
+/// Decodes percent-encoded alphanumeric characters and the characters in `signs`. Returns `None` if
+/// a `%` is not followed by two hex digits, because decoding the text after it could create a new
+/// escape sequence.
 fn percent_decode(path: &str, signs: &str) -> Option<String> {
     let mut pieces = path.split('%');
     let mut decoded = pieces.next()?.to_owned();

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 
 use crate::limits::Limits;
 
-/// The total number of connections and the number per address. Load balancers are counted without
-/// an address.
+/// The total number of connections and the number per address. Connections from load balancers are
+/// counted under `None`, which has no per-address limit.
 #[derive(Default)]
 pub(crate) struct ConnectionLimiter(Mutex<(usize, HashMap<Option<IpAddr>, usize>)>);
 

@@ -1,6 +1,6 @@
 //! Client timeouts for sending request headers, reading a response and staying idle between
-//! requests. An active connection does not set a timer per operation. It counts its progress, which
-//! is polled periodically.
+//! requests. Instead of setting a timer for each operation, an active connection increments a
+//! progress counter, and a timeout task checks that counter periodically.
 
 use std::io;
 use std::pin::Pin;
@@ -50,8 +50,9 @@ struct State {
     ended: Option<Waker>,
 }
 
-/// Scans HTTP/1 request headers for `Content-Length`. hyper silently drops that header if
-/// `Transfer-Encoding` is present too, but a load balancer in front of the router may have used it.
+/// Scans raw HTTP/1 request headers for `Content-Length`, so that we can reject a request that also
+/// has `Transfer-Encoding`. hyper silently drops `Content-Length` in that case, but a load balancer
+/// in front of the router may have used it to find the end of the request.
 #[derive(Default)]
 struct HeaderScanner {
     column: usize,
@@ -108,7 +109,7 @@ impl ActivityTracker {
         }
     }
 
-    /// Stops scanning for HTTP after a protocol upgrade.
+    /// Stops scanning the stream for HTTP headers after a protocol upgrade.
     pub(super) fn mark_upgraded(&self) {
         self.state.lock().is_text = false;
     }
@@ -153,8 +154,9 @@ impl ActivityTracker {
         polled
     }
 
-    /// Records a read. End of input is deferred while a request is in flight, because a client that
-    /// half-closed and is waiting for its response is indistinguishable from one that is gone.
+    /// Records a read. While a request is in flight, the end of input is not reported yet, because
+    /// we cannot tell a client that is gone from one that has half-closed the connection and is
+    /// waiting for its response.
     fn record_read(&self, bytes: &[u8], waker: &Waker) -> Poll<()> {
         let mut state = self.state.lock();
         if state.is_text && state.open > 0 && bytes.is_empty() {

@@ -15,8 +15,8 @@ use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-/// The maximum length of the username and password together. The older hashes get slower with each
-/// byte.
+/// The maximum length of the username and password together. It is limited because the older hash
+/// algorithms get slower with each byte.
 const MAX_CREDENTIALS_BYTES: usize = 512;
 static HASH_PERMIT: Semaphore = Semaphore::const_new(1);
 
@@ -47,7 +47,8 @@ impl BasicAuthUsers {
             return Some(());
         }
         let turn = HASH_PERMIT.acquire().await.ok()?;
-        // An unknown username takes as long to check as a known one.
+        // For an unknown username, check the password against another user's hash, so that the
+        // response time does not reveal which users exist.
         let (hash, password) = (user.or(self.0.values().next())?.0.clone(), password.to_owned());
         let is_right = is_in() || tokio::task::spawn_blocking(move || (verify(password.as_bytes(), &hash), turn).0).await.ok()?;
         user.filter(|_| is_right).map(|(_, known)| *known.lock() = Some(sum))

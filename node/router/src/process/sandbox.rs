@@ -53,7 +53,7 @@ pub(super) fn enter() -> io::Result<()> {
     setgroups(&[])?;
     setresgid(group, group, group)?;
     setresuid(user, user, user)?;
-    // The router's memory contains private keys.
+    // Disable core dumps, because the router's memory contains private keys.
     prctl::set_dumpable(false)?;
     seccompiler::apply_filter(&seccomp_filter().map_err(io::Error::other)?).map_err(io::Error::other)
 }

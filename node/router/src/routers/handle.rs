@@ -133,8 +133,9 @@ impl RouterHandle {
         Ok(())
     }
 
-    /// Kills an unresponsive router and removes its socket. The PID in the socket's name is valid
-    /// only while the socket still accepts connections.
+    /// Kills an unresponsive router and removes its socket. If the socket refused the connection,
+    /// no signal is sent, because the router has exited and the PID in the socket's name may now
+    /// belong to another process.
     pub(super) fn kill(&self, error: &io::Error) {
         let pid = self.socket.file_name().and_then(|name| Pid::from_raw(name.to_str()?.parse().ok()?));
         if !self.is_retired {
@@ -146,8 +147,8 @@ impl RouterHandle {
             }
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                // This fails for a router of a previous daemon, which is not a child of this
-                // process.
+                // Reap the process. This fails harmlessly for a router started by a previous
+                // daemon, which is not a child of this process.
                 let _ = waitpid(Some(pid), WaitOptions::NOHANG);
             });
         }

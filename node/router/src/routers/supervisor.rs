@@ -89,9 +89,9 @@ impl RouterSupervisor {
         troubles
     }
 
-    /// Opens the required ports. Port 443 waits for the certificates, because a client whose
-    /// connection is refused tries the host name's next address, but one whose handshake fails does
-    /// not.
+    /// Opens the required ports. Port 443 is not opened until the certificates have arrived: a
+    /// client tries the host name's next address if its connection is refused, but gives up if the
+    /// TLS handshake fails.
     fn open_ports(&mut self, has_keys: bool) -> Vec<String> {
         self.ports.retain(|_, _| !self.wanted.is_empty());
         let mut troubles = Vec::new();
@@ -107,8 +107,8 @@ impl RouterSupervisor {
     }
 
     /// Starts a new router if needed and retires the others. The new router accepts connections
-    /// before the old one stops. A router that has certificates is not replaced by one that would
-    /// have none.
+    /// before the old one stops. An outdated router is not replaced until this daemon has received
+    /// the certificates, because the new router would have none.
     async fn ensure_active_router(
         &mut self,
         view: &Arc<ViewItems>,

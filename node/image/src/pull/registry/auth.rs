@@ -93,7 +93,8 @@ impl Registry {
     async fn token(&self, bearer: &Bearer, asking: &Url, login: Option<StoredLogin>) -> Result<HeaderValue, Failure> {
         let realm = self.token_server(&bearer.realm, asking, login.as_ref())?;
         let scope = match &bearer.scope {
-            // The repository may have a different name after a redirect.
+            // After a redirect to another origin, use the scope from the challenge, because the
+            // repository may have a different name there.
             Some(scope) if asking.origin() != self.base.origin() => Some(scope.clone()),
             // A login check does not request access to a repository.
             _ if self.image.repository.is_empty() => None,
@@ -143,7 +144,9 @@ impl Registry {
         let shown: String = realm.chars().take(200).collect::<String>().escape_debug().to_string();
         let url = Url::parse(realm).map_err(|_| self.failed(format!("its token server `{shown}` is not a valid URL")))?;
         let (server, registry) = (authority(&url), &self.name);
-        // For an insecure setup, both the registry and the token server must be listed as insecure.
+        // Accept the token server without further checks if it has the same origin as the server
+        // that sent the challenge, or if both the registry and the token server are listed as
+        // insecure.
         if url.origin() == asking.origin() || (!self.is_verified && is_insecure(&self.config.insecure, &url)) {
             return Ok(url);
         }

@@ -29,8 +29,9 @@ pub(super) fn link(link: &LinkMessage) -> InterfaceInfo {
     InterfaceInfo { index: link.header.index, mtu: mtu.unwrap_or_default(), up: link.header.flags.contains(LinkFlags::Up) }
 }
 
-/// Parses the VXLAN device. A device that is down gets an MTU of 0, and a foreign device gets no
-/// local address, so neither matches any desired state.
+/// Parses the VXLAN device. A device that is down is reported with an MTU of 0, and a device
+/// without our VNI with no local address. Neither then matches the desired state, so reconciliation
+/// repairs the device.
 pub(super) fn device(message: &LinkMessage) -> VxlanDevice {
     let mut device = VxlanDevice { mac: [0; 6], local: Ipv4Addr::UNSPECIFIED, port: 0, mtu: 0, address: None };
     if link(message).up {

@@ -51,7 +51,8 @@ fn condition(condition: Condition) -> Vec<Expression> {
             vec![address_at(DESTINATION, FIRST), bitwise(mask(subnet), [0; 4]), compare(EQUAL, &subnet.base().octets())]
         }
         Condition::Selected(lot, number) => [select_backend(lot), vec![compare(EQUAL, &number.to_ne_bytes())]].concat(),
-        // Only the given bytes are compared, so an exact name must be padded with zeros.
+        // The kernel compares only the bytes that we pass, which gives a prefix match. To match a
+        // name exactly, as for `bridge` below, it must be padded with zeros.
         Condition::InputInterface(prefix) => vec![load("meta", IN_NAME), compare(EQUAL, prefix.as_bytes())],
         Condition::OutputInterface(prefix) => vec![load("meta", OUT_NAME), compare(EQUAL, prefix.as_bytes())],
         Condition::Bridged => vec![load("meta", IN_KIND), compare(EQUAL, b"bridge\0\0\0\0\0\0\0\0\0\0")],
