@@ -13,8 +13,8 @@ pub use directory::Directory;
 /// A flat directory of files. A file's name and size are durable once the call that set them
 /// returns.
 pub trait Disk: Debug + Send + Sync + 'static {
-    /// Returns the names of all files, sorted. The names are durable on return, including any that
-    /// a killed process created without syncing.
+    /// Returns the names of all files, sorted. Syncs the directory first, so that every returned
+    /// name is durable, even if a killed process created the file without syncing.
     ///
     /// # Errors
     /// Returns any I/O error.

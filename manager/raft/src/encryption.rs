@@ -84,8 +84,8 @@ pub struct KeySet {
 struct KeyringState {
     /// The last key is used for encryption.
     keys: Vec<Arc<EncryptionKey>>,
-    /// Whether all valid data is encrypted, so that any plaintext must have been written by
-    /// something else.
+    /// Whether all of this manager's data is known to be encrypted. If so, plaintext is rejected,
+    /// because this manager cannot have written it.
     is_all_sealed: bool,
 }
 
@@ -122,7 +122,8 @@ impl KeySet {
         self.newest().map(|key| key.number) == number
     }
 
-    /// Decrypts data with the key that it names. `place` is the associated data.
+    /// Decrypts data with the key whose number is stored at the start of the ciphertext. `place` is
+    /// the associated data.
     ///
     /// # Errors
     /// Fails if the key is missing or authentication fails.

@@ -51,7 +51,8 @@ struct Inner {
     raft: openraft::Raft<TypeConfig, StateMachine>,
     log: LogStore,
     publisher: Arc<Publisher>,
-    /// A subscription that starts at the state loaded from disk, until it is taken.
+    /// A subscription that starts at the state loaded from disk. The first call to
+    /// [`Raft::subscribe_from_start`] takes it.
     first: Mutex<Option<(Arc<View>, Subscription)>>,
     snapshots: Arc<SnapshotStore>,
     config: RaftConfig,
@@ -125,7 +126,8 @@ impl Raft {
     }
 
     /// Like [`Raft::subscribe`], but starts at the state loaded from disk, so that it includes the
-    /// entries replayed at startup. This applies only to the first call.
+    /// entries replayed at startup. Only the first call does this; later calls behave like
+    /// [`Raft::subscribe`].
     #[must_use]
     pub fn subscribe_from_start(&self) -> (Arc<View>, Subscription) {
         let first = self.inner.first.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -142,7 +144,8 @@ impl Raft {
 
     /// Stops Raft and closes the log. All acknowledged data is on disk.
     pub async fn shutdown(&self) {
-        // openraft waits for its last writes, which would block indefinitely on a full disk.
+        // Cancel waits for disk space first. openraft waits for its last writes, which would
+        // otherwise block indefinitely on a full disk.
         self.inner.log.cancel_waits();
         if let Err(error) = self.inner.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");

@@ -28,7 +28,8 @@ use crate::request::IdempotencyKey;
 
 /// The maximum number of certificates that are processed concurrently.
 const MAX_CONCURRENT_JOBS: usize = 8;
-/// The maximum time between scans, because the wall clock may be changed while the leader sleeps.
+/// The maximum time between scans. Sleeps are capped because the wall clock may be changed during
+/// one.
 const MAX_SLEEP: Duration = Duration::from_secs(600);
 /// The minimum time between scans of all routes. The delay after a failed write to the log is a
 /// multiple of it.
@@ -71,7 +72,8 @@ pub(crate) async fn run(core: &Core) {
             Some(name) = cases.next() => drop(busy.remove(&name)),
             _ = tokio::time::timeout(sleep, news) => {}
         }
-        // With thousands of names, a scan is too expensive to repeat after every job.
+        // Wait before the next scan, because with thousands of names it is too expensive to scan
+        // after every job.
         let mut breath = std::pin::pin!(tokio::time::sleep(MIN_SCAN_INTERVAL));
         loop {
             tokio::select! {

@@ -17,8 +17,9 @@ pub struct ManagerConfig {
     pub certificate_lifetime: Duration,
     /// The source of time.
     pub clock: Arc<dyn Clock>,
-    /// How long agents may need to reconnect if this manager is the first leader since it started.
-    /// Agents back off while the cluster is down or has no managers.
+    /// The time that agents may need to reconnect, if this manager becomes leader without having
+    /// seen another leader since it started. Agents need this time because they back off while the
+    /// cluster is down or has no managers.
     pub search: Duration,
     /// Probes the overlay network for joining nodes. If `None`, nodes join without a probe.
     pub prober: Option<Arc<dyn Prober>>,

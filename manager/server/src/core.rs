@@ -45,7 +45,7 @@ pub(crate) struct Core {
     pub(crate) credentials: Credentials,
     /// The validity period of new certificates.
     pub(crate) certificate_lifetime: Duration,
-    /// See [`ManagerConfig`].
+    /// The time that agents may need to reconnect. See [`ManagerConfig`].
     pub(crate) search: Duration,
     pub(crate) sessions: Sessions,
     pub(crate) looks: ViewRounds,
@@ -148,12 +148,14 @@ impl Core {
     }
 
     /// Returns the status of a node that presents its certificate, or on whose behalf another
-    /// manager forwards a request. The leader knows all nodes. A follower may be behind, and
-    /// detects that from the state version in the certificate, because certificates are only issued
-    /// to existing nodes.
+    /// manager forwards a request. The leader knows all nodes, but a follower's state may be
+    /// behind. A follower detects this when the state version in the certificate is newer than its
+    /// own. An unknown node is then not treated as removed, because certificates are only issued to
+    /// existing nodes.
     ///
-    /// An expired certificate is accepted only if it is the last one that the node used. This works
-    /// however long the cluster was down, and makes old copies of a key useless.
+    /// An expired certificate is accepted only if it is the last one that the node used. A node can
+    /// therefore reconnect however long the cluster was down, but an old copy of its key is
+    /// useless.
     pub(crate) fn caller_status(&self, node: NodeId, shown: Option<&Identity>) -> CallerStatus {
         let view = self.raft.view();
         let known = view.node(node);

@@ -24,7 +24,8 @@ pub(crate) struct EventHistory {
     ask: mpsc::Sender<oneshot::Sender<()>>,
 }
 
-/// Requests to be notified once all entries applied so far are recorded.
+/// The receiver of flush requests. Each request is answered once all entries applied so far are
+/// recorded.
 pub(crate) type FlushRequests = mpsc::Receiver<oneshot::Sender<()>>;
 
 impl EventHistory {

@@ -206,7 +206,7 @@ impl BufferedRequest {
     }
 }
 
-/// Returns when a manager has not responded to a probe for `limit`.
+/// Probes a manager repeatedly, and returns once `limit` passes without a successful probe.
 async fn wait_until_unresponsive(channel: Channel, limit: Duration) {
     let mut client = CaClient::new(channel);
     loop {
@@ -219,8 +219,8 @@ async fn wait_until_unresponsive(channel: Channel, limit: Duration) {
 
 /// Converts an error from reading the request body into a status.
 fn body_error(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Status {
-    // Search the whole error chain, because the lower limit for unauthenticated clients is enforced
-    // in an outer layer.
+    // Search the whole error chain for a size limit error, because an outer layer enforces a
+    // smaller limit for unauthenticated clients.
     let mut causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     if !causes.any(|cause| cause.is::<LengthLimitError>()) {
         return ApiError::unavailable(format!("the request was interrupted: {error}")).into();

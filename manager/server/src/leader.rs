@@ -27,8 +27,8 @@ use crate::membership;
 /// The interval between quorum checks after this manager gave up leadership and no other manager
 /// took over.
 const QUORUM_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// An upper bound on a normal election. After a gap shorter than this, agents find the new leader
-/// immediately.
+/// The longest time that a normal election takes. If the cluster had no leader for less than this,
+/// agents are assumed to find the new leader immediately.
 const MAX_ELECTION_TIME: Duration = Duration::from_secs(5);
 /// The longest time that an agent needs to try all managers when most of them are down.
 pub const MAX_LEADER_SEARCH_TIME: Duration = Duration::from_secs(30);
@@ -58,9 +58,10 @@ pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
     }
 }
 
-/// Waits, after leadership was given up, until a majority confirms this manager or the term is
-/// over. Raft keeps a leader in office that has lost its quorum. If that manager went on serving
-/// its own agent, the agent would keep sending traffic to the hosts that are gone.
+/// Waits until a majority confirms that this manager is still the leader, or the term ends. Called
+/// after this manager gave up leadership. Raft does not depose a leader that has lost its quorum.
+/// If such a leader resumed serving its own agent, the agent would keep sending traffic to
+/// unreachable hosts.
 async fn await_majority(core: &Core, term: u64) {
     let confirmed = async {
         tokio::time::sleep(QUORUM_RETRY_INTERVAL).await;
@@ -90,9 +91,9 @@ impl LeaderlessTimer {
         }
     }
 
-    /// Returns how long agents may need to find the next leader. They back off between attempts,
-    /// and each manager that is down costs them a timeout. A node that is still searching is not
-    /// down, so its containers must not be replaced.
+    /// Returns how long agents may need to find the next leader. Agents back off between attempts,
+    /// and wait for a timeout at each manager that is down. During this time, a silent node must
+    /// not be treated as down, so that its containers are not replaced.
     fn search_time(&self) -> Duration {
         let unled = self.since.map(|since| since.elapsed()).filter(|unled| *unled >= MAX_ELECTION_TIME).unwrap_or_default();
         unled.min(MAX_LEADER_SEARCH_TIME).max(self.at_start)
@@ -179,8 +180,8 @@ async fn route_entries(core: &Core) {
     }
 }
 
-/// Recomputes everything that sessions send, because no events will arrive for changes before this
-/// view.
+/// Recomputes the data that sessions send from `view`, and wakes all sessions. This is needed
+/// because changes made before `view` will not arrive as events.
 fn resync(core: &Core, view: &View) {
     *core.prefetch() = PrefetchPlan::of(view);
     core.looks.reset(view.index());

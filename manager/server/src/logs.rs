@@ -46,10 +46,11 @@ pub(crate) struct Subscription {
     id: String,
     lines: mpsc::Sender<Result<pb::LogsResponse, Status>>,
     nodes: Mutex<BTreeMap<NodeId, NodeRequests>>,
-    /// Whether it reads all tasks of a service. If so, tasks whose containers were removed are
-    /// skipped silently.
+    /// Whether the reader requested the logs of a whole service. If so, tasks whose containers were
+    /// removed are skipped silently.
     of_service: bool,
-    /// The services whose HTTP access logs it reads from all routers, instead of the tasks' output.
+    /// The services whose HTTP access logs are read from all routers. If this is not empty, the
+    /// tasks' output is not read.
     routed: Vec<String>,
 }
 
@@ -68,7 +69,8 @@ impl Timestamped for TimedLine {
 #[derive(Default)]
 struct NodeRequests {
     tasks: BTreeSet<TaskId>,
-    /// The requests by id, each with the sender for its lines until the node's response takes it.
+    /// The requests by id. Each holds the sender for its log lines. The sender is taken out when
+    /// the node starts responding.
     requests: BTreeMap<String, Option<mpsc::Sender<TimedLine>>>,
     /// The number of the node's session at the time of the first request, or `None` if it had no
     /// session.
@@ -107,8 +109,10 @@ impl Subscription {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a request to a node for the logs of tasks. Returns the request id (an agent responds
-    /// to each id once), the tasks that were not requested before, and the stream of lines.
+    /// Records a request to a node for the logs of `tasks`. Returns a new request id, the tasks
+    /// that were not requested before, and the stream of lines. Every request needs its own id,
+    /// because an agent responds to each id only once. Returns `None` if there is nothing new to
+    /// request.
     fn add_request(
         &self,
         node: NodeId,

@@ -49,8 +49,8 @@ impl Manager {
     pub fn start(config: ManagerConfig, raft: Raft, credentials: Credentials) -> Self {
         let probes = ProbeHandler::new(config.prober.clone());
         let core = Arc::new(Core::new(raft, config, credentials));
-        // These are shared, because clients connect to the control service and nodes to the
-        // dispatcher.
+        // The control service and the dispatcher share the log broker and the relay, because
+        // clients connect to the former and nodes to the latter.
         let (logs, relay) = (Arc::default(), Arc::default());
         let (chronicle, asking) = EventHistory::new();
         let (raft, written) = (core.raft.clone(), Arc::clone(&chronicle));
@@ -106,8 +106,8 @@ impl Manager {
         &self.core.raft
     }
 
-    /// Returns whether this manager is acting as the leader. A leader that has lost its quorum is
-    /// not, although Raft still reports it as the leader.
+    /// Returns whether this manager is acting as the leader. Returns false for a leader that has
+    /// lost its quorum, even though Raft still reports it as the leader.
     #[must_use]
     pub fn is_leading(&self) -> bool {
         self.core.term().is_some()

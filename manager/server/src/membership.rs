@@ -1,9 +1,9 @@
 //! Raft membership. A new manager requests membership, and the leader reconciles the Raft group
 //! with the memberships in the state, one change at a time.
 //!
-//! A membership is granted by a log entry, so that every manager learns of it. Its Raft id is a log
-//! index, so that it is never reused. A manager leaves the group before its role changes. The
-//! leader never removes itself; it transfers leadership first.
+//! A membership is granted by a log entry, so that every manager learns of it. The new member's
+//! Raft id is a log index, which guarantees that ids are never reused. A demoted manager leaves the
+//! group before its role changes. The leader never removes itself; it transfers leadership first.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,7 +54,8 @@ impl MembershipHandler for MembershipService {
         dial_back(&self.core, address).await?;
         let seat = RaftMember { raft_id: self.core.unique_index().await?, address };
         let view = self.core.propose(key, vec![Change::Node(node, NodeStep::Seat(Some(seat)))]).await?;
-        // If this is a retry, the membership from the first attempt applies.
+        // Read the membership back from the state, because a retried request keeps the membership
+        // from its first attempt.
         let seat =
             view.node(node).and_then(|node| node.manager.clone()).ok_or_else(|| ApiError::conflict("the raft membership was revoked"))?;
         tracing::info!(%node, raft_id = seat.raft_id, %address, "granted raft membership to a manager");
@@ -63,8 +64,8 @@ impl MembershipHandler for MembershipService {
     }
 }
 
-/// Checks that the managers can reach a new manager. Any response over mutual TLS is enough,
-/// because its services only start once it is a member.
+/// Checks that the managers can reach a new manager. Any response over mutual TLS counts, even an
+/// error, because the new manager only starts its services once it is a member.
 async fn dial_back(core: &Core, address: SocketAddr) -> Result<(), ApiError> {
     let unreachable = |why: String| {
         ApiError::precondition(format!("the managers cannot reach the new manager at {address}: {why}"))
@@ -215,7 +216,7 @@ pub(crate) async fn remove_node(core: &Core, key: IdempotencyKey, view: &View, n
     Ok(())
 }
 
-/// Checks that the managers keep their quorum without a node.
+/// Checks that the remaining managers still have a quorum if `node` is removed from the group.
 pub(crate) fn check_demotable(core: &Core, view: &View, node: &Node) -> Result<(), ApiError> {
     let refused = |refusal: membership::RemoveManagerError| ApiError::new(ApiErrorKind::Precondition, code::QUORUM, refusal.to_string());
     membership::can_remove_manager(view, node.id, &core.reachable_members()).map_err(refused)

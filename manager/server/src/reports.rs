@@ -96,8 +96,8 @@ where
     }
 }
 
-/// Returns the nodes with a status that is too large for an entry. There should be none, because
-/// reports are truncated on arrival.
+/// Logs the changes that are too large for a log entry, and returns the nodes whose task statuses
+/// are among them. This should never happen, because reports are truncated on arrival.
 fn nodes_with_dropped_reports(too_large: &[Change]) -> BTreeSet<NodeId> {
     let node = |change: &Change| {
         tracing::error!(about = %change.key(), "dropping a node report that is too large for the log");

@@ -25,8 +25,8 @@ pub(crate) struct Sessions {
 #[derive(Default)]
 struct SessionTable {
     nodes: BTreeMap<NodeId, NodeSessions>,
-    /// The sessions that have draining tasks and wait for all nodes to apply a newer view, each
-    /// with the lowest applied version that it last saw.
+    /// The sessions that have draining tasks and are waiting for all nodes to apply a newer view.
+    /// The value is the lowest view version applied by any node when the session last checked.
     holding: BTreeMap<NodeId, Version>,
 }
 
@@ -66,8 +66,8 @@ impl Sessions {
         let handle = Arc::new(SessionHandle::new(number, node, arrival, now));
         sessions.open = Some(Arc::clone(&handle));
         table.holding.remove(&node);
-        // The new session has not applied any view yet, so reset the version that the draining
-        // sessions have seen.
+        // The new session has not applied any view yet, so the lowest applied version drops to
+        // zero. Reset the draining sessions' copies of that version to match.
         table.holding.values_mut().for_each(|seen| *seen = Version(0));
         Ok(handle)
     }
@@ -115,10 +115,11 @@ impl Sessions {
         self.lock().open_sessions().for_each(|handle| handle.mark_changed());
     }
 
-    /// Returns the view version that each connected node has applied, and the addresses that still
-    /// have requests in flight. Until it [unregisters](Self::unregister_drain), `holder` is woken
-    /// when all nodes have applied a newer version or those addresses change. A session calls this
-    /// before it decides, so that it cannot miss a change in between.
+    /// Registers `holder` as a session with draining tasks. Returns the view version that each
+    /// connected node has applied, and the addresses that still have requests in flight. Until it
+    /// [unregisters](Self::unregister_drain), `holder` is woken when all nodes have applied a newer
+    /// version or those addresses change. A session must call this before it decides which tasks
+    /// may stop, so that it cannot miss a change in between.
     pub(crate) fn register_drain(&self, holder: &SessionHandle) -> Traffic {
         let mut table = self.lock();
         let applied: BTreeMap<NodeId, Version> = table.open_sessions().map(|handle| (handle.node, handle.applied())).collect();
@@ -184,7 +185,8 @@ impl SessionTable {
         self.nodes.get(&handle.node).and_then(|sessions| sessions.open.as_ref()).is_some_and(|open| open.number == handle.number)
     }
 
-    /// Wakes each draining session for which all nodes have applied a newer view than it last saw.
+    /// Wakes each draining session if all nodes have applied a newer view since that session last
+    /// checked.
     fn wake_draining(&self) {
         if self.holding.is_empty() {
             return;

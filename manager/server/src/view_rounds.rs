@@ -1,9 +1,10 @@
-//! Computes the data that all sessions share when they re-evaluate the state: a view, and what
-//! `decide::network_view` maintains for the network views of all nodes.
+//! Computes the data that all sessions share when they re-evaluate the state. This is a view of the
+//! state and the `Fabric`, from which `decide::network_view` derives each node's network view. One
+//! such computation is called a round.
 //!
 //! The event router records events here. Sessions wait for the next round, which applies the
-//! recorded events once for all of them. Each round is followed by a pause of the same length, so
-//! thousands of changes per second are batched, while a single change is not delayed.
+//! recorded events once for all sessions. Each round is followed by a pause as long as the round
+//! took, so thousands of changes per second are batched, while a single change is not delayed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -31,8 +32,8 @@ pub(crate) struct ViewRound {
     pub(crate) view: Arc<View>,
     pub(crate) fabric: Fabric,
     pub(crate) wording: EncodeCache,
-    /// The log index up to which `fabric` is current. The view may be slightly newer; those entries
-    /// are part of the next round.
+    /// The log index up to which `fabric` is current. `view` may include a few later entries, which
+    /// the next round applies to `fabric`.
     pub(crate) index: Version,
 }
 

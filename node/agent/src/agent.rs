@@ -35,7 +35,8 @@ const RESTART_NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 /// that is checked.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 const WITHDRAWAL_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// How long to wait for all nodes to apply the resulting network view.
+/// How long to wait, after this node's tasks are recorded as not ready, for all nodes to apply the
+/// updated network view.
 const VIEW_PROPAGATION_DELAY: Duration = Duration::from_secs(2);
 
 /// The configuration of an agent.
@@ -61,8 +62,8 @@ pub struct AgentConfig {
     pub successor: Arc<dyn Upgrader>,
     /// The node's image store.
     pub store: Arc<dyn HostStore>,
-    /// The lowest accepted incarnation. Managers with a lower one are rejected, regardless of the
-    /// fence in the task store.
+    /// The lowest cluster incarnation to accept. Managers with a lower incarnation are rejected,
+    /// even if the fence in the task store would allow them.
     pub incarnation: u64,
     /// The kernel's boot ID. If it differs from the one in the task store, the host has rebooted.
     pub boot_id: String,
@@ -226,8 +227,8 @@ impl Agent {
         self.status.clone()
     }
 
-    /// Returns the number of this node's tasks whose running status is committed to the managers'
-    /// log. Each committed status counts once.
+    /// Returns how many `Running` statuses of this node's tasks have been committed to the
+    /// managers' log.
     #[must_use]
     pub fn running_committed(&self) -> u64 {
         self.reports.running_committed()
@@ -263,7 +264,8 @@ impl Agent {
     /// that they do not reschedule its tasks.
     pub async fn shutdown_for_restart(&self) {
         self.farewell.cancel();
-        // The session loop exits first, which stops the other loops.
+        // The session loop exits once it has notified the managers, and its exit stops the other
+        // loops.
         if tokio::time::timeout(RESTART_NOTICE_TIMEOUT, self.tasks.wait()).await.is_err() {
             tracing::warn!("timed out notifying the managers that the daemon is stopping; this node's tasks may be replaced soon");
         }

@@ -53,7 +53,8 @@ pub(crate) fn applier(data_path: Arc<dyn DataPath>) -> (ViewSender, Applier) {
 }
 
 impl ViewSender {
-    /// Applies an update from a session, which produces the view with this version.
+    /// Applies an update received in `session` to the desired view, and stamps the result with
+    /// `version`.
     pub(crate) fn update(&self, session: u64, version: Version, delivery: ViewUpdate) -> Result<(), DeltaMismatch> {
         let mut result = Ok(());
         self.known.send_if_modified(|known| {

@@ -32,9 +32,9 @@ pub trait DataPath: Send + Sync + 'static {
     fn report(&self) -> watch::Receiver<NodeNetwork>;
 
     /// Returns a receiver for the addresses of draining containers, which get no new requests from
-    /// this node but still have requests in flight. By the time a view is applied, the set includes
-    /// the busy containers that the view removes. If the sender has been dropped, the set stays
-    /// empty.
+    /// this node but still have requests in flight. If a view removes a container that has requests
+    /// in flight, its address is added to the set before `apply` returns. If the sender has been
+    /// dropped, the set stays empty.
     fn draining(&self) -> watch::Receiver<BTreeSet<Ipv4Addr>> {
         watch::channel(BTreeSet::new()).1
     }

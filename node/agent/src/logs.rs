@@ -32,7 +32,8 @@ const MAX_LINES_PER_MESSAGE: usize = 32;
 /// The number of messages that can be queued. A slow client slows down the reading of logs, but
 /// never the containers that write them.
 const OUTGOING_QUEUE_CAPACITY: usize = 4;
-/// How long lines are held back in case a container that has no line ready produces an earlier one.
+/// How long a line is held back for merging, in case another container produces a line with an
+/// earlier timestamp.
 const MERGE_DELAY: Duration = Duration::from_millis(50);
 /// How long a manager may take to accept the end of the stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,9 +1,9 @@
 //! Image prefetching. The agent pulls an image before the tasks that need it are assigned, and
-//! keeps it on the host until the managers withdraw the request. The session supplies the requests,
-//! and nothing changes between sessions.
+//! keeps it on the host until the managers withdraw the request. The requests arrive over the
+//! session, and stay in effect while the agent is disconnected.
 //!
 //! The requests are not persisted, because the managers resend them after a restart. If a pull
-//! fails, the task that needs the image retries it and reports the error.
+//! fails, the task that needs the image retries the pull and reports the error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -101,14 +101,15 @@ impl RelayHandler {
         };
         caller.send_item(last.map_or_else(Say::Failed, Say::Exited)).await;
         drop(caller);
-        // Closing the inbound stream too early would discard the messages just sent, which a slow
-        // client may not have read yet.
+        // Wait for the manager to close the stream. Closing it from this side could discard the
+        // messages just sent, which a slow client may not have read yet.
         while let Ok(Some(_)) = heard.message().await {}
         Ok(())
     }
 
-    /// Waits until `manager` is removed from the list of managers. It first waits for the manager
-    /// to be listed, because a new manager's first request can arrive before the updated list.
+    /// Waits until `manager` is removed from the list of managers. First waits for `manager` to
+    /// appear in the list, because a request from a new manager can arrive before the updated list
+    /// does.
     async fn wait_for_manager_removal(&self, manager: &str) {
         let mut status = self.status.clone();
         for listed in [true, false] {
@@ -198,8 +199,8 @@ impl RelaySender {
 }
 
 /// Forwards a stream to the client until it ends. If the client has disconnected, the data is read
-/// and discarded. A read error counts as the end of the stream, because a terminal returns one when
-/// its process has exited.
+/// and discarded. A read error counts as the end of the stream, because reading from a terminal
+/// fails once its process has exited.
 async fn forward_output(mut stream: impl AsyncRead + Unpin, item: fn(Bytes) -> Say, caller: &RelaySender) {
     let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
     while let Ok(1..) = stream.read_buf(&mut chunk).await {

@@ -13,22 +13,22 @@ use cluster_types::{HealthState, TaskHealth, TaskId, TaskState, TaskStatus};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-/// The maximum length of a status message or error. 200 statuses stay below the maximum message
-/// size.
+/// The maximum length of a status's message or error text. It keeps a report of 200 statuses below
+/// the maximum gRPC message size.
 const MAX_TEXT_BYTES: usize = 1024;
-/// The limit on the total text in one batch. It is needed because the output of probes and failed
-/// containers can be longer than a message.
+/// The limit on the total text in one batch. Without it, the output of probes and failed containers
+/// could make a batch exceed the maximum gRPC message size.
 const MAX_BATCH_TEXT_BYTES: usize = 512 * 1024;
 
 /// The minimum time between two messages, so that statuses that change together are batched. When
 /// the queue has been idle, a status is sent immediately.
 const BATCH_DELAY: Duration = Duration::from_millis(5);
-/// The additional delay of a running status for each other task that is still starting, up to
-/// `MAX_BATCH_DELAY`. Each message costs the managers a pass over the service and every node a
-/// network view update.
+/// How much longer a `Running` status is held back for each other task that is still starting, up
+/// to `MAX_BATCH_DELAY`. Batching these statuses matters, because each report makes the managers
+/// run a pass over the service and send every node a network view update.
 const BATCH_DELAY_PER_STARTING_TASK: Duration = Duration::from_millis(20);
-/// The delay of a transient state. Usually the next state has replaced it by then, which saves an
-/// entry in the managers' log.
+/// How long the report of a transient state is held back. Usually the task has reached its next
+/// state by then, which saves an entry in the managers' log.
 const TRANSIENT_STATE_DELAY: Duration = Duration::from_millis(250);
 /// The maximum delay caused by tasks that are still starting.
 const MAX_BATCH_DELAY: Duration = Duration::from_secs(1);
@@ -146,7 +146,8 @@ impl ReportQueue {
     pub(crate) fn restart(&self) {
         let mut inner = self.lock();
         inner.committed = 0;
-        // Iterating from the newest keeps the newer of two unacknowledged statuses of a task.
+        // Iterate from newest to oldest, so that the newer status wins if a task has two
+        // unacknowledged ones.
         while let Some((task, status)) = inner.sent.pop_back() {
             inner.waiting.entry(task).or_insert(status);
             let due = inner.next_send_time(BATCH_DELAY);
@@ -174,7 +175,8 @@ impl ReportQueue {
 }
 
 impl Inner {
-    /// Returns how long a status waits for the tasks that are still starting.
+    /// Returns how long to hold back a status, so that it can be batched with the statuses of the
+    /// tasks that are still starting.
     fn startup_delay(&self) -> Duration {
         BATCH_DELAY_PER_STARTING_TASK.saturating_mul(u32::try_from(self.under_way.len()).unwrap_or(u32::MAX)).min(MAX_BATCH_DELAY)
     }
@@ -190,8 +192,8 @@ impl Inner {
     }
 }
 
-/// Returns whether a task leaves this state on its own, so that nothing waits for it to be
-/// reported.
+/// Returns whether a task leaves this state on its own. Reporting such a state is not urgent,
+/// because the managers do not wait for it.
 fn is_transient(state: TaskState) -> bool {
     matches!(state, TaskState::Assigned | TaskState::Accepted | TaskState::Preparing | TaskState::Starting)
 }

@@ -141,7 +141,8 @@ impl TaskStore {
         written?;
         records.iter().cloned().for_each(|record| self.contents.apply(record));
         if log.size() > CHECKPOINT_MIN_BYTES.max(self.checkpoint_size.saturating_mul(CHECKPOINT_GROWTH_FACTOR)) {
-            // The appended records are safe, and the next append retries the checkpoint.
+            // A failed checkpoint is only logged, because the records are already written and the
+            // next append retries the checkpoint.
             self.checkpoint().unwrap_or_else(|error| tracing::warn!(%error, "failed to compact the task store"));
         }
         Ok(())

@@ -1,10 +1,10 @@
-//! The worker is a single loop that owns all tasks of the node, steps those that had an event, and
-//! calls the container runtime.
+//! The worker is a single loop that owns all tasks of the node. It advances the state machine of
+//! each task that had an event, and calls the container runtime.
 //!
 //! Each round steps the ready tasks, writes the results to the task store in one batch, and then
 //! starts the actions. Events accumulate while the disk is busy, so a thousand assignments need
 //! only a few syncs. Actions run concurrently with the loop, with bounded concurrency and at most
-//! one per task, and each ends by inspecting the container.
+//! one per task. Every action ends by inspecting the container.
 //!
 //! The worker is independent of sessions: it receives [`WorkerCommand`]s and writes to the
 //! [`ReportQueue`].
@@ -51,8 +51,8 @@ pub(crate) enum WorkerCommand {
     Assign(SyncUpdate<TaskAssignment>),
     /// The node was removed from the cluster, so all its tasks must be removed.
     Evict,
-    /// The host is shutting down: running tasks are reported as not ready. The response is their
-    /// number.
+    /// The host is shutting down, so running tasks must be reported as not ready. The worker
+    /// responds with the number of those tasks.
     Withdraw(tokio::sync::oneshot::Sender<usize>),
 }
 
@@ -235,7 +235,8 @@ impl Worker {
             self.save(Record::Managers(managers));
         }
         if incarnation > self.incarnation {
-            // After a recovery, the managers may have lost statuses that they had acknowledged.
+            // The cluster was recovered, and the managers may have lost statuses that they had
+            // acknowledged, so report all statuses again.
             self.incarnation = incarnation;
             self.held.iter().for_each(|(task, held)| self.reports.put(*task, &held.memory.status));
         }

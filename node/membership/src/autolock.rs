@@ -92,9 +92,9 @@ pub fn routes(keyring: Keyring, routes: Routes) -> Routes {
     routes.add_service(LockService::new(keyring).0)
 }
 
-/// Opens the keyring of a manager with `key`, which an upgrade hands over, or else waits on the
-/// socket until an operator unlocks or abandons the manager. Returns early, with its output, if
-/// `interrupt` completes during that wait.
+/// Unlocks a manager's keyring. Tries `key` first, which the previous daemon hands over during an
+/// upgrade. Otherwise serves the socket until an operator unlocks or abandons the manager. If
+/// `interrupt` completes during that wait, returns early with its output.
 ///
 /// # Errors
 /// The identity cannot be read, or the socket cannot be served.
@@ -106,7 +106,8 @@ pub async fn unlock<T>(
 ) -> Result<Option<T>, DaemonError> {
     let has_seat = host.identities.is_raft_member().map_err(DaemonError::host("failed to read this node's identity"))?;
     if !has_seat {
-        // The daemon may have been killed while the node became a manager, or stopped being one.
+        // Only Raft members have a keyring. Remove any that was left behind because the daemon was
+        // killed during a promotion or demotion.
         host.keyring.remove().map_err(DaemonError::host("failed to remove an old keyring"))?;
     }
     if !host.keyring.is_locked() || key.is_some_and(|key| host.keyring.unlock(key).is_ok()) {
@@ -130,8 +131,8 @@ pub async fn unlock<T>(
 /// The socket cannot be served.
 async fn wait_for_unlock(keyring: &Keyring, listener: UnixListener) -> Result<UnlockOutcome, DaemonError> {
     tracing::warn!("this manager is locked: run `cluster unlock` to continue");
-    // Report readiness, because startup cannot proceed without an operator. This does nothing
-    // without systemd.
+    // Tell systemd that the daemon is ready, because startup cannot proceed until an operator
+    // unlocks the manager. This does nothing without systemd.
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready, sd_notify::NotifyState::Status("locked: run `cluster unlock`")]);
     let (door, mut heard) = LockService::new(keyring.clone());
     let routes = ServiceSwitch::closed(locked_status).routes(Routes::new(door));
@@ -140,7 +141,8 @@ async fn wait_for_unlock(keyring: &Keyring, listener: UnixListener) -> Result<Un
     let serving = server.serve_with_incoming_shutdown(socket::connections(listener), stop.clone().cancelled_owned());
     let serving = AbortOnDropHandle::new(tokio::spawn(serving));
     let freed = heard.wait_for(Option::is_some).await.ok().and_then(|freed| *freed);
-    // The client may keep its connection open after the response, so the wait is limited.
+    // Limit the wait for the server to stop, because the client may keep its connection open after
+    // the response.
     stop.cancel();
     drop(timeout(socket::DRAIN_TIMEOUT, serving).await);
     freed.ok_or_else(|| DaemonError::Host { step: "failed to serve the socket", reason: "the listener was closed".to_owned() })

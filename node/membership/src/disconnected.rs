@@ -8,7 +8,8 @@ use cluster_network::HostNetwork;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// How long the session may be closed. A leader change takes less time.
+/// How long the node may be without a session before it counts as disconnected. This is longer than
+/// a leader change takes.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// Watches the agent's session until the agent stops.

@@ -71,7 +71,8 @@ impl EncryptedStorage {
     }
 }
 
-/// Returns the cluster's optional unlock key, or `None` if encryption at rest is not enabled yet.
+/// Returns `None` if encryption at rest is not enabled yet. Otherwise returns the cluster's unlock
+/// key, which is `Some(None)` if autolock is disabled.
 fn desired_unlock_key(raft: &Raft) -> Option<Option<UnlockKey>> {
     Some(raft.view().cluster()?.sealing.as_ref()?.unlock)
 }

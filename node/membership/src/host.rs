@@ -23,7 +23,7 @@ pub struct Host {
     pub config: DaemonConfig,
     pub(crate) engine: Engine,
     pub(crate) identities: IdentityStore,
-    /// Empty while this node is not a manager.
+    /// The keys for encryption at rest. The keyring is empty while this node is not a manager.
     pub keyring: Keyring,
     /// The control API on the Unix socket. It is switched on while this node is a manager.
     pub control: ServiceSwitch,

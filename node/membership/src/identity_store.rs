@@ -43,8 +43,8 @@ pub struct StoredIdentity {
     /// Managers of an older incarnation are ignored.
     #[serde(default)]
     pub incarnation: u64,
-    /// The first advertised address that was seen on an interface of this host. A worker advertises
-    /// another one only while this one is gone.
+    /// The first advertised address that was found on an interface of this host. A worker
+    /// advertises a different address only while the host does not have the preferred one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_address: Option<IpAddr>,
 }
@@ -134,8 +134,8 @@ impl IdentityStore {
         self.load()?.map_or(Ok(()), |identity| self.write(&identity))
     }
 
-    /// Writes the file. Only a Raft member's key is encrypted, because the keyring is removed
-    /// together with the Raft log.
+    /// Writes the file. The private key is encrypted only while the node is a Raft member, because
+    /// the keyring that decrypts it is removed when the node leaves the Raft group.
     fn write(&self, identity: &StoredIdentity) -> io::Result<()> {
         let mut stored = serde_json::to_value(identity)?;
         if let Some(key) = self.seals.newest().filter(|_| identity.raft_id.is_some()) {

@@ -23,13 +23,13 @@ use cluster_host::error::DaemonError;
 use cluster_host::files::remove_directory;
 use cluster_host::machine;
 
-/// How long a manager's port may take to accept a connection. The kernel does that, however busy
-/// the host is.
+/// How long a manager's port may take to accept a connection. The kernel accepts connections
+/// itself, so this does not depend on how busy the manager is.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
-/// How long a manager whose port is open may take to respond, at each attempt.
+/// The response timeouts of successive attempts, once the manager's port is known to be open.
 const RESPONSE_TIMEOUTS: [Duration; 3] = [Duration::from_secs(10), Duration::from_secs(30), Duration::from_secs(60)];
-/// The timeout of each later step. These steps are not retried, because one of them creates the
-/// node.
+/// The timeout of each request after the manager has first responded. These requests are not
+/// retried, because one of them creates the node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum clock difference to the manager. Certificates are backdated by an hour, so a clock
 /// that is further behind would reject them.
@@ -103,8 +103,8 @@ fn token(request: &pb::JoinRequest) -> Result<JoinToken, DaemonError> {
     })
 }
 
-/// Points a worker at another manager of its own cluster, for when none of the manager addresses
-/// that it has stored work anymore. The node keeps its identity, and its containers keep running.
+/// Points a worker at another manager of its own cluster. This is needed when none of its stored
+/// manager addresses work anymore. The node keeps its identity, and its containers keep running.
 ///
 /// # Errors
 /// As for [`join`]. Also fails if the node is a manager or belongs to another cluster.

@@ -28,8 +28,8 @@ pub(crate) struct Member {
     pub(crate) credentials: Credentials,
     pub(crate) agent: Agent,
     pub(crate) manager: Option<ManagerSide>,
-    /// The number of renewals that the managers had requested when the last successful renewal
-    /// began.
+    /// The agent's count of renewal requests at the start of the last successful renewal. A higher
+    /// count means that another renewal is needed.
     renewals_seen: u64,
 }
 
@@ -50,8 +50,8 @@ impl Member {
     }
 
     /// Starts the node with its stored identity after a daemon restart. A manager that is not a
-    /// Raft member yet joins Raft only after a renewal, because it may have been demoted in the
-    /// meantime.
+    /// Raft member yet first renews its certificate and only then joins Raft, because it may have
+    /// been demoted while the daemon was down.
     ///
     /// # Errors
     /// The identity, the port, the Raft log or the task store cannot be used.
@@ -88,9 +88,9 @@ impl Member {
         self.credentials.identity().role
     }
 
-    /// Returns the manager addresses to try, starting with the one that the agent has a session
-    /// with. Otherwise a manager that was removed by a recovery would send requests to itself and
-    /// never be demoted.
+    /// Returns the manager addresses to try, starting with the manager that the agent has a session
+    /// with. Without this order, a manager that a recovery left out would send its requests to
+    /// itself, and would never learn that it was demoted.
     pub(crate) fn managers(&self) -> Vec<String> {
         let mut managers = self.known_managers();
         if let SessionState::Open { manager, .. } = self.agent.status().presence {
@@ -100,9 +100,10 @@ impl Member {
         managers
     }
 
-    /// Returns the first non-empty list of other managers from the leader's last update, this
-    /// node's Raft state, or the stored identity. A new or demoted manager has no usable Raft
-    /// state. This node comes last, because it may be unable to serve its own request.
+    /// Returns the known manager addresses. They come from the first of these sources that lists
+    /// another manager: the leader's last update, this node's Raft state, and the stored identity.
+    /// A new or demoted manager has no usable Raft state. If this node is a manager, its own
+    /// address is added last, because it may be unable to serve its own request.
     fn known_managers(&self) -> Vec<String> {
         let own = self.identity.advertise.to_string();
         let view = self.raft().map(|raft| raft.view());

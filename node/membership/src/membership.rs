@@ -140,7 +140,8 @@ impl Membership {
                 () = async { stopping.unwrap_or_else(|| Box::pin(std::future::pending())).await } => {}
                 _ = changed.changed() => continue,
             }
-            // Leaving and demotion also stop these parts, but they hold the lock while they do.
+            // Leaving and demotion also stop the agent or Raft, but they hold the lock until they
+            // are done. Checking again under the lock therefore finds only real failures.
             if let Some(reason) = self.member.lock().await.as_ref().and_then(Member::failure_reason) {
                 return reason;
             }
@@ -155,14 +156,15 @@ impl Membership {
         }
     }
 
-    /// Stops the node for a shutdown of the host: takes its tasks out of the load balancing, awaits
-    /// `stop_containers`, and then stops the manager.
+    /// Stops the node because the host is shutting down. Removes its tasks from load balancing,
+    /// awaits `stop_containers`, and then stops the manager.
     pub async fn shut_down(&self, stop_containers: impl Future<Output = ()>) {
         let (member, mut manager) = (self.member.lock().await.take(), None);
         if let Some(member) = member {
             member.agent.withdraw().await;
-            // The agent stops first. If it reported the exits, the managers would apply restart
-            // policies instead of replacing the tasks of a lost node.
+            // Stop the agent before the containers. If the agent reported their exits, the managers
+            // would apply the restart policies instead of replacing the tasks as they do for a lost
+            // node.
             member.agent.shutdown().await;
             manager = member.manager;
         }

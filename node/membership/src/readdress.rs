@@ -1,5 +1,5 @@
-//! Lets a worker follow a change of its host's address, such as a new DHCP lease. A manager's
-//! address is part of the Raft membership and stays.
+//! Updates a worker's advertise address when its host's address changes, for example after a new
+//! DHCP lease. A manager's address is never changed, because it is part of the Raft membership.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -29,7 +29,8 @@ pub async fn watch_address(membership: Arc<Membership>) {
     }
 }
 
-/// Returns whether the node was restarted with another address. Its containers keep running.
+/// Restarts the agent with a new advertise address if the host's address has changed, and returns
+/// whether it did. Containers keep running.
 async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonError> {
     let Some(member) = slot.as_mut().filter(|member| member.role() == Role::Worker && member.manager.is_none()) else { return Ok(false) };
     let current = member.identity.advertise.ip();
@@ -51,9 +52,10 @@ async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonErr
 
 /// Returns the preferred address and the address to advertise.
 ///
-/// An address that was never on an interface of this host is assumed to be behind NAT, and is kept.
-/// Otherwise the node returns to its first address whenever the host has it, so that an interface
-/// that comes up late does not permanently move the node to another network.
+/// An address that was never on an interface of this host is assumed to be a public address in
+/// front of a NAT, and is kept. Otherwise the node switches back to its preferred address whenever
+/// the host has that address. An interface that comes up late therefore does not permanently move
+/// the node to another network.
 fn choose(
     current: IpAddr,
     preferred: Option<IpAddr>,

@@ -14,7 +14,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// Returns the retry delay, given the number of earlier failures. The first delays are short,
-/// because a role that changed twice needs two attempts.
+/// because a node whose role changed twice in a row needs a second renewal to catch up.
 #[must_use]
 pub(crate) fn backoff(failures: u32) -> Duration {
     INITIAL_BACKOFF.saturating_mul(1 << failures.min(10)).min(MAX_BACKOFF)

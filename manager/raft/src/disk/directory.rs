@@ -32,8 +32,8 @@ impl Directory {
         Ok(Self { path: path.to_owned(), _lock: Some(lock) })
     }
 
-    /// Returns a handle to the same directory that does not hold the lock. It is for files that are
-    /// only replaced atomically, by code that may briefly outlive the log.
+    /// Returns a handle to the same directory that does not hold the lock. Use it for files that
+    /// are only replaced atomically, in code that may briefly keep running after the log is closed.
     #[must_use]
     pub fn without_lock(&self) -> Self {
         Self { path: self.path.clone(), _lock: None }

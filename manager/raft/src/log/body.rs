@@ -34,12 +34,13 @@ impl FramePosition {
     }
 }
 
-/// Appends a body to a started frame.
+/// Appends the records to `frame` as its body, encrypted if there is a key. `frame` must already
+/// have space for its header.
 pub fn write(frame: &mut Vec<u8>, records: &[u8], place: FramePosition, seals: &KeySet) {
     let Some(key) = seals.newest() else { return frame.extend_from_slice(records) };
     let sealed = key.encrypt(&place.associated_data(), records);
     frame.push(ENCRYPTED_KIND);
-    // A frame holds one batch, far below 4 GiB.
+    // The length always fits in 32 bits, because a frame holds only one batch.
     frame.extend_from_slice(&u32::try_from(sealed.len()).unwrap_or(u32::MAX).to_le_bytes());
     frame.extend_from_slice(&sealed);
 }

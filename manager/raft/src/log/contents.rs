@@ -70,8 +70,8 @@ impl LogContents {
         self.entries.front().map_or_else(|| self.purged.map_or(0, |id| id.index + 1), |entry| entry.log_id.index)
     }
 
-    /// Appends an entry. A duplicate of an existing entry comes from re-encryption, and does not
-    /// truncate the entries after it.
+    /// Appends an entry, replacing any entries at or after its index. An exact duplicate is ignored
+    /// instead: re-encryption writes existing entries again, and must not truncate the log.
     fn append(&mut self, entry: LogEntry) {
         let index = entry.log_id.index;
         if self.range(&(index..=index)).any(|known| known.log_id == entry.log_id) {

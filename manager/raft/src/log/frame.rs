@@ -21,7 +21,7 @@ pub fn start() -> Vec<u8> {
 /// Fills in the header of a frame created by [`start`].
 ///
 /// # Panics
-/// Does not panic for such a frame. It holds one batch, which the writer limits to far below 4 GiB.
+/// Panics if `frame` is shorter than the header, which cannot happen if [`start`] created it.
 pub fn finish(frame: &mut [u8], sequence: u64, salt: u32) {
     let length = u32::try_from(frame.len() - HEADER_LEN).unwrap_or(u32::MAX);
     frame[..4].copy_from_slice(&MAGIC);

@@ -18,7 +18,8 @@ use crate::disk::{Disk, DiskFile};
 
 /// The interval between attempts to create the spare segment while the disk is full.
 const ALLOCATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between attempts of a write that failed for lack of space despite preallocation.
+/// The interval between retries of a write that failed because the disk is full, even though its
+/// space was preallocated.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Keeps one spare segment ready to become the next active segment.
@@ -74,7 +75,7 @@ impl Preallocator {
         })
     }
 
-    /// Returns a watch of whether the disk is too full for another segment.
+    /// Returns a watch channel that is true while the disk is too full for another segment.
     pub fn full(&self) -> watch::Receiver<bool> {
         self.full.subscribe()
     }

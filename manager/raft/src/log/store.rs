@@ -51,7 +51,8 @@ struct Shared<P: Platform> {
     mark: CommitMark,
     stats: Arc<WriterStats>,
     full: watch::Receiver<bool>,
-    /// Owned by the writer and dropped with it, because it holds the directory lock.
+    /// A weak reference, because the preallocator holds the directory lock and must therefore be
+    /// dropped together with the writer, which owns it.
     reserve: Weak<Preallocator>,
     thread: Mutex<Option<JoinHandle<()>>>,
     stopped: AtomicBool,
@@ -130,7 +131,7 @@ impl<P: Platform> LogStore<P> {
         (Self { shared: Arc::new(shared) }, writer)
     }
 
-    /// Returns a watch of whether the disk is too full to accept proposals.
+    /// Returns a watch channel that is true while the disk is too full to accept proposals.
     #[must_use]
     pub fn full(&self) -> watch::Receiver<bool> {
         self.shared.full.clone()
@@ -166,7 +167,8 @@ impl<P: Platform> LogStore<P> {
     /// # Errors
     /// Fails if the disk is too full, on an I/O error, or if the log has stopped.
     pub async fn reencrypt(&self) -> io::Result<()> {
-        // The remaining space in the active segment is reserved for votes.
+        // Do not re-encrypt on a full disk, because the remaining space in the active segment is
+        // reserved for votes.
         if *self.shared.full.borrow() {
             return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for another raft log segment"));
         }

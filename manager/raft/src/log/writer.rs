@@ -31,8 +31,9 @@ use crate::encryption::KeySet;
 use crate::platform::{Platform, Tokio};
 use crate::types::{LogId, TypeConfig, Vote};
 
-/// The minimum number of frames per segment. A frame is written as soon as its records reach this
-/// fraction of a segment, so it still fits with one more entry (at most 1 MiB).
+/// The minimum number of frames per segment. A frame is written as soon as its records reach the
+/// segment size divided by this number. The frame then still fits into a segment, even if its last
+/// entry has the maximum size of 1 MiB.
 const FRAMES_PER_SEGMENT: u64 = 4;
 /// The maximum number of jobs in one batch.
 const MAX_BATCH_JOBS: usize = 4096;
@@ -165,8 +166,8 @@ impl<P: Platform> Writer<P> {
     /// Adds the records of a batch of jobs to the next frame. Returns whether the batch contains a
     /// stop job.
     pub fn collect_batch(&mut self, jobs: impl IntoIterator<Item = WriterJob<P>>) -> bool {
-        // Read the marker before draining the queue, so that every entry it covers is either queued
-        // or already durable.
+        // Read the commit marker before draining the queue, so that every entry up to the marker is
+        // either queued or already durable.
         self.batch_mark = *self.mark.lock().unwrap_or_else(PoisonError::into_inner);
         let mut stop = false;
         for job in jobs {
@@ -218,8 +219,8 @@ impl<P: Platform> Writer<P> {
         if !self.body.is_empty() {
             self.write_frame()?;
         }
-        // Reuse an empty segment, because two segments with the same first frame could not be
-        // ordered.
+        // Close the active segment, unless it is empty. An empty segment is reused, because a new
+        // one would start at the same frame number, and recovery could not order the two.
         if let Some(active) = self.active.take_if(|active| active.offset > 0) {
             self.closed.push(active.segment);
         }
@@ -264,9 +265,9 @@ impl<P: Platform> Writer<P> {
         Ok(())
     }
 
-    /// Returns the encoded frame and the segment to write it to, which is a new one if the active
-    /// segment is full. The first frame of a segment starts with the markers, even if a crash left
-    /// that segment empty, so that older segments can be removed afterward.
+    /// Returns the encoded frame and the segment to write it to. Starts a new segment if the active
+    /// one is full. The first frame of every segment repeats the markers, so that older segments
+    /// can be removed afterward. This also applies to a segment that a crash left empty.
     fn prepare_frame(&mut self) -> Result<(Vec<u8>, ActiveSegment), LogError> {
         let length = (frame::HEADER_LEN + self.body.len() + body::OVERHEAD) as u64;
         let active = match self.take_fitting(length) {
@@ -287,8 +288,8 @@ impl<P: Platform> Writer<P> {
     /// Takes the active segment if the frame fits into it, and closes the segment otherwise.
     fn take_fitting(&mut self, length: u64) -> Option<ActiveSegment> {
         let active = self.active.take()?;
-        // An empty segment accepts a frame of any size, because two segments with the same first
-        // frame could not be ordered.
+        // An empty segment accepts a frame of any size. Otherwise the next segment would start at
+        // the same frame number, and recovery could not order the two.
         if active.offset == 0 || active.offset + length <= active.size {
             return Some(active);
         }
@@ -317,7 +318,8 @@ impl<P: Platform> Writer<P> {
     /// Removes the segments whose entries are all purged, oldest first.
     fn remove_purged(&mut self) -> Result<(), LogError> {
         if self.active.as_ref().is_none_or(|active| active.offset == 0) {
-            // The markers exist only in the older segments so far.
+            // The markers have not been written to the new segment yet, so the older segments must
+            // stay.
             return Ok(());
         }
         let purged = self.durable.purged.map(|id| id.index);

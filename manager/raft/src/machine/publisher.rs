@@ -34,8 +34,8 @@ impl Publisher {
     /// Returns the latest view and a subscription to all later entries, with no gap between them.
     #[must_use]
     pub fn subscribe(&self) -> (Arc<View>, Subscription) {
-        // Subscribe before loading the view. An entry applied in between is then in both, and the
-        // subscription skips it.
+        // Subscribe before loading the view. An entry that is applied in between then appears in
+        // both the view and the channel, and the subscription skips the duplicate.
         let receiver = self.feed.subscribe();
         let view = self.view();
         let after = view.index();

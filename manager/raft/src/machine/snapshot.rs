@@ -57,12 +57,14 @@ impl SnapshotFile {
         Ok(Self { content: fresh.finish()?, temporary: Some(Arc::new(temporary)) })
     }
 
-    /// Returns whether the file is encrypted the way a new snapshot would be.
+    /// Returns whether the file is encrypted with the newest key, or is plaintext and there are no
+    /// keys.
     pub(crate) fn uses_newest_key(&self, seals: &KeySet) -> bool {
         seals.is_newest(self.content.key())
     }
 
-    /// Returns a handle to the same file, for use after it got its permanent name.
+    /// Returns a handle that does not remove the file on drop. Use it after the file has been
+    /// renamed to its permanent name.
     pub(crate) fn as_permanent(&self) -> Self {
         Self { content: self.content.clone(), temporary: None }
     }

@@ -126,7 +126,7 @@ impl SnapshotStore {
         if current.as_ref().is_some_and(|(newest, _)| newest.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        // The key may have been rotated since this file was started.
+        // Rewrite the file if the key was rotated while it was being written.
         let file = if file.uses_newest_key(&self.seals) { file.clone() } else { self.write(&file.bytes()?)? };
         if let Some(temporary) = &file.temporary {
             self.disk.rename(&temporary.name, CURRENT_FILE)?;

@@ -11,7 +11,7 @@ use tokio::sync::broadcast::error::RecvError;
 /// A message to a subscriber.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateUpdate {
-    /// An entry was applied, and its events are in order. Entries without events are not sent.
+    /// An applied entry with its events, in order. Entries without events are not sent.
     Applied(Arc<Applied>),
     /// The subscriber fell behind, or a snapshot replaced the state. The subscriber must get a new
     /// view and continue from there.

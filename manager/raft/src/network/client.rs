@@ -38,8 +38,8 @@ use crate::raft::config::RaftConfig;
 use crate::raft::leader_watch::LeaderWatch;
 use crate::types::{TypeConfig, Vote};
 
-/// The slowest tolerated snapshot transfer rate. It determines the time allowed in addition to
-/// [`SNAPSHOT_BASE_TIMEOUT`].
+/// The slowest tolerated snapshot transfer rate. The timeout of a transfer is
+/// [`SNAPSHOT_BASE_TIMEOUT`] plus the time that the snapshot takes at this rate.
 const MIN_SNAPSHOT_BYTES_PER_SEC: u64 = 1 << 20;
 /// The timeout for sending an empty snapshot.
 const SNAPSHOT_BASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -81,8 +81,8 @@ fn stub(channel: Channel) -> RaftClient<Channel> {
 }
 
 impl NetworkFactory {
-    /// Creates the factory for the manager in `config`. Its vote requests include the leader that
-    /// `vigil` has found to be down.
+    /// Creates the factory for the manager in `config`. If `vigil` has detected that the leader is
+    /// down, vote requests include that leader's id.
     pub fn new(config: &RaftConfig, vigil: Arc<LeaderWatch>) -> Self {
         let (id, cluster, dial) = (config.raft_id, config.cluster_id, config.dial.clone());
         let peers = Peers { id, cluster, dial, channels: Arc::default() };
@@ -224,7 +224,7 @@ impl PeerClient {
     }
 
     /// Opens an append stream. Waits for the first request before connecting, because openraft
-    /// applies its backoff by delaying that request.
+    /// backs off by delaying that request, and connecting earlier would bypass the backoff.
     async fn open_append_stream<S>(&self, mut requests: S, deadline: Duration) -> Result<Option<AppendStream>, CallError>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -280,7 +280,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
         // The peer responds only after syncing. openraft's timeout is one heartbeat interval, which
-        // is too short for a busy disk.
+        // is too short for a busy disk, so we extend it.
         let deadline = option.hard_ttl().max(self.append_deadline);
         self.call(RPCTypes::AppendEntries, deadline, &request, |mut client, message| async move { client.append(message).await }).await
     }

@@ -19,7 +19,7 @@ pub struct PlaintextDial;
 
 impl Dial for PlaintextDial {
     fn dial(&self, address: SocketAddr) -> Channel {
-        // A socket address always forms a valid URI.
+        // A socket address always forms a valid URI, so the fallback is never used.
         Endpoint::from_shared(format!("http://{address}"))
             .unwrap_or_else(|_| Endpoint::from_static("http://invalid.invalid"))
             .connect_timeout(Duration::from_secs(1))

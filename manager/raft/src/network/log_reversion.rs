@@ -1,10 +1,10 @@
 //! Detects followers that have lost acknowledged entries, for example because their disk was rolled
 //! back or their directory was restored from a backup.
 //!
-//! The leader cannot repair such a follower, because it may also have forgotten its votes, and
-//! openraft treats its response as a bug in the leader. The response is therefore reported as
-//! "unreachable". The follower stays excluded until it is removed and joins again, and the leader
-//! continues with the other managers.
+//! The leader cannot repair such a follower, because the follower may also have forgotten its
+//! votes. openraft would treat the follower's response as a bug in the leader, so we report the
+//! follower as unreachable instead. The follower stays excluded until it is removed and joins
+//! again, and the leader continues with the other managers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -105,8 +105,9 @@ impl AppendStream {
     }
 }
 
-/// An append stream for heartbeats, with no request in flight. Abandoning a heartbeat drops the
-/// stream, so that its response cannot be mistaken for that of a later one.
+/// An append stream for heartbeats, with no request in flight. If a heartbeat is canceled, the
+/// stream is dropped, so that a late response cannot be mistaken for the response to the next
+/// heartbeat.
 pub(super) struct HeartbeatStream {
     requests: mpsc::Sender<AppendEntriesRequest<TypeConfig>>,
     answers: Streaming<RaftMessage>,
@@ -114,7 +115,7 @@ pub(super) struct HeartbeatStream {
 
 impl HeartbeatStream {
     /// Sends a heartbeat on the given stream, or on a new one. Returns the stream for reuse, unless
-    /// the peer rejected the heartbeat and therefore closes it.
+    /// the peer rejected the heartbeat, in which case the peer closes the stream.
     pub(super) async fn send(
         row: Option<Self>,
         label: Recipient,

@@ -119,8 +119,9 @@ impl RaftRpc for RaftService {
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
         let (mut message, gone): (VoteRequest<TypeConfig>, Option<u64>) = self.label.decode(request.get_ref())?;
-        // Both managers have found the same leader to be down, so there is no need to wait for its
-        // lease to expire.
+        // If the candidate and this manager have both detected that the same leader is down, treat
+        // the request as a leadership transfer, which does not wait for the leader's lease to
+        // expire.
         message.leadership_transfer |= gone.is_some() && gone == self.vigil.dead_leader();
         self.respond(&self.raft.vote(message).await.map_err(stopped_error)?)
     }

@@ -14,8 +14,8 @@ use crate::network::dial::Dial;
 
 /// The number of entries between snapshots.
 const SNAPSHOT_INTERVAL_ENTRIES: u64 = 10_000;
-/// The number of entries kept after a snapshot covers them, so that a follower that was briefly
-/// unreachable needs no snapshot.
+/// The number of entries that stay in the log although a snapshot already includes them, so that a
+/// follower that was briefly unreachable can catch up without a snapshot.
 const TRAILING_ENTRIES: u64 = 1_000;
 /// The maximum number of entries in one message. The log store limits their total size.
 const MAX_ENTRIES_PER_MESSAGE: u64 = 1_024;
@@ -60,9 +60,10 @@ pub struct Timing {
 }
 
 impl Default for Timing {
-    /// Returns values for managers that are tens of milliseconds apart, on hosts that are busy
-    /// running containers. They apply to hosts that disappear and to network partitions. A leader
-    /// whose process dies is replaced sooner; see [`super::leader_watch`].
+    /// Returns timeouts for managers with tens of milliseconds of latency between them, on hosts
+    /// that are busy running containers. The timeouts determine how quickly a vanished host or a
+    /// network partition is detected. A leader whose process dies is replaced sooner; see
+    /// [`super::leader_watch`].
     fn default() -> Self {
         Self {
             heartbeat: Duration::from_millis(250),

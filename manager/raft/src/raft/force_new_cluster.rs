@@ -2,8 +2,8 @@
 //! a new Raft group, in which that manager is the only member. The caller decides what the state
 //! contains.
 //!
-//! The new member gets a new Raft id. Managers of the old group that come back therefore do not
-//! reach any member of their group, and cannot become its leader.
+//! The surviving manager gets a new Raft id. If managers of the old group come back, their messages
+//! are addressed to its old id and are rejected, so they cannot become its leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

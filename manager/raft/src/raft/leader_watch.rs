@@ -31,14 +31,16 @@ use crate::types::TypeConfig;
 /// The delay between candidates. Managers start elections one after another, in id order, to avoid
 /// split votes.
 const ELECTION_STAGGER: Duration = Duration::from_millis(30);
-/// How long a manager that is asked about the leader waits to detect the failure itself.
+/// When another manager asks whether the leader is down, this manager waits this long to detect the
+/// failure itself before it responds.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(100);
 /// The base interval between attempts while no leader is elected.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How many times the maximum backoff doubles. It reaches 3.2 s, well above the election timeouts
 /// of the other managers.
 const MAX_BACKOFF_DOUBLINGS: u32 = 5;
-/// The placeholder for "no leader" in a request about a leader's id. No manager has this id.
+/// The id that is sent in place of the dead leader's id when there is no leader at all. No manager
+/// has this id.
 const NO_LEADER: u64 = 0;
 
 /// Tracks whether this manager considers the leader's process dead.
@@ -59,9 +61,10 @@ impl LeaderWatch {
         *self.gone.borrow()
     }
 
-    /// Returns whether this manager agrees not to wait for `leader`, because it also considers that
-    /// leader dead or has no leader. The latter happens if two managers ran at once and the winner
-    /// stepped down for the other. Waits briefly for either condition.
+    /// Returns whether this manager agrees to an election without waiting for the lease of
+    /// `leader`. It agrees if it also considers that leader dead, or if it has no leader. A manager
+    /// can be without a leader if two candidates ran at once and the winner then stepped down for
+    /// the other one. Waits briefly for either condition.
     pub(crate) async fn agrees(&self, leader: u64) -> bool {
         let (mut gone, mut leadership) = (self.gone.subscribe(), self.leadership.clone());
         tokio::select! {
@@ -98,13 +101,14 @@ pub(super) async fn run(
                 tracing::warn!(leader, "the leader's process is down");
                 vigil.gone.send_replace(Some(leader));
             } else {
-                // An election may be in progress, or the next message may identify the leader.
+                // No leader is known. Wait briefly, because an election may be in progress, or the
+                // next message may identify the leader.
                 sleep(RETRY_INTERVAL * 2).await;
             }
             replace_leader(&raft, &peers, &leadership, known).await;
         };
-        // There is no leader during an election, so keep the verdict on the old leader until there
-        // is a new one.
+        // No leader is known during an election, so keep treating the old leader as dead until a
+        // new one is elected.
         let other = following.wait_for(|seen| seen.leader.is_some() && (seen.leader != known || seen.term != now.term));
         tokio::select! {
             other = other => if other.is_err() { return },

@@ -24,7 +24,7 @@ pub struct Leadership {
 }
 
 impl Raft {
-    /// Returns a watch of the leadership.
+    /// Returns a watch channel for the current leader and term.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()
@@ -41,7 +41,8 @@ pub(super) async fn track(raft: openraft::Raft<TypeConfig, StateMachine>, sender
             (Leadership::of(&server, &data), server.state.is_leader() && !is_ready(&server, &data))
         };
         sender.send_if_modified(|known| std::mem::replace(known, now) != now);
-        // Wake up for applied entries only while a new leader waits for its first entry.
+        // The data metrics change with every applied entry, so watch them only while this manager
+        // is a new leader that has not yet applied an entry of its own term.
         let changed = tokio::select! {
             changed = server.changed() => changed,
             changed = data.changed(), if waits => changed,

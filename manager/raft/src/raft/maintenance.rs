@@ -19,12 +19,13 @@ use crate::types::TypeConfig;
 
 /// The interval between maintenance checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The bounds of the log size that triggers a snapshot regardless of the entry count, because all
-/// entries are kept in memory. Within these bounds, the threshold is twice the size of the last
-/// snapshot.
+/// The lower and upper bounds of the snapshot threshold. Because all entries are kept in memory, a
+/// snapshot is taken when the log exceeds the threshold, regardless of the entry count. The
+/// threshold is twice the size of the last snapshot, clamped to these bounds.
 const SNAPSHOT_THRESHOLD_BYTES: RangeInclusive<usize> = (4 << 20)..=(32 << 20);
-/// The number of checks before an action is repeated. The next leader's disk may be full as well,
-/// and a purge waits for followers.
+/// The number of checks to wait before repeating a snapshot or a leadership transfer. Neither is
+/// certain to help at once: a purge waits for followers, and the next leader's disk may be full as
+/// well.
 const COOLDOWN_CHECKS: u32 = 10;
 /// A voter that has not responded for this long is not chosen as the next leader while other voters
 /// respond.
@@ -98,7 +99,8 @@ pub(super) async fn run(raft: openraft::Raft<TypeConfig, StateMachine>, log: Log
 struct Cooldown(u32);
 
 impl Cooldown {
-    /// Counts one check, and returns whether a wanted action may run now.
+    /// Counts one check. Returns true, and restarts the cooldown, if the action is needed and the
+    /// cooldown has expired.
     fn allows(&mut self, is_wanted: bool) -> bool {
         self.0 = self.0.saturating_sub(1);
         let is_tried = is_wanted && self.0 == 0;

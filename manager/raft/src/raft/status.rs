@@ -73,8 +73,8 @@ impl Raft {
     /// Waits until Raft has stopped and returns the reason: a disk failure or a shutdown. After a
     /// failure, the manager restarts and recovers from disk.
     pub async fn stopped(&self) -> String {
-        // The leadership channel closes when Raft stops. The metrics have more detail, but change
-        // on every tick.
+        // Wait for the leadership channel to close, which happens when Raft stops. Waiting on the
+        // metrics instead would wake this task on every tick.
         let mut leadership = self.leadership();
         while leadership.changed().await.is_ok() {}
         let metrics = self.inner.raft.metrics();

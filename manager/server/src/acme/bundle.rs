@@ -1,5 +1,5 @@
-//! Parses and validates a certificate chain and its key, whether issued over ACME or imported.
-//! Every router can serve a certificate that passes.
+//! Parses and validates a certificate chain and its key, whether issued over ACME or imported. A
+//! certificate that passes validation can be served by every router.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -55,7 +55,7 @@ fn alt_names(leaf: &X509Certificate<'_>) -> Vec<String> {
     all.filter_map(name).collect()
 }
 
-/// Returns the identifier by which the ACME server knows the certificate.
+/// Returns the identifier that refers to the certificate in requests to the ACME server.
 pub(super) fn identifier(issued: &IssuedCertificate) -> Option<CertificateIdentifier<'static>> {
     CertificateIdentifier::try_from(&CertificateDer::from_pem_slice(issued.bundle.bytes()).ok()?).ok()
 }

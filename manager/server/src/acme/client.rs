@@ -27,7 +27,8 @@ const MAX_RESPONSE_BYTES: usize = 256 << 10;
 /// and the maximum.
 const RENEWAL_INFO_INTERVALS: [Duration; 3] = [Duration::from_secs(60), Duration::from_secs(3_600), Duration::from_secs(12 * 3_600)];
 
-/// The error message of an attempt after which a new account is created.
+/// The error message for an account that the ACME server no longer has. An attempt that fails with
+/// this message discards the stored account, so that the next attempt creates a new one.
 pub(super) const ACCOUNT_NOT_FOUND: &str = "the cluster's account no longer exists on the ACME server";
 
 struct HttpsClient(reqwest::Client);

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 
 use super::{AttemptError, CertificateJob, bundle, client, dns, preflight};
 
-/// The initial and maximum intervals for polling the ACME server. The nodes are polled at the
-/// initial interval.
+/// The initial and maximum intervals for polling the ACME server. The initial interval is also used
+/// to poll whether all nodes have received a challenge response.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long the ACME server may take for one step of an attempt.
@@ -64,7 +64,8 @@ impl CertificateJob<'_> {
         let is_theirs =
             |issued: &&IssuedCertificate| issued.renewal.as_ref().is_some_and(|it| it.directory == issuer.directory && it.ask_at.is_some());
         // An order that identifies the certificate it replaces is exempt from rate limits. Some
-        // ACME servers reject that field, and some ignore it.
+        // ACME servers ignore that field and others reject it, so a rejected order is retried
+        // without it.
         let replaced = self.certificate.issued.as_ref().filter(is_theirs).and_then(bundle::identifier);
         let order = match account.new_order(&replaced.iter().cloned().fold(plain(), NewOrder::replaces)).await.map_err(AttemptError::from) {
             Err(AttemptError(OrderFailure::Refused, _)) if replaced.is_some() => account.new_order(&plain()).await?,
@@ -124,8 +125,8 @@ impl CertificateJob<'_> {
         let (version, begun) = (self.save().await?, Instant::now());
         let slowest = || drain::min_applied_version(&self.core.raft.view(), &self.core.sessions.applied_versions());
         while slowest().is_some_and(|slowest| slowest < version) && begun.elapsed() < DISTRIBUTION_TIMEOUT {
-            // If a node's view is unchanged, the node counts as having this version once its
-            // session has re-evaluated the view.
+            // Wake the sessions of the nodes that are behind. A node whose view did not change only
+            // counts as up to date once its session has re-evaluated the view.
             let behind = self.core.sessions.applied_versions().into_iter().filter(|(_, applied)| *applied < version);
             self.core.sessions.wake(behind.map(|(node, _)| node));
             sleep(MIN_POLL_INTERVAL).await;
@@ -163,8 +164,9 @@ async fn poll_while_status(order: &mut Order, status: OrderStatus) -> Result<(),
     let begun = Instant::now();
     while order.state().status == status {
         if begun.elapsed() > STEP_TIMEOUT {
-            // Some ACME servers leave an order pending after its challenge has failed. An order
-            // that is being processed is worth resuming later.
+            // Some ACME servers leave an order pending after its challenge has failed, so a pending
+            // order counts as refused. An order that is still being processed is a transient
+            // failure, and is resumed later.
             let why = format!("the ACME server did not advance the order within {} s", STEP_TIMEOUT.as_secs());
             return Err(if status == OrderStatus::Pending { AttemptError::refused(why) } else { AttemptError::transient(why) });
         }

@@ -65,8 +65,8 @@ enum AddressStatus {
     Foreign,
     /// A public CA cannot reach the address.
     Private,
-    /// The result is inconclusive: this host has no route to the address, or the address comes from
-    /// its hosts file and the ACME server resolves another one.
+    /// The result is inconclusive. Either this host has no route to the address, or the address
+    /// comes from this host's `/etc/hosts`, which the ACME server does not use.
     Unknown,
 }
 
@@ -83,8 +83,8 @@ fn verdict(name: &str, findings: &[(IpAddr, AddressStatus)], is_renewal: bool) -
     })
 }
 
-/// Whether a hosts file gives `name` this address. Cloud images list the host's own name there,
-/// with a loopback or private address.
+/// Returns whether the hosts file maps `name` to `address`. Cloud images list the host's own name
+/// there, with a loopback or private address.
 fn is_listed(hosts_file: &str, name: &str, address: IpAddr) -> bool {
     hosts_file.lines().any(|line| {
         let mut fields = line.split('#').next().unwrap_or_default().split_whitespace();
@@ -100,8 +100,8 @@ fn is_host(view: &View, address: IpAddr) -> bool {
     view.nodes().any(|node| node.spec.serves_routes() && node.description.data_address.is_some_and(|own| own == address))
 }
 
-/// Requests the cluster's own token from an address, in the way that an ACME server requests an
-/// HTTP challenge. A node responds with its id.
+/// Requests the cluster's self-check token from an address, in the same way that an ACME server
+/// requests an HTTP challenge. A node of this cluster responds with its node id.
 async fn probe(view: &View, name: &str, address: SocketAddr) -> AddressStatus {
     match responding_node(name, address).await {
         Ok(node) if node.is_some_and(|node| view.node(node).is_some()) => AddressStatus::Ours,

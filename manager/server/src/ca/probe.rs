@@ -3,7 +3,8 @@
 //!
 //! A probe makes this manager send datagrams. It therefore requires a join token, is limited in
 //! concurrency, and only ever targets the caller's own address. The request is not forwarded to the
-//! leader, because the firewall and interface of the contacted manager are the ones being tested.
+//! leader, because the probe tests the firewall and interface of the manager that the node
+//! contacted.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;

@@ -170,9 +170,10 @@ impl Core {
     }
 }
 
-/// Lets a manager whose certificate has expired, and that no peer therefore accepts, issue itself a
-/// new one from its local state. Returns `None` if the node is not a manager in that state. The new
-/// private key is returned with the certificate and never leaves the host.
+/// Issues a new certificate to this manager from its local state. This is needed once its
+/// certificate has expired, because no peer then accepts its connections. Returns `None` if the
+/// node is not a manager in the local state. The new private key is returned with the certificate
+/// and never leaves the host.
 ///
 /// # Errors
 /// Fails if the root in the state is unusable, or if the system's random number generator fails.

@@ -4,8 +4,8 @@ use cluster_types::{Cluster, JoinSecret, JoinToken, Role, Timestamp};
 
 use super::{CaError, digest};
 
-/// The reason why a join token is rejected. The messages reveal nothing that the token's holder may
-/// not know.
+/// The reason why a join token is rejected. The messages are safe to show to the caller that
+/// presented the token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JoinTokenError {
     /// The token's digest does not match this cluster's root certificate.

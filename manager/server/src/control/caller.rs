@@ -42,14 +42,14 @@ impl Requester {
     }
 
     /// Rejects a spec with host access if the caller has the deploy role, because host access would
-    /// give it operator privileges.
+    /// give the caller operator privileges.
     pub(crate) fn authorize_spec(&self, spec: &ServiceSpec) -> Result<(), ApiError> {
         let what = service_host_access(spec).into_iter().next().or_else(|| existing_volume_host_access(&self.view, spec));
         self.authorize_host_access(what.map(|what| format!("service {} has host access through {what}", spec.name)))
     }
 
-    /// Rejects any other kind of host access for the deploy role. `what` describes the access, or
-    /// is `None` if there is none.
+    /// Rejects a request that needs host access if the caller has the deploy role. `what` describes
+    /// the access, or is `None` if the request needs none.
     pub(crate) fn authorize_host_access(&self, what: Option<String>) -> Result<(), ApiError> {
         let Some(what) = what.filter(|_| self.caller.kind == CallerKind::Deployer) else { return Ok(()) };
         let hint = "create an operator token on a manager: cluster token create --role operator NAME";

@@ -11,7 +11,8 @@ use crate::acme::{self, bundle};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
-/// Stores an imported certificate under its first name, replacing any certificate with that name.
+/// Stores an imported certificate under the first domain name that it covers, replacing any
+/// certificate stored under that name.
 pub(super) async fn import(
     core: &Core,
     key: IdempotencyKey,

@@ -48,8 +48,8 @@ fn encryption(cluster: &Cluster) -> pb::Encryption {
     }
 }
 
-/// Changes the settings that the request names. Unless it names only the node timeout, the managers
-/// encrypt their disks from then on.
+/// Updates the settings that are set in the request. Every request also enables encryption at rest
+/// on the managers, except a request that sets only the node timeout.
 pub(super) async fn update(
     core: &Core,
     key: IdempotencyKey,
@@ -73,7 +73,7 @@ pub(super) async fn update(
     Ok(pb::UpdateClusterResponse { unlock_key })
 }
 
-/// The setting for a requested node timeout. Zero requests the default.
+/// Validates a requested node timeout. Returns `None` for zero, which selects the default.
 fn node_timeout(millis: u64) -> Result<Option<Duration>, FieldError> {
     let (timeout, allowed) = (Duration::from_millis(millis), liveness::NODE_TIMEOUTS);
     if timeout.is_zero() || allowed.contains(&timeout) {
@@ -112,8 +112,8 @@ fn format_key(key: Option<UnlockKey>) -> String {
     key.map(|key| key.to_string()).unwrap_or_default()
 }
 
-/// Makes all managers encrypt their data on disk, and protect their own keys with `unlock`. Each
-/// manager does so when it applies the change.
+/// Stores the unlock key and enables encryption at rest. When a manager applies the change, it
+/// encrypts its data on disk and protects its own encryption keys with `unlock`.
 async fn set_unlock_key(core: &Core, key: IdempotencyKey, view: &Arc<View>, unlock: Option<UnlockKey>) -> Result<Arc<View>, ApiError> {
     replace(core, key, view, Cluster { sealing: Some(EncryptionConfig { unlock }), ..Cluster::clone(require_cluster(view)?) }).await
 }

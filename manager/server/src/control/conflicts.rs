@@ -11,11 +11,11 @@ use super::network::join_truncated;
 /// The maximum number of hosts listed in one warning.
 const MAX_HOSTS_LISTED: usize = 10;
 
-/// The problems of hosts that affect services, by host name.
+/// The host problems that affect services. Hosts are identified by hostname.
 pub(super) struct Conflicts<'v> {
-    /// The hosts on which each port is not open.
+    /// For each ingress port, the hosts that could not open it.
     ports: BTreeMap<(u16, Protocol), Vec<&'v str>>,
-    /// The hosts with a failing network on which each service has tasks.
+    /// For each service, the hosts that run its tasks and whose network is failing.
     failing: BTreeMap<ServiceId, Vec<&'v str>>,
 }
 

@@ -1,6 +1,7 @@
 //! Sends connect-back requests to nodes, for callers that need to reach a container or a daemon.
-//! The manager that received the call delegates this to the leader, which resolves the task and has
-//! a session with its node. The node then connects to the first manager's relay.
+//! The manager that received the call delegates this to the leader, because only the leader has
+//! sessions with the nodes. The leader resolves the target, and the target node then connects to
+//! the relay of the manager that received the call.
 
 use std::sync::Arc;
 use std::time::Duration;

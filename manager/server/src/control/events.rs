@@ -35,8 +35,8 @@ pub(super) async fn open(
     validate_filter("event", &filter.actions, events::ACTIONS)?;
     let term = core.term();
     let (_, freshness) = core.read().await;
-    // Record all entries applied before the request, so that a stream that ends in the past does
-    // not miss them.
+    // Wait until the history includes all entries applied before the request. Otherwise a stream of
+    // past events could end before they are recorded.
     chronicle.flush().await;
     let reader = EventReader {
         core: Arc::clone(core),
@@ -75,8 +75,8 @@ struct EventReader {
     core: Arc<Core>,
     chronicle: Arc<EventHistory>,
     growth: watch::Receiver<()>,
-    /// The term during which this manager leads and so has all events. `None` if there was no
-    /// leader.
+    /// This manager's term as the leader, during which it has all events. `None` if the stream was
+    /// opened while there was no leader.
     term: Option<LeaderTerm>,
     place: EventCursor,
     until: Option<Timestamp>,

@@ -88,9 +88,9 @@ fn describe_score(score: &Score) -> String {
     }
     for level in &score.levels {
         let value = if level.value.is_empty() { "(none)" } else { &level.value };
-        let _ = write!(text, ", {} of this service in {}={value}", level.tasks, level.key);
+        let _ = write!(text, ", {} task(s) of this service in {}={value}", level.tasks, level.key);
     }
-    let _ = write!(text, ", {} of this service on the node", score.own);
+    let _ = write!(text, ", {} task(s) of this service on the node", score.own);
     if score.affinity != 0 {
         let _ = write!(text, ", affinity {:+}", score.affinity);
     }

@@ -1,5 +1,6 @@
-//! Finds the volumes that service images declare with `VOLUME`. A stack preserves their data. For
-//! other services, the user is warned that the data will be lost.
+//! Finds the volumes that service images declare with `VOLUME`. For services in a stack, the data
+//! in these volumes is preserved. For other services, the user is warned that the data is lost when
+//! a container is replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -216,7 +216,8 @@ fn tag_or_digest(tag: String, digest: String) -> Result<ManifestRef, FieldError>
 
 fn publication(request: pb::PublishImageRequest) -> Result<ManifestPush, FieldError> {
     let manifest = request.manifest.ok_or_else(|| FieldError::new("manifest", "is missing"))?.into();
-    // Managers fetch from the origin, so only they may set it.
+    // Ignore any origin in the request. Managers download content from an image's origin, so only a
+    // manager may set it.
     let manifest = Manifest { origin: None, ..manifest };
     Ok(ManifestPush { repository: request.repository, tags: request.tags, digest: request.digest, manifest })
 }
@@ -238,8 +239,8 @@ fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesRes
             && (request.content.is_empty() || needs(&request.content))
     };
     let all = || view.named_of(kind, &after).map(|named| &**named).take_while(|named| named.name.starts_with(&front)).filter(speaks);
-    // A lookup by blob is used to get the blob's size, which a node may have misreported. Prefer
-    // verified manifests.
+    // Callers look up manifests by blob to get the blob's size. A node may have misreported that
+    // size, so return only verified manifests if there are any.
     let is_settled = !request.content.is_empty() && all().any(images::is_verified);
     let all = all().filter(|named| !is_settled || images::is_verified(named));
     let page = page::first_page(all.map(|named| (named.name.clone(), pb::Named::from(named))));
@@ -248,9 +249,11 @@ fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesRes
     pb::ListOwnImagesResponse { items, repositories: Vec::new(), more }
 }
 
-/// Lists the repositories that have a manifest, skipping from one repository to the next.
+/// Lists the repositories that have a manifest. Seeks directly to the next repository instead of
+/// iterating over all manifests.
 fn repositories(view: &View, after: &str, most: usize) -> pb::ListOwnImagesResponse {
-    // `A` sorts directly after `@`, so this key follows all manifests of the repository.
+    // Manifest names have the form `repository@digest`. `A` sorts directly after `@`, so this key
+    // comes after all manifests of the repository.
     let beyond = |name: &str| format!("{name}A");
     let next = |name: &String| {
         let manifest = view.named_of(NamedKind::Manifest, &beyond(name)).next()?;

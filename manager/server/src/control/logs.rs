@@ -58,7 +58,8 @@ fn service_targets(view: &View, services: &[&Arc<Service>]) -> (Vec<TaskSelector
 }
 
 /// Resolves a task reference. For a slot such as `web.3`, selects the newest task that has run,
-/// because a task that has not started has no logs. Following a slot continues with its next task.
+/// because a task that has not started has no logs. When the logs of a slot are followed, the
+/// stream continues with the slot's next task.
 fn task_target<'v>(view: &'v View, mut task: &'v Arc<Task>, text: &str) -> Result<(Vec<TaskSelector>, Vec<TaskId>), ApiError> {
     let is_place = text.matches('.').count() == 1;
     let of = TaskSelector { service: task.service, place: Some((task.slot, task.node)) };

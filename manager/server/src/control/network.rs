@@ -14,8 +14,8 @@ use super::{page, reference, required};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
-/// The maximum number of attempts to allocate a subnet when concurrent requests take the chosen
-/// one.
+/// The maximum number of attempts to allocate a subnet. An attempt fails if a concurrent request
+/// takes the chosen subnet first.
 const MAX_ATTEMPTS: u32 = 8;
 /// The maximum number of services named in an error.
 const MAX_SERVICES_IN_ERROR: usize = 10;
@@ -79,8 +79,8 @@ pub(super) async fn remove(
     };
     check_removable(&view, network)?;
     let id = network.id;
-    // Tasks that are still stopping may hold addresses in the network. Apply rejects the removal in
-    // that case.
+    // Tasks that are still stopping may hold addresses in the network. In that case, the state
+    // machine rejects the removal.
     let removed = core.propose(key, vec![Change::Remove { key: ObjectKey::Network(id), expect: None }]).await;
     removed.map_err(|error| match error.code.as_str() {
         code::PRECONDITION if network.leases().next().is_some() => {
@@ -153,7 +153,8 @@ fn field_error(problem: Problem) -> FieldError {
     FieldError::new(problem.field, problem.reason).within("spec")
 }
 
-/// Checks the name before proposing. Apply performs the authoritative check.
+/// Checks that the name is free before proposing. The state machine performs the authoritative
+/// check when it applies the change.
 fn check_name_free(view: &View, name: &str) -> Result<(), ApiError> {
     match view.network_by_name(name) {
         Some(holder) => {

@@ -27,8 +27,8 @@ pub(super) async fn list(core: &Core, request: pb::ListNodesRequest) -> Result<(
     Ok((pb::ListNodesResponse { nodes: page.items, next_page_token: page.next }, freshness))
 }
 
-/// The maximum number of attempts for an update without an expected version. The node's own status
-/// reports can conflict with it.
+/// The maximum number of attempts for an update without an expected version. Retries are needed
+/// because the node's own status reports can conflict with the update.
 const MAX_ATTEMPTS: u32 = 8;
 
 /// Updates a node's role, availability or labels.

@@ -1,7 +1,8 @@
 //! Pins a service to the digest that its image tag refers to when the service is created or
-//! updated. The tag is resolved in the cluster registry, or else in its own registry. The tasks
-//! then run the same image on every host and after every restart, and a new image under the same
-//! tag is an ordinary spec change. The image's platforms are recorded for the scheduler.
+//! updated. The tag is looked up in the cluster registry first, then in the registry that the image
+//! name refers to. Pinning makes the tasks run the same image on every host and after every
+//! restart, and turns a new image under the same tag into an ordinary spec change. The image's
+//! platforms are recorded for the scheduler.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,8 +19,8 @@ use tokio::sync::OnceCell;
 use crate::core::Core;
 use crate::tag_resolver::{LookupFailure, TagResolution};
 
-/// Pins the spec of a new service, or the next spec of the service `of`. A failed lookup is
-/// returned as a warning, as in Docker.
+/// Pins the image in `spec`. `of` is the service that is being updated, or `None` for a new
+/// service. A failed lookup is returned as a warning, as in Docker.
 pub(super) async fn pin(core: &Core, spec: &mut ServiceSpec, of: Option<&Service>, how: i32) -> Option<String> {
     let how = Resolve::try_from(how).unwrap_or_default();
     let is_unchanged = of.is_some_and(|old| image_of(old) == spec.task.container.image);
@@ -30,10 +31,12 @@ pub(super) async fn pin(core: &Core, spec: &mut ServiceSpec, of: Option<&Service
     Resolver::new(core).await.pin(spec, of).await.map(|failed| failed.warning)
 }
 
-/// Pins the services of a stack, with one lookup for each reference. Returns the warnings.
+/// Pins the images of a stack's services, looking up each image reference only once. Returns the
+/// warnings.
 ///
 /// # Errors
-/// When a registry refused a lookup: the stack would otherwise keep its old content while the deploy reports success.
+/// Fails if a registry rejects a lookup. Otherwise the deploy would report success while the stack
+/// keeps running its old images.
 pub(super) async fn pin_stack(
     core: &Core,
     services: Vec<(&mut ServiceSpec, Option<&Service>)>,
@@ -70,13 +73,14 @@ fn distinct(texts: impl Iterator<Item = String>) -> Vec<String> {
 
 /// A tag that could not be resolved.
 struct Unresolved {
-    /// The cause, and what the service runs instead.
+    /// A warning that states why the lookup failed and which image the service runs instead.
     warning: String,
-    /// The error, if this must fail a deploy.
+    /// The error message, if the failure is serious enough to abort a stack deploy.
     refusal: Option<String>,
 }
 
-/// Runs one lookup for each reference, however many services use it.
+/// Caches lookups by image reference, so that each runs only once even if several services use the
+/// image.
 struct Memo<T>(Mutex<HashMap<String, Arc<OnceCell<T>>>>);
 
 impl<T: Clone> Memo<T> {
@@ -86,7 +90,7 @@ impl<T: Clone> Memo<T> {
     }
 }
 
-/// The lookups of one request.
+/// Resolves images for one request, and caches the results.
 struct Resolver<'c> {
     core: &'c Core,
     view: Arc<View>,
@@ -99,8 +103,9 @@ impl<'c> Resolver<'c> {
         Self { core, view: core.read().await.0, meanings: Memo(Mutex::default()), platforms: Memo(Mutex::default()) }
     }
 
-    /// `how` only limits lookups in external registries: an image that was just built into the
-    /// cluster is always deployed.
+    /// Pins the image of one service in a stack. `how` only limits lookups in external registries.
+    /// Tags in the cluster registry are always resolved, so that a newly built image is always
+    /// deployed.
     async fn pin_in_stack(&self, spec: &mut ServiceSpec, of: Option<&Service>, how: Resolve) -> Option<Unresolved> {
         let named: ImageRef = spec.task.container.image.parse().ok()?;
         let has_tag = |old: &&Service| {
@@ -120,7 +125,8 @@ impl<'c> Resolver<'c> {
 
     async fn pin(&self, spec: &mut ServiceSpec, of: Option<&Service>) -> Option<Unresolved> {
         let failed = self.resolve(&mut spec.task.container.image, of.map(image_of)).await;
-        // Older versions cannot read the platforms.
+        // Record the platforms only if all nodes support them, because older versions cannot read
+        // that field.
         if !keep_platforms(spec, of) && failed.is_none() && self.view.nodes().all(|node| node.supports(FormatVersion::SERVERS)) {
             spec.task.placement.image_platforms = self.platforms_of(&spec.task.container.image).await.unwrap_or_default();
         }
@@ -129,14 +135,16 @@ impl<'c> Resolver<'c> {
 
     async fn platforms_of(&self, image: &str) -> Option<Vec<Platform>> {
         let mut image: ImageRef = image.parse().ok()?;
-        // The name of a private image must not reach Docker Hub.
+        // Look up an image that was built in the cluster in the cluster registry, so that its
+        // private name is not sent to Docker Hub.
         if images::is_cluster_built(&self.view, &image, image.digest.as_deref()?) {
             image = ImageRef { registry: format!("localhost:{REGISTRY_PORT}"), repository: image.cluster_repository(), ..image };
         }
         Some(self.platforms.get(&image, self.core.tags.as_ref()?.platforms(&image)).await)
     }
 
-    /// Adds the digest to `image`, or the best substitute when the lookup fails.
+    /// Adds the digest to `image`. If the lookup fails, falls back to the service's current image,
+    /// then to the image on the leader's host, and finally to the unpinned tag.
     async fn resolve(&self, image: &mut String, old: Option<&str>) -> Option<Unresolved> {
         let named: ImageRef = image.parse().ok().filter(|named: &ImageRef| named.digest.is_none())?;
         let pinned = |digest| ImageRef { digest: Some(digest), ..named.clone() }.familiar();
@@ -166,7 +174,8 @@ impl<'c> Resolver<'c> {
         let is_fatal = match failure {
             LookupFailure::Unreachable => false,
             LookupFailure::NotFound => substitute.is_none(),
-            // Docker Hub responds with 401 to a repository that it does not know.
+            // Docker Hub responds with 401 for an unknown repository, so a rejection is expected,
+            // and not fatal, for an image that was built in the cluster.
             LookupFailure::Refused => !substitute.is_some_and(|digest| images::is_cluster_built(&self.view, &named, digest)),
         };
         let refusal = is_fatal.then(|| format!("cannot resolve image {tag}: {reason}"));
@@ -177,8 +186,8 @@ impl<'c> Resolver<'c> {
 fn unverified_warning(tag: &str, host: &str, so: &str) -> String {
     let own = format!("localhost:{REGISTRY_PORT}/{tag}");
     format!(
-        "{tag} is unverified, because it was pushed without credentials by {host}, which is not a \
-         manager. The short name does not refer to it: {so}. To run it on all hosts, use the name \
-         {own}, or verify it on a manager: cluster image tag {own} {tag}"
+        "{tag} is unverified, because it was pushed without credentials by {host}, which is not a manager. A \
+         short name does not resolve to an unverified image, so {so}. To run the pushed image on all hosts, use \
+         the name {own}, or verify it on a manager: cluster image tag {own} {tag}"
     )
 }

@@ -46,8 +46,9 @@ pub(crate) fn named<'v>(view: &'v View, kind: NamedKind, text: &str) -> Result<&
     }
 }
 
-/// Finds a volume by name, id or unique id prefix. The form `data@w1` selects a per-node volume.
-/// For other volumes, it requires the data to be on that node.
+/// Finds a volume by name, id or unique id prefix. The form `data@w1` selects the volume `data` on
+/// node `w1`. For a per-node volume, this picks that node's instance. Any other volume matches only
+/// if its data is on that node.
 pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, ApiError> {
     if let Some((name, host)) = text.split_once('@') {
         let node = node(view, host)?.id;

@@ -29,7 +29,7 @@ pub(super) async fn set(
     }
     let goes = |name: &&str| routes::routing(&view).chains.contains_key(*name) && !routing.chains.contains_key(*name);
     if let Some((service, name)) = routes::all(&view).find_map(|(service, route)| Some((service, route.chain.uses().find(goes)?))) {
-        return Err(ApiError::precondition(format!("a route of service {} uses `{name}`", service.spec.name))
+        return Err(ApiError::precondition(format!("cannot remove `{name}`, because a route of service {} still uses it", service.spec.name))
             .hint("remove it from that route first"));
     }
     let content = NamedContent::Routing(routing);

@@ -45,7 +45,7 @@ async fn scale_once(
     let mode = service.spec.mode.scaled(request.replicas).ok_or_else(|| not_scalable(&service.spec.name))?;
     let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) };
     let warnings = prepare_spec(&view, &mut spec, Some(service))?;
-    // As in an update, only a change beyond the replica count requires access to the spec.
+    // As in an update, check the spec for host access only if more than the replica count changes.
     if (ServiceSpec { mode: service.spec.mode, ..spec.clone() }) != *service.spec {
         by.authorize_spec(&spec)?;
     }

@@ -169,7 +169,7 @@ fn service_message(view: &View, service: &Service, conflicts: &Conflicts<'_>) ->
     pb::Service { state: Some(state.into()), ..message }
 }
 
-/// Returns the counts that a service's message reports.
+/// Extracts the task counts from a service's API message.
 pub(super) fn counts(service: &Service, message: &pb::Service) -> ServiceCounts {
     let progress = message.progress.unwrap_or_default();
     ServiceCounts {
@@ -180,8 +180,8 @@ pub(super) fn counts(service: &Service, message: &pb::Service) -> ServiceCounts 
     }
 }
 
-/// Returns the number of serving tasks that match the current spec. Tasks created before a scaling
-/// still match.
+/// Returns the number of serving tasks that match the current spec. Scaling changes the spec
+/// version but not the task spec, so tasks created before the service was scaled still count.
 fn updated_task_count(view: &View, service: &Service) -> usize {
     let mut is_current = BTreeMap::new();
     let serves = |task: &&Arc<Task>| {
@@ -232,8 +232,8 @@ fn reject_problems(problems: Vec<Problem>) -> Result<(), ApiError> {
     Err(ApiError::invalid(problems.into_iter().map(|problem| FieldError::new(problem.field, problem.reason).within("spec")).collect()))
 }
 
-/// Checks the name before proposing, which catches most conflicts. Apply performs the authoritative
-/// check.
+/// Checks that the name is free before proposing, which catches most conflicts. The state machine
+/// performs the authoritative check when it applies the change.
 fn check_name_free(view: &View, name: &str) -> Result<(), ApiError> {
     match view.service_by_name(name) {
         Some(holder) => {

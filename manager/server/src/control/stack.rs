@@ -80,7 +80,8 @@ async fn apply(core: &Core, key: IdempotencyKey, name: &str, decide: impl Fn(&Vi
         // Report a conflict if a service was changed after the state was read.
         check_unchanged(&*core.read_current().await?, name, view.index())?;
         attempt += 1;
-        // The leader loop may have changed or pruned an object whose mark this plan changes.
+        // Retry after a conflict. The plan may change an object's pruning mark, and the leader loop
+        // may have changed or pruned that object in the meantime.
         if attempt == MAX_ATTEMPTS || !matches!(error.kind, ApiErrorKind::Conflict | ApiErrorKind::NotFound) {
             return Err(error);
         }
@@ -99,7 +100,7 @@ fn authorize(by: &Requester, view: &View, wish: &StackSpec) -> Result<(), ApiErr
     wish.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.authorize_spec(spec))
 }
 
-/// Returns the existing service of the stack with the same name.
+/// Returns the existing service that has the same name as `service`, if it belongs to the stack.
 fn existing_service<'v>(view: &'v View, wish: &StackSpec, service: &StackService) -> Option<&'v Service> {
     view.service_by_name(&service.spec.name).filter(|known| stack::belongs_to(known, &wish.name)).map(|known| &**known)
 }
@@ -128,8 +129,8 @@ fn validation_error(problems: Vec<Problem>) -> ApiError {
     ApiError::invalid(problems.into_iter().map(named::field_error).collect())
 }
 
-/// Returns the secrets and configs that will be written before the deploy. Only a plan may rely on
-/// them.
+/// Returns the secrets and configs that the client intends to write before deploying. Only a
+/// plan-only request may list them, because a real deploy needs them to exist already.
 fn planned_files(request: &pb::DeployStackRequest) -> Result<Vec<(FileKind, String)>, ApiError> {
     if !request.plan_only && !request.values.is_empty() {
         return Err(FieldError::new("values", "are only allowed in a plan: write the secrets and configs before deploying").into());

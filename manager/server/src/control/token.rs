@@ -33,8 +33,8 @@ pub(super) async fn create(
     let expires = life.map(|life| Timestamp(core.clock.wall().0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))));
     let permit = TokenRecord { access, digest: identities::digest(secret), expires };
     let token = named::create(core, key, &request.name, by.author(String::new())?, NamedContent::Token(permit)).await?;
-    // This barrier propagates the commit to the other managers before the token's holder can
-    // contact them.
+    // Run a read barrier. It tells the other managers that the token is committed, before the
+    // token's holder can contact them.
     core.read_current().await?;
     Ok(pb::CreateTokenResponse { token: Some(token), text: AccessToken { access, ca_digest, secret }.to_string() })
 }

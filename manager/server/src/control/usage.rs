@@ -13,7 +13,7 @@ use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
 use crate::usage::{self, UsageStream};
 
-/// Opens a stream of the responses from the nodes that a request concerns.
+/// Queries the nodes that the request selects, and returns a stream of their responses.
 pub(super) async fn open(core: &Arc<Core>, request: &pb::UsageRequest) -> Result<UsageStream, Status> {
     core.term().ok_or_else(|| core.not_leader_error())?;
     let view = core.read_current().await?;

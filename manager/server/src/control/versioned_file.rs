@@ -39,8 +39,8 @@ pub(super) async fn create(
     Ok(pb::CreateValueResponse { value: Some(file_message(&view, made)) })
 }
 
-/// Adds a version, unless the latest one has the same content. Then updates the services that use
-/// another version, including any that an earlier attempt missed.
+/// Adds a version, unless the latest one has the same content. Then updates all services that do
+/// not use the latest version, including services that an earlier attempt failed to update.
 pub(super) async fn write(
     core: &Core,
     key: IdempotencyKey,
@@ -53,8 +53,8 @@ pub(super) async fn write(
     let named = Arc::clone(reference::named(&view, kind.into(), &request.reference)?);
     let NamedContent::Value(values) = &named.content else { return Err(ApiError::not_found(kind.noun(), &request.reference)) };
     validate_data(kind, values.is_template, &request.data)?;
-    // A file mounted into a service may be code that it runs, so the caller must be authorized for
-    // that service.
+    // A service may execute a file that is mounted into it, so the caller must be authorized for
+    // every service that uses this file.
     services_using(&view, named.id).try_for_each(|service| by.authorize_spec(&service.spec))?;
     let newest = values.newest().map(|value| (value.number, value.data.bytes())).unwrap_or_default();
     let is_new = newest.1 != request.data;

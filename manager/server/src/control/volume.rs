@@ -79,8 +79,8 @@ fn nodes_with_data<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'
 }
 
 /// Resolves the volume of an export or import request, and rewrites the request with the volume's
-/// name and node. An import into a volume that has no node yet assigns one. Returns a description
-/// of the volume for messages.
+/// name and node. For an import, assigns the volume to a node if it has none yet. Returns a
+/// description of the volume for messages.
 pub(super) async fn resolve_relay_target(core: &Core, errand: &mut pb::Errand) -> Result<String, ApiError> {
     let (name, comes) = match &mut errand.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),

@@ -46,7 +46,7 @@ impl Core {
     }
 
     /// Starts a term as the leader. Advances the clock to at least the timestamp of the last entry,
-    /// which delays and deadlines rely on.
+    /// because delays and deadlines rely on time never going backward.
     pub(crate) fn begin_term(&self, number: u64) -> LeaderTerm {
         let view = self.raft.view();
         self.clock.advance_to(view.time());

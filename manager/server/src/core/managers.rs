@@ -26,19 +26,20 @@ pub(crate) struct ManagerPresence {
 }
 
 impl ManagerPresence {
-    /// Derives the presence from the state.
+    /// Determines the leader and the available managers from the node status in the state.
     pub(crate) fn current(core: &Core, view: &View) -> Self {
         let leader = core.leader_node(view).map(|node| node.id);
         let is_present = |node: &Node| node.manager.is_some() && (leader == Some(node.id) || node.status.state == NodeState::Ready);
         Self { leader, present: view.nodes().filter(|node| is_present(node)).map(|node| node.id).collect() }
     }
 
-    /// Returns the presence for a read with the given freshness.
+    /// Determines the leader and the available managers: from the state if the read is current, and
+    /// otherwise by probing each manager.
     pub(crate) async fn of(core: &Core, view: &View, freshness: Freshness) -> Self {
         match freshness {
             Freshness::Current => Self::current(core, view),
-            // The status of the other managers in the state dates from when there was last a
-            // quorum.
+            // Without a quorum, the node status in the state is no longer updated, so probe the
+            // managers instead.
             Freshness::Stale => Self { leader: None, present: core.probe_managers(view).await },
         }
     }

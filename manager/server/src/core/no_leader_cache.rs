@@ -1,6 +1,6 @@
 //! Caches the fact that a request recently failed to reach a leader or a quorum, so that the next
-//! request fails fast. Without a quorum, a command that makes several requests then still ends
-//! within about 2 s.
+//! request fails fast. When there is no quorum, this lets even a command that makes several
+//! requests finish within about 2 s.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,7 +14,8 @@ const CACHE_TTL: Duration = Duration::from_secs(3);
 /// The timeout of a request while a failure is cached.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The leadership and the time of the last failed wait.
+/// The time of the last failure to reach a leader or a quorum, and the leader and term at that
+/// time.
 #[derive(Default)]
 pub(super) struct NoLeaderCache(Mutex<Option<(Leadership, Instant)>>);
 
@@ -30,8 +31,8 @@ impl Core {
         *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// Returns `full`, or a short timeout if a wait failed recently and the leadership has not
-    /// changed since.
+    /// Returns the timeout for reaching the leader. This is normally `full`. It is much shorter if
+    /// an attempt failed recently and the leadership has not changed since.
     pub(crate) fn leader_timeout(&self, full: Duration) -> Duration {
         let vain = *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner);
         let leadership = *self.raft.leadership().borrow();

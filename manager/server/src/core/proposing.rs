@@ -1,5 +1,5 @@
-//! Proposes changes to Raft. A user's request is applied atomically, while the changes in a plan or
-//! a report are applied independently.
+//! Proposes changes to Raft. The changes in a user's request are applied atomically. Changes from
+//! the leader loop or from node reports are applied independently of each other.
 
 use std::sync::Arc;
 

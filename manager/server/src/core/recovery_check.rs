@@ -1,10 +1,11 @@
-//! Detects managers that belong to a later recovery of this cluster. Two Raft groups exist if
-//! enough abandoned managers come back to form a quorum, or if two survivors that could not reach
-//! each other were both recovered.
+//! Detects managers that belong to a later recovery of this cluster. Two Raft groups can exist if
+//! enough of the managers that a recovery left out come back to form a quorum, or if the cluster
+//! was recovered on two surviving managers that could not reach each other.
 //!
-//! The later recovery wins. A manager that detects one stops leading and redirects everyone to it,
-//! and agents that have contacted the newer group reject all others (`cluster_task::Fence`). The
-//! manager's own agent is redirected too, and learns that its node is now a worker.
+//! The later recovery wins. A manager that detects a later recovery stops leading and redirects all
+//! clients and agents to the newer group. Agents that have contacted the newer group reject all
+//! other groups (`cluster_task::Fence`). The manager's own agent is redirected too, and learns that
+//! its node is now a worker.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -91,8 +92,8 @@ impl Core {
         drop(successor.wait_for(|known| matches!(known, RecoveryStatus::SupersededBy(_))).await);
     }
 
-    /// Waits until the first check has completed. A manager that was down may have been superseded,
-    /// and must not make decisions before then.
+    /// Waits until the first check has completed. A manager that was down may have been superseded
+    /// in the meantime, so it must not make decisions before that check.
     pub(crate) async fn wait_for_recovery_check(&self) {
         let mut successor = self.successor.subscribe();
         drop(successor.wait_for(|known| *known != RecoveryStatus::Unknown).await);

@@ -10,7 +10,8 @@ use cluster_types::NodeId;
 use crate::core::Core;
 use crate::request::IdempotencyKey;
 
-/// The maximum number of attempts to allocate a block when concurrent requests take the chosen one.
+/// The maximum number of attempts to allocate a block. An attempt fails if a concurrent request
+/// takes the chosen block first.
 const MAX_ATTEMPTS: u32 = 8;
 /// The maximum number of leases in one release request.
 const MAX_LEASES_PER_REQUEST: usize = 4_096;

@@ -33,9 +33,9 @@ pub(crate) fn route_events(core: &Core, events: &[Event]) {
     if collect_view_changes(core, events, &mut wake) { core.sessions.wake_all() } else { core.sessions.wake(wake) }
 }
 
-/// Adds the nodes whose network views may have changed. Returns true if all sessions must be woken:
-/// either all views may have changed, or a task is draining and every session must confirm that its
-/// node no longer routes to it.
+/// Adds the nodes whose network views may have changed to `nodes`. Returns true if all sessions
+/// must be woken instead. That is the case if all views may have changed, or if a task is draining,
+/// because every node must then confirm that it no longer routes to the task.
 fn collect_view_changes(core: &Core, events: &[Event], nodes: &mut BTreeSet<NodeId>) -> bool {
     match network_view::affected_nodes(events, &core.raft.view()) {
         AffectedNodes::All => return true,
@@ -44,8 +44,9 @@ fn collect_view_changes(core: &Core, events: &[Event], nodes: &mut BTreeSet<Node
     events.iter().any(is_draining)
 }
 
-/// Returns whether an event is about a task that is running but should stop. Every change to such a
-/// task counts, because the nodes must acknowledge the latest one.
+/// Returns whether an event is about a task that is running but should stop. Any change to such a
+/// task qualifies, because the nodes must acknowledge the task's latest version before it is
+/// stopped.
 fn is_draining(event: &Event) -> bool {
     event.after().and_then(Object::task).is_some_and(|task| task.status.state == TaskState::Running && !task.should_run())
 }
@@ -55,8 +56,8 @@ fn changes_managers(event: &Event) -> bool {
     manager_membership(event.after()) != manager_membership(event.before.as_ref())
 }
 
-/// Returns the Raft membership of a manager node, which is `Some(None)` for a new manager. Returns
-/// `None` for any other object.
+/// Returns the Raft membership of a manager node. Returns `Some(None)` for a manager that is not a
+/// Raft member yet, and `None` for any other object.
 fn manager_membership(object: Option<&Object>) -> Option<Option<&RaftMember>> {
     object.and_then(Object::node).filter(|node| node.role() == Role::Manager).map(|node| node.manager.as_ref())
 }
@@ -70,16 +71,16 @@ fn broadcast_managers(core: &Core) {
     }
 }
 
-/// Returns the node whose assignments are affected by a change to a task. A status report affects
-/// none.
+/// Returns the node whose assignments are affected by a change to a task. Returns `None` if the
+/// change is only a status report.
 fn affected_node(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
     let Some(before) = before.and_then(Object::task).filter(|_| kind == EventKind::Updated) else { return task.node };
     let same = before.node == task.node && before.desired == task.desired && is_assigned(before) == is_assigned(task);
     if same { None } else { task.node }
 }
 
-/// Returns whether the scheduler has assigned a task. A task of a global service has a node even
-/// before that.
+/// Returns whether the scheduler has assigned a task. This checks the state rather than the node
+/// field, because a task of a global service has a node before it is assigned.
 fn is_assigned(task: &Task) -> bool {
     task.status.state >= cluster_types::TaskState::Assigned
 }

@@ -37,8 +37,8 @@ pub(crate) struct Session {
     term: LeaderTerm,
     handle: Arc<SessionHandle>,
     outbox: Outbox,
-    /// The agent's connection details. The role is the one in its certificate, or the one that it
-    /// was last asked to renew for.
+    /// The agent's connection details. The role starts as the role in the node's certificate, and
+    /// is updated when the node is asked to renew the certificate.
     peer: AgentPeer,
     /// Whether the node is assumed to be a Raft member.
     seated: bool,
@@ -80,8 +80,8 @@ impl Session {
             term,
             handle,
             outbox,
-            // Assume that a manager is a member, so that it is asked to renew once if it is not. It
-            // may have lost its membership while it was disconnected.
+            // Assume that a manager is still a Raft member. If it lost its membership while it was
+            // disconnected, `needs_renewal` then detects the change and requests one renewal.
             seated: peer.role == Role::Manager,
             peer,
             stamp,
@@ -193,7 +193,8 @@ impl Session {
             }
             Some(pb::agent_message::Item::Hello(_)) => Err(Status::invalid_argument("hello is only allowed as the first message")),
             Some(pb::agent_message::Item::Farewell(pb::Farewell {})) => Err(self.handle_farewell().await),
-            // Ignore unknown messages from a newer agent, which does not depend on a response.
+            // Ignore unknown messages. They come from a newer agent, which does not depend on a
+            // response.
             None => Ok(()),
         }
     }
@@ -235,7 +236,8 @@ impl Session {
         Ok(())
     }
 
-    /// Sends the route certificates if they changed. Usually they are the same shared value.
+    /// Sends the route certificates if they changed. An unchanged set is usually the same `Arc`,
+    /// which makes the check cheap.
     async fn send_certificates(&mut self, wanted: Arc<SyncSet<FileContent>>) -> SessionResult {
         let delivery = match self.certified.replace(Arc::clone(&wanted)) {
             Some(sent) if Arc::ptr_eq(&sent, &wanted) => return Ok(()),
@@ -253,9 +255,9 @@ impl Session {
         Ok(())
     }
 
-    /// Returns whether the node must renew its certificate, which also tells it its current role.
-    /// That is the case if its role changed or it lost its Raft membership. The latter covers a
-    /// node that was demoted and promoted again between two checks.
+    /// Returns whether the node must renew its certificate, which is how it learns its current
+    /// role. Renewal is needed if the node's role changed, or if it lost its Raft membership. The
+    /// second condition catches a node that was demoted and promoted again between two checks.
     fn needs_renewal(&mut self, node: &Node) -> bool {
         let (role, seated) = (node.role(), node.manager.is_some());
         let otherwise = role != self.peer.role || (role == Role::Manager && self.seated && !seated);
@@ -272,8 +274,8 @@ impl Session {
         self.send(Item::ReportsCommitted(committed)).await
     }
 
-    /// Sends a message, stamped like the last chunk of assignments. Fails if the agent does not
-    /// read its messages in time.
+    /// Sends a message with the current session stamp, whose sequence number is that of the last
+    /// chunk of assignments. Fails if the agent does not read its messages in time.
     async fn send(&self, item: Item) -> SessionResult {
         let message = pb::ManagerMessage { stamp: Some((&self.stamp).into()), item: Some(item) };
         let sending = self.outbox.send(Ok(message));

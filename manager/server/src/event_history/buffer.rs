@@ -85,8 +85,9 @@ impl EventBuffer {
         self.items.back().map(|newest| newest.place).or(self.from).unwrap_or_default()
     }
 
-    /// Returns the position just before the first event at or after `time`. If such events may have
-    /// been evicted, returns a position that makes the reader see the gap.
+    /// Returns the position just before the first event at or after `time`. If events since `time`
+    /// may have been evicted, returns the start of the log, so that the reader is told about the
+    /// gap.
     pub(crate) fn cursor_before(&self, time: Timestamp) -> EventCursor {
         if time < self.since {
             return EventCursor::default();

@@ -78,8 +78,9 @@ impl CanaryAnalysis {
                 *side = side.merged(&answers.since(&before.get(key).copied().unwrap_or_default()));
             }
         }
-        // Keep the counts that are missing from this sample: a router that did not respond has not
-        // reset its counters.
+        // Merge the sample into the previous counts instead of replacing them. Counts are missing
+        // if a router did not respond, but its counters have not been reset, so the old baseline
+        // still applies.
         self.read.entry(answer.node).or_default().extend(now);
     }
 }

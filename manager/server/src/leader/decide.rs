@@ -24,9 +24,10 @@ const MAX_IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay after a plan could not be proposed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The maximum delay after a pass that found nothing to do. The delay equals the duration of that
-/// pass, so that bursts of events, such as thousands of reports, are batched and the loop never
-/// uses more than half a CPU. In an idle cluster, the delay is negligible.
+/// The maximum delay after a pass that found nothing to do. After such a pass, the loop sleeps for
+/// as long as the pass took, up to this limit. This batches bursts of events, such as thousands of
+/// reports, and keeps the loop from using more than half a CPU. In an idle cluster, the delay is
+/// negligible.
 const MAX_PASS_DELAY: Duration = Duration::from_millis(50);
 /// The timeout of a pass and its proposal. A leader that exceeds it is considered stuck.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -86,9 +87,10 @@ async fn step(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> Option<Step
     Some(StepOutcome { carry: Dirty::all(), sleep: None })
 }
 
-/// Waits until a plan whose proposal failed is either applied or discarded. It may still be in the
-/// log, and applying it together with a new plan would fill slots twice. Entries are applied in
-/// order, so committing an empty entry is enough. If this takes too long, the step times out.
+/// Waits until a plan whose proposal failed has been either applied or discarded. The plan may
+/// still be in the log, and if it were applied together with a new plan, both would create tasks
+/// for the same slots. Entries are applied in order, so committing an empty entry is enough. If
+/// this takes too long, the step times out.
 async fn wait_for_pending_proposals(core: &Core) {
     loop {
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -153,8 +155,9 @@ fn presence(core: &Core, view: &View, signs: &LivenessSignals, now: Timestamp) -
     presence
 }
 
-/// Proposes the entries of a plan, and returns whether they were committed. A rejected change
-/// conflicted with a newer state, whose events trigger the next pass.
+/// Proposes the entries of a plan, and returns whether they were committed. Rejected changes are
+/// only logged: they conflicted with a newer change, and the events of that change trigger another
+/// pass.
 async fn propose(core: &Core, entries: Vec<Vec<Change>>) -> bool {
     let proposals = entries.into_iter().map(|entry| core.propose_each(entry));
     match futures::future::try_join_all(proposals).await {

@@ -18,7 +18,8 @@ use crate::core::Core;
 /// The maximum number of nodes probed at once. Each probe uses a file descriptor.
 const MAX_CONCURRENT_PROBES: usize = 256;
 
-/// When the port of each silent node last accepted a connection.
+/// Records, for each node that has stopped sending heartbeats, when its registry port last accepted
+/// a connection.
 #[derive(Debug, Default)]
 pub(super) struct OverloadDetector(Mutex<BTreeMap<NodeId, Timestamp>>);
 
@@ -45,8 +46,8 @@ impl OverloadDetector {
     /// Counts the accepted connections as signs of life in `presence`.
     pub(super) fn extend_presence(&self, view: &View, presence: &mut liveness::Presence) {
         for (node, accepted) in self.lock().iter() {
-            // A node that this leader has never heard from is first marked as disconnected, so that
-            // it gets no new tasks.
+            // If this leader has never heard from the node, count the connection only once the node
+            // has been marked as disconnected. That status keeps new tasks off the node.
             let is_disconnected = view.node(*node).is_some_and(|node| node.status.state == NodeState::Disconnected);
             if let Some(heard) = presence.sessions.get(node).copied().or(is_disconnected.then_some(presence.leader_since)) {
                 presence.sessions.insert(*node, liveness::last_sign_of_life(heard, *accepted, presence.grace));

@@ -1,6 +1,6 @@
 //! Detects when this process itself has stalled because it was starved of CPU, was stopped, or its
-//! host was suspended. Heartbeats missed during a stall say nothing about the nodes, so their grace
-//! periods restart.
+//! host was suspended. Heartbeats that were missed during a stall do not mean that nodes are down,
+//! so the grace period of every node restarts after a stall.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 /// A gap between ticks longer than this counts as a stall.
 const STALL_THRESHOLD: Duration = Duration::from_millis(1_200);
 
-/// Tracks since when this leader has been running without a stall.
+/// Tracks how long this leader has been running without a stall.
 #[derive(Debug)]
 pub(super) struct StallDetector(Mutex<UninterruptedSpan>);
 
@@ -30,8 +30,8 @@ impl StallDetector {
         Self(Mutex::new(UninterruptedSpan { since, last: since }))
     }
 
-    /// Returns since when the leader has been running without a stall, as of `now`. Call this
-    /// before drawing conclusions from missing heartbeats.
+    /// Returns the time at which the last stall ended, or the start of the term if there was none.
+    /// Call this before treating missed heartbeats as a node failure.
     pub(super) fn running_since(&self, now: Timestamp) -> Timestamp {
         let mut span = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         *span = span.at(now);

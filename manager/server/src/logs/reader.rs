@@ -142,7 +142,8 @@ impl LogReader {
         }
     }
 
-    /// Returns whether the reader waits for new tasks. An individual task has no successors.
+    /// Returns whether the reader also waits for new tasks. This applies only when following a
+    /// service or a slot, not an individual task.
     fn follows_new_tasks(&self) -> bool {
         self.wanted.follow && !self.wanted.of.is_empty()
     }
@@ -186,9 +187,9 @@ impl LogReader {
         }
     }
 
-    /// Returns a node that has connected or reconnected since the first request, and so does not
-    /// have that request. Only the client knows which of the node's lines it has received, so the
-    /// client must resume the stream.
+    /// Returns a node that has connected or reconnected since the logs were first requested. Its
+    /// new session has not received the request. Only the client knows which of the node's lines it
+    /// already has, so the stream must end and the client must resume it.
     fn reconnected_node(&self) -> Option<NodeId> {
         let nodes = self.subscription.nodes();
         let is_new =

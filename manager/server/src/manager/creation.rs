@@ -100,8 +100,8 @@ impl NewCluster {
     pub async fn initialize(&self, raft: &Raft, clock: &dyn Clock) -> Result<(), ApiError> {
         let entry = self.first_entry(clock.now())?;
         let mut proposed = raft.propose(&entry).await;
-        // A single voter needs no other manager to be elected or to commit, so both errors mean
-        // that the host or its disk is slow.
+        // A single voter does not depend on other managers, so a timeout or a missing leader only
+        // means that the host or its disk is slow. Retry in both cases.
         for _ in 0..FIRST_ENTRY_RETRIES {
             if !matches!(proposed, Err(ProposeError::Timeout | ProposeError::NotLeader { leader: None })) {
                 break;
@@ -145,8 +145,8 @@ impl NewCluster {
         }
     }
 
-    /// Returns the default network. It must not overlap the nodes' own addresses, which is not
-    /// possible in the smallest pools.
+    /// Returns the default network. Fails if the pool is so small that the network would overlap
+    /// the range of the nodes' own addresses.
     fn network(&self) -> Result<Network, ApiError> {
         let pool = self.birth.network;
         let subnet = pool.default_network().filter(|subnet| !subnet.overlaps(pool.nodes()));

@@ -15,8 +15,8 @@ use cluster_types::{
 
 use crate::core::require_cluster;
 
-/// The number of log indexes to skip. The abandoned managers may have used the next indexes as
-/// object versions and Raft ids.
+/// The number of log indexes that a recovery skips. The other managers may already have used the
+/// following indexes as object versions and Raft ids, which must not be reused.
 const INDEX_GAP: u64 = 1_000_000;
 
 /// The node that continues as the only manager.
@@ -72,8 +72,8 @@ fn next_incarnation(cluster: &Arc<Cluster>, view: &View, heir: &Survivor, now: T
     Change::Update { object: Object::Cluster(Arc::new(cluster_now)), expect: cluster.meta.version }
 }
 
-/// Demotes an abandoned manager. If it comes back, it gets a worker certificate and can be promoted
-/// again.
+/// Demotes a manager other than the survivor. If it comes back, it gets a worker certificate and
+/// can be promoted again.
 fn demote(node: &Node) -> [Change; 2] {
     [with_role(node, Role::Worker), Change::Node(node.id, NodeStep::Seat(None))]
 }

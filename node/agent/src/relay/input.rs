@@ -1,6 +1,7 @@
 //! Flow control for a client's input to a process. Input is received as it arrives and buffered
-//! until the process reads it, so that a disconnect is always noticed. The client receives a window
-//! update when buffer space is free again.
+//! until the process reads it. The agent therefore keeps reading the client's stream, and notices a
+//! disconnect even if the process is not reading. The client receives a window update when buffer
+//! space is free again.
 
 use cluster_api::pb;
 use cluster_api::pb::to_node::Item as Hear;

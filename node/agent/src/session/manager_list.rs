@@ -23,7 +23,8 @@ pub(crate) struct ManagerList {
     order: Vec<String>,
     leader: Option<String>,
     /// The manager of the most recent session. It is tried after the other current managers,
-    /// because its host may be down and would only cause a timeout.
+    /// because the session may have ended when its host went down, and an attempt would then only
+    /// time out.
     broken: Option<String>,
     redirects: u32,
     failures: u32,
@@ -40,8 +41,8 @@ impl ManagerList {
     /// random order. Returns `None` if no address is known.
     pub(crate) fn next(&mut self) -> Option<String> {
         if let Some(leader) = self.leader.take() {
-            // One attempt per round is enough, because the other managers may not have noticed yet
-            // that the leader is down.
+            // Do not try the leader again in this round. The manager that redirected to it may not
+            // have noticed yet that it is down.
             self.order.retain(|manager| *manager != leader);
             return Some(leader);
         }
@@ -51,9 +52,9 @@ impl ManagerList {
             self.order.sort_unstable();
             self.order.dedup();
             self.order.shuffle(&mut rand::rng());
-            // Addresses are taken from the end, so those that sort first are tried last. An address
-            // that is only in the configuration may be gone for good and cost a timeout in each
-            // round.
+            // Addresses are popped from the end, so those that sort first are tried last. Addresses
+            // that appear only in the configuration are tried last, because they may no longer
+            // exist and would then cause a timeout in every round.
             self.order.sort_by_key(|manager| (self.told.contains(manager), Some(manager) != self.broken.as_ref()));
         }
         self.order.pop()
@@ -88,10 +89,10 @@ impl ManagerList {
 
     /// Returns the timeout for opening a session with `manager`.
     ///
-    /// It is short in the first round, because a partitioned host does not even refuse the
-    /// connection, and grows in later rounds to allow for overloaded managers. The manager of the
-    /// previous session gets a shorter timeout, because others may still redirect to it after it
-    /// has failed.
+    /// The timeout is short in the first round, because an attempt to reach a partitioned host
+    /// hangs instead of failing. It grows in later rounds to allow for overloaded managers. The
+    /// manager of the previous session gets a shorter timeout, because it may have failed while
+    /// other managers still redirect to it.
     pub(crate) fn open_timeout(&self, manager: &str) -> Duration {
         let first = if self.broken.as_deref() == Some(manager) { INITIAL_OPEN_TIMEOUT / 3 } else { INITIAL_OPEN_TIMEOUT };
         first * (1 << self.rounds.saturating_sub(1).min(3))

@@ -24,7 +24,8 @@ impl NetworkStatusUpdates {
     /// the start.
     pub(super) fn new(session: u64, views: &ViewSender, data_path: &dyn DataPath) -> Self {
         let (mut report, mut answering) = (data_path.report(), data_path.draining());
-        // The manager starts a new session with an empty set of draining containers.
+        // The manager assumes that a new session has no draining containers, so the set only needs
+        // to be sent if it is not empty.
         if answering.borrow().is_empty() {
             answering.mark_unchanged();
         } else {
@@ -41,8 +42,8 @@ impl NetworkStatusUpdates {
     pub(super) async fn next(&mut self) -> Say {
         loop {
             tokio::select! {
-                // The containers that a view removed and that are still draining must be reported
-                // before the view is acknowledged.
+                // Poll the draining set first. If a view removed containers that are still
+                // draining, they must be reported before that view is acknowledged.
                 biased;
                 Ok(()) = self.answering.changed() => {
                     let addresses = self.answering.borrow_and_update().iter().map(ToString::to_string).collect();
@@ -50,7 +51,8 @@ impl NetworkStatusUpdates {
                 }
                 Ok(()) = self.report.changed() => return Say::Network((&*self.report.borrow_and_update()).into()),
                 Ok(()) = self.applied.changed() => {
-                    // The draining set may have changed after its branch was polled.
+                    // If the draining set changed after its branch was polled, report it first and
+                    // acknowledge the view afterward.
                     if self.answering.has_changed().unwrap_or_default() {
                         self.applied.mark_changed();
                         continue;

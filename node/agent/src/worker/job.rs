@@ -22,7 +22,8 @@ const MAX_CONCURRENT_OTHER_JOBS: usize = 32;
 const MAX_CONCURRENT_PROBES: usize = 32;
 /// The number of log lines that the status of a failed container includes.
 const LAST_LINES: u64 = 5;
-/// The timeout for reading those lines. The container's exit is reported even if it expires.
+/// The timeout for reading a container's last log lines. After a timeout, the container's exit is
+/// reported without them.
 const LOG_READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Separate concurrency limits for each kind of job, so that a slow download blocks nothing and
@@ -132,7 +133,8 @@ pub(super) async fn run_action(
 /// Pulls the image and prepares the container. The pull holds no permit, so tasks that wait for a
 /// slow registry do not block others.
 async fn prepare(runtime: &dyn Runtime, permits: &ConcurrencyLimits, config: Option<&ContainerConfig>) -> Result<(), RuntimeError> {
-    // The task is no longer assigned. The next step removes whatever exists.
+    // A missing configuration means that the task is no longer assigned, so there is nothing to
+    // prepare. The task's next step removes anything that was already created.
     let Some(config) = config else { return Ok(()) };
     let _image = catch_panic(runtime.fetch(config)).await?;
     with_permit(permits, Action::Prepare, runtime.prepare(config)).await

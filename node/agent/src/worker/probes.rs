@@ -60,8 +60,8 @@ async fn run(runtime: Arc<dyn Runtime>, permits: ConcurrencyLimits, task: TaskId
     to_probe_result(outcome, time)
 }
 
-/// Converts the runtime's outcome into a probe result. The last line of a failure always gives the
-/// cause.
+/// Converts the runtime's outcome into a probe result. If a failed probe timed out or produced no
+/// output, a final line that states the cause is added.
 fn to_probe_result(outcome: Result<ProbeOutcome, RuntimeError>, time: Duration) -> ProbeResult {
     let last = |mut output: String, line: &str| {
         output.truncate(output.floor_char_boundary(MAX_PROBE_OUTPUT_BYTES.saturating_sub(line.len() + 1)));

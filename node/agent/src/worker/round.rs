@@ -86,15 +86,15 @@ impl Worker {
         false
     }
 
-    /// Starts an action in the background. If the round was not saved, only stops and removals
-    /// proceed, because they free space on a full disk.
+    /// Starts an action in the background. If the round could not be written to the task store,
+    /// only stops and removals proceed, because they may free space on a full disk.
     fn start_action(&mut self, task: TaskId, action: Action, saved: bool, now: Timestamp) {
         let makes = matches!(action, Action::Prepare | Action::Start);
         let is_early = action == Action::Start && blocking_volume_writer(&self.held, task).is_some();
         let Some(held) = self.held.get_mut(&task) else { return };
-        // The start is postponed if secrets or configs are missing, as they are after an agent
-        // restart until the next session, or if a stopping task may still write to one of this
-        // task's volumes.
+        // Postpone a start in two cases. The task's secrets or configs may be missing, as they are
+        // between an agent restart and the next session. Or another task that is stopping may still
+        // write to one of this task's volumes.
         let values = if action == Action::Start { task_entry::secrets_and_configs(held, &self.values) } else { Some(Vec::new()) };
         let Some(values) = values.filter(|_| (saved || !makes) && !is_early) else {
             held.busy = None;

@@ -22,8 +22,8 @@ use cluster_host::config::RuntimeKind;
 use cluster_host::error::DaemonError;
 use cluster_host::pool;
 
-/// How long this host listens for probes. It is longer than the manager's duration, to allow for
-/// the time of the request.
+/// How long this host listens for probes. It listens longer than the manager, because the manager
+/// only starts once the request has reached it.
 const LISTEN_DURATION: Duration = Duration::from_millis(2_800);
 /// The names of the checks.
 const POOL: &str = "pool";
@@ -74,8 +74,8 @@ impl OverlayCheck<'_> {
         let (ends, local) = match self.find_endpoints(pool, terms).await {
             Ok(found) => found,
             Err(reason) => {
-                // A port in use keeps the overlay from starting, whether or not the path can be
-                // probed.
+                // Even if the path cannot be probed, check that the port is free, because the
+                // overlay cannot start otherwise.
                 if !self.is_manager_local(terms).await {
                     require_free_port(pool.data_port).await?;
                 }
@@ -99,8 +99,9 @@ impl OverlayCheck<'_> {
         Ok(Ok(ProbeOutcome { ends, here, there, here_trouble: trouble, there_trouble }))
     }
 
-    /// Returns the two endpoints of the probes and this host's source address, which differs from
-    /// its advertise address behind NAT. The error is the reason that probing is not possible.
+    /// Returns the two endpoints of the probes and this host's source address. Behind NAT, the
+    /// source address differs from the advertise address. The error explains why probing is not
+    /// possible.
     async fn find_endpoints(&self, pool: &NetworkPool, terms: &pb::ProbeResponse) -> Result<(ProbeEndpoints, Ipv4Addr), String> {
         if !terms.not_checked.is_empty() {
             return Err(terms.not_checked.clone());

@@ -130,7 +130,8 @@ impl SnapshotWriter {
             return Ok(());
         };
         self.last.extend_from_slice(bytes);
-        // Split off all chunks except the last at once, because a large state has many.
+        // Split off all chunks except the last in one step rather than one at a time, because a
+        // large state has many chunks.
         let rest = self.last.split_off(self.last.len().saturating_sub(1) / CHUNK_LEN * CHUNK_LEN);
         for piece in std::mem::replace(&mut self.last, rest).chunks(CHUNK_LEN) {
             self.file.write_at(chunk_offset(self.next), &key.encrypt(&associated_data(label, self.next, false), piece))?;

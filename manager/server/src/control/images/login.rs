@@ -16,7 +16,7 @@ use crate::core::Core;
 use crate::request::IdempotencyKey;
 
 /// Verifies and stores credentials, replacing any earlier ones for the registry. Returns the token
-/// server that was accepted with them.
+/// server that was used to verify them, if any.
 pub(super) async fn set(
     core: &Core,
     key: IdempotencyKey,

@@ -1,12 +1,12 @@
-//! Moves volumes to another node. Their tasks are stopped, the data is streamed between the nodes
-//! through the leader, and then the volumes are reassigned and their tasks follow. A move only
-//! continues while its client is waiting for it
+//! Moves volumes to another node. The tasks that use the volumes are stopped, and the data is
+//! streamed between the nodes through the leader. The volumes are then reassigned, and the tasks
+//! restart on the new node. A move only continues while its client is waiting for it
 //! (docs/decisions/0026-atomic-volume-moves.md).
 //!
-//! The state records only that a volume is moving, with the id and target of the move. If the
-//! leader has no client for a move, because the client disconnected or the leader changed,
-//! [`cleanup`] rolls the move back. The tasks therefore restart no matter which process is killed,
-//! or when. [`cleanup`] also deletes stale copies.
+//! The state records only that a volume is moving, with the id and target of the move. If no client
+//! is waiting for a move, because the client disconnected or the leader changed, [`cleanup`] rolls
+//! the move back. The tasks therefore restart no matter which process is killed, or when.
+//! [`cleanup`] also deletes stale copies.
 
 mod cleanup;
 
@@ -52,9 +52,9 @@ pub(crate) type ProgressStream = BoxStream<'static, Result<pb::MoveVolumesRespon
 pub(crate) struct ActiveMoves {
     /// The ids of the moves that a client is waiting for.
     awaited: Mutex<BTreeSet<RequestId>>,
-    /// Held for reading by each volume removal, and for writing by the start of a move. A removal
-    /// deletes the data before it updates the state, so a copy made at that time would be
-    /// incomplete.
+    /// Prevents a move from starting during a volume removal. Each removal holds a read lock, and
+    /// the start of a move takes the write lock. A removal deletes the data before it updates the
+    /// state, so a move that started in between would copy incomplete data.
     pub(super) removals: RwLock<()>,
 }
 
@@ -64,7 +64,7 @@ impl ActiveMoves {
     }
 }
 
-/// Marks a move as having a waiting client until it is dropped.
+/// A guard that marks a move as having a waiting client. Dropping the guard removes the mark.
 struct MoveGuard {
     moves: Arc<ActiveMoves>,
     id: RequestId,
@@ -174,9 +174,9 @@ impl MoveJob {
         Ok(())
     }
 
-    /// Returns the total size of the volumes. Fails if the target node lacks the space or already
-    /// has data under one of the names. A failed move deletes what it left on the target, and could
-    /// not distinguish that from existing data.
+    /// Returns the total size of the volumes. Fails if the target node lacks the space, or already
+    /// has data under one of the volume names. Existing data is rejected because the cleanup after
+    /// a failed move could not tell it apart from the partial copy, and would delete it.
     async fn check_capacity(&self) -> Result<u64, ApiError> {
         let names = self.volumes.iter().map(|named| named.name.clone()).collect();
         let mut wanted = BTreeMap::from([(self.to.id, pb::UsageWanted { volumes: names, ..Default::default() })]);
@@ -269,7 +269,8 @@ impl MoveJob {
         let _ = self.tell.send(Ok(progress(now, copied, size))).await;
     }
 
-    /// Waits until one of the nodes is marked down. Its connections may hang for longer than that.
+    /// Waits until a source node or the target node is marked down. This detects a lost node sooner
+    /// than waiting for its connection to fail.
     async fn wait_for_node_loss(&self) -> ApiError {
         let nodes: BTreeSet<NodeId> = self.current_nodes().into_values().chain([self.to.id]).collect();
         loop {
@@ -283,8 +284,9 @@ impl MoveJob {
         }
     }
 
-    /// Returns the current node of each volume. Another move may have finished after the request
-    /// was checked, and the old node would then still have a stale copy.
+    /// Returns the current node of each volume, from the latest state. Another move may have
+    /// finished since the request was checked, and the earlier node would then have only a stale
+    /// copy.
     fn current_nodes(&self) -> BTreeMap<NamedId, NodeId> {
         let view = self.control.core.raft.view();
         self.volumes.iter().filter_map(|named| Some((named.id, volume_node(view.named(named.id)?)?))).collect()

@@ -24,7 +24,7 @@ const MAX_BUSY_ADDRESSES: usize = 10_000;
 pub(super) struct SentNetworkView {
     /// The view, except for the peers.
     items: Option<ViewItems>,
-    /// All nodes, including this one. The value is shared between sessions.
+    /// The peer entries of all nodes, including this node. The value is shared between sessions.
     peers: Arc<ViewItems>,
     takes_turnovers: bool,
     /// The log index up to which the view has been evaluated.
@@ -59,8 +59,9 @@ impl Session {
     /// Sends the full network view, or the changes since the last one.
     pub(super) async fn send_network_view(&mut self, look: &ViewRound) -> SessionResult {
         let index = look.index;
-        // View versions only increase. If the state is ahead of this index, those entries wake the
-        // session again once they are routed.
+        // Skip a round that is not newer than the last one, because view versions must only
+        // increase. Nothing is missed: any later entries wake the session again once their events
+        // are routed.
         if self.shown.items.is_some() && index <= self.shown.looked {
             return Ok(());
         }
@@ -76,9 +77,9 @@ impl Session {
         Ok(())
     }
 
-    /// Returns whether the node has been sent all networks of a new task. In the rare case that a
-    /// network is newer, the task is sent in the next round. A node without a node number gets no
-    /// networks at all.
+    /// Returns whether the node has been sent all networks that a new task uses. If not, which is
+    /// rare, the task is held back until the next round. A node without a node number is never sent
+    /// any networks, so this returns true for it.
     pub(super) fn has_sent_networks(&self, assignment: &TaskAssignment) -> bool {
         let Some(shown) = self.shown.items.as_ref().filter(|shown| shown.contains_key(&ViewKey::Own)) else { return true };
         assignment.addresses.iter().all(|has| shown.contains_key(&ViewKey::Network(has.network)))
@@ -101,9 +102,9 @@ impl Session {
         }
     }
 
-    /// Returns the node's tasks that are draining and must not be told to stop yet. While there are
-    /// any, the session is woken when all nodes have applied a newer view, and at the drain
-    /// deadline.
+    /// Returns the node's tasks that are draining and must not be told to stop yet. While such
+    /// tasks exist, the session is woken whenever all nodes have applied a newer view, and at the
+    /// drain deadline.
     pub(super) fn draining_tasks(&mut self, view: &View) -> BTreeSet<TaskId> {
         let mut tasks = view.tasks_on_node(self.handle.node);
         if !tasks.any(|task| task.status.state == TaskState::Running && !task.should_run()) {

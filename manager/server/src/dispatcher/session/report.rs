@@ -12,7 +12,8 @@ const MAX_REPORTED_PORTS: usize = 1_024;
 
 impl Session {
     /// Queues the statuses of the node's own tasks. Statuses of other tasks are dropped, because a
-    /// node must not affect them, but are acknowledged so that they are not resent.
+    /// node must not affect another node's tasks. Dropped statuses are still acknowledged, so that
+    /// the node does not resend them.
     pub(super) fn report(&mut self, report: pb::Report) {
         self.received += report.tasks.len() as u64;
         let view = self.core.raft.view();
@@ -40,7 +41,8 @@ impl Session {
         for text in network.trouble.iter_mut().chain(&mut network.repaired) {
             truncate_text(text, MAX_ERROR_BYTES);
         }
-        // Compare with the previous report first, because it may not be in the state yet.
+        // Compare with this session's previous report if there is one, because that report may not
+        // have reached the state yet.
         let view = self.core.raft.view();
         let known = self.described.as_ref().or_else(|| view.node(node).map(|node| &node.network));
         if known != Some(&network) {
@@ -50,7 +52,7 @@ impl Session {
     }
 }
 
-/// Parses a task report, and truncates its texts to the limits of the state.
+/// Parses a task report, and truncates its text fields to the sizes that the state allows.
 fn parse_report(report: pb::TaskReport) -> Result<(TaskId, TaskStatus), cluster_api::FieldError> {
     let missing = |field: &str| cluster_api::FieldError::new(field, "is missing");
     let task =
