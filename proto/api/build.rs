@@ -1,8 +1,9 @@
 //! Compiles the `.proto` files without `protoc`, and generates the authorization and RPC routing
 //! tables.
 //!
-//! The build fails if a method has no `allow` option, or if a `Control` method has no `place`
-//! option or one that does not match whether it changes state.
+//! The build fails if a method has no `allow` option. It also fails if a `Control` method has no
+//! `place` option, which selects the manager that handles the method, or if that option does not
+//! suit the method (see `check_rpc_target`).
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

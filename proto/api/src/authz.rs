@@ -1,9 +1,9 @@
 //! The authorization layer around every gRPC server. It checks each request against the table in
 //! `callers`, and passes the caller's identity to the handler.
 //!
-//! A node has the lesser of the role in its certificate and its current role in the cluster's
-//! state. Long-running calls are rechecked periodically, and are terminated if the caller loses
-//! access. Requests from unauthenticated clients are limited in size and duration.
+//! A node's certificate and the cluster's state each give it a role, and the less privileged of the
+//! two applies. Long-running calls are rechecked periodically, and are terminated if the caller
+//! loses access. Requests from unauthenticated clients are limited in size and duration.
 
 mod claim;
 mod stream_recheck;
@@ -40,8 +40,8 @@ const MAX_ANONYMOUS_REQUESTS: (usize, usize) = (64, 1_024);
 pub enum CallerStatus {
     /// The node is a member with this role.
     Member(Role),
-    /// The node's certificate is newer than this manager's state. The state has the node in this
-    /// role, or does not have it yet.
+    /// The node's certificate is newer than this manager's copy of the state. The value is the
+    /// node's role in that copy, or `None` if the copy does not contain the node yet.
     NewerCertificate(Option<Role>),
     /// The node's certificate has expired, and the node has already used a newer one.
     Superseded,
@@ -70,7 +70,8 @@ pub enum TokenRef {
     Id(NamedId),
 }
 
-/// A function serves as a lookup that accepts no access tokens.
+/// Lets a plain function act as an [`IdentityLookup`]. The function looks up nodes, and all access
+/// tokens are rejected.
 impl<F: Fn(NodeId, Option<&Identity>) -> CallerStatus + Send + Sync> IdentityLookup for F {
     fn node(&self, node: NodeId, shown: Option<&Identity>) -> CallerStatus {
         self(node, shown)
@@ -148,7 +149,8 @@ where
                     self.inner.call(request.map(|body| Body::new(Limited::new(body, MAX_ANONYMOUS_REQUEST_BYTES).map_err(too_large))));
                 Box::pin(run_with_limits(call, guest))
             }
-            // A caller on the Unix socket has full access as long as the connection is open.
+            // A caller on the Unix socket has full access as long as the connection is open, so its
+            // calls need no periodic recheck.
             Caller { node: None, token: None, .. } => {
                 let call = self.inner.call(request.map(Body::new));
                 Box::pin(async move { Ok(call.await?.map(Body::new)) })
@@ -172,8 +174,9 @@ fn too_large(error: BoxError) -> BoxError {
     status.into()
 }
 
-/// Runs an unauthenticated call until it finishes, times out or is evicted. None of these calls has
-/// a streaming response.
+/// Runs an unauthenticated call until it finishes, times out or is evicted by the concurrency
+/// limiter. The response body needs no limits, because no unauthenticated call has a streaming
+/// response.
 async fn run_with_limits<R, E>(
     call: impl Future<Output = Result<Response<R>, E>>,
     guest: Option<ConnectionSlot>,

@@ -1,7 +1,7 @@
 //! The authenticated caller of a request.
 //!
-//! The authorization layer adds it to each request. A handler that finds none rejects the request,
-//! because it must have bypassed that layer.
+//! The authorization layer attaches a [`Caller`] to each request. If a request has no `Caller`, it
+//! must have bypassed that layer, so the handler rejects it.
 
 use cluster_types::{NamedId, NodeId};
 use tonic::Status;

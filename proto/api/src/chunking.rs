@@ -11,8 +11,8 @@ use prost::Message;
 use crate::pb;
 pub use network::EncodeCache;
 
-/// The size at which a chunk is split. It leaves space for the session stamp and framing, and fits
-/// a spec of the maximum size along with others.
+/// The maximum size of a chunk. It leaves space in the message for the session stamp and framing,
+/// and is large enough to hold a spec of the maximum size plus other items.
 const MAX_CHUNK_BYTES: usize = MAX_MESSAGE_BYTES * 3 / 4;
 /// The maximum amount of a secret's or config's content in one item.
 const MAX_FILE_PART_BYTES: usize = MAX_CHUNK_BYTES / 2;

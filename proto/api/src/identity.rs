@@ -84,7 +84,7 @@ impl Identity {
 
     /// Returns whether the certificate has expired and the node has used a newer one. `newest` is
     /// the expiry time of the newest certificate that the node has used. A superseded certificate
-    /// may be a copy, so it grants nothing.
+    /// grants no access, because whoever presents it may have copied it from the node.
     #[must_use]
     pub fn is_superseded(&self, newest: Timestamp) -> bool {
         self.ended && self.expires_at() < newest
@@ -118,8 +118,8 @@ fn parse_state_version(serial: &[u8]) -> StateVersion {
     StateVersion { incarnation: number(incarnation), index: Version(number(index)) }
 }
 
-/// Returns the only value of an attribute. Returns `None` if there are several, so that a second
-/// name cannot be hidden behind the first.
+/// Returns the value of an attribute that occurs exactly once. Returns `None` if there are several
+/// values, so that a certificate cannot carry a second name that goes unchecked.
 fn single_attribute<'a>(mut attributes: impl Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>) -> Option<&'a str> {
     let first = attributes.next()?;
     if attributes.next().is_some() { None } else { first.as_str().ok() }
@@ -175,8 +175,9 @@ impl Credentials {
         Ok(())
     }
 
-    /// Updates the list of trusted managers in all clones. An older list is ignored. So is an empty
-    /// list, which comes from managers that do not send one.
+    /// Updates the list of trusted managers in all clones. A list that is older than the current
+    /// one is ignored. An empty list is also ignored, because it only means that the manager did
+    /// not send a list.
     pub fn set_managers(&self, managers: &KnownManagers) {
         let mut known = self.managers.write().unwrap_or_else(PoisonError::into_inner);
         if managers.edition >= known.edition && !managers.nodes.is_empty() {

@@ -28,7 +28,8 @@ use tonic::transport::server::Connected;
 use crate::flow_control::MAX_FRAME_BYTES;
 use crate::identity::Identity;
 
-/// The limits of the TLS port. A thousand agents behind one address may reconnect at the same time.
+/// The connection limits of the TLS port. They are high because a thousand agents behind one
+/// address may reconnect at the same time.
 const LIMITS: Limits = Limits {
     handshakes: Some((1_024, 8_192)),
     handshake_timeout: Some(Duration::from_secs(20)),
@@ -38,12 +39,13 @@ const LIMITS: Limits = Limits {
 /// The maximum number of established connections without a certificate, per address and in total. A
 /// joining node uses one.
 const MAX_ANONYMOUS_CONNECTIONS: (usize, usize) = (64, 512);
-/// The maximum lifetime of such a connection. Joining takes a few seconds.
+/// The maximum lifetime of a connection that has no client certificate. This is ample for joining,
+/// which takes a few seconds.
 const ANONYMOUS_CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of established connections that may wait for the server.
 const ACCEPT_QUEUE_LENGTH: usize = 1_024;
-/// The maximum number of concurrent requests on one connection. Each manager forwards all of its
-/// requests to the leader over a single connection.
+/// The maximum number of concurrent requests on one connection. It is high because each manager
+/// forwards all of its requests to the leader over a single connection.
 const MAX_CONCURRENT_STREAMS: u32 = 4_096;
 /// The interval and timeout of the pings that detect half-open connections.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,9 +1,9 @@
-//! Merges several log streams in timestamp order. Agents use it to merge containers, and managers
-//! to merge nodes.
+//! Merges several log streams in timestamp order. Agents use it to merge the logs of containers,
+//! and managers use it to merge the logs of nodes.
 //!
-//! Each stream is already ordered, so the earliest of the streams' next lines comes next. The merge
-//! waits briefly for a stream that has no line ready, but a quiet container does not block the
-//! others. At most one line per stream is buffered.
+//! Each stream is already ordered, so the merge compares the next line of every stream and emits
+//! the earliest. It waits only briefly for a stream that has no line ready, so a quiet container
+//! does not block the others. At most one line per stream is buffered.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -19,8 +19,8 @@ pub trait Timestamped {
     fn at_ns(&self) -> u64;
 }
 
-/// A stream that merges log streams. It ends when all of them have ended. More streams can be added
-/// at any time, even after that.
+/// A stream that merges log streams. It ends when all of its input streams have ended. More input
+/// streams can be added at any time, even after the merged stream has ended.
 pub struct LogMerger<S: Stream> {
     logs: Vec<LogSource<S>>,
     hold: Duration,
@@ -54,7 +54,8 @@ enum Choice {
     NoLine,
 }
 
-/// Chooses the stream with the earliest line, once no idle stream is worth waiting for.
+/// Chooses the stream with the earliest line. If another stream has been idle for less than `hold`,
+/// chooses to wait instead, because that stream may still produce an earlier line.
 fn choose(logs: impl Iterator<Item = SourceState>, hold: Duration) -> Choice {
     let (mut first, mut patience) = (None, Duration::ZERO);
     for (place, next) in logs.enumerate() {
@@ -90,7 +91,8 @@ impl<S: Stream> LogMerger<S> {
     }
 }
 
-// The timer is pinned in its own box, and the streams are never pinned.
+// The merger can be `Unpin`, because the timer is pinned in its own box and the streams are never
+// pinned.
 impl<S: Stream> Unpin for LogMerger<S> {}
 
 impl<S: Stream + Unpin> Stream for LogMerger<S>

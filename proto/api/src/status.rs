@@ -18,7 +18,7 @@ use crate::FieldError;
 const MAX_ERROR_MESSAGE_BYTES: usize = 1_536;
 /// The maximum length of a hint.
 const MAX_HINT_BYTES: usize = 768;
-/// The maximum number of field errors in a status. The next constant limits the length of each.
+/// The maximum number of field errors in a status. `MAX_FIELD_BYTES` limits the length of each one.
 const MAX_FIELDS: usize = 12;
 const MAX_FIELD_BYTES: usize = 256;
 
@@ -158,16 +158,17 @@ impl ApiError {
         Self::new(ApiErrorKind::Denied, code::DENIED, message)
     }
 
-    /// Creates the error for a caller whose node was removed. The agent stops all its containers
-    /// once the managers agree on this.
+    /// Creates the error for a caller whose node was removed. Once the managers agree that the node
+    /// was removed, its agent stops all containers.
     #[must_use]
     pub fn removed() -> Self {
         Self::new(ApiErrorKind::Denied, code::REMOVED, "this node was removed from the cluster")
             .hint("to rejoin, run `cluster leave --force` and then `cluster join` on that node")
     }
 
-    /// Creates the error for an expired certificate whose node has used a newer one. It must differ
-    /// from [`ApiError::removed`], which makes the agent stop its containers.
+    /// Creates the error for a caller that presents an expired certificate although its node has
+    /// already used a newer one. This error must differ from [`ApiError::removed`], because that
+    /// error makes the agent stop its containers.
     #[must_use]
     pub fn superseded() -> Self {
         Self::denied("this certificate has expired, and its node has since used a newer one")
@@ -229,8 +230,8 @@ pub fn leader(status: &Status) -> Option<&str> {
 pub fn is_not_leader(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable => ApiError::from(status).code == code::NO_LEADER,
-        // Domain errors carry an error code. A status without one comes from a port or stream that
-        // has no manager behind it.
+        // An ordinary precondition error always carries one of our error codes. A status without a
+        // code means that no manager is serving this port or stream.
         Code::FailedPrecondition => !status.metadata().contains_key(CODE_KEY),
         _ => false,
     }
@@ -378,7 +379,8 @@ fn default_code(kind: ApiErrorKind) -> &'static str {
         ApiErrorKind::Unavailable => code::UNAVAILABLE,
         ApiErrorKind::Precondition => code::PRECONDITION,
         ApiErrorKind::Timeout => code::TIMEOUT,
-        // An error about a full disk always carries its own code.
+        // A full-disk error always carries an explicit code, so a status without a code must be
+        // about some other limit.
         ApiErrorKind::Full => code::LIMIT,
         ApiErrorKind::Internal => code::INTERNAL,
     }

@@ -41,9 +41,11 @@ struct Timeouts {
     keepalive: Duration,
 }
 
-/// These are short, because the caller usually has other managers to try.
+/// The timeouts for ordinary connections to a manager. They are short, because the caller usually
+/// has other managers to try.
 const FAILOVER_TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(3), keepalive: Duration::from_secs(4) };
-/// A joining node knows only one manager, which may be overloaded.
+/// The timeouts for joining. They are long, because a joining node knows only one manager, and that
+/// manager may be overloaded.
 const JOIN_TIMEOUTS: Timeouts = Timeouts { connect: Duration::from_secs(60), keepalive: Duration::from_secs(60) };
 
 fn provider() -> Arc<CryptoProvider> {
@@ -118,10 +120,10 @@ pub fn connect_pinned(address: &str, root_digest: [u8; 32]) -> Result<Channel, I
     channel(address, pinned_config(root_digest)?, FAILOVER_TIMEOUTS)
 }
 
-/// Like [`connect_pinned`], but waits for a slow manager.
+/// Like [`connect_pinned`], but with longer timeouts that allow for a slow manager.
 ///
 /// # Errors
-/// The address is invalid.
+/// Fails if the address is invalid.
 pub fn connect_to_join(address: &str, root_digest: [u8; 32]) -> Result<Channel, InvalidCredentials> {
     channel(address, pinned_config(root_digest)?, JOIN_TIMEOUTS)
 }

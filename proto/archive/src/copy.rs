@@ -69,7 +69,7 @@ impl PathStat {
     }
 }
 
-/// Where a tar of [`pack`](crate::pack()) comes from.
+/// Describes the file or directory from which [`pack`](crate::pack()) created an archive.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopySource {
     /// The source's name. It is used when the destination is an existing directory.
@@ -106,11 +106,12 @@ fn strip_ownership(dress: &mut FileMetadata) {
     dress.owner = None;
 }
 
-/// Unpacks an archive from [`pack`](crate::pack()) at `path`, by the rules of `docker cp`: into an
-/// existing directory under its own name, and otherwise at `path` itself.
+/// Extracts an archive created by [`pack`](crate::pack()), following the rules of `docker cp`. If
+/// `path` is an existing directory, the source is placed inside it under the source's own name.
+/// Otherwise the source is extracted as `path` itself.
 ///
 /// # Errors
-/// What cannot be written, or is refused, with its path.
+/// Fails if an entry cannot be written or is rejected. The error includes the entry's path.
 pub fn unpack(tar: impl Read, path: &Path, CopySource { name, contents }: &CopySource) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let mut first = tar.first()?;
@@ -124,7 +125,8 @@ pub fn unpack(tar: impl Read, path: &Path, CopySource { name, contents }: &CopyS
         return Unpacker::new(&place, is_new, strip_ownership)?.unpack_all(first, tar).map_err(|error| error_at(&place, error));
     }
     let refused = match first.kind {
-        // The link would give access to an existing file on this side.
+        // Reject a hard link, because it would give access to a file that already exists at the
+        // destination.
         EntryType::Link => Some(io::Error::new(io::ErrorKind::InvalidData, "expected a file, but the archive contains a hard link")),
         _ if !is_there && path.as_os_str().as_encoded_bytes().ends_with(b"/") => Some(rustix::io::Errno::NOENT.into()),
         _ => None,
@@ -134,7 +136,7 @@ pub fn unpack(tar: impl Read, path: &Path, CopySource { name, contents }: &CopyS
     }
     first.path = place.file_name().unwrap_or_default().into();
     let above = place.parent().filter(|above| !above.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Any further entries are ignored.
+    // Only the first entry is extracted. Any further entries are ignored.
     Unpacker::new(above, false, strip_ownership)?.add(&first, &mut tar).map_err(|error| error_at(&place, error))?;
     tar.finish()
 }

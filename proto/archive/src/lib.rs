@@ -3,8 +3,9 @@
 //! containers. Sockets and devices are skipped because they are meaningless on another host.
 //!
 //! Neither the archive nor the directory is trusted. All paths are resolved relative to an open
-//! directory and the kernel rejects any that escape it, even if the tree is modified concurrently.
-//! The caller decides what may be overwritten and checks whether it is in use.
+//! directory, and the kernel rejects any path that escapes that directory, even if the tree is
+//! modified concurrently. The caller must decide which files may be overwritten, and must check
+//! that they are not in use.
 
 pub mod attributes;
 mod copy;

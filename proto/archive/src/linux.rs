@@ -11,7 +11,8 @@ use std::path::Path;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, mknodat, openat, openat2, readlinkat};
 use rustix::io::Errno;
 
-/// A reference to a file that is not open yet. It stays the same file if its name is reused.
+/// An `O_PATH` handle to a file that has not been opened for I/O yet. The handle keeps referring to
+/// the same file even if another file takes over its name.
 pub(crate) struct Handle(File);
 
 impl Handle {
@@ -42,8 +43,8 @@ impl Handle {
         Ok(openat(&self.0, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
     }
 
-    /// Opens a regular file. `descriptors` is this process's `/proc/self/fd`, if the caller had to
-    /// open that before it entered a container.
+    /// Opens a regular file for reading, through `/proc/self/fd`. A caller that has entered a
+    /// container passes that directory in `descriptors`, having opened it before entering.
     pub(crate) fn open_file(&self, descriptors: Option<&File>) -> io::Result<File> {
         let number = self.0.as_raw_fd().to_string();
         match descriptors {

@@ -11,8 +11,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Two changes within one clock tick have the same ctime. Files changed more recently than this get
-/// no fingerprint.
+/// Files that changed more recently than this get no fingerprint. They could change again within
+/// the same clock tick, which would leave their ctime unchanged.
 const CTIME_GRANULARITY: Duration = Duration::from_millis(20);
 /// Like `CTIME_GRANULARITY`, for file systems with a resolution of one or two seconds.
 const COARSE_CTIME_GRANULARITY: Duration = Duration::from_secs(3);
@@ -66,8 +66,9 @@ impl Listing {
         Self(bytes.split(|byte| *byte == 0).filter_map(entry).collect())
     }
 
-    /// Removes everything that has changed since `other` from `copy`, the directory that `other`
-    /// describes.
+    /// Removes outdated files from the directory `copy`. `other` is the earlier listing that
+    /// describes `copy`. A path is removed if it is missing from this listing or has changed since
+    /// `other`.
     ///
     /// # Errors
     /// Fails on an I/O error.

@@ -34,7 +34,7 @@ pub(crate) enum PackMode {
     Volume,
 }
 
-/// Writes `path` as a tar archive in which it is called `name`.
+/// Writes the file or directory at `path` as a tar archive, under the name `name`.
 ///
 /// # Errors
 /// Returns the I/O error, including the path.
@@ -138,8 +138,8 @@ impl<W: Write> Packer<'_, W> {
         let mut header = self.header(what, Some(&file), shown)?;
         let parts = if self.manner == PackMode::Reproducible { vec![(0, what.len())] } else { data_extents(&file, what)? };
         let map = write_sparse_map(&parts, &mut header, what.len());
-        // The `tar` crate writes only the header, because it would copy the content with a small
-        // buffer.
+        // Let the `tar` crate write only the header. We copy the content ourselves, because the
+        // crate would use a small buffer.
         self.tar.append_data(&mut header, shown, io::empty())?;
         let out = self.tar.get_mut();
         out.write_all(&map)?;
@@ -160,8 +160,8 @@ impl<W: Write> Packer<'_, W> {
         out.write_all(&[0; 512][..usize::try_from(padding).unwrap_or_default()])
     }
 
-    /// Returns a PAX record that preserves the path's leading `./`, if that was requested. The
-    /// `tar` crate strips it.
+    /// Returns a PAX record that preserves the path's leading `./`, if the caller asked for that
+    /// prefix. The record is needed because the `tar` crate strips the prefix from the header.
     fn dotted_path_record(&self, key: &str, path: &Path) -> Option<(String, Vec<u8>)> {
         (self.name.as_os_str() == "./").then(|| (key.to_owned(), path.as_os_str().as_bytes().to_vec()))
     }
@@ -222,8 +222,8 @@ pub fn data_extents(file: &File, what: &Metadata) -> io::Result<Vec<(u64, u64)>>
     Ok(parts)
 }
 
-/// Stores the sparse map in the header. Returns the extension blocks for extents that do not fit,
-/// which precede the content.
+/// Stores the sparse map in the header. Returns extension blocks for the extents that do not fit in
+/// the header. The caller must write those blocks before the content.
 fn write_sparse_map(parts: &[(u64, u64)], header: &mut Header, size: u64) -> Vec<u8> {
     let (true, Some(gnu)) = (parts != [(0, size)], header.as_gnu_mut()) else { return Vec::new() };
     gnu.set_real_size(size);

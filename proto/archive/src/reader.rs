@@ -45,8 +45,8 @@ pub(crate) struct Entry {
     pub(crate) size: u64,
 }
 
-/// The metadata of a file. Without an owner or a time, the file keeps the ones that it gets on
-/// extraction.
+/// The metadata of a file. If `owner` or `time` is `None`, the file keeps the owner or time that it
+/// gets when it is created during extraction.
 #[derive(Clone)]
 pub(crate) struct FileMetadata {
     pub(crate) owner: Option<(u32, u32)>,
@@ -55,7 +55,8 @@ pub(crate) struct FileMetadata {
     pub(crate) attributes: Attributes,
 }
 
-/// Values from extension headers, which precede an entry whose header cannot hold them.
+/// Values from extension headers. These headers precede an entry, and hold values that do not fit
+/// in the entry's own header.
 #[derive(Default)]
 struct HeaderExtensions {
     path: Option<Vec<u8>>,
@@ -135,7 +136,7 @@ impl<R: Read> Reader<R> {
         self.rest = stored.checked_next_multiple_of(BLOCK_BYTES as u64).ok_or_else(|| invalid_archive("entry size is too large"))?;
         let owner = |key: &str, known: io::Result<u64>| {
             let id = number(key).or(known.ok()).and_then(|id| u32::try_from(id).ok());
-            // `chown` interprets `u32::MAX` as "do not change".
+            // Reject `u32::MAX`, because `chown` interprets it as "do not change".
             id.filter(|id| *id != u32::MAX).ok_or_else(|| invalid_archive("invalid user or group ID"))
         };
         let attributes = before.facts.iter().filter_map(|(key, value)| {

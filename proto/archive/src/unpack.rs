@@ -64,8 +64,8 @@ pub fn populate_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
     Unpacker::new(folder, true, strip_privileges)?.unpack_all(first, tar)
 }
 
-/// Removes the setuid and setgid bits and all but user attributes. Also drops a zero mtime, which
-/// reproducible archives use in place of a time.
+/// Removes the setuid and setgid bits, and all extended attributes except `user.*`. Also drops an
+/// mtime of zero, which reproducible archives use as a placeholder.
 pub(crate) fn strip_privileges(dress: &mut FileMetadata) {
     dress.mode &= 0o1777;
     dress.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
@@ -96,7 +96,7 @@ impl Unpacker {
     pub(crate) fn new(folder: &Path, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(folder, flags, Mode::empty()).map_err(|error| error_at(folder, error))?.into();
-        // No path can escape `/`, and absolute symlinks are legitimate there.
+        // If the destination is `/`, no path can escape it, so absolute symlinks are allowed.
         let is_chroot = folder == Path::new("/");
         Ok(Self { root, is_chroot, is_new, limit, last: None, folders: Vec::new() })
     }
@@ -128,7 +128,7 @@ impl Unpacker {
         let folder = &*self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
         let read_write = Mode::RUSR | Mode::WUSR;
         match entry.kind {
-            // Device nodes would give access to the host.
+            // Skip device nodes, because they would give access to the host.
             EntryType::Char | EntryType::Block => Ok(()),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -196,8 +196,8 @@ impl Unpacker {
     }
 }
 
-/// Runs an exclusive create. As in other tar tools, an existing file is replaced, but a directory
-/// is not.
+/// Calls `make`, which creates a file and fails if the name is taken. As in other tar tools, an
+/// existing file is then replaced, but an existing directory is not.
 fn create_replacing<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
     match make() {
         Err(Errno::EXIST) => match unlinkat(folder, name, AtFlags::empty()) {

@@ -33,7 +33,7 @@ pub struct BuildInput {
     pub order: pb::BuildOrder,
 }
 
-/// Builds on another node, then names the image in the cluster.
+/// Builds an image on another node, then publishes it in the cluster under the requested names.
 pub async fn build_on_node(
     client: &Client,
     node: &str,

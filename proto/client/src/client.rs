@@ -228,7 +228,8 @@ impl Client {
         Ok(self.tasks_of(service).await?.iter().filter(|view| ended(view)).map(|view| view.task.id).collect())
     }
 
-    /// Returns the ID of the local node, which lists mark, or an empty string if it is unknown.
+    /// Returns the ID of the local node, or an empty string if it is unknown. Node listings use it
+    /// to mark the local node.
     pub async fn local_node_id(&self) -> String {
         let Ok(mut local) = self.local() else { return String::new() };
         call_with_timeout(local.status(pb::StatusRequest {})).await.map(|status| status.node_id).unwrap_or_default()
@@ -281,7 +282,8 @@ pub async fn call_without_timeout<T>(call: impl Future<Output = Result<Response<
     Ok(call.await?.into_inner())
 }
 
-/// Turns the error of a manager that is too old to know the method into an empty response.
+/// Awaits `call`, and returns a response of `None` instead of an error if the manager is too old to
+/// support the method.
 pub(crate) async fn if_supported<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<Option<T>>, Status> {
     match call.await {
         Err(status) if is_unknown_method(&status) => Ok(Response::new(None)),

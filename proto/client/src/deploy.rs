@@ -29,9 +29,9 @@ pub use remove::{plan_removal, remove_stack, remove_volumes};
 pub enum DeployEvent<'a> {
     /// The managers sent a warning that was not part of the plan.
     Warning(&'a str),
-    /// This volume already exists, so the local files are not copied into it.
+    /// The named volume already exists, so the local files are not copied into it.
     VolumeNotInitialized(&'a str),
-    /// This volume of a removed stack keeps its data.
+    /// The named volume was kept, with its data, although its stack was removed.
     VolumeKept(&'a str),
     /// An object that is no longer part of the stack was removed.
     Removed {
@@ -57,7 +57,8 @@ pub type DeployObserver<'a> = &'a (dyn Fn(DeployEvent<'_>) + Sync);
 /// The options that affect a plan.
 #[derive(Debug, Clone, Copy)]
 pub struct PlanOptions {
-    /// Whether to remove the services, networks, secrets and configs that have left the stack.
+    /// Whether to remove the services, networks, secrets and configs that are no longer part of the
+    /// stack.
     pub prune: bool,
     /// When to resolve image tags in external registries.
     pub resolve: pb::Resolve,
@@ -69,7 +70,7 @@ pub struct DeployPlan<'a> {
     client: &'a Client,
     stack: &'a Stack,
     options: PlanOptions,
-    /// The secrets and configs to write, each with whether it already exists.
+    /// The secrets and configs to write. The flag is true if the object already exists.
     files: Vec<(&'a StackFile, bool)>,
     response: pb::DeployStackResponse,
 }
@@ -138,14 +139,16 @@ impl Deployment<'_> {
         health::await_healthy(self.client, self.stack, self.changed.clone(), timeout, observer).await
     }
 
-    /// Ensures that the objects that have left the stack are gone. Call it after a successful wait.
+    /// Ensures that the objects that are no longer part of the stack have been removed. Call this
+    /// after [`Deployment::wait`] has succeeded.
     pub async fn prune(self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         let Some(leftovers) = &self.leftovers else { return Ok(()) };
         prune::prune(self.client, self.stack, leftovers, observer).await
     }
 
-    /// Leaves the rest of the deploy to the managers. If nothing changed, no task has to stop, so
-    /// this prunes right away, which also covers managers that are too old to prune.
+    /// Leaves the rest of the deploy to the managers. If the plan had no steps, no task has to stop
+    /// first, so this prunes right away. That also works with managers that are too old to prune by
+    /// themselves.
     pub async fn detach(self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         if self.has_steps { Ok(()) } else { self.prune(observer).await }
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use cluster_api::pb;
 
-/// How far before the newest line a resumed stream starts. Lines from different hosts are only
-/// roughly ordered, by each host's own clock.
+/// How far before the newest line a resumed stream starts. The overlap is needed because each host
+/// timestamps lines with its own clock, so lines from different hosts are only roughly ordered.
 const RESUME_OVERLAP_MS: u64 = 10_000;
 
 /// The position reached in the log of each task.
@@ -22,8 +22,8 @@ pub struct LogCursor {
 struct TaskPosition {
     at_ns: u64,
     lines: u64,
-    /// After a resume, the number of lines with that timestamp still to be skipped. `None` once the
-    /// log has moved past them.
+    /// After the stream is resumed, the number of duplicate lines with the timestamp `at_ns` that
+    /// must still be skipped. `None` once the log has moved past those lines.
     again: Option<u64>,
 }
 
@@ -45,8 +45,8 @@ impl LogCursor {
         true
     }
 
-    /// Returns the request that resumes the broken stream `asked`, which was first opened at
-    /// `begun_ms`.
+    /// Returns the request that resumes a broken stream. `asked` is the original request, and
+    /// `begun_ms` is the time at which the stream was first opened.
     pub fn resume_request(&mut self, asked: &pb::LogsRequest, begun_ms: u64) -> pb::LogsRequest {
         for mark in self.tasks.values_mut() {
             mark.again = Some(mark.lines);
@@ -55,7 +55,8 @@ impl LogCursor {
         let since = match newest_ms {
             0 if asked.tail.is_none() => return asked.clone(),
             0 => begun_ms,
-            // Lines that `tail` excluded must not appear after the resume.
+            // Do not go back further than `begun_ms`, because that would return older lines that
+            // `tail` excluded.
             newest if asked.tail.is_some() && newest >= begun_ms => begun_ms.max(newest.saturating_sub(RESUME_OVERLAP_MS)),
             newest => newest.saturating_sub(RESUME_OVERLAP_MS),
         };

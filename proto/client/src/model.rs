@@ -33,12 +33,13 @@ pub struct ServiceView {
     pub wanted: u64,
     /// The number of updated tasks that are serving.
     pub updated: u64,
-    /// For a job: the completed and the required number of tasks of its last run.
+    /// For a job, the number of tasks that completed in its last run and the number that had to
+    /// complete.
     pub completions: (u64, u64),
     /// The image of each revision.
     pub images: BTreeMap<Version, String>,
     /// Warnings about ingress ports that are not open on some host, and about network failures on
-    /// the nodes of its tasks.
+    /// the nodes that run the service's tasks.
     pub conflicts: Vec<String>,
     /// The state that the managers reported, or `None` if they are too old to report one.
     pub reported_state: Option<ServiceState>,
@@ -53,9 +54,9 @@ pub struct TaskView {
     pub service_name: String,
     /// The node's hostname, or empty if the task is not assigned yet.
     pub node_hostname: String,
-    /// The image of its template.
+    /// The image in the task's template.
     pub image: String,
-    /// The published ports of its template.
+    /// The published ports in the task's template.
     pub ports: Vec<PublishedPort>,
 }
 

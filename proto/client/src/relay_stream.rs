@@ -33,7 +33,8 @@ pub struct RelayStream {
     /// Whether the node or the manager runs an older version that supports only input and resize
     /// messages.
     pub is_old: bool,
-    /// Describes the effect of a lost connection on the remote side, for the error message.
+    /// Describes what happens on the remote side if the connection is lost. It is used in the error
+    /// message.
     aftermath: &'static str,
     speaker: RelaySender,
     said: Streaming<pb::FromNode>,

@@ -1,8 +1,9 @@
-//! The protocol that installs or removes `cluster` on a host, for `node add`, `init HOST` and `uninstall`.
+//! The protocol that installs or removes `cluster` on a host, for `node add`, `init HOST` and
+//! `uninstall`.
 //!
 //! The client copies the binary to the host over one SSH connection, starts it there, and exchanges
-//! JSON lines with it. The host's side is the crate `cluster-install`. It rolls back every change that
-//! the client has not confirmed when the connection closes.
+//! JSON lines with it. The crate `cluster-install` implements the host's side. When the connection
+//! closes, the host rolls back every change that the client has not confirmed.
 
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ pub enum SetupRequest {
     Keep,
     /// Uninstalls everything except volumes.
     Remove {
-        /// Whether to continue even if the cluster objects or is unreachable.
+        /// Whether to continue even if the cluster rejects the node's removal or is unreachable.
         force: bool,
     },
 }
@@ -51,7 +52,7 @@ pub enum SetupRole {
         token: String,
         /// The address of a manager.
         address: String,
-        /// The address that other nodes reach this one at. It is chosen automatically if empty.
+        /// The address at which other nodes reach this node. If empty, it is chosen automatically.
         advertise: String,
         /// The overlay's UDP port.
         data_port: u32,
@@ -72,7 +73,7 @@ pub struct SshOrigin {
 pub struct NewCluster {
     /// The cluster's name.
     pub name: String,
-    /// The address that other nodes reach this one at.
+    /// The address at which other nodes reach this node.
     pub advertise: String,
     /// The address pool of the networks.
     pub pool: String,
@@ -125,13 +126,13 @@ pub struct ReportLine {
 /// The status of a check or step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepStatus {
-    /// It has passed.
+    /// The check or step passed.
     Ok,
-    /// It was skipped.
+    /// The check or step was skipped.
     Skip,
-    /// It has passed with a warning.
+    /// The check or step passed with a warning.
     Warn,
-    /// It has failed.
+    /// The check or step failed.
     Fail,
 }
 
@@ -144,8 +145,8 @@ pub struct HostState {
     pub node: String,
     /// Whether the host was already a member, so that nothing had to be done.
     pub was_member: bool,
-    /// The cluster's name. This and the next two fields are what `init` reports for a first
-    /// manager.
+    /// The cluster's name. This field, `address` and `reason` hold the result of `init` on a
+    /// cluster's first manager.
     pub cluster: String,
     /// The advertised address of a first manager.
     pub address: String,
@@ -157,7 +158,7 @@ pub struct HostState {
 }
 
 impl ReportLine {
-    /// Creates the line of a check or a step.
+    /// Creates the report line for a check or step.
     pub fn new(word: StepStatus, check: &str, result: impl Into<String>) -> Self {
         Self { word, check: check.to_owned(), result: result.into() }
     }
@@ -195,12 +196,12 @@ impl From<RemoteFailure> for Failure {
     }
 }
 
-/// Which build runs here.
+/// Identifies the binary that a host is running.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunningBinary {
     /// The SHA-256 of the binary.
     pub digest: String,
-    /// Why the last one that came was given up; empty when none was.
+    /// The reason that the last upgrade was rolled back, or empty if it was not.
     pub trouble: String,
 }
 

@@ -1,5 +1,6 @@
-//! Changes to a service: updates, scaling, rollbacks and actions on a rollout. Each returns as soon
-//! as the managers have accepted the change, with the goal to pass to [`crate::wait::wait`].
+//! Changes to a service: updates, scaling, rollbacks and actions on a rollout. Each function
+//! returns as soon as the managers have accepted the change. Its result includes a goal, which the
+//! caller can pass to [`crate::wait::wait`].
 
 use cluster_api::pb;
 use cluster_types::{Revision, ServiceMode, ServiceSpec, Version};
@@ -25,7 +26,7 @@ pub struct UpdateOptions<'a> {
 /// A change that the managers have accepted.
 #[derive(Debug, Clone)]
 pub struct Accepted {
-    /// What to wait for.
+    /// The goal to wait for until the change has taken effect.
     pub goal: WaitGoal,
     /// The number of replicas before the change, or 0 for a global service.
     pub previous_replicas: u64,
@@ -36,7 +37,7 @@ pub struct Accepted {
 /// A rollback that the managers have accepted.
 #[derive(Debug, Clone)]
 pub struct RollbackStarted {
-    /// What to wait for.
+    /// The goal to wait for until the rollback has taken effect.
     pub goal: WaitGoal,
     /// The revision before the rollback.
     pub from: Option<Revision>,
@@ -52,7 +53,8 @@ pub async fn update_spec(
     how: UpdateOptions<'_>,
     edit: impl Fn(&ServiceSpec) -> Result<ServiceSpec, Failure>,
 ) -> Result<Accepted, Failure> {
-    // If a version is expected, only that version may be changed, so a conflict is final.
+    // If the caller expects a specific version, do not retry after a conflict, because only that
+    // version may be changed.
     let mut tries = if how.check.is_some() { 1 } else { MAX_ATTEMPTS };
     loop {
         let service = client.one::<ServiceView>(reference).await?;
@@ -78,7 +80,8 @@ pub async fn update_spec(
     }
 }
 
-/// Returns the goal of a change. It compares the specs that the managers stored, because a tag may
+/// Returns the goal to wait for after a change. To decide whether tasks will be replaced, it
+/// compares the specs that the managers stored instead of the submitted spec, because a tag may
 /// resolve to the same digest as before.
 fn goal_of_change(before: &ServiceView, after: &ServiceView) -> WaitGoal {
     let replaces_tasks = after.spec().task != before.spec().task || after.spec().ports != before.spec().ports;
@@ -139,7 +142,8 @@ pub async fn steer(client: &Client, reference: &str, how: pb::Steer) -> Result<S
     }
 }
 
-/// Returns the goal of the service's current update. Earlier failures do not count toward it.
+/// Returns the goal for waiting on the service's current update. Tasks that have already ended are
+/// not counted as failures of that update.
 pub async fn current_update_goal(client: &Client, view: &ServiceView) -> Result<WaitGoal, Failure> {
     let update = view.service.update.as_ref();
     Ok(WaitGoal {

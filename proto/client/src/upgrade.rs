@@ -43,8 +43,8 @@ pub enum UpgradeEvent<'a> {
 /// Receives the events of an upgrade.
 pub type UpgradeObserver<'a> = &'a (dyn Fn(UpgradeEvent<'_>) + Sync);
 
-/// Upgrades the given nodes, or all nodes if none is given, and returns their number. Stops at the
-/// first node that does not become healthy.
+/// Upgrades the given nodes, or all nodes if none is given, and returns the number of nodes. Stops
+/// at the first node that does not become healthy.
 pub async fn upgrade(client: &Client, references: &[String], binaries: &Binaries, observer: UpgradeObserver<'_>) -> Result<usize, Failure> {
     let mut nodes = if references.is_empty() { client.all().await? } else { Vec::new() };
     for reference in references {
@@ -64,8 +64,8 @@ pub async fn upgrade(client: &Client, references: &[String], binaries: &Binaries
     Ok(count)
 }
 
-/// Returns the sort key for the upgrade. Workers go first, so that a bad version fails there. The
-/// leader goes last, so that leadership changes only once.
+/// Returns the sort key for the upgrade. Workers go first, so that a bad version fails before it
+/// reaches a manager. The leader goes last, so that leadership changes only once.
 fn upgrade_order(view: &NodeView) -> (bool, bool, String) {
     (view.leader, view.node.is_manager(), view.node.description.hostname.clone())
 }

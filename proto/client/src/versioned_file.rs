@@ -50,7 +50,8 @@ pub struct VersionedFileView<K> {
     pub values: VersionedFile,
     /// The size of each version.
     pub sizes: Vec<u64>,
-    /// The services that use it, each with its version number.
+    /// The services that use this secret or config, each with the number of the version that it
+    /// uses.
     pub users: Vec<(String, u64)>,
     noun: PhantomData<K>,
 }

@@ -19,24 +19,25 @@ use crate::client::if_supported;
 use crate::{Client, Exit, Failure, ServiceView, TaskView, service_from_response};
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 
-/// How long the goal must hold before it counts, so that a container that exits immediately is not
-/// a success.
+/// How long the goal must remain reached before the wait succeeds. This keeps a container that
+/// exits immediately from counting as a success.
 const STABLE_PERIOD: Duration = Duration::from_millis(500);
 /// The delay after a change notification, so that a burst of changes causes only one poll.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
-/// The interval of polls without a notification, in case one was missed.
+/// The interval at which the service is polled even without a change notification, in case a
+/// notification was missed.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval of heartbeat events.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The progress of a wait. The first field of each event about one service is its name.
+/// The progress of a wait. In events about one service, the first field is the service's name.
 #[derive(Debug, Clone, Copy)]
 pub enum WaitEvent<'a> {
     /// The wait for these goals has started.
     Started(&'a [WaitGoal]),
     /// A service was polled.
     Progress(&'a str, &'a ProgressUpdate),
-    /// A service is still being waited for after this time.
+    /// The wait for a service is still in progress. The last field is the time elapsed so far.
     Heartbeat(&'a str, &'a ProgressUpdate, Duration),
     /// The wait for a service succeeded, with a final message and an optional next step.
     Succeeded(&'a str, &'a str, Option<&'a str>),
@@ -47,8 +48,8 @@ pub enum WaitEvent<'a> {
 /// Receives the events of a wait.
 pub type WaitObserver<'a> = &'a (dyn Fn(WaitEvent<'_>) + Sync);
 
-/// Waits for all goals concurrently, for at most `timeout`. Once all have finished, returns the
-/// earliest error, because later ones may only be its consequences.
+/// Waits for all goals concurrently, for at most `timeout`. Once all waits have finished, returns
+/// the earliest error, because later errors may only be consequences of the first.
 pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
     observer(WaitEvent::Started(&goals));
     let awaited = &Mutex::new(goals.iter().map(|goal| goal.name.clone()).collect());
@@ -146,8 +147,8 @@ impl Waiter<'_> {
         }
     }
 
-    /// Fetches the service, its tasks and the managers' report, which older managers do not have.
-    /// The tasks come last, so that they include those that explain the report.
+    /// Fetches the service, its tasks and the rollout report. Older managers provide no report. The
+    /// tasks are fetched last, so that the list includes every task that the report is based on.
     async fn fetch(&self, name: &str, elapsed: Duration) -> Result<(ServiceView, Vec<TaskView>, Option<RolloutReport>), Failure> {
         let request = pb::GetRolloutRequest { reference: name.to_owned(), scope: Some((&self.progress.scope(elapsed)).into()) };
         let (service, report) = match self.client.read(if_supported(self.client.control().get_rollout(request))).await? {

@@ -1,7 +1,7 @@
 //! Limits the connections and requests of unauthenticated clients, per address and in total.
 //!
-//! A new one is always admitted, and the oldest is evicted to make space. A host that floods a
-//! port therefore blocks only itself.
+//! A new connection or request is always admitted. If that exceeds a limit, the oldest one is
+//! evicted to make space. A host that floods a port therefore blocks only itself.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};

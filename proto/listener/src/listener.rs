@@ -137,7 +137,8 @@ impl Admission {
         tokio::select! {
             biased;
             () = evicted => Err(io::Error::new(io::ErrorKind::ConnectionAborted, "too many concurrent handshakes")),
-            // A timeout that is too large for the clock never expires.
+            // Without a limit we pass `Duration::MAX`, which is too large for the clock and
+            // therefore never expires.
             finished = timeout(limit.unwrap_or(Duration::MAX), handshake) => finished?,
         }
     }

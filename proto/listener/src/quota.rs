@@ -28,8 +28,9 @@ impl<K: Eq + Hash> ClientQuota<K> {
         Arc::new(Self { per_client, total: Arc::new(Semaphore::new(total)), counts: Mutex::default() })
     }
 
-    /// Acquires a permit for a new connection, or returns `None` if a limit has been reached.
-    /// `client` is not called at the total limit, so rejecting a flood is cheap.
+    /// Acquires a permit for a new connection, or returns `None` if a limit has been reached. The
+    /// `client` closure is not called once the total limit is reached, so rejecting a flood of
+    /// connections is cheap.
     pub fn try_acquire(self: &Arc<Self>, client: impl FnOnce() -> K) -> Option<QuotaPermit<K>>
     where
         K: Clone,

@@ -33,7 +33,7 @@ pub enum InvalidDigest {
     /// The text is not a digest of any supported algorithm.
     #[error("invalid digest `{0}`: expected `sha256:` with 64 or `sha512:` with 128 lowercase hexadecimal digits")]
     Malformed(String),
-    /// The text is not a SHA-256 digest, and no other algorithm is allowed in its place.
+    /// The text is not a SHA-256 digest, in a context that allows only SHA-256.
     #[error("`{0}` is not a sha256 digest")]
     NotSha256(String),
 }

@@ -1,7 +1,8 @@
 //! The OCI image format: content digests, manifests and indexes.
 //!
 //! This crate only parses. The registry and the image store apply their own limits and rules to the
-//! result, because one stores any artifact and the other accepts only images that it can run.
+//! result, because the registry stores any artifact, while the image store accepts only images that
+//! can be run.
 
 mod digest;
 mod manifest;

@@ -1,7 +1,7 @@
 //! Parses the JSON of OCI and Docker manifests and indexes.
 //!
 //! A caller chooses the fields that it needs, and all others are skipped without being checked. A
-//! malformed field therefore fails only the callers that use it.
+//! malformed field therefore causes an error only for the callers that use that field.
 
 use std::collections::BTreeMap;
 

@@ -47,8 +47,9 @@ impl SyncItem for TaskAssignment {
     }
 }
 
-/// Orders the messages that a node receives. An agent rejects a lower incarnation or term, and
-/// resynchronizes after a gap in the sequence.
+/// The position of an assignment message in the order of all such messages to a node. An agent
+/// rejects a message with a lower incarnation or term than it has already seen, and resynchronizes
+/// after a gap in the sequence numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct SessionStamp {
     /// The cluster's incarnation, which increases with each recovery from quorum loss.

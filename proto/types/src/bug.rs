@@ -31,7 +31,7 @@ bugs! {
     AckBeforeSync,
     /// A new leader uses its own clock, even if it is behind the previous leader's timestamps.
     TimeGoesBack,
-    /// The leader loop plans again while the outcome of its last plan is unknown.
+    /// The leader loop computes a new plan while the outcome of its previous plan is still unknown.
     DecidesAgain,
     /// The leader loop drops events when many arrive at once.
     ForgetsEvents,
@@ -63,7 +63,7 @@ bugs! {
     DrainSkipped,
     /// A restart does not wait for its delay.
     RestartDelayLost,
-    /// A pass skips services whose tasks have exited.
+    /// A planning pass skips services whose tasks have exited.
     ForgetsService,
     /// An update replaces all slots at once.
     ParallelismIgnored,
@@ -77,7 +77,7 @@ bugs! {
     StartsAgain,
     /// An agent acts on assignments before it has saved them.
     ActsBeforeSaved,
-    /// An agent keeps tasks that are missing from a new full set.
+    /// An agent keeps tasks that are missing from a new full set of assignments.
     SupersededKept,
     /// The last change of a stack deployment is lost.
     DeployCutShort,
@@ -89,7 +89,7 @@ bugs! {
     AheadStays,
     /// A node can change the content of an image that a user pushed.
     NodeBelieved,
-    /// A volume is reassigned to a node with free capacity, without its data.
+    /// A volume is reassigned to another node that has free capacity, but its data is left behind.
     VolumeMoves,
     /// Removing a container also removes its volumes.
     VolumeGoesWithTask,
@@ -101,7 +101,7 @@ bugs! {
     OldCopyStays,
     /// Tasks do not wait for their service's dependencies.
     DependencyIgnored,
-    /// A sidecar keeps running after its network parent has exited.
+    /// A sidecar keeps running after the task whose network namespace it shares has exited.
     SidecarStays,
     ;
     /// The log reports entries as durable before it has written them.

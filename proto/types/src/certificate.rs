@@ -11,8 +11,9 @@ use crate::{Payload, Timestamp};
 
 /// The path prefix under which every host responds to HTTP-01 challenges.
 pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
-/// The challenge token to which a host responds with its node id. The leader uses it to check that
-/// a name points to the cluster before it starts a real challenge.
+/// A reserved challenge token. A host responds to a request for this token with its node id. The
+/// leader requests it to check that a domain name points to the cluster before it starts a real
+/// challenge.
 pub const SELF_CHECK_TOKEN: &str = "cluster-node";
 
 /// The certificate state of one domain name.
@@ -25,7 +26,8 @@ pub struct Certificate {
     pub order: Option<AcmeOrder>,
     /// The backoff after failed attempts.
     pub setback: Option<OrderBackoff>,
-    /// The challenge type to try next: the last one that worked, or the other one after a failure.
+    /// The challenge type to try next. This is the type that last succeeded, or the alternative
+    /// type after a failure.
     pub proof: ChallengeType,
 }
 

@@ -32,8 +32,8 @@ pub struct Entry {
 pub enum EntryMode {
     /// Applies all changes or none. Used for user requests.
     Atomic,
-    /// Applies each change independently. Used for plans and status reports, which are recomputed
-    /// anyway.
+    /// Applies each change independently. Used for the leader's plans and for status reports, where
+    /// a rejected change is harmless because it is computed again later.
     Each,
 }
 
@@ -43,10 +43,10 @@ pub enum EntryMode {
 pub enum Change {
     /// Creates an object. Rejected if its id, or a service's name, is already in use.
     Create(Object),
-    /// Replaces an object that is at version `expect`. A service may have changed since that
-    /// version, as long as its spec has not. For services and nodes only the spec is replaced; for
-    /// the cluster, the whole object. Tasks change only through steps, and a service's name never
-    /// changes.
+    /// Replaces an object, provided that it is still at version `expect`. A service may be at a
+    /// later version, as long as its spec has not changed since `expect`. For services and nodes,
+    /// only the spec is replaced. The cluster object is replaced as a whole. Tasks change only
+    /// through steps, and a service's name never changes.
     Update {
         /// The new content.
         object: Object,
@@ -82,9 +82,10 @@ pub enum TaskStep {
     /// volumes is on another node. A task of a global service is bound to its node from state `New`
     /// and can be assigned only to that node.
     Assign(NodeId, Vec<TaskAddress>, GenericGrant),
-    /// Records why the task cannot run on the node that it or its volumes are bound to, and sets
-    /// the state `Pending`. Rejected if the task is already assigned. Tasks that could run on any
-    /// node share one reason instead; see [`ServiceStep::Unplaced`].
+    /// Records why a task that is bound to one node, directly or through its volumes, cannot run
+    /// there, and sets the state `Pending`. Rejected if the task is already assigned. For tasks
+    /// that are not bound to a node, the reason is recorded on the service instead; see
+    /// [`ServiceStep::Unplaced`].
     Explain(String),
     /// Advances the desired state and clears `not_before`. Rejected if the desired state would move
     /// backward.
@@ -98,14 +99,15 @@ pub enum TaskStep {
     Report(NodeId, TaskStatus),
     /// Sets the state `Orphaned`, because the task's node has been down for too long.
     Orphan,
-    /// Sets or clears the mark that a rebalance puts on a task to move it. Setting it is rejected
-    /// if the task is being shut down.
+    /// Marks the task to be moved to another node by a rebalance, or clears that mark. Marking is
+    /// rejected if the task is being shut down.
     Relocate(bool),
     /// Sets the task's volumes before it is assigned. Rejected if the task is already assigned or a
     /// volume does not exist.
     Volumes(TaskVolumes),
-    /// Sets the task's network parent before it is assigned to the parent's node. Rejected if the
-    /// task is already assigned.
+    /// Sets the task's network parent, which is the task whose network namespace it will share.
+    /// This step precedes the assignment to the parent's node, and is rejected if the task is
+    /// already assigned.
     Beside(TaskId),
 }
 
@@ -129,7 +131,8 @@ pub enum NodeStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum ServiceStep {
-    /// Sets the update status. Rejected if its target is no longer the service's spec version.
+    /// Sets the update status. Rejected if the spec version that the update targets is no longer
+    /// the service's current one.
     Update(UpdateStatus),
     /// Sets the allocated virtual IPs and ports. Rejected if another service has one of them, or an
     /// address is outside the blocks reserved for services.
@@ -161,8 +164,8 @@ pub enum ServiceStep {
         /// The author and message of the change.
         author: Author,
     },
-    /// Records the result of a canary analysis. Rejected if these canaries are no longer waiting
-    /// for promotion.
+    /// Records the result of a canary analysis. Rejected if the canaries of the update to `target`
+    /// are no longer waiting for promotion.
     Judge {
         /// The spec version of the update.
         target: Version,
@@ -177,15 +180,16 @@ pub enum ServiceStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NetworkStep {
     /// Assigns an address block to an owner. Rejected if the block already has an owner or does not
-    /// exist, or if the node no longer exists or has reached its lease limit.
+    /// exist. If the owner is a node, the step is also rejected if that node no longer exists or
+    /// has reached its lease limit.
     Claim(u32, BlockOwner),
     /// Frees an address block. Rejected while one of its addresses is in use or it is leased to an
     /// existing node.
     Release(u32),
     /// Ends a node's lease of an address block. Does nothing if the node has no such lease.
     TakeBack(NodeId, u64),
-    /// Replaces all DNS names in the blocks leased to a node. Names for other addresses are
-    /// ignored.
+    /// Replaces all DNS names in the address blocks leased to a node. Names whose addresses are
+    /// outside those blocks are ignored.
     Names(NodeId, crate::LeasedNames),
 }
 
@@ -202,7 +206,8 @@ pub enum NamedStep {
         /// The content.
         data: Payload,
     },
-    /// Records which node stores a volume's data. Rejected while another existing node stores it.
+    /// Records which node stores a volume's data. Rejected if the data is already on another node
+    /// that still exists.
     Place(NodeId),
     /// Advances the migration of a volume to another node. Rejected if the step is invalid or a
     /// task still uses the data that must move.

@@ -27,12 +27,13 @@ pub struct Cluster {
     pub join: JoinSecrets,
     /// The pool from which addresses are allocated.
     pub network: NetworkPool,
-    /// The addresses of the managers that the last recovery dropped. They are kept because one of
-    /// those managers may have been recovered separately.
+    /// The addresses of the managers that the last recovery from quorum loss removed. They are kept
+    /// because someone may have run a separate recovery on one of those managers, which would split
+    /// the cluster.
     #[serde(default)]
     pub given_up: Vec<SocketAddr>,
-    /// The managers' encryption at rest. `None` in a cluster that predates encryption, as long as
-    /// it can still be downgraded.
+    /// The settings for encryption at rest on managers. This is `None` in a cluster that was
+    /// created before encryption existed, for as long as that cluster can still be downgraded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealing: Option<EncryptionConfig>,
     /// How long a node may be unresponsive before it is marked down. If unset, the timeout depends

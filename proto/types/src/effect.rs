@@ -17,7 +17,8 @@ impl TaskStep {
                 task.generic.clone_from(generic);
                 task.status = status(TaskState::Assigned, "has a node");
             }
-            // Repeating the same explanation changes nothing, not even the timestamp.
+            // If the task is already pending for the same reason, leave its status and timestamp
+            // unchanged.
             Self::Explain(error) if task.status.state == TaskState::Pending && task.status.error.as_ref() == Some(error) => {}
             Self::Explain(error) => {
                 task.status = TaskStatus { error: Some(error.clone()), ..status(TaskState::Pending, "waits for a node") };

@@ -30,7 +30,7 @@ pub struct EndpointDelta {
 pub struct ViewUpdate {
     /// The items that are sent in full.
     pub items: SyncUpdate<ViewItem>,
-    /// The endpoint deltas of the other services.
+    /// The endpoint deltas for services that are not sent in full.
     pub turnovers: Vec<EndpointDelta>,
 }
 

@@ -48,8 +48,8 @@ impl FormatVersion {
     /// DNS names in leased address blocks.
     pub const LEASED_NAMES: Self = Self(14);
     /// The cluster's node timeout, image platforms, and registry credentials with a token server or
-    /// credential helper. Nodes that support this format also transfer the data of running
-    /// containers to new anonymous volumes, and as managers they prune stacks.
+    /// credential helper. This version also signals two behaviors: nodes can transfer the data of
+    /// running containers to new anonymous volumes, and managers can prune stacks.
     pub const SERVERS: Self = Self(15);
     /// The newest format that this binary supports.
     pub const NEWEST: Self = Self::SERVERS;
@@ -70,7 +70,8 @@ impl Change {
             Self::Remove { key: ObjectKey::Named(_), .. } => FormatVersion::NAMED,
             Self::Named(_, NamedStep::Move(_)) => FormatVersion::VOLUME_MOVES,
             Self::Named(_, NamedStep::Place(_)) | Self::Task(_, TaskStep::Volumes(_)) => FormatVersion::VOLUMES,
-            // Older binaries do not send empty contents to nodes.
+            // Older binaries do not send empty contents to nodes, so writing empty data requires a
+            // newer format.
             Self::Named(_, NamedStep::Write { data, .. }) if data.bytes().is_empty() => FormatVersion::SEEDED_VOLUMES,
             Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => FormatVersion::SECRETS,
             Self::Task(_, TaskStep::Beside(_)) => FormatVersion::SIDECARS,
@@ -128,8 +129,9 @@ impl Named {
 }
 
 impl Cluster {
-    /// Returns the format that a node must support to read this object. Once encryption is recorded
-    /// here, an older binary cannot be a manager, so every manager can read encrypted data.
+    /// Returns the format that a node must support to read this object. Enabling encryption raises
+    /// the format. That prevents older binaries from being managers, so every manager can read the
+    /// encrypted data.
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match (self.node_timeout, &self.sealing) {

@@ -38,7 +38,8 @@ pub struct HealthSpec {
     pub retries: Option<u32>,
     /// The period after startup in which failures are not counted.
     pub start_period: Option<Duration>,
-    /// The interval until the first success or the end of the start period.
+    /// The interval between probes during startup. It applies until the first probe succeeds or the
+    /// start period ends.
     pub start_interval: Option<Duration>,
 }
 
@@ -56,7 +57,8 @@ pub struct HealthCheck {
     pub retries: u32,
     /// The period after startup in which failures are not counted.
     pub start_period: Duration,
-    /// The interval until the first success or the end of the start period.
+    /// The interval between probes during startup. It applies until the first probe succeeds or the
+    /// start period ends.
     pub start_interval: Duration,
 }
 
@@ -91,7 +93,7 @@ impl HealthSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthState {
-    /// No probe has passed yet, and not enough have failed.
+    /// No probe has passed yet, and the number of failures is still below the limit.
     #[default]
     Starting,
     /// The last counted probe passed.

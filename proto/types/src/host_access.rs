@@ -160,7 +160,8 @@ impl SecurityOption {
             ("seccomp", "unconfined") => Self::Protection(Protection::Seccomp, false),
             ("seccomp", "builtin") => Self::Protection(Protection::Seccomp, true),
             ("systempaths", "unconfined") => Self::Protection(Protection::Paths, false),
-            // Containers are not confined by AppArmor or SELinux.
+            // Containers are never confined by AppArmor or SELinux, so disabling either has no
+            // effect.
             ("apparmor", "unconfined") | ("label", "disable") => Self::NoEffect,
             ("apparmor" | "label", _) => Self::Unsupported,
             _ => return None,

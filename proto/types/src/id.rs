@@ -87,8 +87,9 @@ impl<K> Id<K> {
         self.to_string()[..12].to_owned()
     }
 
-    /// Returns whether `text` is this id or a prefix that is at least as long as [`Id::short`]. A
-    /// shorter prefix could be the name of another object.
+    /// Returns whether `text` is this id, or a prefix of it that is at least as long as
+    /// [`Id::short`]. Shorter prefixes are not accepted, because they could also be the name of
+    /// another object.
     #[must_use]
     pub fn matches_text(self, text: &str) -> bool {
         let whole = self.to_string();

@@ -39,22 +39,23 @@ pub struct JobStatus {
     pub started: Timestamp,
     /// The end time of the current run.
     pub ended: Option<Timestamp>,
-    /// The last spec version that was evaluated. A different version may start a new run.
+    /// The spec version of the service that the orchestrator last evaluated. If the service has a
+    /// different spec version, a new run may start.
     pub cause: u64,
     /// The time of the next scheduled run.
     pub next: Option<Timestamp>,
     /// Previous runs, oldest first, up to `limits::JOB_RUN_HISTORY`.
     pub runs: Vec<JobRun>,
-    /// The number of tasks that must complete in the current run. For a global job, it tracks the
-    /// set of nodes until the run ends.
+    /// The number of tasks that must complete in the current run. For a global job, this number
+    /// follows changes to the set of nodes until the run ends.
     #[serde(default)]
     pub wanted: u64,
-    /// The number of completed tasks that have been recorded. While the run is active, this
-    /// excludes completed tasks whose slots are not yet in `settled`.
+    /// The number of completed tasks that have been counted so far. While the run is active, a
+    /// completed task is not counted until its slot has been added to `settled`.
     #[serde(default)]
     pub completed: u64,
-    /// For a replicated job, the slots that have completed or permanently failed in this run. Their
-    /// tasks can be removed without losing that information.
+    /// For a replicated job, the slots that have completed or permanently failed in this run.
+    /// Because these slots are recorded here, their tasks can be removed.
     #[serde(default)]
     pub settled: SlotRanges,
 }

@@ -20,14 +20,15 @@ pub const MAX_NAME_LENGTH: usize = 63;
 pub const MAX_REPLICAS: u64 = 100_000;
 /// The number of finished tasks kept for each slot (Swarm's task history limit).
 pub const TASK_HISTORY: usize = 5;
-/// The maximum for a restart policy's `max_attempts`, where 0 means unlimited. Counting attempts
-/// requires keeping that many finished tasks per slot.
+/// The largest allowed value of a restart policy's `max_attempts` (a value of 0 means unlimited
+/// attempts). The limit exists because attempts are counted by keeping that many finished tasks per
+/// slot.
 pub const MAX_RESTART_ATTEMPTS: u64 = 100;
-/// The maximum delay, window or grace period in a spec: one year. Adding it to a timestamp never
-/// overflows.
+/// The maximum delay, window or grace period in a spec: one year. This is small enough that adding
+/// it to a timestamp never overflows.
 pub const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// The maximum memory limit or reservation (64 TiB). The total over all tasks of a service still
-/// fits in 64 bits.
+/// The maximum memory limit or reservation (64 TiB). This is small enough that the total over all
+/// tasks of a service fits in 64 bits.
 pub const MAX_MEMORY_BYTES: u64 = 64 << 40;
 /// The maximum CPU limit or reservation, in billionths of a CPU (10,000 CPUs).
 pub const MAX_NANO_CPUS: u64 = 10_000 * 1_000_000_000;
@@ -54,8 +55,8 @@ pub const MAX_ERROR_BYTES: usize = 2_048;
 pub const REVISION_HISTORY: usize = 10;
 /// The number of past runs kept for a scheduled job.
 pub const JOB_RUN_HISTORY: usize = 10;
-/// The number of finished tasks kept for each job, in addition to those of slots that are still
-/// active.
+/// The number of finished tasks kept for each job. Finished tasks in slots that are still active
+/// are kept in addition.
 pub const JOB_TASK_HISTORY: usize = 20;
 /// The maximum length of a cron expression.
 pub const MAX_CRON_BYTES: usize = 256;

@@ -149,7 +149,8 @@ impl LogDestination {
             ("udp", _) => Transport::Udp,
             ("tcp", _) => Transport::Tcp,
             ("unixgram", _) => Transport::Datagram,
-            // A syslog server listens on a datagram socket.
+            // No default transport is given for syslog. A syslog server listens on a datagram
+            // socket, so `unix://` means a datagram socket in this case.
             ("unix", None) => Transport::Datagram,
             ("unix", Some(_)) => Transport::Stream,
             ("tls" | "tcp+tls", _) => return Err(format!("`{text}`: TLS is not supported yet")),

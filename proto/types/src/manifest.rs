@@ -30,12 +30,12 @@ pub struct Manifest {
     pub subject: Option<String>,
     /// The artifact type, if the manifest is not an image.
     pub artifact_type: Option<String>,
-    /// The node that added the manifest without a user's authorization. That node may also delete
-    /// it without one.
+    /// Set if a node added the manifest without a user's authorization. That node may also delete
+    /// the manifest without a user's authorization.
     #[serde(default)]
     pub node: Option<NodeId>,
     /// The external repository from which the manifest was mirrored, such as
-    /// `docker.io/library/nginx`. It can be fetched from there again.
+    /// `docker.io/library/nginx`. The manifest can be fetched from that repository again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<String>,
 }
@@ -73,9 +73,10 @@ pub struct Blob {
 pub struct Tag {
     /// The digest of a manifest in the same repository.
     pub digest: String,
-    /// The node that set the tag without a user's authorization. Such an unverified tag resolves
-    /// only in references that name the cluster registry explicitly. Otherwise a compromised host
-    /// could make other hosts run its image as `nginx`.
+    /// Set if a node created the tag without a user's authorization, which makes the tag
+    /// unverified. An unverified tag is used only for image references that name the cluster
+    /// registry explicitly. Otherwise a compromised host could tag its own image as `nginx` and
+    /// make other hosts run it.
     pub node: Option<NodeId>,
 }
 

@@ -152,8 +152,9 @@ impl Network {
     }
 }
 
-/// Returns the container names that may be published to other hosts. The number is limited, and
-/// names with a dot are excluded so that a compromised node cannot hijack an external domain name.
+/// Returns the container names that may be published to other hosts. Only a limited number of names
+/// is returned. Names that contain a dot are excluded, so that a compromised node cannot hijack an
+/// external domain name.
 pub fn publishable_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let is_label =
         |name: &&String| (1..=63).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
@@ -181,9 +182,9 @@ pub struct NetworkPool {
 }
 
 impl NetworkPool {
-    /// Returns the default pool of `init`. It avoids the default networks of the large clouds,
-    /// Docker, Podman and Kubernetes. It has capacity for 118 networks of 2,048 addresses, each on
-    /// up to 63 nodes, and its default network can span 255 nodes.
+    /// Returns the pool that `init` uses by default. The range avoids the default networks of the
+    /// large clouds, Docker, Podman and Kubernetes. It has capacity for 118 networks of 2,048
+    /// addresses, each of which can span up to 63 nodes. The default network can span 255 nodes.
     #[must_use]
     pub fn for_new_cluster() -> Self {
         let pool = Subnet::containing(Ipv4Addr::new(10, 84, 0, 0), 14);

@@ -100,8 +100,8 @@ pub struct ServiceView {
     pub mode: EndpointMode,
     /// The session affinity.
     pub affinity: EndpointAffinity,
-    /// The service's networks that have a task on this node. If the service accepts external
-    /// traffic, its first network is always included.
+    /// The service's details in each of its networks that has a task on this node. If the service
+    /// accepts external traffic, its first network is always included.
     pub networks: Vec<ServiceNetworkView>,
     /// The ingress ports, which forward to the endpoints in the first network.
     pub ports: Vec<PublishedPort>,
@@ -130,7 +130,7 @@ pub struct Canary {
     pub share: Ratio,
 }
 
-/// The information that a router needs apart from the services.
+/// The information that a router needs and that is not specific to one service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RoutingView {
     /// The settings made by operators.

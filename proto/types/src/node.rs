@@ -24,7 +24,8 @@ pub struct Node {
     pub status: NodeStatus,
     /// The node's Raft membership, if it is in the Raft group.
     pub manager: Option<RaftMember>,
-    /// The node's unique overlay number, starting at 1. Written once by the allocator.
+    /// The node's unique number in the overlay network, starting at 1. The allocator sets it once,
+    /// and it never changes.
     pub number: Option<u16>,
     /// The network status that the agent reports. Written by the dispatcher.
     pub network: NodeNetwork,
@@ -39,9 +40,9 @@ impl Node {
     /// traffic.
     ///
     /// A problem with the HTTP router, such as another web server on port 80, is not a fault,
-    /// because it does not affect the node's containers. A node lists router problems last, so a
-    /// report that begins with one contains nothing else. The report of a node that is down is
-    /// stale and is ignored.
+    /// because it does not affect the node's containers. A node lists router problems last in its
+    /// report, so a report that begins with a router problem contains no faults. If the node is
+    /// down, its report is stale and is ignored.
     #[must_use]
     pub fn network_fault(&self) -> Option<&str> {
         self.network.trouble.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_router_problem(text))
@@ -60,7 +61,8 @@ impl NodeNetwork {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RaftMember {
-    /// The Raft id. It is the log index at which the member was admitted, so it is never reused.
+    /// The member's Raft id. The id is the log index at which the member was admitted, so ids are
+    /// never reused.
     pub raft_id: u64,
     /// The member's gRPC address.
     pub address: SocketAddr,
@@ -139,8 +141,9 @@ pub struct NodeStatus {
     pub address: String,
     /// The time at which the node entered this state.
     pub since: Timestamp,
-    /// The expiry time of the newest certificate that the node has presented. An older certificate
-    /// cannot be renewed after it expires, because it may be a copy.
+    /// The expiry time of the newest certificate that the node has presented. A certificate older
+    /// than that one cannot be renewed once it has expired, because someone other than the node may
+    /// hold a copy of it.
     #[serde(default)]
     pub certified: Timestamp,
     /// Whether the daemon shut down cleanly for a restart or upgrade and is expected back soon. Its

@@ -1,9 +1,10 @@
-//! The outcome of a change to a service: whether it has succeeded, or why it cannot. It is derived
-//! and never stored.
+//! The outcome of a change to a service: whether the change has succeeded, or why it cannot
+//! succeed. The outcome is computed on demand and never stored.
 //!
-//! The managers call [`RolloutReport::of`] and report the result. A client calls it only if the
-//! managers are too old to report one. A report describes one moment; a caller that waits decides
-//! how long `Succeeded` or `Unschedulable` must last before it acts on them.
+//! The managers call [`RolloutReport::of`] and send the result to clients. A client calls it itself
+//! only if the managers are too old to send a result. A report describes a single point in time. A
+//! caller that waits for a rollout must decide how long `Succeeded` or `Unschedulable` has to
+//! persist before it treats that outcome as final.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,8 +16,9 @@ use crate::{
 
 /// The number of task failures in one slot after which a rollout is failing.
 const MAX_TASK_FAILURES: usize = 3;
-/// The time within which the managers are assumed to have processed a change: a global service has
-/// its tasks, and an update that replaces anything has a status.
+/// The time after which the managers are assumed to have processed a change. By then they have
+/// created the tasks of a global service, and have set an update status if any task must be
+/// replaced.
 pub const RECONCILE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Identifies the change whose outcome is requested.
@@ -24,15 +26,16 @@ pub const RECONCILE_GRACE_PERIOD: Duration = Duration::from_secs(2);
 pub struct RolloutScope {
     /// The spec version that the change created.
     pub version: Version,
-    /// Tasks of spec versions below this do not count. Set when the task template changed.
+    /// Tasks with a spec version below this one are not counted as part of the change. Set only if
+    /// the change modified the task template.
     pub floor: Option<Version>,
     /// Tasks that had ended before the change, which do not count as its failures.
     pub ended: BTreeSet<TaskId>,
-    /// Tasks that ended before this log index do not count either.
+    /// Tasks that ended before this log index also do not count as failures of the change.
     pub since: Version,
     /// Whether the change is a rollback, so that a completed rollback is a success.
     pub rollback: bool,
-    /// The first job run that counts, if the change started a run.
+    /// If the change started a job run, the number of that run. Earlier runs are ignored.
     pub run: Option<u64>,
     /// Whether the service has been [idle](Self::is_idle) for [`RECONCILE_GRACE_PERIOD`].
     pub reconciled: bool,
@@ -91,7 +94,7 @@ impl RolloutScope {
         }
     }
 
-    /// Returns the update that rolls the change out or back.
+    /// Returns the status of the update that rolls out this change or rolls it back.
     #[must_use]
     pub fn update<'s>(&self, service: &'s Service) -> Option<&'s UpdateStatus> {
         let floor = self.floor?;
@@ -123,8 +126,9 @@ impl RolloutScope {
         !self.ended_earlier(task) && self.floor.is_none_or(|floor| task.spec_version >= floor)
     }
 
-    /// Returns whether a serving task counts toward the goal. After a completed update all tasks
-    /// do. During a rollback, all tasks do except those of the change being rolled back.
+    /// Returns whether a serving task counts toward the goal. After an update has completed, all
+    /// tasks count. During a rollback, all tasks count except the ones created by the change that
+    /// is being rolled back.
     fn counts_toward_goal(&self, service: &Service, task: &Task) -> bool {
         let Some(floor) = self.floor else { return true };
         match self.update(service) {
@@ -150,7 +154,7 @@ impl RolloutReport {
     }
 }
 
-/// The inputs of one decision.
+/// The inputs from which the outcome of one change is determined.
 struct Rollout<'a> {
     service: &'a Service,
     scope: &'a RolloutScope,
@@ -162,7 +166,7 @@ struct Rollout<'a> {
 }
 
 impl Rollout<'_> {
-    /// Returns the number of tasks that are done, that must be done, and that are old.
+    /// Returns the `done`, `goal` and `old` counts of a [`RolloutReport`].
     fn count(&self, counts: ServiceCounts) -> (u64, u64, u64) {
         if self.service.spec.mode.is_job() {
             return (counts.completions.0, counts.completions.1, 0);
@@ -205,7 +209,8 @@ impl Rollout<'_> {
 
     fn task_outcome(&self, done: u64, goal: u64) -> RolloutOutcome {
         let (mode, update) = (self.service.spec.mode, self.scope.update(self.service));
-        // A global service has no desired tasks until the managers have processed it.
+        // A global service has no desired tasks until the managers have processed it, so a goal of
+        // 0 may only mean that the goal is not known yet.
         let is_goal_known = goal > 0 || self.scope.reconciled || update.is_some() || matches!(mode, ServiceMode::Replicated { .. });
         let is_busy = mode.is_job() || update.is_some_and(|update| update.state.is_running());
         let is_starting = |task: &&Task| (TaskState::Assigned..TaskState::Running).contains(&task.status.state);
@@ -220,15 +225,16 @@ impl Rollout<'_> {
         }
     }
 
-    /// Returns whether tasks have ended, the service never restarts them, and no other task is
-    /// still starting.
+    /// Returns whether some tasks have failed, the restart policy forbids restarting them, and no
+    /// other task is still starting.
     fn has_failed_without_restart(&self) -> bool {
         let never = !self.service.spec.mode.is_job() && self.service.spec.task.restart.condition == RestartCondition::None;
         never && !self.failures.is_empty() && self.wanted.iter().all(|task| task.status.state >= TaskState::Running)
     }
 
-    /// Returns whether a slot has failed too often and is not running, or too many tasks have
-    /// failed before any has run.
+    /// Returns whether the tasks keep failing. This is the case if one slot has reached
+    /// `MAX_TASK_FAILURES` and has no running task, or if that many tasks have failed in total and
+    /// no task of the change has run yet.
     fn keeps_failing(&self) -> bool {
         if self.failures.len() < MAX_TASK_FAILURES {
             return false;

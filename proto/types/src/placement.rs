@@ -17,10 +17,10 @@ pub struct Placement {
     pub constraints: Vec<Constraint>,
     /// The maximum number of the service's tasks on one node, or 0 for no limit.
     pub max_per_node: u64,
-    /// The labels over whose values tasks are spread, such as `node.labels.zone`, in order of
-    /// priority. Nodes without the label form one group.
+    /// The node labels by which tasks are spread, such as `node.labels.zone`, in order of priority.
+    /// Tasks are spread across the values of each label. Nodes without the label form one group.
     pub preferences: Vec<String>,
-    /// Weighted preferences that are not required to hold.
+    /// Weighted preferences for or against nodes. Unlike constraints, they need not be satisfied.
     pub affinities: Vec<Affinity>,
     /// How nodes that are otherwise equal are ranked.
     pub ranking: Ranking,
@@ -29,9 +29,9 @@ pub struct Placement {
     /// Whether running tasks move to nodes that join or return, until they are spread evenly. If
     /// false, only `cluster rebalance` moves them.
     pub auto_rebalance: bool,
-    /// The platforms of the pinned image; empty when they are not known. Only managers set this
-    /// field, and clients never see it, so it cannot be confused with the user's `platforms` when
-    /// the image changes.
+    /// The platforms that the pinned image supports, or empty if they are not known. Only managers
+    /// set this field, and clients never see it. It is kept separate from the user's `platforms` so
+    /// that the two cannot be confused when the image changes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub image_platforms: Vec<Platform>,
 }
@@ -43,7 +43,8 @@ pub enum Ranking {
     /// Prefers the node with the largest unreserved share of its resources.
     #[default]
     Spread,
-    /// Prefers the node with the smallest unreserved share on which the task still fits.
+    /// Among the nodes on which the task fits, prefers the one with the smallest unreserved share
+    /// of its resources.
     Binpack,
 }
 

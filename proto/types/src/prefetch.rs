@@ -1,7 +1,7 @@
-//! Image prefetching: a node pulls an image before it is assigned the task that needs it.
+//! Image prefetching: a node pulls an image before it is assigned the task that needs the image.
 //!
-//! The leader decides what to prefetch and the dispatcher sends it. The agent keeps it only in
-//! memory.
+//! The leader decides which images to prefetch, and the dispatcher sends that list to the node. The
+//! agent keeps the list only in memory.
 
 use crate::{ServiceId, SyncItem};
 

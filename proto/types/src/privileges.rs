@@ -1,11 +1,13 @@
 //! Determines whether a service has access to the hosts that run it. Anyone who can change such a
-//! service or run commands in it controls those hosts, and through a manager's host, the whole
-//! cluster. Checked when the caller has fewer rights than an operator.
+//! service or run commands in it controls those hosts. If one of the hosts is a manager, they
+//! control the whole cluster. Host access is therefore checked whenever the caller has fewer rights
+//! than an operator.
 
 use crate::{ContainerSpec, Isolation, MountKind, NetworkMode, ServiceSpec, TaskSpec, VolumeOptions};
 
-/// The container label that sets its access to a mounted Docker socket: `none`, `read` or `full`.
-/// Without the label, a task has `read` and a standalone container has `full`.
+/// The container label that sets how much access the container has through a mounted Docker socket:
+/// `none`, `read` or `full`. Without the label, a task has `read` access and a standalone container
+/// has `full` access.
 pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
 /// Docker's default capabilities, which give a process no access outside its container.
@@ -69,7 +71,8 @@ fn container_host_access(spec: &ContainerSpec) -> Vec<String> {
         no_new_privileges: _,
         cap_drop: _,
         ulimits: _,
-        // Validation accepts only the sysctls of the container's own namespaces.
+        // Sysctls grant no host access, because validation accepts only sysctls that apply to the
+        // container's own namespaces.
         sysctls: _,
         stop_signal: _,
         stop_grace: _,
@@ -89,11 +92,12 @@ fn container_host_access(spec: &ContainerSpec) -> Vec<String> {
     });
     let plain = |name: &String| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
     let capabilities = cap_add.iter().map(plain).filter(|name| !DEFAULT_CAPABILITIES.contains(&name.as_str()));
-    // The host sends the logs to any destination in the spec, from an address that other hosts
-    // trust.
+    // A forwarding log driver counts as host access. The host connects to whatever destination the
+    // spec names, and other hosts trust connections from its address.
     let receiver = logging.driver.forwards().then(|| format!("the log driver {}, which connects from the host", logging.driver.as_str()));
-    // The label counts even without the mount. Otherwise it would take effect when an operator
-    // later adds the mount and expects `read` access.
+    // The label counts as host access even if the Docker socket is not mounted. Otherwise a less
+    // privileged user could set the label in advance. It would then take effect when an operator
+    // mounts the socket and expects the default `read` access.
     let docker = labels.get(DOCKER_ACCESS_LABEL).filter(|access| !["none", "read"].contains(&access.as_str()));
     isolation_host_access(isolation)
         .into_iter()
@@ -114,8 +118,9 @@ fn isolation_host_access(isolation: &Isolation) -> Vec<String> {
     privileged.into_iter().chain(devices).chain(rules).chain(shares).chain(without).collect()
 }
 
-/// Describes a volume's host access. Its device is either a host path, or a share that the host
-/// mounts from a network that containers may not be able to reach.
+/// Describes the host access that a volume grants, if any. A volume with a `device` option mounts
+/// either a host path or a network share. A share also counts, because the host mounts it from a
+/// network that containers may not be able to reach.
 #[must_use]
 pub fn volume_host_access(name: &str, options: &VolumeOptions) -> Option<String> {
     let device = options.get("device").filter(|_| options.get("type").is_none_or(|kind| kind != "tmpfs"))?;

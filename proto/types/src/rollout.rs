@@ -75,12 +75,12 @@ pub struct UpdateConfig {
     pub progress_deadline: Duration,
     /// The number of slots to update before waiting for promotion, or 0 to not wait.
     pub canary: u64,
-    /// The share of route clients that is sent to the canaries. If absent, a canary gets the same
-    /// share as any other replica.
+    /// The share of the clients of the service's HTTP routes that is sent to the canaries. If
+    /// absent, a canary gets the same share as any other replica.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary_share: Option<Ratio>,
-    /// The duration of the canary analysis, which compares the canaries' responses with those of
-    /// the other replicas and then promotes or rolls back.
+    /// The duration of the canary analysis. The analysis compares the responses of the canaries
+    /// with the responses of the other replicas, and then promotes the update or rolls it back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub judge: Option<Duration>,
 }
@@ -138,12 +138,13 @@ pub struct UpdateStatus {
     /// Whether the canaries were promoted.
     #[serde(default)]
     pub promoted: bool,
-    /// The last spec version that was fully rolled out before this update, which is the rollback
-    /// target. Tasks that are newer and match the target's template belong to this update.
+    /// The last spec version that was fully rolled out before this update. A rollback returns to
+    /// this version. A task belongs to this update if its spec version is newer than `base` and its
+    /// task template matches the template of `target`.
     #[serde(default)]
     pub base: Version,
-    /// The configuration to use instead of the spec's `update`. A rollback uses the `rollback`
-    /// settings of the spec that it replaces.
+    /// If set, this configuration is used instead of the spec's `update` settings. For a rollback,
+    /// it holds the `rollback` settings of the spec that is being rolled back.
     #[serde(default)]
     pub config: Option<UpdateConfig>,
     /// The log index up to which task exits have been counted. It prevents double counting, even
@@ -154,16 +155,16 @@ pub struct UpdateStatus {
     /// ignored.
     #[serde(default)]
     pub forgiven: Version,
-    /// The time at which a missed progress deadline was tolerated. The update no longer waits for
-    /// older tasks that are not running.
+    /// The time at which the update missed its progress deadline but was allowed to continue. The
+    /// update no longer waits for tasks that are older than this time and are not running.
     #[serde(default)]
     pub given_up: Timestamp,
-    /// The log index of the last pause, resume or promotion by a user. The state machine sets it,
-    /// and rejects a status that was computed before it.
+    /// The log index at which a user last paused, resumed or promoted the update. The state machine
+    /// sets this field, and rejects any status that was computed before that user action.
     #[serde(default)]
     pub steered: Version,
-    /// Whether the first batch has shown that the new tasks stay up. No other slot is updated until
-    /// then.
+    /// Whether the new tasks of the first batch have been shown to keep running. Until then, no
+    /// other slot is updated.
     #[serde(default)]
     pub proven: bool,
     /// The result of the canary analysis, including the measurements.

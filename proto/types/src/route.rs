@@ -27,8 +27,8 @@ pub const DEFAULT_TARGET_PORT: u16 = 80;
 pub const ANY_HOST: &str = "*";
 /// The default cookie name for `sticky`.
 pub const STICKY_COOKIE: &str = "cluster-replica";
-/// The label that passes a Compose file's `expose` port to the managers, for Traefik labels that
-/// specify no port.
+/// The label that tells the managers a Compose service's `expose` port. That port is used when the
+/// service's Traefik labels specify no port.
 pub const EXPOSED_LABEL: &str = "cluster.exposed-port";
 /// The user and group id of router processes. Neither Debian nor systemd allocates this number.
 pub const ROUTER_USER: u32 = 60_750;
@@ -69,8 +69,8 @@ pub struct Route {
     pub certificates: Vec<String>,
     /// The middleware applied to each request.
     pub chain: Chain,
-    /// The name of the router in the service's `traefik.*` labels from which this route was
-    /// generated.
+    /// If the route was generated from the service's `traefik.*` labels, the name of the Traefik
+    /// router that those labels define.
     pub label: Option<String>,
 }
 
@@ -175,8 +175,8 @@ impl Route {
         self.rule.as_ref().map_or_else(|| self.url(), |rule| format!("{} if {rule}", self.url()))
     }
 
-    /// Returns the fields that determine which requests the route matches. They are unique across
-    /// routes.
+    /// Returns the fields that determine which requests the route matches. No two routes may have
+    /// the same key.
     #[must_use]
     pub fn match_key(&self) -> (Scheme, &str, &str, Option<&str>) {
         (self.scheme, &self.host, &self.path, self.rule.as_deref())

@@ -20,9 +20,9 @@ pub struct Service {
     pub id: ServiceId,
     /// The desired configuration.
     pub spec: Arc<ServiceSpec>,
-    /// The log index at which any part of `spec` last changed. Each task records the version from
-    /// which it was created, and need not be replaced if that version has the same task template
-    /// and ports as the current one. Set by the state machine.
+    /// The log index at which any part of `spec` last changed. Set by the state machine. Each task
+    /// records the spec version from which it was created. A task with an older version need not be
+    /// replaced if the task template and ports are the same in both versions.
     pub spec_version: Version,
     /// The revisions, with the current one last, up to `limits::REVISION_HISTORY`. Set by the state
     /// machine.
@@ -41,8 +41,8 @@ pub struct Service {
     pub unplaced: Vec<UnschedulableReason>,
 }
 
-/// The reason that the tasks of one spec version cannot be scheduled. It is stored once for all of
-/// those tasks.
+/// The reason that the tasks of one spec version cannot be scheduled. It is stored once on the
+/// service instead of on each task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UnschedulableReason {
@@ -72,11 +72,12 @@ impl Service {
         }
     }
 
-    /// Returns the number of the revision that contains a spec version. For a version that is no
-    /// longer in the history, returns the oldest revision.
+    /// Returns the number of the revision that a spec version belongs to. For a version that is no
+    /// longer in the history, returns the number of the oldest revision.
     #[must_use]
     pub fn revision_of(&self, version: Version) -> u64 {
-        // A revision records the spec version of its last scaling.
+        // Scaling raises a revision's spec version without creating a new revision, so we look for
+        // the first revision at or above `version` instead of an exact match.
         self.history.iter().find(|revision| revision.spec_version >= version).map_or(0, |revision| revision.number)
     }
 
@@ -103,8 +104,9 @@ impl Service {
         self.unplaced.iter().find(|unplaced| waits && unplaced.spec_version == task.spec_version)
     }
 
-    /// Returns the spec version for the task that replaces `of`. While an update is waiting for a
-    /// user, a replacement keeps the old task's version so that the rollout does not advance.
+    /// Returns the spec version for the task that replaces the task `of`. While an update is
+    /// waiting to be resumed or promoted, the replacement keeps the old task's version so that the
+    /// rollout does not advance.
     #[must_use]
     pub fn replacement_version(&self, of: &Task) -> Version {
         let is_held = self.update.as_ref().is_some_and(|update| update.state.is_waiting_for_user());

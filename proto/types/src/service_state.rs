@@ -1,7 +1,7 @@
-//! The state of a service, as shown by `service ls`. It is derived and never stored.
+//! The state of a service, as shown by `service ls`. It is computed on demand and never stored.
 //!
-//! The managers call [`ServiceState::of`] and report the result. A client calls it only if the
-//! managers are too old to report one.
+//! The managers call [`ServiceState::of`] and send the result to clients. A client calls it itself
+//! only if the managers are too old to send a result.
 
 use crate::{Service, ServiceMode, UpdateState};
 
@@ -12,7 +12,8 @@ pub struct ServiceCounts {
     pub running: u64,
     /// The desired number of tasks.
     pub desired: u64,
-    /// For a job: the completed and the required number of tasks of its last run.
+    /// For a job, the number of tasks that completed in its last run and the number that had to
+    /// complete.
     pub completions: (u64, u64),
     /// Whether the service has tasks on a node with a network failure.
     pub has_failing_node: bool,
@@ -104,8 +105,8 @@ impl ServiceState {
 }
 
 impl Service {
-    /// Returns the completed and the required task count of a job, given those of its last run.
-    /// Before the first run, the required count comes from the spec.
+    /// Returns a job's completed and required task counts. The arguments are the counts of the
+    /// job's last run. If the job has not run yet, the required count comes from the spec instead.
     #[must_use]
     pub fn completions(&self, completed: u64, required: u64) -> (u64, u64) {
         match self.spec.mode {

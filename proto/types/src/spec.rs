@@ -292,19 +292,20 @@ impl TaskSpec {
 pub struct ContainerSpec {
     /// Image reference as the user gave it.
     pub image: String,
-    /// Overrides the image's entrypoint and discards its arguments (`--entrypoint`).
+    /// Overrides the image's entrypoint (`--entrypoint`). The image's default arguments are then
+    /// discarded too.
     pub command: Option<Vec<String>>,
     /// Replaces the image's arguments (cmd) when not empty.
     pub args: Vec<String>,
     /// Environment variables as `KEY=VALUE`, which override those of the image.
     pub env: Vec<String>,
-    /// Working directory; the image's when absent.
+    /// The working directory. Defaults to the image's working directory.
     pub dir: Option<String>,
-    /// `user[:group]`, names or numbers; the image's when absent.
+    /// The user as `user[:group]`, by name or number. Defaults to the image's user.
     pub user: Option<String>,
     /// Supplementary groups, names or numbers.
     pub groups: Vec<String>,
-    /// Host name; the task's short name when absent.
+    /// The host name. Defaults to the task's short name.
     pub hostname: Option<String>,
     /// Labels of the container.
     pub labels: BTreeMap<String, String>,
@@ -314,7 +315,7 @@ pub struct ContainerSpec {
     pub hosts: Vec<String>,
     /// DNS servers. If empty, the host's servers are used.
     pub dns: Vec<String>,
-    /// Whether a small init is PID 1 (it reaps and forwards signals).
+    /// Whether a minimal init process runs as PID 1 to reap zombies and forward signals.
     pub init: bool,
     /// Whether the root file system is read-only.
     pub read_only: bool,
@@ -342,7 +343,7 @@ pub struct ContainerSpec {
     /// Whether the process has a terminal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tty: bool,
-    /// Whether stdin is kept open for clients that attach. It is never closed.
+    /// Whether stdin is kept open so that clients can attach to it. If so, stdin is never closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interactive: bool,
     /// The secrets and configs that are mounted as files.

@@ -12,11 +12,12 @@ pub fn stack_of(labels: &BTreeMap<String, String>) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The label that marks a network, secret or config that has left its stack's Compose files. The
-/// managers remove such an object once nothing needs it.
+/// The label that marks a network, secret or config that is no longer in its stack's Compose files.
+/// The managers remove such an object once nothing uses it.
 pub const OBSOLETE_LABEL: &str = "cluster.stack.obsolete";
 
-/// Returns the stack that an object with these labels has left, if it is waiting to be removed.
+/// If these labels mark an object as obsolete and waiting to be removed, returns the stack that the
+/// object belonged to.
 #[must_use]
 pub fn obsolete_in(labels: &BTreeMap<String, String>) -> Option<&str> {
     stack_of(labels).filter(|_| labels.contains_key(OBSOLETE_LABEL))

@@ -1,8 +1,8 @@
-//! Versions of the replicated state that stay ordered across recoveries.
+//! Versions of the replicated state that stay ordered across recoveries from quorum loss.
 //!
-//! Node certificates and the manager list carry the state version from which they were created. The
-//! newer of two can then be determined without a clock, even after recovery from an older state,
-//! because a recovery increases the incarnation.
+//! Node certificates and the manager list each carry the state version at which they were created.
+//! Comparing those versions shows which is newer, without relying on a clock. This works even after
+//! a recovery from an older state, because every recovery increases the incarnation.
 
 use std::collections::BTreeSet;
 
@@ -30,8 +30,11 @@ pub struct KnownManagers {
 
 impl KnownManagers {
     /// Returns whether a node that presents a manager certificate is still a manager according to
-    /// this list. `certificate` is the state version in that certificate. A removed or demoted node
-    /// cannot get one that is newer than the list, and a node promoted later always has one.
+    /// this list. `certificate` is the state version in that certificate.
+    ///
+    /// A node that is not in the list is accepted only if its certificate is newer than the list.
+    /// That is always true for a node that was promoted after the list was taken. It is never true
+    /// for a node that had already been removed or demoted by then.
     #[must_use]
     pub fn is_manager(&self, node: NodeId, certificate: StateVersion) -> bool {
         self.nodes.contains(&node) || certificate > self.edition

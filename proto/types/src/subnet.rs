@@ -84,14 +84,15 @@ impl Subnet {
         self.covers(other) || other.covers(self)
     }
 
-    /// Returns how many subnets of the given prefix length fit in this one, or 0 if they would be
-    /// larger.
+    /// Returns how many subnets of the given prefix length fit in this subnet. Returns 0 if such a
+    /// subnet would be larger than this one.
     #[must_use]
     pub fn parts(self, prefix: u8) -> u64 {
         if prefix < self.prefix || prefix > 32 { 0 } else { 1 << (prefix - self.prefix) }
     }
 
-    /// Returns the subnet at the zero-based `index` among those of the given prefix length.
+    /// Divides this subnet into subnets of the given prefix length, and returns the one at the
+    /// zero-based `index`.
     #[must_use]
     pub fn part(self, prefix: u8, index: u64) -> Option<Self> {
         if index >= self.parts(prefix) {

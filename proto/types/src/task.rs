@@ -26,10 +26,11 @@ pub struct Task {
     /// The replica's slot, starting at 1. It is 0 for a global service, whose tasks are
     /// distinguished by node.
     pub slot: u64,
-    /// The node that runs the task. Written once.
+    /// The node that runs the task. It is set once and never changes.
     pub node: Option<NodeId>,
-    /// The task's address in each of its networks, allocated from its node's blocks. Written once
-    /// with the node, and released when the task terminates.
+    /// The task's address in each of its networks, allocated from its node's address blocks. The
+    /// addresses are set once, when the task is assigned to a node, and are released when the task
+    /// terminates.
     pub addresses: Vec<TaskAddress>,
     /// The desired state.
     pub desired: DesiredState,
@@ -44,7 +45,8 @@ pub struct Task {
     /// The job run that the task belongs to, or 0 if the service is not a job.
     #[serde(default)]
     pub iteration: u64,
-    /// The generic resources granted to the task. Written once with the node.
+    /// The generic resources granted to the task. They are set once, when the task is assigned to a
+    /// node.
     #[serde(default)]
     pub generic: GenericGrant,
     /// Whether a rebalance has marked the task to move. The mark is cleared if no other node has
@@ -74,7 +76,7 @@ pub struct Lifetime {
     /// The time at which the task was reported as terminated. Set only if it exited on its own,
     /// while it should still have been running.
     pub ended: Option<Timestamp>,
-    /// The log index of that report.
+    /// The log index of the status report that set `ended`.
     pub ended_at: Version,
 }
 
@@ -169,7 +171,8 @@ impl Task {
     }
 
     /// Returns whether the task may be using a node's resources, which is the case from assignment
-    /// until termination. A global service's task that has not been admitted yet holds none.
+    /// until termination. A global service's task has a node from the start, but holds no resources
+    /// until it reaches the state `Assigned`.
     #[must_use]
     pub fn holds_resources(&self) -> bool {
         self.node.is_some() && self.status.state >= TaskState::Assigned && !self.status.state.is_terminal()

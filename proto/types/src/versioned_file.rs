@@ -172,8 +172,8 @@ pub struct FileMount {
     pub gid: u32,
     /// The file's permissions.
     pub mode: u32,
-    /// Whether the content is a chunk of a tar archive that seeds the new volume at `target`,
-    /// instead of a file.
+    /// If true, the content is not mounted as a file. Instead it is a chunk of a tar archive that
+    /// seeds the new volume at `target`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fills: bool,
 }

@@ -42,8 +42,8 @@ pub struct VolumeMount {
 }
 
 impl VolumeMount {
-    /// Returns whether the managers generated the name, for an unnamed mount or an image's
-    /// `VOLUME`.
+    /// Returns whether this is an anonymous volume. The managers generate the name of such a
+    /// volume, for a mount that specifies no name or for an image's `VOLUME` instruction.
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
         !self.name.is_empty() && self.labels.contains_key(ANONYMOUS_LABEL)
@@ -57,8 +57,8 @@ pub struct Volume {
     /// The node that stores the data. It is `None` until a task first uses the volume, and for
     /// volumes that are not node-local.
     pub node: Option<NodeId>,
-    /// Whether this is a per-node volume, as used by global services. Other nodes may then have a
-    /// volume with the same name.
+    /// Whether this is a per-node volume, as used by global services. If so, other nodes may have a
+    /// separate volume with the same name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub each_node: bool,
     /// The mount options.
@@ -70,8 +70,8 @@ pub struct Volume {
     /// The nodes that may still have a stale copy from a migration and must delete it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub remains: BTreeSet<NodeId>,
-    /// Whether the last migration was rolled back. The volume's tasks may then return to its node,
-    /// even if that node accepts no other tasks.
+    /// Whether the last migration was rolled back. If so, the tasks that use the volume may be
+    /// scheduled on the volume's node again, even if that node accepts no other new tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
 }

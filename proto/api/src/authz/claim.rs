@@ -14,8 +14,8 @@ use crate::callers::{CallerKind, is_allowed, is_known_method};
 use crate::incoming::Peer;
 use crate::status::{ApiErrorKind, code};
 
-/// The path prefix of the Raft methods. They are the only way for a new manager to learn about the
-/// cluster and its nodes.
+/// The path prefix of the Raft methods. A new manager learns about the cluster's nodes only through
+/// these methods, so it must accept them from callers that are not in its state yet.
 const RAFT_PATH_PREFIX: &str = "/cluster.v1.Raft/";
 
 /// The parts of a request that identify its caller and method.
@@ -37,7 +37,8 @@ impl Claim {
         }
     }
 
-    /// Keeps a connection without a certificate open for as long as it presents a valid token.
+    /// Extends the lifetime of a connection that has no client certificate. This is called whenever
+    /// the client presents a valid access token.
     fn extend_connection(&self) {
         if let Some(Peer::Network { identity: None, welcome, .. }) = &self.peer {
             welcome.record();
@@ -63,8 +64,8 @@ impl Claim {
         if is_allowed(path, caller.kind) { Ok(caller) } else { Err(denial(path, caller)) }
     }
 
-    /// Authenticates the peer of the connection. A node gets the lesser of its certificate's role
-    /// and its role in the state, and no role if its certificate has expired.
+    /// Authenticates the peer of the connection. A node gets its certificate's role or its role in
+    /// the state, whichever is less privileged. A node whose certificate has expired gets no role.
     fn direct_caller(&self, admit: &SharedIdentityLookup) -> Result<Caller, Status> {
         let caller = Caller::from_peer(self.peer.as_ref());
         let Some(Peer::Network { identity: Some(identity), .. }) = &self.peer else {
@@ -87,8 +88,9 @@ impl Claim {
     }
 }
 
-/// Resolves the caller for which a manager forwarded the request, according to the current state. A
-/// forwarded operator is trusted only as much as the manager that first received the request.
+/// Resolves the original caller of a request that a manager forwarded, and checks that caller
+/// against the current state. If the original caller is an operator, it is trusted only as much as
+/// the manager that first received the request.
 fn forwarded_caller(value: &HeaderValue, by: Caller, admit: &SharedIdentityLookup) -> Result<Caller, Status> {
     let named = value.to_str().ok().and_then(Caller::from_forwarded);
     let named = named.ok_or_else(|| Status::permission_denied("the forwarded caller is malformed"))?;

@@ -27,8 +27,8 @@ pub(super) struct Recheck {
 
 impl Recheck {
     pub(super) fn new(claim: Claim, admit: SharedIdentityLookup) -> Self {
-        // All calls are checked at the same instant, so an idle process wakes only once per
-        // interval.
+        // Align the checks of all calls to the same instant, so that an idle process wakes only
+        // once per interval.
         static FIRST: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
         let passed = Duration::from_nanos(FIRST.elapsed().subsec_nanos().into());
         Self { claim, admit, look: interval_at(Instant::now() + RECHECK_INTERVAL.saturating_sub(passed), RECHECK_INTERVAL) }

@@ -11,8 +11,8 @@ use prost::Message as _;
 use super::{Chunk, split};
 use crate::pb;
 
-/// The maximum number of endpoints in one item. With the longest host names they fill two thirds of
-/// a chunk.
+/// The maximum number of endpoints in one item. Even with the longest host names, that many
+/// endpoints fill only two thirds of a chunk.
 const MAX_ENDPOINTS_PER_ITEM: usize = 4_000;
 
 /// The approximate size of a cache entry, excluding the encoded data.
@@ -35,15 +35,17 @@ struct CacheEntries {
 
 struct CacheEntry {
     words: Vec<Bytes>,
-    /// The weak references prevent other items from reusing these memory addresses.
+    /// Weak references to the item and its previous version. They keep other items from being
+    /// allocated at the same memory addresses, which form the cache key.
     item: Weak<ViewItem>,
     _before: Option<Weak<ViewItem>>,
 }
 
 impl EncodeCache {
-    /// Splits an update, which produces the view at `version`, into messages. For a service in
-    /// `known` whose endpoints are the only change, just the endpoint delta is sent. The receiver
-    /// joins the parts of a large service.
+    /// Splits an update into messages. `version` is the version of the view after the update, and
+    /// `known` is the view that the receiver already has. If only the endpoints of a service in
+    /// `known` have changed, just the endpoint delta is sent. A large service is split into parts,
+    /// which the receiver joins.
     #[must_use]
     pub fn chunks(&self, delivery: &SyncUpdate<ViewItem>, known: Option<&ViewItems>, version: Version) -> Vec<pb::NetworkPiece> {
         let mut put = Vec::new();
@@ -73,8 +75,9 @@ impl EncodeCache {
 }
 
 impl CacheEntries {
-    /// Inserts an entry, and evicts unreachable entries whenever the size has doubled. Some items
-    /// belong to a single session, and a node may open any number of sessions in a row.
+    /// Inserts an entry. Whenever the cache has doubled in size, evicts the entries whose items
+    /// have been dropped. Eviction is needed because some items belong to a single session, and a
+    /// node may open any number of sessions in a row.
     fn insert(&mut self, key: (usize, Option<usize>), step: CacheEntry) {
         self.bytes += step.bytes();
         self.known.insert(key, step);

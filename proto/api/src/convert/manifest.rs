@@ -42,7 +42,7 @@ impl From<pb::Manifest> for Manifest {
             artifact_type: manifest.artifact_type,
             config: manifest.config,
             origin: manifest.origin,
-            // Only the managers set this field.
+            // Only the managers set `node`, so it is never taken from a message.
             node: None,
         }
     }

@@ -68,7 +68,8 @@ impl TryFrom<pb::Network> for Network {
         });
         Ok(Self {
             blocks: blocks.collect::<Result<_, FieldError>>()?,
-            // These names are sent only to nodes, in the network view.
+            // The message has no DNS names for leased blocks, because those names are sent only to
+            // nodes, in the network view.
             names: Default::default(),
             meta: required("meta", network.meta)?,
             id: parsed("id", &network.id)?,
@@ -132,7 +133,8 @@ impl TryFrom<pb::StackNetwork> for NamedAttachment {
     }
 }
 
-/// Encodes an optional static address. Most services have none.
+/// Encodes a service's static address. Most services have none, which is encoded as an empty
+/// string.
 fn address(address: Option<Ipv4Addr>) -> String {
     address.map(|address| address.to_string()).unwrap_or_default()
 }

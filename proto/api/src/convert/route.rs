@@ -93,7 +93,8 @@ impl From<RouteTraffic> for pb::RouteTraffic {
     }
 }
 
-/// A histogram with a different number of buckets is treated as empty.
+/// Decodes the response statistics. A histogram with an unexpected number of buckets is treated as
+/// empty.
 impl From<&pb::RouteTraffic> for ResponseStats {
     fn from(traffic: &pb::RouteTraffic) -> Self {
         Self {

@@ -155,7 +155,8 @@ impl TryFrom<pb::Service> for Service {
             job: optional("job", service.job)?,
             update: optional("update", service.update)?,
             endpoint: required("endpoint", service.endpoint)?,
-            // The leader includes this reason in each task that it lists instead.
+            // The service message does not carry the reasons that tasks cannot be scheduled.
+            // Instead, the leader adds the reason to each task when it lists tasks.
             unplaced: Vec::new(),
         })
     }

@@ -129,7 +129,8 @@ impl TryFrom<pb::Task> for Task {
     }
 }
 
-/// Encodes a task's network parent. Most tasks have none.
+/// Encodes the id of the task whose network namespace a task shares. Most tasks have no such
+/// parent, which is encoded as an empty string.
 pub(super) fn network_parent(task: Option<TaskId>) -> String {
     task.map(|task| task.to_string()).unwrap_or_default()
 }

@@ -40,7 +40,8 @@ pub(super) fn send(folder: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc:
         pack(folder, &files, to)
     });
     match sent {
-        // The daemon stopped reading, and its response contains the reason.
+        // A broken pipe means that the daemon stopped reading. Its response contains the reason, so
+        // we report no error here.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         sent => sent.map_err(|error| Failure::usage(format!("cannot upload the build context {}: {error}", folder.display()))),
     }
@@ -81,7 +82,8 @@ fn collect_files(folder: &Path, path: &Path, ignored: &IgnorePatterns, files: &m
     Ok(())
 }
 
-/// Sends the listing of all files, then removes the ones that the daemon already has from `files`.
+/// Sends the listing of all files. Then removes from `files` every file that the daemon already
+/// has.
 fn skip_unchanged(files: &mut Vec<(PathBuf, Metadata)>, kept: &Listing, to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
     let (mut listing, now) = (Listing::default(), SystemTime::now());
     files.iter().for_each(|(path, what)| listing.add(path, what, now));

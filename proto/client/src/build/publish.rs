@@ -1,12 +1,12 @@
-//! Publishes an image that was built or committed on another node under a name.
+//! Tags an image in the cluster after it was built or committed on another node.
 
 use cluster_api::pb;
 use cluster_types::ImageRef;
 
 use crate::{Client, Failure, call_with_timeout};
 
-/// Points `name` at the image with `digest`. The node has already stored the content in the
-/// cluster, but only users may set tags.
+/// Points `name` at the image with `digest`. The node has already stored the image's content in the
+/// cluster. The client sets the tag, because that requires a user's authorization.
 pub async fn publish(client: &Client, name: &ImageRef, digest: &str) -> Result<(), Failure> {
     let repository = name.cluster_repository();
     let request = pb::FindImageRequest { repository: repository.clone(), digest: digest.to_owned(), ..Default::default() };

@@ -1,5 +1,5 @@
-//! Builds the images of a stack's services that have a `build` section. They are built on this host
-//! and named after the stack before anything is deployed.
+//! Builds the images of a stack's services that have a `build` section. The images are built on
+//! this host and named after the stack, before anything is deployed.
 
 use std::path::Path;
 

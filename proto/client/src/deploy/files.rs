@@ -9,8 +9,8 @@ use cluster_types::{FileKind, STACK_LABEL};
 use super::{DeployEvent, DeployObserver};
 use crate::{Client, Config, Failure, Secret, VersionedFileResource, VersionedFileView, VolumeView, call_with_timeout, request_id};
 
-/// Returns the secrets and configs that are new or whose content has changed, each with whether it
-/// already exists.
+/// Returns the secrets and configs that are new or whose content has changed. Each is paired with a
+/// flag that is true if the object already exists.
 pub(super) async fn changed<'s>(
     client: &Client,
     stack: &'s Stack,

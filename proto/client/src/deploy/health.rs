@@ -18,8 +18,8 @@ const PROBATION: Duration = Duration::from_secs(10);
 /// deploy.
 pub(super) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 
-/// Waits for the changed and the unhealthy services, then for any that became unhealthy in the
-/// meantime.
+/// Waits for the services that the deploy changed or that are unhealthy. Then waits for any other
+/// services that became unhealthy in the meantime.
 ///
 /// A service with tasks on a node that has a network failure is unhealthy, even though its tasks
 /// are running.
@@ -51,7 +51,7 @@ async fn await_tasks(
     let awaited: BTreeSet<String> = first.iter().map(|goal| goal.name.clone()).collect();
     wait(client, first, timeout, observer).await?;
     let mut second = goals(client, stack, Changed::new()).await?;
-    // The first wait already covered the probation period of these services.
+    // Do not wait out the probation period again for services that the first wait already covered.
     second.retain(|goal| !awaited.contains(&goal.name) || goal.settle.is_zero());
     if second.is_empty() { Ok(()) } else { wait(client, second, timeout, observer).await }
 }
@@ -73,8 +73,9 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
         let is_on_probation = tasks.iter().any(|task| is_on_probation(task, now()));
         if is_on_probation || !is_healthy(&view) {
-            // The last update shows how the current spec performed. Earlier failures count, so a
-            // crash loop is reported without waiting for another restart.
+            // This deploy did not change the service, so we judge it by its last update. Failures
+            // from before the deploy count too, so that a crash loop is reported without waiting
+            // for another restart.
             let update = view.service.update.as_ref();
             let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
             let settle = if is_on_probation { PROBATION } else { Duration::ZERO };
@@ -96,8 +97,8 @@ fn is_healthy(view: &ServiceView) -> bool {
     is_rolled_out && view.running >= view.desired_tasks()
 }
 
-/// Returns true if a task replaces a failed one and has not run for long. In a crash loop, each
-/// task runs briefly.
+/// Returns true if a task replaces a failed one and has not run for long. Such a task does not
+/// prove that the service is healthy, because each task in a crash loop also runs briefly.
 fn is_on_probation(view: &TaskView, now: Timestamp) -> bool {
     view.task.should_run() && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
 }

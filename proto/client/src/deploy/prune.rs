@@ -1,7 +1,8 @@
-//! Ensures that the networks, secrets and configs that have left a stack are gone.
+//! Ensures that the networks, secrets and configs that are no longer part of a stack are removed.
 //!
-//! The managers prune these objects themselves once all nodes support it. A client that waits also
-//! requests the removal, so that the result is the same in a cluster that is not fully upgraded.
+//! The managers prune these objects themselves once all nodes support pruning. A client that waits
+//! for the deploy also requests the removal, so that the result is the same in a cluster that is
+//! not fully upgraded.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use tokio::time::Instant;
 use super::{DeployEvent, DeployObserver};
 use crate::{Client, Config, Exit, Failure, NetworkView, Secret, VersionedFileResource, VersionedFileView, call_with_timeout, request_id};
 
-/// How long to wait for tasks to stop. Their default grace period is ten seconds.
+/// How long to wait for the tasks that use an object to stop, so that it can be removed. The
+/// default stop grace period is ten seconds.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -53,15 +55,17 @@ async fn leftover_files<K: VersionedFileResource>(client: &Client, stack: &Stack
     Ok(views.into_iter().map(leftover).collect())
 }
 
-/// Removes the unused objects among `before`, the leftovers from before the deploy. Those that the
-/// managers have removed since are reported as removed too.
+/// Removes the objects in `before` that are no longer in use. `before` lists the leftovers that
+/// were found before the deploy. Objects that the managers have removed since then are also
+/// reported as removed.
 pub(super) async fn prune(client: &Client, stack: &Stack, before: &[Leftover], observer: DeployObserver<'_>) -> Result<(), Failure> {
     let remaining = if before.is_empty() { Vec::new() } else { leftovers(client, stack).await? };
     for leftover in before {
         let (noun, name) = (leftover.kind.map_or("network", FileKind::noun), leftover.name.as_str());
         match remaining.iter().find(|other| other.id == leftover.id) {
             Some(used) if !used.users.is_empty() => {
-                // The stack's own services can still use a config that initialized a volume.
+                // The stack's own services can still use a config that initialized a volume, so we
+                // report only users outside the stack.
                 let is_outside = |user: &&String| stack.services.iter().all(|service| service.spec.name != **user);
                 let users: Vec<String> = used.users.iter().filter(is_outside).cloned().collect();
                 if !users.is_empty() {
@@ -86,7 +90,7 @@ async fn remove(client: &Client, leftover: &Leftover) -> Result<(), Failure> {
             call_with_timeout(client.control().remove_value(request)).await.map(drop)
         }
     };
-    // The managers may have pruned it first.
+    // A missing object is not an error, because the managers may have pruned it first.
     removed.or_else(|failure| if failure.exit == Exit::NotFound { Ok(()) } else { Err(failure) })
 }
 

@@ -27,7 +27,7 @@ async fn deploy_empty_stack(client: &Client, name: &str, plan_only: bool) -> Res
     call_with_timeout(client.control().deploy_stack(request)).await
 }
 
-/// Removes the stack's volumes if `with_data` is true. Otherwise, reports those that are kept.
+/// Removes the stack's volumes if `with_data` is true. Otherwise, reports each volume as kept.
 pub async fn remove_volumes(client: &Client, stack: &str, with_data: bool, observer: DeployObserver<'_>) -> Result<(), Failure> {
     let mut volumes = client.all::<VolumeView>().await?;
     volumes.retain(|view| stack_of(&view.named.labels) == Some(stack));

@@ -58,7 +58,8 @@ fn block(block: &BlockView, is_lent: bool) -> Value {
     if block.node.is_empty() {
         insert_nonempty(&mut object, "Services", json!(true));
     }
-    // Only the node itself tracks how much of a leased block its standalone containers use.
+    // Show no usage count for a leased block, because only the node that leases it tracks which
+    // addresses are in use.
     let (key, value) = if is_lent { ("Lent", json!(true)) } else { ("Used", json!(block.used)) };
     object.insert(key.to_owned(), value);
     Value::Object(object)

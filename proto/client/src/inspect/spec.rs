@@ -249,7 +249,8 @@ fn privileges(spec: &ContainerSpec) -> Value {
     Value::Object(object)
 }
 
-/// Adds the options that Docker supports only for standalone containers, under the same keys.
+/// Adds the options that Docker supports only for standalone containers, under the keys that Docker
+/// uses for them.
 fn isolation(object: &mut Map<String, Value>, isolation: &Isolation) {
     if isolation.privileged {
         insert_nonempty(object, "Privileged", json!(true));
@@ -268,7 +269,7 @@ fn isolation(object: &mut Map<String, Value>, isolation: &Isolation) {
         insert_nonempty(object, key, json!("host"));
     }
     if isolation.without.contains(&Protection::Paths) {
-        // Docker lists the paths that remain protected, which is none.
+        // Docker's format lists the paths that remain protected, so both lists are empty.
         object.insert("MaskedPaths".to_owned(), json!([]));
         object.insert("ReadonlyPaths".to_owned(), json!([]));
     }

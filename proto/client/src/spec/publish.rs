@@ -1,6 +1,6 @@
 //! Parses `--publish`: Docker's short form `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`, which allows
 //! ranges, and the long form `mode=host,target=80,published=8080`. A port with an address is
-//! published in host mode, on those hosts of the tasks that have the address.
+//! published in host mode, and only on hosts that both run a task and have that address.
 
 use std::fmt;
 use std::net::Ipv4Addr;

@@ -13,14 +13,14 @@ use crate::format_elapsed;
 use crate::setup::{MAX_STARTUP_TIME, RunningBinary};
 use crate::{Client, Exit, Failure, MAX_CHUNK_BYTES, NodeView, RelayMessage, RelayStream, TaskView};
 
-/// How long a host may take to become ready again. The host's upgrade supervisor rolls back before
-/// this expires.
+/// How long a host may take to become ready again. If the new version does not start, the host's
+/// upgrade supervisor rolls it back before this timeout expires.
 const UPGRADE_TIMEOUT: Duration = MAX_STARTUP_TIME.saturating_add(Duration::from_secs(60));
 /// The interval between checks of the host.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How many times a failed upload is retried, and the delay before each retry. A busy host can
-/// cause such failures.
+/// How many times a failed upload is retried, and the delay before each retry. An upload can fail
+/// simply because the host is busy.
 const MAX_UPLOAD_RETRIES: u32 = 3;
 const UPLOAD_RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -62,9 +62,9 @@ impl<'a> HostUpgrade<'a> {
         Ok(())
     }
 
-    /// Returns whether the node is ready and runs the new binary, and fails if it rolled back or
-    /// lost tasks. Request errors are ignored, because the manager that serves them may be the one
-    /// being upgraded.
+    /// Returns whether the node is ready and runs the new binary. Fails if the node rolled back or
+    /// lost tasks. Request errors are ignored, because the manager that serves our requests may be
+    /// the node that is being upgraded.
     async fn is_done(&self, build: &Binary, before: &BTreeSet<TaskId>) -> Result<bool, Failure> {
         let Ok(running) = self.running_binary().await else { return Ok(false) };
         if running.digest != build.digest && !running.trouble.is_empty() {
@@ -90,14 +90,15 @@ impl<'a> HostUpgrade<'a> {
         serde_json::from_str(&said).map_err(|error| Failure::new("E0901", format!("unexpected response from the host: {error}")))
     }
 
-    /// Uploads the binary. The host checks that it runs before switching to it.
+    /// Uploads the binary. The host checks that it can execute the binary before it switches over.
     async fn upload(&self, build: &Binary) -> Result<(), Failure> {
         let mut sent = self.call(build.digest.clone(), Some(build)).await;
         for _ in 0..MAX_UPLOAD_RETRIES {
             let Err(failure) = &sent else { break };
             (self.observer)(UpgradeEvent::RetryingUpload { node: self.name(), failure });
             tokio::time::sleep(UPLOAD_RETRY_DELAY).await;
-            // The connection may have broken because the daemon has already switched.
+            // The connection may have broken because the daemon has already switched to the new
+            // binary, so check that before uploading again.
             if self.running_binary().await.is_ok_and(|running| running.digest == build.digest) {
                 return Ok(());
             }

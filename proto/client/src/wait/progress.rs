@@ -22,17 +22,19 @@ pub struct WaitGoal {
     pub name: String,
     /// The spec version that the command created.
     pub version: Version,
-    /// Tasks of spec versions below this do not count. Set when the task template changed.
+    /// Tasks with a spec version below this one are not counted as part of the change. Set only if
+    /// the change modified the task template.
     pub floor: Option<Version>,
     /// Tasks that had ended before the command, which do not count as its failures.
     pub ended: BTreeSet<TaskId>,
-    /// Tasks that ended before this log index do not count either.
+    /// Tasks that ended before this log index also do not count as failures of the command.
     pub since: Version,
     /// Whether the command requested a rollback, so that a completed rollback is a success.
     pub rollback: bool,
-    /// The first job run that counts, if the command started a run.
+    /// If the command started a job run, the number of that run. Earlier runs are ignored.
     pub run: Option<u64>,
-    /// How long the goal must hold before it counts, if longer than the default.
+    /// How long the goal must remain reached before the wait succeeds. It applies only if it is
+    /// longer than the default period.
     pub settle: Duration,
 }
 
@@ -43,13 +45,16 @@ pub struct Progress {
     seen: BTreeMap<TaskId, (TaskState, String)>,
     /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
-    /// When each task was first seen running, which the task list does not say.
+    /// The time at which each task was first seen running. We track it here because the task list
+    /// does not include it.
     ran: BTreeMap<TaskId, Timestamp>,
-    /// When the only remaining work became tasks that cannot be scheduled.
+    /// The elapsed time since which the rollout has been blocked only by tasks that cannot be
+    /// scheduled.
     stuck: Option<Duration>,
     /// Whether a dependency of this service is still being waited for.
     waits: bool,
-    /// When all tasks were first seen running without an update for this change.
+    /// The elapsed time since which all desired tasks have been serving while no update has started
+    /// for this change.
     idle: Option<Duration>,
     /// The last reported count, or `None` before the first poll.
     counted: Option<(u64, u64)>,
@@ -121,10 +126,10 @@ pub enum WaitOutcome {
     /// The wait continues.
     #[default]
     InProgress,
-    /// All tasks are serving. The wait succeeds if this lasts.
+    /// All tasks are serving. The wait succeeds if they keep serving for the stable period.
     Reached,
-    /// The wait succeeded in some other way than all tasks running. Holds the final message and an
-    /// optional next step.
+    /// The wait succeeded for a reason other than all tasks serving, for example because a job
+    /// completed. Holds the final message and an optional next step.
     Finished(String, Option<String>),
     /// The change cannot succeed.
     Failed(Failure),
@@ -157,20 +162,22 @@ impl Progress {
         self.goal.settle
     }
 
-    /// Sets whether a dependency is still being waited for. While it is, unscheduled tasks do not
-    /// time out.
+    /// Sets whether the wait for one of this service's dependencies is still in progress. During
+    /// that time, this service's unscheduled tasks do not time out.
     pub fn set_waiting_on_dependency(&mut self, waits: bool) {
         self.waits = waits;
     }
 
-    /// Returns the scope to request the outcome for, in a poll at `elapsed`.
+    /// Returns the scope to send to the managers when requesting the rollout's outcome. `elapsed`
+    /// is the time since the wait started.
     pub fn scope(&self, elapsed: Duration) -> RolloutScope {
         let WaitGoal { version, floor, since, rollback, run, .. } = self.goal;
         let reconciled = self.idle.is_some_and(|idle| elapsed.saturating_sub(idle) >= RECONCILE_GRACE_PERIOD);
         RolloutScope { version, floor, ended: self.goal.ended.clone(), since, rollback, run, reconciled }
     }
 
-    /// Records a poll of managers that are too old to report the outcome, and computes it instead.
+    /// Records a poll when the managers are too old to report the rollout's outcome. The outcome is
+    /// computed locally instead.
     pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
         let mut known: Vec<Task> = tasks.iter().map(|view| view.task.clone()).collect();
         for task in &mut known {
@@ -264,8 +271,9 @@ impl Progress {
         }
     }
 
-    /// Returns new warnings about the service, each only once. A warning must appear in two
-    /// consecutive polls, because the first may refer to the previous spec.
+    /// Returns new warnings about the service, each only once. A warning is returned only after it
+    /// has appeared in two consecutive polls, because in the first poll it may still refer to the
+    /// previous spec.
     fn warnings(&mut self, service: &ServiceView) -> Vec<String> {
         let now: BTreeSet<String> = service.warnings().map(str::to_owned).collect();
         let before = std::mem::replace(&mut self.troubles, now);

@@ -31,7 +31,8 @@ pub(super) fn line(view: &TaskView) -> Option<String> {
     }
 }
 
-/// Returns the status for the progress bar: that of the most advanced task that is not serving yet.
+/// Returns the status text for the progress bar. It describes the most advanced task that is not
+/// serving yet.
 pub(super) fn current_activity(wanted: &[&TaskView], pending: &[String]) -> String {
     let late = wanted.iter().filter(|view| view.task.status.state <= TaskState::Running && !view.task.status.is_serving());
     let late = late.max_by_key(|view| view.task.status.state);
@@ -137,8 +138,8 @@ pub(super) fn may_have_logs(tasks: &[TaskView], failures: &BTreeMap<String, Vec<
     tasks.iter().filter(ended).any(|view| view.task.status.container.is_some())
 }
 
-/// Formats the line for a new update state. Returns `None` for states that the count already
-/// conveys.
+/// Formats the progress line for a new update state. Returns `None` for states that are already
+/// evident from the task count.
 pub(super) fn update(goal: &WaitGoal, update: &UpdateStatus) -> Option<String> {
     match update.state {
         UpdateState::RollbackStarted => Some(format!("{}: rolling back: {}", goal.name, update.message)),
@@ -183,8 +184,9 @@ pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapse
         .note("Stopped waiting. The change continues in the background.")
 }
 
-/// Returns the remark for the final line: any caveats of a completed update (an order that it could
-/// not keep, or slots that are not running), and whether another change has superseded this one.
+/// Returns the remark for the final line. The remark includes any caveats of a completed update,
+/// such as an update order that could not be followed or slots that are not running. It also notes
+/// if another change has superseded this one.
 pub(super) fn remark(service: &Service, scope: &RolloutScope) -> String {
     let completed = scope.update(service).filter(|update| update.state == UpdateState::Completed);
     let remark = completed.and_then(|update| update.message.strip_prefix("update completed")).unwrap_or_default();

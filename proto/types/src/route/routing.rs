@@ -21,7 +21,8 @@ pub struct RoutingConfig {
     pub entry_points: BTreeMap<String, Scheme>,
     /// The load balancers that are trusted to report the client's address.
     pub trusted: Vec<IpNet>,
-    /// Whether the load balancers report it with the PROXY protocol instead of HTTP headers.
+    /// Whether the trusted load balancers report the client's address with the PROXY protocol
+    /// instead of HTTP headers.
     pub proxy_protocol: bool,
 }
 

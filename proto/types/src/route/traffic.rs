@@ -26,7 +26,7 @@ pub struct RouteTraffic {
     pub retries: u64,
     /// The number of requests that waited for a replica.
     pub held: u64,
-    /// The number of requests in flight on these replicas, across all routes.
+    /// The number of requests in flight on the replicas of this revision, across all routes.
     pub open: u64,
     /// The replicas that are currently ejected because of failures.
     pub ejected: Vec<String>,
@@ -86,8 +86,8 @@ impl ResponseStats {
         self.zip(other, u64::saturating_add)
     }
 
-    /// Returns the increase since an earlier sample. If that sample is higher, the router has
-    /// restarted and the current counters are returned.
+    /// Returns the increase since an earlier sample. If the earlier sample has a higher count, the
+    /// router has restarted in between, so the current counters are returned unchanged.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         if self.count() < earlier.count() { *self } else { self.zip(earlier, u64::saturating_sub) }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::Timestamp;
 
-/// A timestamp that is at least this far ahead is ignored.
+/// A timestamp from another node is ignored if it is at least this far ahead of this clock.
 const MAX_ADVANCE: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A simultaneous reading of a host's monotonic clock and wall clock.
@@ -18,8 +18,8 @@ pub struct ClockReading {
     pub wall: Duration,
 }
 
-/// A clock that slews toward the wall clock and never jumps with it. It stores its last reading and
-/// the time of that reading.
+/// A clock that gradually adjusts toward the wall clock, and does not jump when the wall clock is
+/// set. It stores its last reading and the monotonic time at which that reading was taken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MonotonicClock {
     /// The last reading, as the time since the Unix epoch.
@@ -46,8 +46,8 @@ impl MonotonicClock {
     /// Advances the clock to `at`, a timestamp from another node, if that is later. A timestamp
     /// that is a day or more ahead must come from a misconfigured clock and is ignored.
     pub fn advance_to(&mut self, at: Timestamp, now: ClockReading) {
-        // Refresh first. The last reading may be a day old, and that must not count as the other
-        // clock being ahead.
+        // Update our own reading first. The last reading may be a day old, and comparing against it
+        // would make a correct timestamp appear to be too far ahead.
         self.read(now);
         let at = Duration::from_millis(at.0);
         if at < self.reading + MAX_ADVANCE {
