@@ -1,6 +1,6 @@
 //! Aligns the binary's segments so that the kernel can map it with huge pages. Each container has
-//! two forks of the binary, which then need no page tables for its code (see
-//! `node/runtime/src/embedded/huge_pages.rs`).
+//! two helper processes that are forked from this binary. With huge pages, those processes need no
+//! page tables for the binary's code (see `node/runtime/src/embedded/huge_pages.rs`).
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");

@@ -12,7 +12,8 @@ use crate::commands::{
 };
 use crate::target::{TargetSelection, env_var};
 
-/// The version that `--version` prints. `deploy/package` recognizes a client-only binary by it.
+/// The version that `--version` prints. `deploy/package` uses the suffix to recognize a client-only
+/// binary.
 const VERSION: &str = if cfg!(feature = "node") { env!("CARGO_PKG_VERSION") } else { concat!(env!("CARGO_PKG_VERSION"), " (client only)") };
 /// The heading of the options that every command accepts.
 const GLOBAL_OPTIONS: &str = "Global options";

@@ -29,8 +29,8 @@ impl CommandLine {
         Self(std::env::args().skip(1).collect())
     }
 
-    /// Returns the indexes of the arguments that may name a command, which are those before the
-    /// command's own flags.
+    /// Returns the indexes of the arguments that may name a command or subcommand. Global options
+    /// are skipped, and the search stops at the command's first flag.
     pub(crate) fn word_positions(&self) -> Vec<usize> {
         let mut places = Vec::new();
         let mut arguments = self.0.iter().enumerate();

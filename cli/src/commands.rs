@@ -1,5 +1,5 @@
-//! The command implementations, with one module per command and one submodule per subcommand.
-//! `each` supports commands that take several objects.
+//! The command implementations, with one module per command and one submodule per subcommand. The
+//! `batch` module supports commands that take several objects.
 
 pub(crate) mod attach;
 pub(crate) mod backup;

@@ -1,6 +1,7 @@
 //! The user's contexts: named cluster addresses, each with an optional access token. Every context
-//! is a separate file, so that concurrent commands cannot overwrite each other's changes, and only
-//! its owner can access it. `cluster context` writes the files and `target` reads them.
+//! is a separate file, so that concurrent commands cannot overwrite each other's changes. Only the
+//! file's owner can access it. `cluster context` writes the files, and the `target` module reads
+//! them.
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
@@ -126,7 +127,8 @@ impl Contexts {
         Ok(read(&self.used)?.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty() && name != DEFAULT))
     }
 
-    /// Sets the current context. It must exist, but may be corrupt.
+    /// Sets the current context. The context must exist, but its file is not parsed, so it may be
+    /// corrupt.
     pub(crate) fn set_current(&self, name: &str) -> Result<(), Failure> {
         if !self.names()?.iter().any(|known| known == name) {
             return Err(self.not_found(name));
@@ -156,7 +158,7 @@ fn io_failure(path: &Path) -> impl FnOnce(io::Error) -> Failure {
 }
 
 /// Reads a file, or returns `None` if it does not exist. Rejects a file that other users can
-/// access, because it grants control of the cluster.
+/// access, because access to a context file gives control of the cluster.
 fn read(path: &Path) -> Result<Option<String>, Failure> {
     let mut file = match fs::File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -24,7 +24,8 @@ impl FromStr for DetachKeys {
 /// Scans input for the detach sequence.
 pub(crate) struct DetachScanner {
     keys: DetachKeys,
-    /// Input that matches a prefix of the sequence. It is held back until the next key decides.
+    /// Input that matches a prefix of the sequence. It is held back until further keys either
+    /// complete the sequence or break the match.
     held: Vec<u8>,
 }
 

@@ -1,11 +1,11 @@
-//! Maps Docker's commands and flags to their equivalents here, or explains why there is none.
-//! Consulted only for commands and flags that do not exist.
+//! Maps Docker's commands and flags to their `cluster` equivalents, or explains why there is none.
+//! These tables are used only when the user types a command or flag that `cluster` does not have.
 
 /// The equivalent of a Docker command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Equivalent {
-    /// The same command under another name. If there are several entries, the first that accepts
-    /// the remaining arguments is used.
+    /// The same command exists under another name. If a Docker command has several `Renamed`
+    /// entries, the first that accepts the remaining arguments is suggested.
     Renamed(&'static str),
     /// There is no equivalent. The message explains this and suggests an alternative.
     Unsupported(&'static str),
@@ -88,8 +88,8 @@ const COMMANDS: &[(&str, Equivalent)] = &[
     ("version", Renamed("--version")),
 ];
 
-/// Docker flags that are not supported, with the reason. Those for services and networks are in
-/// `spec/unsupported.rs`.
+/// Docker flags that are not supported, as (command, flag, reason). The unsupported flags of
+/// services and networks are in `spec/unsupported.rs`.
 const FLAGS: &[(&str, &str, &str)] = &[
     ("init", "--availability", "set it afterwards: `cluster node update --availability drain self`"),
     ("init", "--cert-expiry", "the lifetime of node certificates is not configurable yet"),

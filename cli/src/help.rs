@@ -1,4 +1,5 @@
-//! The top-level help, which lists the commands in groups. clap can only list them under one heading.
+//! The top-level help, which lists the commands in groups. It uses a custom template, because clap
+//! can only list commands under a single heading.
 
 use std::fmt::Write as _;
 

@@ -24,8 +24,8 @@ pub(crate) async fn watch(mut look: UsagePoller<'_>, period: Duration, text: imp
     }
 }
 
-/// Prints a sample's warnings about missing nodes. Call it after the table, where they will be
-/// noticed.
+/// Prints a sample's warnings about missing nodes. Call this after printing the table, so that the
+/// user notices the warnings.
 pub(crate) fn print_warnings(picture: &UsageSample) {
     picture.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
 }

@@ -41,12 +41,13 @@ pub(crate) fn failure(failure: &Failure) {
 
 /// Writes a prompt to stderr, without a newline.
 pub(crate) fn prompt(question: &str) {
-    // If stderr is closed, no user is there to answer, and reading the answer fails too.
+    // Ignore write errors. If stderr is closed, no user is there to answer the prompt, and reading
+    // the answer fails too.
     let _ = write!(std::io::stderr().lock(), "{question}");
 }
 
 /// Writes a line that is already escaped to stderr.
 pub(crate) fn raw_status(line: &str) {
-    // A failure to write to stderr cannot be reported anywhere.
+    // Ignore a failed write to stderr, because there is nowhere to report it.
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }

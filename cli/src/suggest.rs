@@ -67,8 +67,8 @@ fn unknown_command(line: &CommandLine, within: &Command, known: usize) -> Failur
     Failure::usage(format!("unknown command \"{typed}\"")).fix(format!("list {what}: {}", CommandLine(help)))
 }
 
-/// Returns the error for a command that has another meaning in Docker. For example, `update`
-/// changes the cluster here but a container there.
+/// Returns the error for a command that has another meaning in Docker. For example,
+/// `cluster update` changes the cluster, but `docker update` changes a container.
 fn docker_command_with_same_name(line: &CommandLine) -> Option<Failure> {
     let words = line.words();
     let (count, here) = docker::equivalents(&words);
@@ -120,10 +120,11 @@ fn candidate_commands(words: &[&str]) -> Vec<Vec<String>> {
     let paths = command_paths(&root);
     let mut found: Vec<(usize, f64, &Vec<String>)> =
         paths.iter().filter_map(|path| Some((path.len(), mean_similarity(words, path)?, path))).collect();
-    // A longer path explains more of what was typed.
+    // Prefer longer command paths, because they match more of the typed words.
     found.sort_by(|a, b| b.0.cmp(&a.0).then(b.1.total_cmp(&a.1)));
     // A word that is not a top-level command may be a subcommand without its parent, as in
-    // `scal web=5`. If several parents have it, `service` is the most likely.
+    // `scal web=5`. If several parents have that subcommand, suggest `service` first, because it is
+    // the most likely.
     let noun = |word: &str| paths.iter().any(|path| path.len() == 1 && path[0] == word);
     let first = words.first().filter(|word| !noun(word));
     let verb = |path: &&Vec<String>| path.len() == 2 && first.is_some_and(|word| similarity(word, &path[1]) >= MIN_VERB_SIMILARITY);

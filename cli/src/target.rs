@@ -46,7 +46,7 @@ impl TargetSelection {
         match self {
             Self::Host(_) => Ok(None),
             Self::Context(name) => Ok(Some(name.clone())),
-            // A user without a home directory has no contexts.
+            // A user without a home directory has no contexts, so fall back to the default context.
             Self::CurrentContext => Ok(Some(
                 Contexts::for_current_user()
                     .ok()
@@ -58,7 +58,8 @@ impl TargetSelection {
         }
     }
 
-    /// Resolves the address, and loads the credentials if it is a manager's port.
+    /// Resolves the selection to an address. If the address is a manager's port, also loads the
+    /// credentials.
     pub(crate) fn target(self, identity: Option<&Path>) -> Result<Target, Failure> {
         let name = self.context()?.filter(|name| name != DEFAULT);
         let Context { host, token } = match (self, &name) {
@@ -80,7 +81,8 @@ pub(crate) fn env_var(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Parses an access token. The usual error is a token that was truncated when it was copied.
+/// Parses an access token. Parsing usually fails because the token was truncated when it was
+/// copied.
 pub(crate) fn access_token(text: &str) -> Result<AccessToken, Failure> {
     text.parse().map_err(|error: InvalidToken| Failure::new(code::TOKEN, error.to_string()).exit(Exit::Denied))
 }

@@ -135,7 +135,7 @@ pub(crate) fn send_input(to: RelaySender, keys: Option<DetachKeys>) -> oneshot::
                 return;
             }
             if leaves {
-                // The receiver is gone if the session has already ended.
+                // Ignore a send error, which only means that the session has already ended.
                 let _ = detaches.send(());
                 return;
             }

@@ -1,5 +1,5 @@
-//! Reports command-line parse errors. These are clap's messages, except for unknown commands and
-//! flags.
+//! Reports command-line parse errors. Unknown commands and flags get our own suggestions, and all
+//! other errors use clap's messages.
 
 use std::process::ExitCode;
 

@@ -59,7 +59,7 @@ pub(crate) struct BenchResults {
 pub(crate) fn measure(plan: BenchConfig) -> Result<BenchResults, NetworkError> {
     let step = "starting the benchmark";
     // The benchmark needs a dedicated thread because it leaves the host's namespaces permanently.
-    // The threads and processes that it starts inherit the new ones.
+    // The threads and processes that it starts inherit the new namespaces.
     let thread = std::thread::Builder::new().name("bench".to_owned()).spawn(move || {
         testbed::enter_new_namespaces()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(NetworkError::file(step))?;

@@ -10,7 +10,8 @@ use serde_json::json;
 use crate::commit::Writer;
 use crate::meter::{Meter, print_result};
 
-/// A write is retried after this timeout, because its connection may lead to the killed manager.
+/// The timeout after which a write is retried. The write may be stuck on a connection to the killed
+/// manager.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long to write before the kill.
 const WARMUP: Duration = Duration::from_secs(1);

@@ -139,14 +139,14 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
         registry: None,
         format: cluster_types::FormatVersion::NEWEST,
     };
-    // Network views cost the managers as much as they do for real nodes. There is no data path, so
-    // the agent acknowledges them without decoding them.
+    // Fake agents receive network views, so they put the same load on the managers as real nodes.
+    // They have no data path to configure, so they acknowledge each view without decoding it.
     let config = AgentConfig { describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
     Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime))
 }
 
-/// Returns an unused address from the range reserved for benchmarks. With data addresses, the fake
-/// nodes are overlay peers of each other like real nodes.
+/// Returns an unused address from the range reserved for benchmarks. Giving each fake node a data
+/// address makes the fake nodes overlay peers of each other, like real nodes.
 fn data_address(number: usize) -> Option<Ipv4Addr> {
     const RANGE: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 0);
     Some(Ipv4Addr::from(u32::from(RANGE) + u32::try_from(number % (1 << 17)).ok()?))

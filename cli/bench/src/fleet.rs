@@ -81,7 +81,7 @@ async fn issue_certificate(mut ca: CaClient<tonic::transport::Channel>, token: S
         arch: std::env::consts::ARCH.to_owned(),
         capacity: Some(pb::Reservation { nano_cpus: 64_000_000_000, memory: 256 << 30 }),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        // The agent reports this address when it opens its session.
+        // Left empty, because the agent reports its data address when it opens its session.
         data_address: String::new(),
         generic: std::collections::HashMap::new(),
         registry: 0,

@@ -1,5 +1,5 @@
-//! `bench network`: measures the data path of one host with thousands of services. The network
-//! crate runs the benchmark in temporary namespaces.
+//! `bench network`: measures the data path of one host with thousands of services. The `data_path`
+//! module runs the benchmark in temporary namespaces.
 
 use std::time::Duration;
 

@@ -47,8 +47,8 @@ struct PhaseSamples {
 impl Scale {
     /// Runs the benchmark and prints the result.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
-        // On a busy machine, managers may be slow to confirm a read, so allow stale reads. They can
-        // only make the results worse.
+        // On a busy machine, managers may be slow to confirm a read, so allow stale reads. A stale
+        // read can only make the measured time longer, never shorter.
         let client = Client::open(target, crate::status).await?.allow_stale();
         let (mut up, mut down) = (PhaseSamples::default(), PhaseSamples::default());
         for _ in 0..self.rounds {

@@ -38,8 +38,8 @@ impl BatchResults {
         self.done > 0
     }
 
-    /// Returns the last error and prints the others. With a single object, the error keeps its exit
-    /// code; with several, the exit code is 1.
+    /// Returns the last error and prints the others. If the command was given a single object, the
+    /// error keeps its own exit code. If it was given several, the exit code is 1.
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let several = self.tried > 1;
         let mut failures = self.failures;

@@ -159,13 +159,14 @@ fn print_copied(direction: &str, reached: &pb::Reached) {
     print::status(&format!("copied {direction} {} on {}", reached.task_name, reached.node_hostname));
 }
 
-/// Reads the stream to its end and returns the task that served it. Tar data goes to `pieces` or to
-/// standard output. If the copy fails, its error output becomes the error message.
+/// Reads the stream to its end and returns the task that served the copy. Tar data goes to `pieces`
+/// or to standard output. If the copy fails, the stream's stderr output becomes the error message.
 async fn receive_output(mut call: RelayStream, pieces: Option<mpsc::Sender<Bytes>>) -> Result<pb::Reached, Failure> {
     let mut complaints = Vec::new();
     loop {
         match (call.next().await?, &pieces) {
-            // If the receiver has stopped, it reports its own error.
+            // Ignore a closed channel. It means that unpacking has stopped, and the caller reports
+            // that error.
             (RelayMessage::Stdout(bytes), Some(pieces)) => drop(pieces.send(bytes).await),
             (RelayMessage::Stdout(bytes), None) => print::bytes(&bytes)?,
             (RelayMessage::Stderr(bytes), _) => complaints.extend(bytes),

@@ -69,7 +69,8 @@ impl Events {
                 return Err(Failure::usage("events are streamed and cannot be formatted as a table").fix("remove `table` from --format"));
             }
         }
-        // `--until now` does not use the local clock, which may be behind the managers' clocks.
+        // For `--until now`, request past events only instead of sending the local time, because
+        // the local clock may be behind the managers' clocks.
         let past_only = self.until == Some(TimeArg::Ago(Duration::ZERO));
         let request = pb::EventsRequest {
             since: self.since,

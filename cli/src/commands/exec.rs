@@ -117,7 +117,7 @@ pub(super) async fn forward_output(call: &mut RelayStream) -> Result<u8, Failure
     loop {
         match call.next().await? {
             RelayMessage::Stdout(bytes) => print::bytes(&bytes)?,
-            // A failed write to stderr cannot be reported anywhere.
+            // Ignore a failed write to stderr, because there is nowhere to report it.
             RelayMessage::Stderr(bytes) => drop(std::io::stderr().lock().write_all(&bytes)),
             RelayMessage::OutputClosed => {}
             RelayMessage::Exited(code) => return Ok(code),

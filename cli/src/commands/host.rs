@@ -1,5 +1,6 @@
-//! The commands that need the crates of a node: the daemon, its helper processes and the host's side of
-//! an installation. A build without the `node` feature uses `client_only.rs` in place of this module.
+//! The commands that depend on the node crates: the daemon, its helper processes, and the
+//! installation steps that run on the target host. A build without the `node` feature uses
+//! `client_only.rs` in place of this module.
 
 mod daemon;
 mod setup;

@@ -1,5 +1,5 @@
 //! `cluster port-forward`: forwards local ports, on loopback by default, to a container. Each
-//! connection is routed separately, so new connections go to another replica after one exits.
+//! connection is routed separately, so if a replica exits, new connections go to another replica.
 
 use std::net::Ipv4Addr;
 

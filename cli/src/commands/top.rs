@@ -103,7 +103,8 @@ fn rows(what: TopResource, picture: &UsageSample) -> Vec<UsageRow> {
     }
 }
 
-/// Returns the route rows, busiest first. Idle revisions are omitted, except for the newest.
+/// Returns one row per route and service revision, busiest first. A revision without traffic is
+/// omitted unless it is the route's newest.
 fn route_rows(picture: &UsageSample, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
     let is_named =
         |(service, route, _): &RouteKey| names.is_none_or(|names| names.iter().any(|it| service.starts_with(it) || route.contains(it)));

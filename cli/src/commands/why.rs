@@ -1,5 +1,5 @@
-//! `cluster why`: explains for each node whether it can run a task, or one more task of a service,
-//! and suggests how to make the task schedulable.
+//! `cluster why`: explains for each node whether it can run a given task, and suggests how to make
+//! the task schedulable. Given a service, it considers one additional task of that service.
 
 use clap::Args;
 use cluster_api::pb;

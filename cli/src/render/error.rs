@@ -21,8 +21,8 @@ pub(crate) fn error(failure: &Failure, paint: Colors) -> String {
     text
 }
 
-/// Returns the message and the causes. Invalid fields are named by their flags, and a single
-/// invalid field becomes the message itself.
+/// Returns the message and the causes. Each invalid spec field is shown as the flag that sets it.
+/// If the only cause is one invalid field, that cause becomes the message.
 pub(crate) fn message_and_causes(failure: &Failure) -> (String, Vec<String>) {
     let words = |cause: &Cause| match cause {
         Cause::Message(words) => words.clone(),

@@ -102,7 +102,7 @@ pub(crate) fn filters<'f>(given: &'f [(String, String)], known: &[&str]) -> Resu
     Ok(filters)
 }
 
-/// The minimum width to which the elastic column is shrunk.
+/// The minimum width of the column that is truncated to fit the terminal (`Row::ELASTIC`).
 const MIN_ELASTIC_WIDTH: usize = 20;
 
 /// Truncates one column so that the table is at most `width` characters wide.

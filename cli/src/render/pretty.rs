@@ -71,7 +71,7 @@ fn text(lines: &Lines) -> String {
     let mut text = String::new();
     let mut last = "";
     for (label, value) in lines {
-        // A label is printed only before the first of its lines.
+        // When consecutive lines have the same label, only the first line shows it.
         for line in value.lines() {
             let shown = if *label == last { "" } else { label };
             text.push_str(&format!("{shown:<12} {}\n", sanitize(line)));

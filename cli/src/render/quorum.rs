@@ -1,7 +1,7 @@
 //! Warnings for a cluster that tolerates fewer manager failures than it should.
 
-/// Returns the warning for `present` reachable managers out of `total`, if any. A single manager is
-/// treated as a deliberate choice.
+/// Returns the warning for `present` reachable managers out of `total`, if any. A cluster with a
+/// single manager gets no warning, because that is assumed to be deliberate.
 pub(crate) fn warning(total: usize, present: usize) -> Option<String> {
     let needed = total / 2 + 1;
     let promote = "add a manager with `cluster node promote NODE`";

@@ -104,8 +104,8 @@ impl Template {
         self.is_table
     }
 
-    /// Fails if the template names a field that the list row `object` lacks. Rows always have all
-    /// their fields, so this is a typo.
+    /// Fails if the template names a field that the list row `object` lacks. List rows always
+    /// contain all their fields, so a missing field must be a typo in the template.
     pub(crate) fn check(&self, object: &Value) -> Result<(), Failure> {
         let missing = self.parts.iter().find_map(|part| match part {
             Part::Field(path, _) => path.first().filter(|key| object.get(key.as_str()).is_none()),

@@ -45,8 +45,9 @@ pub(crate) struct Machine {
 }
 
 impl Machines {
-    /// Connects to all hosts concurrently, without prompts. On a terminal, failed hosts are then
-    /// retried one at a time, so that ssh can prompt.
+    /// Connects to all hosts concurrently, with ssh prompts disabled. On a terminal, the hosts that
+    /// failed are then retried one at a time, so that ssh can prompt for a password or host key
+    /// confirmation.
     pub(crate) async fn connect(wanted: &[Destination], access: &SshFlags) -> Result<Self, Failure> {
         let (key, program) = (access.key.as_deref(), or_own(Binaries::read(&access.binaries)?)?);
         let mut links = join_all(wanted.iter().map(|to| SetupSession::open(to, key, false, &program))).await;
@@ -121,8 +122,8 @@ fn prefix_failure(column: &str, failure: Failure) -> Failure {
     if failure.what.contains(name) { failure } else { Failure { what: format!("{name}: {}", failure.what), ..failure } }
 }
 
-/// Returns all hosts if none failed. Otherwise closes the others, which rolls them back, and
-/// returns the last failure after printing the rest.
+/// Returns all hosts if none failed. Otherwise, closes the sessions of the successful hosts, which
+/// rolls back their changes. It then returns the last failure and prints the earlier ones.
 async fn all_or_close(machines: Vec<(String, Result<Machine, Failure>)>) -> Result<Vec<Machine>, Failure> {
     let (mut ready, mut failures) = (Vec::new(), Vec::new());
     for (column, machine) in machines {

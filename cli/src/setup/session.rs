@@ -53,7 +53,8 @@ impl SetupSession {
         Ok(link)
     }
 
-    /// Starts the binary on the host, uploading it unless the same one is installed.
+    /// Starts the binary on the host. Uploads it first, unless an identical binary is already
+    /// installed there.
     async fn upload_and_start(&mut self, builds: &Binaries) -> Result<(), Failure> {
         let machine = self.greeting().await?;
         let Some(build) = machine.platform.strip_prefix("Linux ").and_then(|architecture| builds.find(architecture)) else {
@@ -149,8 +150,8 @@ async fn stderr_tail(mut errors: ChildStderr) -> String {
     lines[lines.len().saturating_sub(4)..].join("\n")
 }
 
-/// Returns the remote shell command, which describes the host, receives the binary and executes it.
-/// It is a single line so that it works in any login shell.
+/// Returns the remote shell command, which prints information about the host, receives the binary
+/// and executes it. The command is a single line so that it works in any login shell.
 fn bootstrap_command() -> String {
     let root = format!(
         "umask 022; PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin; rm -f {STAGED_BINARY_PATH}; if [ $0 = 0 ]; then exec {BINARY_PATH} setup; fi; \

@@ -29,8 +29,8 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     container(flags, &mut spec.task.container)?;
     flags.shared.apply(&mut spec).map_err(Failure::usage)?;
     spec.task.force_update += u64::from(flags.force);
-    // A change that needs no new containers starts no update, so an update in progress keeps its
-    // canary settings.
+    // Canary settings are normally reset by each change. But a change that needs no new containers
+    // starts no new update, so keep the canary settings of the update that may be in progress.
     if spec.task == old.task && spec.ports == old.ports && flags.image.is_none() && !flags.shared.rollout.has_canary_flag() {
         let kept = if spec.routes.is_empty() { UpdateConfig { canary_share: None, judge: None, ..old.update } } else { old.update };
         spec.update = spec.update.with_canaries_of(kept);
@@ -38,7 +38,7 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     Ok(spec)
 }
 
-/// Returns a spec that replaces all tasks without changing them, and without canaries.
+/// Returns a spec that forces all tasks to be replaced with identical ones, without a canary phase.
 pub(crate) fn forced(old: &ServiceSpec) -> ServiceSpec {
     let mut spec = old.clone();
     spec.task.force_update += 1;
@@ -118,8 +118,9 @@ fn matches_host_entry(line: &str, gone: &str) -> bool {
     line == gone || line.split_once(':').is_some_and(|(name, _)| name == gone)
 }
 
-/// Applies `--cap-add` and `--cap-drop`. As in Docker, adding a dropped capability only undoes the
-/// drop, and vice versa.
+/// Applies `--cap-add` and `--cap-drop`. As in Docker, adding a capability that was dropped only
+/// removes it from the drop list, and dropping one that was added only removes it from the add
+/// list.
 fn capabilities(flags: &UpdateFlags, container: &mut ContainerSpec) {
     for capability in &flags.cap_add {
         toggle(capability, &mut container.cap_drop, &mut container.cap_add);

@@ -56,7 +56,8 @@ pub(crate) fn flag(field: &str) -> String {
     let Some(path) = field.strip_prefix("spec.") else { return field.to_owned() };
     let found = FLAGS.iter().find_map(|(beginning, flag)| Some((*flag, path.strip_prefix(beginning)?)));
     match found {
-        // The rest of the path completes the flag name.
+        // A flag that ends in `-` is only a prefix. The next segment of the field path completes
+        // it.
         Some((flag, rest)) if flag.ends_with('-') => {
             format!("{flag}{}", rest.split(['.', '[']).next().unwrap_or(rest).replace('_', "-"))
         }

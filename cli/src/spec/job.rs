@@ -38,8 +38,8 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// Combines the mode with `--replicas`. As in Docker, for a job this sets both the total
-    /// completions and the concurrency.
+    /// Combines the mode with `--replicas`. For a job, `--replicas` sets both the total number of
+    /// completions and the concurrency, as in Docker.
     pub(crate) fn with_replicas(self, replicas: Option<u64>) -> Result<ServiceMode, String> {
         let count = replicas.unwrap_or(1);
         match self {

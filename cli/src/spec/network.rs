@@ -113,8 +113,8 @@ pub(super) fn edit(task: &mut TaskSpec, remove: &[NetworkFlag], add: &[NetworkFl
         return Ok(());
     }
     if task.network == NetworkMode::Default && task.networks.is_empty() {
-        // The default network is implicit. It must be listed explicitly to stay attached once
-        // others are added.
+        // A task without networks is implicitly on the default network. List that network
+        // explicitly, so that the task stays attached to it when others are added.
         task.networks.push(default_attachment());
     }
     for flag in remove {

@@ -56,7 +56,8 @@ impl ResourceFlags {
         set(&mut task.restart.max_delay, self.restart_max_delay);
         set(&mut task.restart.max_attempts, self.restart_max_attempts);
         set(&mut task.restart.window, self.restart_window);
-        // An explicit delay raises the maximum delay if necessary, unless that was given too.
+        // If `--restart-delay` exceeds the maximum delay, raise the maximum to match, unless the
+        // user also gave `--restart-max-delay`.
         if self.restart_delay.is_some() && self.restart_max_delay.is_none() {
             task.restart.max_delay = task.restart.max_delay.max(task.restart.delay);
         }

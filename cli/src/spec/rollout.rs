@@ -76,7 +76,7 @@ impl RolloutFlags {
     }
 
     /// Applies the flags that were given. Canary settings apply to one update only, so they are
-    /// reset if absent.
+    /// reset if their flags are absent.
     pub(crate) fn apply(&self, ServiceSpec { update, rollback, mode, routes, .. }: &mut ServiceSpec) -> Result<(), String> {
         set(&mut update.parallelism, self.update_parallelism);
         set(&mut update.delay, self.update_delay);
@@ -88,7 +88,8 @@ impl RolloutFlags {
         (update.canary, update.canary_share) = match self.canary.unwrap_or(Canaries::Tasks(0)) {
             Canaries::Tasks(tasks) => (tasks, None),
             Canaries::Share(share) => {
-                // At least one task keeps the old version, to serve all other clients.
+                // Convert the percentage to a task count. Leave at least one task on the old
+                // version, to serve the clients that are not routed to the canaries.
                 let tasks = mode.tasks().unwrap_or_default();
                 (
                     tasks.saturating_mul(share.0.into()).div_ceil(1_000).min(tasks.saturating_sub(1)).max(1),
@@ -123,7 +124,8 @@ impl RollbackFlags {
 #[derive(Debug, Clone, Copy)]
 enum Canaries {
     Tasks(u64),
-    /// A fraction of the tasks, and of the clients of the service's routes.
+    /// A fraction of the tasks. If the service has routes, the same fraction of their clients is
+    /// sent to the canaries.
     Share(Ratio),
 }
 

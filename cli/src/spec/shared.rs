@@ -50,8 +50,8 @@ impl SharedFlags {
         self.refused.check()
     }
 
-    /// Returns when to resolve the image tag. It is always resolved if the user named an image,
-    /// unless that is disabled.
+    /// Returns when to resolve the image tag to a digest. If the user named an image (`named`), the
+    /// tag is always resolved, unless `--no-resolve-image` is set.
     pub(super) fn resolve(&self, named: bool) -> Resolve {
         match (self.no_resolve_image, named) {
             (true, _) => Resolve::Never,

@@ -33,8 +33,8 @@ impl UnsupportedFlagSet for NetworkFlagSet {
     const FLAGS: &'static [Flag] = NETWORK_FLAGS;
 }
 
-/// Docker's network flags. The overlay driver has no options here, because packets are routed and
-/// subnet sizes are set for the whole cluster.
+/// The unsupported flags of `docker network create`. Unlike Docker's, our overlay driver takes no
+/// options, because packets are routed and subnet sizes are set for the whole cluster.
 const NETWORK_FLAGS: &[Flag] = &[
     ("aux-address", true, "auxiliary addresses are"),
     ("config-from", true, "configuration-only networks are"),

@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::wire::{ApiResult, Call, Version, go, reply};
 use crate::{container, image, volume};
 
-/// The version that introduced a summary for each kind of object.
+/// The API version that introduced a summary for each kind of object.
 const SUMMARIES_VERSION: Version = Version(52);
 
 pub(crate) async fn disk_usage(engine: &Arc<Engine>, call: Call) -> ApiResult {
@@ -27,7 +27,8 @@ pub(crate) async fn disk_usage(engine: &Arc<Engine>, call: Call) -> ApiResult {
         "Volumes": volume::with_sizes(plain, &call).await,
         "BuildCache": part("Build Cache").things.iter().map(cache_record).collect::<Value>(),
     });
-    // Docker also keeps the lists in newer versions, for clients that send no version.
+    // Newer API versions get the summaries in addition to the lists. Docker keeps the lists too,
+    // for clients that send no version.
     let summaries = if call.version < SUMMARIES_VERSION { json!({}) } else { summaries(&lists, call.flag("verbose")) };
     reply::json(&go::overlaid(lists, &summaries))
 }
@@ -36,7 +37,7 @@ fn cache_record(record: &pb::DiskThing) -> Value {
     json!({ "ID": record.id, "Type": "regular", "Description": record.name, "Size": record.size, "InUse": record.active, "Shared": false })
 }
 
-/// Computes the summaries from the lists of older versions.
+/// Computes the summaries from the object lists that older API versions return.
 fn summaries(lists: &Value, verbose: bool) -> Value {
     let summary = |list: &str, size: &str, is_active: fn(&Value) -> bool| summary(&lists[list], size, is_active, verbose);
     let mut images = summary("Images", "/Size", |image| image["Containers"].as_u64() > Some(0));

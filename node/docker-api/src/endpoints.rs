@@ -27,7 +27,7 @@ fn match_path<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     let Some((front, rest)) = pattern.split_once('{') else { return (pattern == path).then_some("") };
     let (kind, back) = rest.split_once('}')?;
     let object = path.strip_prefix(front)?.strip_suffix(back)?;
-    // A container name may include the leading slash that it is listed with.
+    // Container names are listed with a leading slash, so accept a name that still has it.
     let object = object.strip_prefix('/').unwrap_or(object);
     (!object.is_empty() && (kind == "name" || !object.contains('/'))).then_some(object)
 }

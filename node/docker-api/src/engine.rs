@@ -23,12 +23,12 @@ pub type CommitFn = Box<dyn Fn(TaskId, pb::Commit) -> BoxFuture<'static, Result<
 pub struct Engine {
     /// The client for this host's daemon, which forwards requests to the managers.
     pub(crate) client: Client,
-    /// `None` with the fake runtime.
+    /// The image builder. `None` if the daemon uses the fake runtime.
     pub(crate) builder: Option<Builder>,
     pub(crate) journal: EventLog,
     /// The in-memory state of the resource modules, by type.
     states: Mutex<Extensions>,
-    /// `None` with the fake runtime.
+    /// The engine for standalone containers. `None` if the daemon uses the fake runtime.
     plain: Option<Arc<StandaloneEngine>>,
     commit: CommitFn,
 }
@@ -53,8 +53,9 @@ impl Engine {
         Ok(self.client.local()?)
     }
 
-    /// Returns the single instance of a resource module's state, and creates it on first use. The
-    /// type stays private to its module, so the engine does not depend on the resources.
+    /// Returns the single instance of a resource module's state, and creates it on first use.
+    /// Storing states by type lets each type stay private to its module, so the engine does not
+    /// depend on the resource modules.
     pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
         Arc::clone(self.states.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default::<Arc<T>>())
     }

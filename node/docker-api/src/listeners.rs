@@ -56,7 +56,8 @@ pub async fn open(
 
 fn listen(sockets: &DockerSockets, access: &str) -> io::Result<UnixListener> {
     let path = sockets.path(access)?;
-    // Bind through a descriptor of the directory, because a socket path is limited to 107 bytes.
+    // A socket path is limited to 107 bytes, so bind through the directory's short path in
+    // `/proc/self/fd`.
     let folder = fs::File::open(path.parent().unwrap_or(&path))?;
     let near = std::path::PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     let listener = socket::listen(&near.join(path.file_name().unwrap_or_default()))?;

@@ -36,8 +36,8 @@ async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let mut all = local::all(engine);
     match overlays(engine).await {
         Ok(overlays) => all.extend(overlays),
-        // Local networks can be listed without a manager. But a request for cluster networks only
-        // must fail rather than return an empty list.
+        // If the managers cannot be queried, still list the local networks. But if the filters ask
+        // for cluster networks only, fail rather than return a misleading empty list.
         Err(fault) if !filters.allows("scope", |scope| scope == "local") || !filters.allows("driver", |driver| driver == BRIDGE) => {
             return Err(fault);
         }
@@ -71,8 +71,8 @@ fn matches_filters(filters: &Filters, network: &Value) -> bool {
         && filters.allows("type", |kind| (kind == "builtin") == BUILT_IN.contains(&text("Name")))
 }
 
-/// Returns whether a local network is unused. Cluster networks never are, because their users on
-/// other hosts are unknown here.
+/// Returns whether a local network is unused. A cluster network never counts as unused, because
+/// this host cannot see the containers that use it on other hosts.
 fn is_unused(network: &Value) -> bool {
     network["Scope"] == "local" && !BUILT_IN.iter().any(|name| network["Name"] == *name) && !go::is_set(&network["Containers"])
 }
@@ -144,7 +144,8 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
 async fn connect(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
-    // Reject ignored options, because the response has no field for warnings.
+    // Reject the options that would otherwise be ignored with a warning, because this response has
+    // no field for warnings.
     if let Some(key) = endpoint::ignored_options(&body["EndpointConfig"]).next() {
         return Err(ApiError::not_implemented(format!("{key} is not supported; omit it")));
     }

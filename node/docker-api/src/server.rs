@@ -48,7 +48,8 @@ pub(crate) fn serve(engine: Arc<Engine>, listener: UnixListener, access: Access)
 
 async fn accept(engine: &Arc<Engine>, listener: UnixListener, access: Access, hangups: &Arc<HangupWatcher>) {
     let room = ClientLimits::default();
-    // `room` limits the clients, because it identifies them by container and not by address.
+    // The listener itself has no limits, because it can only identify clients by address. `room`
+    // enforces the limits instead, and identifies clients by container.
     let mut listener = Listener::new("Docker API socket", listener, Limits::NONE);
     loop {
         let (stream, ..) = listener.accept().await;
@@ -78,8 +79,8 @@ fn spawn_connection(
     Ok(())
 }
 
-/// Identifies a client's container by its mount namespace. All clients whose process has already
-/// exited count as one.
+/// Identifies a client's container by its mount namespace. Returns `None` if the client's process
+/// has already exited, and all such clients share one quota.
 fn client_key(stream: &UnixStream) -> Option<String> {
     let process = stream.peer_cred().ok()?.pid()?;
     Some(std::fs::read_link(format!("/proc/{process}/ns/mnt")).ok()?.display().to_string())
@@ -119,7 +120,8 @@ where
         .title_case_headers(true)
         .max_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
-    // A hijacked connection continues in another task. Keep watching it here until it is dropped.
+    // A hijacked connection continues in another task. Keep watching for a disconnect here until
+    // that task drops the stream.
     let served = async {
         drop(connection.with_upgrades().await);
         if let Ok(stream) = dropped.await {

@@ -1,8 +1,8 @@
 //! The swarm endpoints: the cluster, nodes, services, tasks, secrets and configs, and the cluster
 //! data that other endpoints include.
 //!
-//! Reads are served through `cache`, and changes are sent to the managers. This module has no state
-//! that the managers do not have.
+//! Reads are served through `cache`, and changes are sent to the managers. All state lives on the
+//! managers, and this module only caches it.
 
 mod cache;
 mod cluster;

@@ -74,7 +74,8 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
     for volume in plain.volumes().into_iter().filter(|volume| !volume.is_clusters && ref_count(&containers, volume) == 0) {
         if (is_all || volume.labels.contains_key(ANONYMOUS_VOLUME_LABEL)) && filters.allows_labels(&volume.labels) {
             let size = size(plain, &volume).await;
-            // Removal fails if a container started using the volume in the meantime.
+            // Skip the volume if removal fails, which happens if a container started using it in
+            // the meantime.
             if plain.remove_volume(&volume.name).await.is_ok() {
                 deleted.push(volume.name);
                 bytes += size;

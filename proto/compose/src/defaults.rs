@@ -71,7 +71,8 @@ fn implied_dependencies(service: &Service) -> Vec<(&'static str, String, bool)> 
     links.chain(shared).chain(volumes).collect()
 }
 
-/// A resource that also has a name outside the project.
+/// A network, volume, secret or config. Besides its key in the project, it has an actual name,
+/// which defaults to `PROJECT_KEY` unless the resource is external.
 trait Named {
     fn name(&mut self) -> &mut String;
     fn external(&self) -> bool;

@@ -9,8 +9,8 @@ use crate::model::StringMap;
 use crate::node::{Node, Value};
 use crate::report::Report;
 
-/// Adds a file's variables to `known`. A value may refer to earlier variables, but `lookup` takes
-/// precedence.
+/// Adds a file's variables to `known`. A value may refer to variables defined earlier, but such
+/// references are resolved through `lookup` first.
 pub(crate) fn read(source: &Arc<SourceFile>, known: &mut StringMap, lookup: Lookup<'_>, report: &mut Report) {
     let rest = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
     let mut file = EnvFileParser { rest, line: 1, source };

@@ -10,7 +10,7 @@ use crate::read::{Reader, join};
 use crate::schema::{Duplicates, ObjectSchema, Schema};
 
 impl Reader<'_> {
-    /// Finalizes a merged value. A value that is already final is not changed.
+    /// Finalizes a merged value. Finalizing a value a second time has no effect.
     pub(crate) fn finalize(&mut self, node: &mut Node, shape: &'static Schema, path: &str) {
         match (&mut node.value, shape) {
             (_, Schema::Preprocess(_, inner) | Schema::Postprocess(inner, _) | Schema::Short(_, inner)) => self.finalize(node, inner, path),

@@ -120,9 +120,9 @@ fn leading_name(text: &str) -> &str {
     if name.starts_with(|first: char| first.is_ascii_digit()) { "" } else { name }
 }
 
-/// Returns the offset of the brace that closes an operand, which must be on the same line. Nested
-/// braces are counted, and if they are unbalanced the last one is used. The character after an
-/// opening brace is skipped, which is how Compose evaluates `${A:-{}}` to `{}`.
+/// Returns the offset of the brace that closes an operand. That brace must be on the same line.
+/// Nested braces are counted, and if they are unbalanced, the last closing brace is used. As in
+/// Compose, the character after an opening brace is skipped, so `${A:-{}}` evaluates to `{}`.
 fn closing_brace(operand: &str) -> Option<usize> {
     let line = operand.split('\n').next().unwrap_or_default();
     let last = line.rfind('}')?;

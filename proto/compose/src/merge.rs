@@ -5,8 +5,8 @@
 use crate::node::{Map, MergeEffect, Node, Value};
 use crate::schema::{MergeStrategy, ObjectSchema, Schema};
 
-/// Merges `later` over `earlier`. A `!reset` or `!override` tag is preserved, because it may also
-/// apply to a still earlier value.
+/// Merges `later` over `earlier`. A `!reset` or `!override` tag is kept on the result, because the
+/// result may in turn be merged over an even earlier value.
 pub(crate) fn merge(earlier: Node, later: Node, shape: &'static Schema) -> Node {
     match shape {
         _ if later.effect != MergeEffect::Merge => return later,
@@ -37,7 +37,8 @@ fn merge_maps(mut earlier: Map, later: Map, shape: &'static Schema) -> Map {
             Schema::Map(inner) | Schema::Names(inner, _) => inner,
             _ => &Schema::Any,
         };
-        // In these maps, a later name without a value clears the earlier value.
+        // In these maps, a later entry replaces the earlier one entirely, so a name without a value
+        // clears the earlier value.
         let whole = matches!(shape, Schema::Variables | Schema::Labels | Schema::Options);
         let merged = match earlier.remove(&key) {
             Some(old) if !whole => merge(old, node, inner),

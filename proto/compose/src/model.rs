@@ -85,7 +85,7 @@ model! {
 
     /// A network.
     pub struct Network {
-        /// The name outside the project.
+        /// The network's actual name, as opposed to its key in the Compose file.
         name: String,
         driver: String,
         driver_opts: StringMap,
@@ -115,7 +115,7 @@ model! {
 
     /// A volume.
     pub struct Volume {
-        /// The name outside the project.
+        /// The volume's actual name, as opposed to its key in the Compose file.
         name: String,
         driver: String,
         driver_opts: StringMap,
@@ -125,7 +125,7 @@ model! {
 
     /// A secret. Its content comes from `file` or from the variable named by `environment`.
     pub struct Secret {
-        /// The name outside the project.
+        /// The secret's actual name, as opposed to its key in the Compose file.
         name: String,
         file: String,
         environment: String,
@@ -141,7 +141,7 @@ model! {
 
     /// A config. Its content comes from `file`, `content`, or the variable named by `environment`.
     pub struct Config {
-        /// The name outside the project.
+        /// The config's actual name, as opposed to its key in the Compose file.
         name: String,
         file: String,
         environment: String,

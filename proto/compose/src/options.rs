@@ -23,8 +23,9 @@ pub(crate) struct ProjectOptions {
 }
 
 impl ProjectOptions {
-    /// Resolves a request. Variables are read both before and after file discovery, because they
-    /// can name the files and can also come from a `.env` next to them.
+    /// Determines the options for a request. Environment files are read twice: before the Compose
+    /// files are discovered, because a variable such as `COMPOSE_FILE` can select them, and
+    /// afterwards, because there may be a `.env` file next to them.
     pub(crate) fn find(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report) -> Self {
         let here = PathBase { folder: request.folder.clone(), home: request.home.clone() };
         let mut setting =

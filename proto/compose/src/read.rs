@@ -17,10 +17,12 @@ use crate::schema::{ObjectSchema, Schema};
 use crate::suggest;
 use crate::value::{ScalarType, TEXT, scalar_to_string, text_or_number};
 
-/// The key under which a map stores its `x-` entries. The schema does not accept it in a file.
+/// The internal key under which a map's `x-` entries are collected. Users cannot write this key in
+/// a file, because the schema rejects it.
 pub(crate) const EXTENSIONS: &str = "#extensions";
 
-/// The approximate number of values in the long form of a short-syntax entry.
+/// The approximate number of values that a short-syntax entry expands to. Expansions are counted
+/// against the limit on the number of values.
 const VALUES_PER_LONG_FORM: usize = 6;
 
 /// Normalizes one file, resolving relative paths against `base`.
@@ -183,7 +185,8 @@ impl Reader<'_> {
         node.with(Value::List(read.collect()))
     }
 
-    /// Reads a list item. An item in short syntax may expand to several.
+    /// Reads a list item. An item in short syntax, such as a port range, may expand to several
+    /// items.
     fn items(&mut self, item: Node, shape: &'static Schema, path: &str) -> Vec<Node> {
         let item = self.interpolate(item, path);
         let Schema::Short(expand, long) = shape else { return vec![self.read(item, shape, path)] };

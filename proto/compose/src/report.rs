@@ -18,8 +18,8 @@ pub(crate) struct Report {
     values: usize,
 }
 
-/// The maximum number of values in a project after expansion. A small file can expand to many,
-/// through port ranges or `extends`.
+/// The maximum number of values in a project after expansion. Even a small file can expand to many
+/// values through port ranges or `extends`.
 const MAX_PROJECT_VALUES: usize = 500_000;
 /// The maximum number of errors, and of warnings, that are reported.
 const MAX_DIAGNOSTICS: usize = 200;
@@ -44,8 +44,8 @@ impl Report {
         problems
     }
 
-    /// Counts the values that `node` expands to. Returns false if the limit is exceeded, which is
-    /// reported once.
+    /// Adds `count`, the number of values that `node` expands to, to the project's total. Returns
+    /// false if the total exceeds the limit. The error is reported only the first time.
     pub(crate) fn charge_values(&mut self, count: usize, node: &Node) -> bool {
         let fitted = self.values <= MAX_PROJECT_VALUES;
         self.values = self.values.saturating_add(count);

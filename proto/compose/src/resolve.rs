@@ -31,7 +31,7 @@ pub(crate) struct Resolver<'a> {
     pub(crate) report: &'a mut Report,
     /// The parsed documents of each file read so far.
     documents: BTreeMap<String, Arc<Vec<Node>>>,
-    /// The number of times that a file was opened.
+    /// The number of files opened so far. A file counts again each time it is opened.
     files: usize,
 }
 
@@ -40,7 +40,8 @@ pub(crate) struct Resolver<'a> {
 pub(crate) struct Scope {
     pub(crate) base: PathBase,
     pub(crate) variables: StringMap,
-    /// The location that refers to these files, if another file does.
+    /// The location of the reference to these files in another file, for error messages. `None` for
+    /// the project's own files.
     pub(crate) asked: Option<Location>,
     /// The chain of files that included these, for cycle detection.
     pub(crate) chain: Vec<String>,

@@ -33,10 +33,10 @@ pub(crate) enum Schema {
     Path,
     /// A build context: a directory or a URL.
     Context,
-    /// A list of arguments, or a string that the function splits into one. A later file replaces
-    /// it.
+    /// A list of arguments, or a string that the function splits into such a list. When files are
+    /// merged, the later value replaces the earlier one.
     Command(fn(&str) -> Result<Vec<String>, String>),
-    /// A string map, or a list of `NAME=value`. A name without a value takes it from the
+    /// A string map, or a list of `NAME=value`. A name without a value gets its value from the
     /// environment.
     Variables,
     /// Like `Variables`, but a name without a value gets an empty string.
@@ -45,9 +45,10 @@ pub(crate) enum Schema {
     Options,
     /// A map with user-defined keys.
     Map(&'static Schema),
-    /// Like `Map`, or a list of names that each get the value that the function returns.
+    /// Like `Map`, but a list of names is also accepted. The function returns the value for each
+    /// listed name.
     Names(&'static Schema, fn() -> Json),
-    /// A list. A later file appends to it.
+    /// A list. When files are merged, the later list is appended to the earlier one.
     List(&'static Schema, Duplicates),
     /// A list, or a single item.
     OneOrMany(&'static Schema, Duplicates),

@@ -25,7 +25,7 @@ macro_rules! field {
 field! {
     /// `env_file: .env`, `include: [other.yaml]`
     file: "path",
-    /// `build: ./folder`
+    /// `build: ./dir`
     build: "context",
     /// `extends: base`
     extends: "service",

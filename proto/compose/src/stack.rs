@@ -52,7 +52,8 @@ pub struct StackService {
     pub spec: ServiceSpec,
     /// The network attachments.
     pub networks: Vec<NamedAttachment>,
-    /// Whether the files set no replica count, so that the current count is kept.
+    /// Whether the Compose files set no replica count. In that case, a redeploy keeps the service's
+    /// current count.
     pub keeps_scale: bool,
     /// How to build the image, if the service has a `build` section.
     pub build: Option<StackBuild>,
@@ -80,7 +81,8 @@ pub struct StackFile {
     pub is_template: bool,
     /// The content.
     pub data: Vec<u8>,
-    /// The volume that this content initializes. An existing volume keeps its files.
+    /// The named volume that is initialized with this content, if any. A volume that already exists
+    /// keeps its files.
     pub volume: Option<String>,
 }
 

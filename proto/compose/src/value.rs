@@ -56,7 +56,7 @@ pub(crate) const DURATION: ScalarType = ScalarType { noun: "a duration", example
 /// A file mode.
 pub(crate) const MODE: ScalarType = ScalarType { noun: "a file mode", example: "such as 0440", read: size::read_mode };
 /// A number of devices.
-pub(crate) const COUNT: ScalarType = ScalarType { noun: "a number of devices", example: "use an integer or all", read: count };
+pub(crate) const COUNT: ScalarType = ScalarType { noun: "a number of devices", example: "use an integer or `all`", read: count };
 
 fn text(value: &Value) -> Option<String> {
     if let Value::Text(text) = value { Some(text.clone()) } else { None }

@@ -1,7 +1,7 @@
 //! Parses a YAML file into nodes with source locations, resolving anchors, merge keys and tags.
 //!
-//! Aliases are expanded by copying, so the size and depth limits apply to the result and not only
-//! to the file.
+//! Aliases are expanded by copying, so a small file can produce a large tree. The size and depth
+//! limits therefore apply to the expanded tree.
 
 mod scalar;
 

@@ -1,10 +1,10 @@
 //! Build cache keys. A key is a digest of everything that a step's result depends on, so a step
-//! with a known key does not need to run again.
+//! whose key is already in the cache does not need to run again.
 //!
-//! A key covers the layers below a step through the keys and results of the steps that produced
-//! them. Copied files are hashed by content ([`FileSetHasher`]), so a stage that runs again with
-//! the same output does not invalidate the stages that copy from it. The image configuration is
-//! included only where a command can observe it.
+//! Each key includes the keys and results of the earlier steps, and so depends on the layers below
+//! the step. Copied files are hashed by content ([`FileSetHasher`]), so if a stage is rebuilt with
+//! the same output, the stages that copy from it stay cached. A key includes only those parts of
+//! the image configuration that a command can observe.
 
 use sha2::{Digest, Sha256};
 
@@ -166,7 +166,7 @@ impl Copy {
     }
 
     /// Returns true if `--chmod` is numeric, which gives all files the same mode regardless of
-    /// their own.
+    /// their original modes.
     #[must_use]
     pub fn sets_modes(&self) -> bool {
         self.mode.as_ref().is_some_and(|mode| mode.bytes().all(|digit| digit.is_ascii_digit()))

@@ -1,5 +1,5 @@
-//! Applies single instructions to an existing image, for `commit --change`. They change its
-//! configuration, but not its files.
+//! Applies single instructions to an existing image, for `commit --change`. The instructions can
+//! change the image's configuration, but not its files.
 
 use crate::{Dockerfile, DockerfileError, ImageConfig, Options, StageState, Step};
 

@@ -46,7 +46,7 @@ pub struct ImageConfig {
     pub on_build: Vec<String>,
 }
 
-/// An empty JSON object. The image format represents a set as a map with these values.
+/// An empty JSON object. The image format represents a set as a map whose values are all `{}`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct EmptyObject {}
 

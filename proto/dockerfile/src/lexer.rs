@@ -82,8 +82,8 @@ impl<'a> Reader<'a> {
         Ok(Some(Line { number, text, heredocs }))
     }
 
-    /// Returns the next line that is neither empty nor a comment. Such lines are skipped even
-    /// within an instruction.
+    /// Returns the next line that is neither empty nor a comment. Empty lines and comments are
+    /// skipped even in the middle of a multi-line instruction.
     fn next_content_line(&mut self) -> Option<&'a str> {
         loop {
             let line = *self.lines.get(self.next)?;

@@ -334,8 +334,9 @@ impl StageState {
         Ok(EvaluatedInstruction { step: Step::Run(Run { command, env, unseen, network, loans, script }), history: Some(history) })
     }
 
-    /// Returns the command for a heredoc. The shell runs the content directly, unless it has a
-    /// shebang line and must run as a script file.
+    /// Returns the command for a heredoc. Normally, the content is passed directly to the shell. If
+    /// it has a shebang line, it runs as a script file instead, and the file's path and content are
+    /// returned too.
     fn script(&self, lines: &Heredoc) -> (Vec<String>, Option<(String, String)>) {
         if !lines.content.starts_with("#!") {
             return (self.shell(lines.content.clone()), None);

@@ -40,7 +40,7 @@ async fn run_container(bench: &StartBench, number: u32) -> Result<(), RuntimeErr
         if observed.phase == ContainerPhase::Exited {
             break observed;
         }
-        // Lagging is harmless, because the loop checks the state again.
+        // Ignore the error for missed events, because the loop checks the container's state again.
         let _ = events.recv().await;
     };
     bench.runtime.remove(config.task).await?;
@@ -53,7 +53,7 @@ async fn run_container(bench: &StartBench, number: u32) -> Result<(), RuntimeErr
 /// Returns the configuration of a benchmark container.
 pub(super) fn config(bench: &StartBench, number: u32) -> ContainerConfig {
     let container = ContainerSpec { image: bench.image.clone(), args: bench.command.clone(), init: false, ..ContainerSpec::default() };
-    // Use the high bits so that the short IDs differ.
+    // Put the number in the high bits of the task ID, so that the abbreviated IDs also differ.
     let task = TaskId::from_bits((u128::from(number) + 1) << 96);
     let spec = Arc::new(TaskSpec { container, network: NetworkMode::None, ..TaskSpec::default() });
     ContainerConfig {

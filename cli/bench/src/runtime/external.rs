@@ -13,8 +13,9 @@ use super::{StartBench, StartBenchResult, figures, host_cpu_time};
 /// Where the cgroup hierarchies are mounted.
 const ROOT: &str = "/sys/fs/cgroup";
 
-/// Runs in a private mount namespace, which holds the overlay. It unmounts the empty v2 tree of a
-/// hybrid layout, because crun 1.8 refuses to run if that is visible.
+/// The shell script that runs one worker's containers. It runs in a private mount namespace, where
+/// it mounts the overlay. On hosts with both cgroup v1 and v2, it first unmounts the empty v2
+/// hierarchy, because crun 1.8 refuses to run if that hierarchy is visible.
 const SCRIPT: &str = r#"
 umount /sys/fs/cgroup/unified 2>/dev/null || true
 mount -t overlay overlay -o "$OVERLAY" "$BUNDLE/rootfs" || exit 1

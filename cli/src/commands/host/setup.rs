@@ -8,6 +8,7 @@ pub(crate) async fn run() -> ! {
     if let Err(failure) = cluster_install::serve(error::message_and_causes).await {
         print::failure(&failure);
     }
-    // A read of standard input cannot be cancelled, and the async runtime would wait for it.
+    // Exit directly, because the async runtime would wait for a pending read of standard input,
+    // which cannot be canceled.
     std::process::exit(0)
 }

@@ -28,8 +28,8 @@ impl History {
     }
 }
 
-/// Returns one row per history entry. Only the newest has the image ID, and entries without a layer
-/// have size 0.
+/// Returns one row per history entry. Only the newest row has the image ID, and entries without a
+/// layer have size 0.
 fn steps(found: &pb::InspectImageResponse, now: Timestamp) -> Vec<ImageHistoryRow> {
     let config: Value = serde_json::from_slice(&found.config).unwrap_or_default();
     let mut sizes = found.layers.iter().rev();

@@ -1,4 +1,4 @@
-//! `cluster image push`: pushes an image to the registry in its name.
+//! `cluster image push`: pushes an image to the registry that the image name specifies.
 
 use std::io::IsTerminal;
 
@@ -32,7 +32,8 @@ impl Push {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::PushImageRequest { reference: self.reference.clone(), credentials: self.login.read()? };
         let digest = match client.local()?.stream_push_image(request.clone()).await {
-            // Older daemons do not report progress.
+            // Older daemons lack the streaming RPC, so fall back to a push without progress
+            // reports.
             Err(status) if status.code() == Code::Unimplemented => call_without_timeout(client.local()?.push_image(request)).await?.digest,
             response => self.follow(response?.into_inner()).await?,
         };

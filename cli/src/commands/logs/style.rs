@@ -18,7 +18,8 @@ pub(super) struct Style {
     pub(super) no_trunc: bool,
 }
 
-/// The task whose last line is incomplete and continues in its next chunk, if any.
+/// The task whose last printed line is still incomplete, if any. The rest of that line arrives in
+/// the task's next chunk.
 #[derive(Debug, Default)]
 pub(super) struct PartialLine(Option<String>);
 
@@ -46,7 +47,7 @@ impl Style {
         };
         open.0 = line.partial.then(|| line.task.clone());
         if terminal {
-            // Containers with a TTY end their lines with CRLF.
+            // Strip the trailing CR, because containers with a TTY end their lines with CRLF.
             let text = line.text.strip_suffix(b"\r").unwrap_or(&line.text);
             bytes.extend_from_slice(sanitize(&String::from_utf8_lossy(text)).as_bytes());
         } else {

@@ -62,8 +62,8 @@ impl Add {
         let ready = machines.check(&part).await?;
         let (members, new): (Vec<_>, Vec<_>) = ready.into_iter().partition(|machine| machine.is_member);
         let mut added = join_all(new.into_iter().map(|machine| self.add(client, &part, machine))).await;
-        // Handle existing members one at a time. Their daemons may need a restart, and managers
-        // must not be down at the same time.
+        // Handle hosts that are already members one at a time. Their daemons may need a restart,
+        // and several managers must not be down at once.
         for machine in members {
             added.push(self.add(client, &part, machine).await);
         }

@@ -144,8 +144,8 @@ pub(super) async fn send_update(client: &Client, reference: &str, request: pb::U
     }
 }
 
-/// Prints a note if the number of managers is even, because that tolerates no more failures than
-/// one manager fewer.
+/// Prints a note if the number of managers is even. An even number of managers tolerates no more
+/// failures than the odd number below it.
 async fn warn_if_even_manager_count(client: &Client) {
     let Ok(nodes) = client.all::<NodeView>().await else { return };
     let managers = nodes.iter().filter(|view| view.node.is_manager()).count();

@@ -1,4 +1,4 @@
-//! `cluster route define`, `forget` and `settings`: edit the cluster-wide routing settings.
+//! `cluster route define`, `rm` and `settings`: edit the cluster-wide routing settings.
 
 use clap::Args;
 use cluster_api::pb;

@@ -56,6 +56,6 @@ async fn inspect_one(client: &Client, reference: &str) -> Result<Value, Failure>
     };
     let request = pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() };
     let tasks = client.tasks(request).await.unwrap_or_default();
-    // A slot name matches all tasks of that slot, so pick the newest.
+    // A name such as `web.3` matches all current and past tasks of that slot, so pick the newest.
     tasks.iter().max_by_key(|view| (view.task.meta.created, view.task.id)).map(|view| view.inspect()).ok_or(missing)
 }

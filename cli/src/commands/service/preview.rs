@@ -1,5 +1,6 @@
-//! `--dry-run` previews a change, as computed by the leader. `--check-version` then applies the
-//! change only if the service is still as previewed.
+//! The `--dry-run` and `--check-version` flags. `--dry-run` shows the effect of a change, as
+//! computed by the leader. `--check-version` then applies the change only if the service has not
+//! been modified since that preview.
 
 use clap::Args;
 use cluster_api::pb;

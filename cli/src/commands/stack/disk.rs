@@ -32,7 +32,7 @@ impl LocalFiles for LocalDisk {
             match about.file_type() {
                 kind if kind.is_dir() => Ok(LocalEntry::Directory),
                 kind if kind.is_file() => Ok(LocalEntry::File(std::fs::read(path)?, about.permissions().mode() & 0o100 != 0)),
-                // Reading a pipe could block forever.
+                // Reject other file types, because reading a pipe could block forever.
                 _ => Err(io::Error::other("not a regular file or directory")),
             }
         };

@@ -1,5 +1,5 @@
 //! `cluster volume prune`: removes the volumes that no service refers to. The volumes of a
-//! scaled-down service are kept, because it reuses them when it scales up.
+//! scaled-down service are kept, because the service reuses them when it scales up again.
 
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};

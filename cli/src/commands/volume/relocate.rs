@@ -66,8 +66,8 @@ impl Move {
             let message = match said.message().await {
                 Ok(Some(message)) => message,
                 Err(status) if Failure::from(status.clone()).exit != Exit::Unavailable => return Err(status.into()),
-                // The leader may have failed or changed. The cluster state records how the move
-                // ended.
+                // The progress stream broke, possibly because the leader failed or changed. The
+                // cluster state records how the move ended, so poll it instead.
                 broken => return self.poll_outcome(client, broken.err().map(Failure::from)).await,
             };
             if message.is_done {

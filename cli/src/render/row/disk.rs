@@ -48,7 +48,7 @@ impl Row for DiskSummaryRow {
         vec![self.host.clone(), self.name.clone(), total, active, format_bytes(self.size), self.reclaimable()]
     }
 
-    /// The Docker client prints these numbers as strings.
+    /// Returns the numbers as strings, to match the Docker client's output.
     fn json(&self) -> Value {
         json!({
             "Node": self.host,

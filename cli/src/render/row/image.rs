@@ -35,8 +35,8 @@ impl ImageRow {
         rows
     }
 
-    /// Returns the rows for local and cluster images, sorted by name. An image that is both gets a
-    /// single row.
+    /// Returns the rows for local and cluster images, sorted by name. An image that exists both
+    /// locally and in the cluster gets a single row.
     pub(crate) fn merged(images: Vec<pb::Image>, kept: Vec<pb::KeptImage>, now: Timestamp) -> Vec<Self> {
         let mut rows = Self::rows(images, now);
         for kept in kept {

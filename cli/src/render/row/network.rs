@@ -16,7 +16,7 @@ impl Row for NetworkView {
         vec![short_id(&self.id(), no_trunc), self.name().to_owned(), DRIVER.to_owned(), SCOPE.to_owned(), self.network.subnet.to_string()]
     }
 
-    /// The Docker client prints booleans and labels as strings.
+    /// Returns booleans and labels as strings, to match the Docker client's output.
     fn json(&self) -> Value {
         let spec = &self.network.spec;
         json!({

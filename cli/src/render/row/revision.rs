@@ -65,8 +65,8 @@ impl Row for RevisionRow {
     }
 }
 
-/// Shortens the digest of a pinned image. It is not dropped, because revisions of the same tag
-/// differ only by digest.
+/// Shortens the digest of a pinned image. The digest is kept rather than dropped, because revisions
+/// with the same tag differ only by digest.
 pub(crate) fn short_pin(image: &str) -> String {
     match image.split_once("@sha256:") {
         Some((name, digest)) => format!("{name}@{}", digest.get(..12).unwrap_or(digest)),

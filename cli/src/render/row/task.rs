@@ -84,8 +84,8 @@ impl Row for TaskRow {
         ]
     }
 
-    /// Returns the task's last output before it failed. Older tasks of a slot show it only with
-    /// `--no-trunc`.
+    /// Returns the task's last output before it failed. For older tasks of a slot, the output is
+    /// shown only with `--no-trunc`.
     fn detail_lines(&self, no_trunc: bool) -> Vec<String> {
         let status = &self.view.task.status;
         let shown = no_trunc || !self.old;

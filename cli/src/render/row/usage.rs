@@ -162,7 +162,7 @@ fn rate(rate: Option<f64>) -> String {
     rate.map_or_else(unknown, |rate| format_bytes(rate as u64))
 }
 
-/// Returns the placeholder for a rate that needs a second sample.
+/// Returns the placeholder for a rate that cannot be computed until there is a second sample.
 fn unknown() -> String {
     "--".to_owned()
 }

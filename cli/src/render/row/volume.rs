@@ -27,7 +27,7 @@ impl Row for VolumeView {
         vec![self.named.name.clone(), place, size.unwrap_or_default(), users.join(", ")]
     }
 
-    /// The Docker client prints labels as one string.
+    /// Returns the labels as one string, to match the Docker client's output.
     fn json(&self) -> Value {
         json!({
             "ID": self.named.id.to_string(),

@@ -22,7 +22,8 @@ use crate::wire::{ApiError, ApiResult, Call, go, reply};
 
 const TAR: &str = "application/x-tar";
 const CHUNK: usize = 256 << 10;
-/// Pairs of Linux and Go mode bits: file types here, and setuid, setgid and sticky below.
+/// Pairs of Linux and Go mode bits for the file types. `SPECIAL_MODE_BITS` has the pairs for the
+/// setuid, setgid and sticky bits.
 const FILE_TYPE_BITS: [(u32, u32); 6] = [
     (0o040_000, 1 << 31),
     (0o120_000, 1 << 27),
@@ -41,7 +42,8 @@ pub(super) async fn stat(engine: &Arc<Engine>, call: Call) -> ApiResult {
 pub(super) async fn get(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
     let stat = stat_path(plain, &container, &call).await?;
-    // The Docker CLI replaces the dot with the destination name.
+    // When only a directory's contents are copied, name the archive's root `./`. The Docker CLI
+    // replaces the dot with the destination name.
     let name = Some(name(call.param("path"))).filter(|name| *name != ".").unwrap_or("./");
     let copy = CopyOperation::Out { path: path(&call)?, name: name.into(), follow: false };
     let Execution { output, errors, ended, .. } = plain.copy(&container, copy).await?;
@@ -59,8 +61,8 @@ pub(super) async fn put(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     }
     let Execution { mut input, errors, ended, .. } = plain.copy(&container, CopyOperation::Whole { path: path(&call)? }).await?;
     let mut tar = StreamReader::new(call.body());
-    // Ignore copy errors, because the extracting process reports them, including a truncated
-    // archive.
+    // Ignore errors while streaming the body, because the extracting process reports its own
+    // failure, including a truncated archive.
     drop(tokio::io::copy_buf(&mut tar, &mut input).await);
     drop((input, tokio::io::copy_buf(&mut tar, &mut tokio::io::sink()).await));
     copy_result(errors, ended).await?;

@@ -43,7 +43,8 @@ pub(super) async fn commit(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
 }
 
 /// Converts a container configuration to Dockerfile instructions. Fields that do not apply to
-/// images are ignored, because dockerode sends a copy of the query here.
+/// images are ignored rather than rejected, because the dockerode client repeats the query
+/// parameters in the request body.
 fn instructions(config: &Value) -> Result<Vec<String>, ApiError> {
     if let Some(key) = ["Healthcheck", "OnBuild"].into_iter().find(|key| go::is_set(go::field(config, key))) {
         return Err(ApiError::not_implemented(format!(
@@ -53,7 +54,7 @@ fn instructions(config: &Value) -> Result<Vec<String>, ApiError> {
     let Config { cmd, entrypoint, shell, env, labels, exposed_ports, volumes, working_dir, user, stop_signal } = go::read(config)?;
     let quoted = |text: &str| format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('$', "\\$"));
     let pair = |(key, value): (&str, &str)| format!("{}={}", quoted(key), quoted(value));
-    // ENTRYPOINT resets CMD, so it comes first.
+    // `ENTRYPOINT` resets `CMD`, so it must come before `CMD`.
     let lists = [("ENTRYPOINT", entrypoint), ("CMD", cmd), ("SHELL", shell), ("VOLUME", volumes.into_keys().collect())];
     let words = [("WORKDIR", working_dir), ("USER", user), ("STOPSIGNAL", stop_signal)];
     let lists = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(word, list)| format!("{word} {}", json!(list)));

@@ -22,7 +22,7 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.param("platform")).await?;
     let CreateRequest { mut wish, host, mut warnings } = create_request::parse(&body, call.param("name"), &image)?;
-    // The Docker CLI interprets any 404 as a missing image.
+    // The Docker CLI interprets any 404 as a missing image, so report other missing objects as 400.
     let not_of_image = |fault: ApiError| if fault.status == StatusCode::NOT_FOUND { ApiError::bad_request(fault.message) } else { fault };
     connect(engine, &body, &host, &mut wish).await.map_err(not_of_image)?;
     mount_volumes_from(plain, &host, &mut wish).await.map_err(not_of_image)?;
@@ -78,8 +78,8 @@ async fn connect(engine: &Engine, body: &Value, host: &HostConfig, wish: &mut St
         (_, Some(other)) => {
             let other = engine.standalone()?.find(other).await?;
             wish.spec.container.hostname.clone_from(&other.wish.spec.container.hostname);
-            // A container without its own network namespace has none to share, so copy its network
-            // mode.
+            // If the other container has no network namespace of its own, there is nothing to
+            // share, so copy its network mode instead.
             if other.wish.spec.network == NetworkMode::Default {
                 NetworkMode::Service(other.id.clone())
             } else {
@@ -94,8 +94,8 @@ async fn connect(engine: &Engine, body: &Value, host: &HostConfig, wish: &mut St
     Ok(())
 }
 
-/// Returns the container's endpoints, starting with the network in its network mode. Without a
-/// mode, the container joins the default bridge unless other networks are given.
+/// Returns the container's network endpoints. The network named by `NetworkMode` comes first. If
+/// `NetworkMode` is unset, the container joins the default bridge unless other networks are given.
 async fn endpoints(engine: &Engine, given: &Value, host: &HostConfig) -> Result<Vec<Endpoint>, ApiError> {
     let mut all = Vec::new();
     for (reference, settings) in given.as_object().into_iter().flatten() {

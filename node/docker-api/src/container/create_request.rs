@@ -19,8 +19,8 @@ pub(super) use resources::Resources;
 use crate::wire::{ApiError, go};
 use config::Config;
 
-/// A parsed request. Networks and volumes from other containers are not included, because they must
-/// be looked up by name.
+/// A parsed request. It does not include networks or `--volumes-from` mounts, because the caller
+/// must look those up by name.
 pub(super) struct CreateRequest {
     pub(super) wish: StandaloneSpec,
     pub(super) host: HostConfig,

@@ -52,7 +52,8 @@ struct ExecInstance {
 enum ExecState {
     Created,
     Running,
-    /// The exit code is unknown for a detached process.
+    /// The process has exited. The exit code is `None` for a detached process, because it is
+    /// unknown.
     Exited(Option<i32>),
 }
 
@@ -196,8 +197,8 @@ async fn start(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
                 }
                 None => {}
             }
-            // Record the exit code before closing the stream, because clients request it
-            // immediately.
+            // Record the exit code before closing the stream, because clients request the exit code
+            // as soon as the stream closes.
             drop(running);
             line.close().await;
         },

@@ -52,8 +52,8 @@ fn health(health: &Health) -> Value {
     json!({ "Status": health.as_str(), "FailingStreak": health.failures, "Log": log })
 }
 
-/// Returns the `Config` section. A task's container has no create request, so the defaults come
-/// from its spec.
+/// Returns the `Config` section. Values from the original create request take precedence. A task's
+/// container has no such request, so its values come from its spec.
 fn config(container: &Container) -> Value {
     let (spec, given) = (&container.wish.spec.container, &container.wish.given["Config"]);
     let words = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
@@ -125,8 +125,8 @@ pub(super) fn mounts(plain: &StandaloneEngine, container: &Container) -> Vec<Val
     shown.collect()
 }
 
-/// Returns each exposed or published port with its host bindings. A container that is not running
-/// has none.
+/// Returns each exposed or published port with its host bindings. The list is empty for a container
+/// that is not running.
 pub(super) fn ports(container: &Container) -> Vec<(String, Vec<&PublishedPort>)> {
     let key = |port: &PublishedPort| format!("{}/{}", port.target, port.protocol.as_str());
     let exposed = container.wish.given["Config"]["ExposedPorts"].as_object().into_iter().flat_map(Map::keys).cloned();

@@ -63,8 +63,8 @@ pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     reply::no_content()
 }
 
-/// Sends the response headers once the wait is registered, because `docker run` only starts the
-/// container after receiving them.
+/// Waits for a container to exit or be removed. The response headers are sent as soon as the wait
+/// is registered, because `docker run` starts the container only after receiving them.
 pub(super) async fn wait(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let until = match call.param("condition") {
         "" | "not-running" => WaitCondition::NotRunning,

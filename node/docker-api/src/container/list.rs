@@ -38,7 +38,7 @@ pub(super) async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
     for container in plain.list().await.iter().filter(|container| !container.is_task && !container.state.phase.is_up()) {
         if container.created_ns < until && filters.allows_labels(container.labels()) {
             let size = writable_layer_size(plain, container).await;
-            // Removal fails if the container was started in the meantime.
+            // Skip the container if removal fails, which happens if it was started in the meantime.
             if plain.remove(container, false, false).await.is_ok() {
                 deleted.push(container.id.clone());
                 bytes += size;

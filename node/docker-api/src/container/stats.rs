@@ -33,7 +33,8 @@ pub(super) async fn stats(engine: &Arc<Engine>, call: Call) -> ApiResult {
     });
     match call.param("stream").is_empty() || call.flag("stream") {
         true => reply::json_stream(samples),
-        // A CPU percentage requires two samples.
+        // A CPU percentage requires two samples, so return the second sample unless `one-shot` is
+        // set.
         false => reply::json_stream(samples.skip(usize::from(!call.flag("one-shot") && container.state.phase.has_process())).take(1)),
     }
 }

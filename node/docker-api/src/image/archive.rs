@@ -43,8 +43,8 @@ fn references(catalog: &Catalog, text: &str) -> Result<Vec<String>, ApiError> {
 }
 
 pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
-    // A body error just ends the stream. The import then rejects the truncated archive because
-    // content is missing.
+    // An error while reading the request body just ends the stream. The daemon then rejects the
+    // truncated archive, because some of its content is missing.
     let pieces = call.body().take_while(|piece| std::future::ready(piece.is_ok()));
     let pieces = pieces.map(|piece| pb::ImportImageRequest { piece: piece.unwrap_or_default().into(), name: String::new() }).boxed();
     // The future is boxed because the compiler cannot otherwise prove that it is `Send`.
@@ -52,7 +52,7 @@ pub(super) async fn load(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let importing: BoxFuture<'_, _> = Box::pin(daemon.import_image(pieces));
     let images = match importing.await {
         Ok(imported) => imported.into_inner().images,
-        // Clients expect the error in the response stream.
+        // Clients expect a load error in the response stream, not as an HTTP status.
         Err(status) => return reply::json_stream(stream::iter([error_line(&status.into())])),
     };
     let mut lines = Vec::new();

@@ -30,11 +30,12 @@ const DEFAULT_CPU_PERIOD: u64 = 100_000;
 /// A progress event of a build step.
 pub(super) type Event = pb::BuildImageResponse;
 
-/// Reports the progress of the builder's steps and of the internal steps around them.
+/// Reports the progress of the builder's steps, and of the internal steps that run before and after
+/// them, such as loading the build context.
 pub(super) struct Progress {
     to: mpsc::Sender<Event>,
-    /// The next internal step number. It counts down from the maximum, because the builder counts
-    /// up from 1.
+    /// The number of the next internal step. Internal steps count down from `u32::MAX`, so that
+    /// they do not collide with the builder's steps, which count up from 1.
     last: AtomicU32,
 }
 
@@ -45,7 +46,7 @@ impl Progress {
     }
 
     async fn send(&self, event: Event) {
-        // If the receiver is gone, the build is about to be dropped too.
+        // Ignore a send error. If the receiver is gone, the build is about to be dropped too.
         let _ = self.to.send(event).await;
     }
 
@@ -64,7 +65,7 @@ impl Progress {
 pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, ApiError> {
     let names = order.names.iter().map(|name| parse_reference(name)).collect::<Result<Vec<_>, _>>()?;
     let mark = cluster_archive::directory_fingerprint(folder).map_err(ApiError::internal)?;
-    // Any images that had to be pulled again have been pulled already.
+    // Clear `pull`, because `BuildDependencies::resolve` has already pulled the images.
     let order = pb::BuildOrder { folder: folder.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);
     let mut said = engine.local()?.build_image(asked).await?.into_inner();

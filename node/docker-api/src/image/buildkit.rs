@@ -1,9 +1,9 @@
 //! The BuildKit API that buildx and Compose use, implemented on top of the cluster's builder.
 //!
-//! A client opens two connections. On `/grpc` it calls the server (`control`), and on `/session`
-//! the server calls the client for files, secrets and credentials (`session`). Clients never
-//! inspect the LLB graph of a Dockerfile, so none is generated, and graphs that clients send are
-//! not run.
+//! A client opens two connections. On `/grpc`, the client calls the server (`control`). On
+//! `/session`, the server calls the client for files, secrets and credentials (`session`). Clients
+//! never inspect the LLB graph (BuildKit's low-level build format) of a Dockerfile, so the server
+//! does not generate one. It does not run LLB graphs that clients send either.
 
 mod control;
 mod job;
@@ -30,8 +30,9 @@ use session::Sessions;
 /// all its services at once.
 const MAX_CONCURRENT_STREAMS: u32 = 1024;
 
-/// Serves the control connection. This must succeed for any caller that may build, because buildx
-/// would otherwise build in its own container and not store the image.
+/// Serves the control connection. This must succeed for every caller that is allowed to build. If
+/// it fails, buildx falls back to building in its own container, and the image is not stored on
+/// this host.
 pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (upgrade, control) = (upgrade(&mut call)?, Arc::new(Control::new(Arc::clone(engine))));
     tokio::spawn(call.gone.run_until_cancelled_owned(async move {

@@ -1,6 +1,7 @@
 //! Merges the images of this host and of the cluster into one list, with one entry per image ID. If
-//! both have a tag, the cluster's takes precedence, so every host resolves it to the same ID. Only
-//! image configurations are fetched for this.
+//! the host and the cluster have the same tag, the cluster's tag takes precedence, so that every
+//! host resolves it to the same ID. Building the list fetches only image configurations, never
+//! layers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,8 +44,8 @@ pub(super) struct Entry {
     pub(super) labels: BTreeMap<String, String>,
 }
 
-/// A cache of the configurations of images that only the cluster has, by ID. Configurations are
-/// immutable.
+/// The cached configurations of images that are in the cluster but not on this host, by image ID.
+/// Configurations are immutable, so entries never become stale.
 #[derive(Default)]
 struct ConfigCache(Mutex<BTreeMap<String, Arc<Value>>>);
 
@@ -55,8 +56,8 @@ impl ConfigCache {
 }
 
 impl Catalog {
-    /// Reads enough of the catalog to look up images. If no manager is reachable, it only contains
-    /// this host's images.
+    /// Reads the catalog without the details of images that are not on this host, which is enough
+    /// to look up images. If no manager is reachable, the catalog only contains this host's images.
     pub(super) async fn read(engine: &Engine) -> Result<Self, ApiError> {
         let store = engine.image_store()?;
         let kept = engine.local()?.list_images(pb::ListImagesRequest {}).await?.into_inner().kept;
@@ -87,7 +88,8 @@ impl Catalog {
             }
         }
         for (name, kept) in &shared {
-            // An index has no ID of its own, so use that of the image for this host's platform.
+            // A multi-platform index has no image ID of its own, so use the ID of its image for
+            // this host's platform.
             let chosen = || images.iter().find(|image| image.index.as_ref() == Some(&kept.digest)).map_or(&kept.digest, |image| &image.id);
             let id = if kept.id.is_empty() { chosen() } else { &kept.id };
             let created = i64::try_from(kept.pushed_ms / 1000).unwrap_or_default();
@@ -168,10 +170,11 @@ impl Entry {
     }
 }
 
-/// Returns the local name of a cluster tag. An unverified tag only has its short name on the host
-/// that set it; elsewhere it is prefixed with the cluster registry.
+/// Returns the name under which this host shows a cluster tag. An unverified tag appears under its
+/// plain name only on the host that set it. On other hosts, the name is prefixed with the address
+/// of the cluster registry.
 fn local_name(kept: &pb::KeptImage, images: &[Image]) -> Option<ImageRef> {
-    // The cluster stores a registry's port after `_` instead of `:`.
+    // In cluster tag names, a registry's `HOST:PORT` is stored as `HOST_PORT`, so convert it back.
     let port = kept.name.split_once('/').and_then(|(host, rest)| Some((host.rsplit_once('_')?, rest)));
     let port = port.filter(|((host, port), _)| (host.contains('.') || *host == "localhost") && port.parse::<u16>().is_ok());
     let plain = port.map_or_else(|| kept.name.clone(), |((host, port), rest)| format!("{host}:{port}/{rest}")).parse::<ImageRef>().ok();

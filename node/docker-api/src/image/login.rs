@@ -52,8 +52,8 @@ impl RegistryAuth {
             let text = String::from_utf8(decode(self.auth.as_ref()?)?).ok()?;
             text.split_once(':').map(|(name, password)| (name.to_owned(), password.to_owned()))
         };
-        // After `az acr login`, the client sends a placeholder user with an empty password beside
-        // the token.
+        // Prefer the identity token, because after `az acr login` the client sends it together with
+        // a placeholder user and an empty password.
         let token = given(&self.identitytoken).map(|token| (IDENTITY_TOKEN.to_owned(), token));
         match token.or_else(|| given(&self.username).zip(given(&self.password))).or_else(joined) {
             None if given(&self.registrytoken).is_some() => Err(no_bearer_tokens()),

@@ -20,7 +20,8 @@ pub(super) async fn images(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (mut done, mut freed) = (Vec::new(), 0);
     for entry in catalog.entries.iter().filter(is_free).filter(|entry| entry.created < until && filters.allows_labels(&entry.labels)) {
         let (deleted, bytes) = match remove::delete(engine, entry).await {
-            // A container started using the image in the meantime, or it was already removed.
+            // Skip the image if a container started using it in the meantime, or if it was already
+            // removed.
             Err(fault) if [StatusCode::CONFLICT, StatusCode::NOT_FOUND].contains(&fault.status) => continue,
             deleted => deleted?,
         };
@@ -39,7 +40,7 @@ pub(super) async fn build_cache(engine: &Arc<Engine>, call: Call) -> ApiResult {
     if ["keep-storage", "reserved-space", "max-used-space", "min-free-space"].iter().any(|key| call.flag(key)) {
         return Err(size_limit_unsupported());
     }
-    // Build cache entries have no labels.
+    // Build cache entries have no labels, so a `label` filter matches nothing.
     let gone = if filters.values("label").is_empty() { prune_build_cache(engine, until(&filters)?).await? } else { Vec::new() };
     let (ids, sizes): (Vec<String>, Vec<u64>) = gone.into_iter().unzip();
     reply::json(&json!({ "CachesDeleted": Some(ids).filter(|ids| !ids.is_empty()), "SpaceReclaimed": sizes.iter().sum::<u64>() }))

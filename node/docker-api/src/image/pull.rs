@@ -18,8 +18,8 @@ use super::{emit_event, error_line, image_error, is_repository_only, parse_refer
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, reply};
 
-/// The number of progress events that are buffered for a slow client. A dropped event is superseded
-/// by a later one.
+/// The number of progress events that are buffered for a slow client. When the buffer is full, new
+/// events are dropped, which is harmless because later events supersede them.
 const PROGRESS_CAPACITY: usize = 256;
 
 type Line = Result<Value, ApiError>;
@@ -38,7 +38,8 @@ pub(super) async fn pull(engine: &Arc<Engine>, call: Call) -> ApiResult {
             let _ = say.send(Err(fault)).await;
         }
     });
-    // Wait for the first line, so that a failure to find the image gets its own HTTP status.
+    // Wait for the first progress line before responding, so that a missing image can still be
+    // reported with an HTTP error status.
     let Some(first) = call.gone.run_until_cancelled(lines.next()).await.flatten().transpose()? else { return reply::no_content() };
     let head = json!({ "status": format!("Pulling from {}", name.repository), "id": name.digest.or(name.tag) });
     reply::json_stream(stream::iter([head, first]).chain(lines.map(|line| line.unwrap_or_else(|fault| error_line(&fault)))))
@@ -108,7 +109,8 @@ fn pull_error(name: &ImageRef, error: ImageError) -> ApiError {
     }
 }
 
-/// An index entry whose platform is passed to the client with all its fields.
+/// An entry of an image index. Its platform is kept as raw JSON, so that the client receives all of
+/// the platform's fields.
 #[derive(Deserialize)]
 struct IndexEntry {
     #[serde(default)]

@@ -1,5 +1,5 @@
-//! Pushes an image to the registry in its name. A name without a registry or user is pushed to the
-//! cluster.
+//! Pushes an image to the registry that the image name specifies. An image whose name has no
+//! registry or user part is pushed to the cluster's own registry.
 
 use std::sync::Arc;
 

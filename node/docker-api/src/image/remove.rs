@@ -1,5 +1,6 @@
-//! `docker rmi`: removes a tag from this host and the cluster, and removes the image from this host
-//! with its last tag. Services are not affected, because their specs reference images by digest.
+//! `docker rmi`: removes a tag from this host and from the cluster. Removing an image's last tag
+//! also deletes the image from this host. Services are not affected, because their specs reference
+//! images by digest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,8 +59,8 @@ pub(super) fn used_image_ids(store: &ImageStore) -> BTreeSet<String> {
 
 async fn untag(engine: &Engine, entry: &Entry, name: &ImageRef) -> Result<(), ApiError> {
     engine.image_store()?.untag(name).await.map_err(image_error)?;
-    // The name no longer exists locally, so the daemon only removes it from the cluster. Skip
-    // digests, which would still resolve to the local image.
+    // The tag was just removed locally, so this request only removes it from the cluster. Skip
+    // digest references, because the daemon would still resolve them to the local image.
     if name.digest.is_none() {
         match engine.local()?.remove_image(pb::RemoveImageRequest { reference: name.to_string() }).await.map_err(ApiError::from) {
             Err(fault) if fault.status != StatusCode::NOT_FOUND => return Err(fault),

@@ -124,7 +124,7 @@ async fn fetch_config(engine: &Engine, entry: &Entry) -> Result<(String, Value, 
 }
 
 /// Returns an image's history, newest first. Only the newest entry has an ID. The entries contain
-/// build arguments, so they require full access.
+/// build arguments, so this endpoint requires full access.
 pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let catalog = Catalog::read(engine).await?;
     let entry = catalog.find(&call.object)?;
@@ -137,7 +137,8 @@ pub(super) async fn history(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let told = config["history"].as_array().into_iter().flatten().rev();
     let mut steps: Vec<Value> =
         told.map(|step| item(step, if step["empty_layer"] == true { 0 } else { sizes.pop().unwrap_or(0) })).collect();
-    // An image may have no history entries for its base layers.
+    // An image may have no history entries for its base layers, so add an empty entry for each
+    // remaining layer.
     steps.extend(sizes.iter().rev().map(|size| item(&Value::Null, *size)));
     if let Some(newest) = steps.first_mut() {
         (newest["Id"], newest["Tags"]) = (json!(id), json!(names(&entry.tags)));

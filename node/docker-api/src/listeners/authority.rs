@@ -1,5 +1,5 @@
 //! The CA of one host's Docker API port. It is independent of the cluster CA, so a node certificate
-//! can neither access the port nor impersonate it.
+//! cannot be used to connect to the port or to impersonate the server.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,8 +74,8 @@ impl Authority {
     }
 }
 
-/// Returns certificate parameters without a practical expiry date. The client list controls when
-/// access expires.
+/// Returns the parameters of a certificate that in practice never expires. A client's access
+/// expires through its entry in the client list instead.
 fn certificate_params(name: &str, hosts: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name.push(DnType::CommonName, name);

@@ -38,8 +38,8 @@ pub(super) struct ClientsFile {
     pub(super) authority: Authority,
     /// The clients, keyed by certificate digest.
     pub(super) clients: BTreeMap<String, Client>,
-    /// The names of this host. They are never removed, so that a revoked client can complete the
-    /// handshake and receive an error message.
+    /// The hostnames and addresses in the server certificate. Entries are never removed, so that a
+    /// revoked client can still complete the handshake and receive an error message.
     pub(super) hosts: BTreeSet<String>,
 }
 
@@ -49,7 +49,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Returns the list of the daemon with this data directory.
+    /// Returns the client list of the daemon that uses this data directory.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.to_owned() }
@@ -73,8 +73,8 @@ impl Clients {
                 return Ok(None);
             }
             list.hosts.insert(client.host.clone());
-            // Validate the host name now. One that is invalid in a certificate would break the port
-            // for all clients.
+            // Validate the hostname now by building the server configuration. A name that is not
+            // valid in a certificate would break the port for all clients.
             list.authority.server_config(&list.hosts)?;
             let (papers, digest) = list.authority.issue_client(&client.name)?;
             list.clients.insert(digest, client);
@@ -103,7 +103,8 @@ impl Clients {
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut ClientsFile) -> anyhow::Result<T>) -> io::Result<T> {
-        // The lock keeps a concurrent command from restoring a client that was just revoked.
+        // Lock the whole read-modify-write, so that a concurrent command cannot write back a client
+        // that was just revoked.
         let lock = File::open(&self.data_dir)?;
         flock(&lock, FlockOperation::LockExclusive)?;
         let first = || {

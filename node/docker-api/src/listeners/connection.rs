@@ -1,9 +1,10 @@
 //! A client's TLS connection, and the detection of client disconnects.
 //!
 //! Clients may close their sending side and keep reading, which on TCP looks the same as a
-//! disconnect. On end of input, the server therefore sends a TLS key update, which applications do
-//! not see. If the client has exited, its host responds with a reset. TCP keepalive detects hosts
-//! that do not respond at all.
+//! disconnect. To tell the two apart, the server sends a TLS key update when the input ends. A live
+//! client's TLS library handles the update without the application noticing. If the client has
+//! exited, its host responds with a TCP reset. TCP keepalive detects hosts that do not respond at
+//! all.
 
 use std::io;
 use std::os::fd::AsFd as _;
@@ -53,12 +54,12 @@ impl DisconnectWatcher {
     /// Waits until the client has disconnected.
     pub(super) async fn hung_up(&self) {
         self.until(Interest::READABLE, Ready::is_read_closed).await;
-        // Send only one key update, because clients treat many as an attack.
+        // Send only one key update, because clients treat repeated key updates as an attack.
         if let (Some(line), Ok(mut socket)) = (self.line.upgrade().map(TlsConnection), duplicate(&self.socket)) {
             let mut stream = line.stream();
             let tls = stream.get_mut().1;
-            // If the write would block, other data is already in flight and triggers the same
-            // reset.
+            // Ignore the result. If the write would block, other data is already in flight, and
+            // that data triggers the reset just as well.
             drop(tls.refresh_traffic_keys().map(|()| tls.write_tls(&mut socket)));
         }
         self.until(Interest::WRITABLE, Ready::is_write_closed).await;
@@ -74,7 +75,7 @@ impl DisconnectWatcher {
 
 impl Drop for DisconnectWatcher {
     fn drop(&mut self) {
-        // The connection may already be closed.
+        // Ignore errors, because the connection may already be closed.
         let _ = shutdown(&self.socket, Shutdown::Both);
     }
 }
@@ -88,8 +89,8 @@ impl TlsConnection {
 impl AsyncRead for TlsConnection {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut *self.stream()).poll_read(context, buffer) {
-            // Python clients half-close the TCP connection without a TLS `close_notify`. HTTP
-            // framing detects truncated requests.
+            // Treat this as a normal EOF, because Python clients half-close the TCP connection
+            // without a TLS `close_notify`. HTTP framing still detects truncated requests.
             Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             other => other,
         }

@@ -87,7 +87,8 @@ impl ClientListCache {
             let read = self
                 .read()
                 .inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
-            // Retry on the next poll after an OS error, such as running out of file descriptors.
+            // After an OS error, such as running out of file descriptors, do not record the file
+            // version, so that the next poll reads the file again.
             self.edition = edition.filter(|_| read.as_ref().err().is_none_or(|error| error.raw_os_error().is_none()));
             let (acceptor, clients) = read.ok().flatten().unzip();
             self.acceptor = acceptor;

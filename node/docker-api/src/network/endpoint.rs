@@ -39,8 +39,8 @@ pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> 
     Ok(Endpoint { network, name, aliases, links, fixed })
 }
 
-/// Returns the ID and name of a cluster network, if this host can resolve them. A worker queries
-/// the managers when the container starts.
+/// Returns the ID and name of a cluster network. If this host cannot resolve the reference yet, the
+/// ID is zero. A worker then resolves it through the managers when the container starts.
 async fn resolve_cluster_network(engine: &Engine, reference: &str) -> Result<(NetworkId, String), ApiError> {
     if let Some(network) = find_network(&engine.standalone()?.leased_networks(), reference) {
         return Ok((network.id, network.name.clone()));

@@ -113,7 +113,7 @@ pub(super) fn all(engine: &Engine) -> Vec<Value> {
     plain.networks().iter().map(|network| to_json(network, &containers)).chain(others).collect()
 }
 
-/// Returns the cluster networks that this host has containers in, from local information.
+/// Returns the cluster networks in which this host has containers, without querying the managers.
 pub(super) async fn cluster_networks(engine: &Engine) -> Vec<Value> {
     let Ok(plain) = engine.standalone() else { return Vec::new() };
     let (borrowed, containers, own) = (plain.leased_networks(), plain.list().await, plain.networks());

@@ -1,9 +1,9 @@
 //! Detects when a client has closed both directions of its socket.
 //!
-//! Clients often half-close and keep reading, so EOF does not mean that they have disconnected, and
-//! tokio does not distinguish the two. An epoll registration without any event flags only reports
-//! hang-ups. One epoll instance serves all clients of a listener, so each client still needs only
-//! one file descriptor.
+//! Clients often half-close and keep reading, so EOF does not mean that they have disconnected.
+//! tokio does not distinguish a half-close from a full close. Each socket is therefore registered
+//! with epoll without any event flags, which makes epoll report only hang-ups. One epoll instance
+//! serves all clients of a listener, so each client still needs only one file descriptor.
 
 use std::collections::HashMap;
 use std::io;

@@ -1,10 +1,11 @@
 //! Limits the time and size of request headers, while allowing idle connections to stay open
 //! indefinitely.
 //!
-//! hyper's own header timeout starts after the previous response and closes the connection
-//! silently. It is therefore given a timer that never fires and only signals when headers are
-//! expected. If the headers take too long, invalid bytes are injected, so that hyper responds with
-//! 400 and closes the connection.
+//! hyper's own header timeout is unsuitable, because it starts right after the previous response
+//! and closes the connection silently. We therefore give hyper a timer that never fires, and use
+//! its calls to that timer to detect when it is waiting for headers. If the headers take too long,
+//! we inject invalid bytes into the stream, so that hyper responds with 400 and closes the
+//! connection.
 //!
 //! Scripts send `?filters={"type":["container"]}` unescaped, which Go accepts but hyper does not.
 //! The request line is therefore percent-encoded as it is read.
@@ -22,8 +23,8 @@ use tokio::time::{Sleep, sleep};
 
 /// The time limit from the first to the last byte of the headers.
 const HEADER_TIMEOUT: Duration = Duration::from_millis(900);
-/// The size limit of the headers. It is below hyper's URI limit, which would produce a different
-/// status.
+/// The size limit of the headers. It is below hyper's URI limit, so that an oversized request
+/// always gets our 400 response and not hyper's different status.
 const MAX_HEADER_BYTES: usize = 63 << 10;
 const INVALID_HEADER_BYTES: &[u8] = b"\0\r\n\r\n";
 
@@ -45,7 +46,8 @@ enum RequestLine {
     Complete,
 }
 
-/// The timer that is passed to hyper. It contains a state while hyper is waiting for headers.
+/// The timer that is passed to hyper. It holds a `HeaderState` only while hyper is waiting for
+/// headers.
 #[derive(Clone, Default)]
 pub(super) struct HeaderTimer(Arc<Mutex<Option<HeaderState>>>);
 
@@ -54,7 +56,8 @@ struct HeaderSleep(HeaderTimer);
 
 /// A connection whose request headers are limited.
 pub(super) struct HeaderLimitedStream<S> {
-    /// The stream, and the channel that returns it on drop. `None` only during the drop.
+    /// The stream, and the channel through which `drop` hands the stream back to the caller of
+    /// `HeaderTimer::wrap`. `None` only during the drop.
     lent: Option<(S, oneshot::Sender<S>)>,
     heads: HeaderTimer,
 }
@@ -127,7 +130,8 @@ impl RequestLine {
         let mut escaped = Vec::with_capacity(came.len());
         for &byte in came {
             *self = match (*self, byte) {
-                // Some clients send an empty line after a body.
+                // Skip empty lines before the request line, because some clients send one after the
+                // previous request's body.
                 (Self::NotStarted, b'\r' | b'\n') => Self::NotStarted,
                 (Self::Complete, _) | (_, b'\n') => Self::Complete,
                 _ => Self::Started,

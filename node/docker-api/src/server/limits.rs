@@ -21,8 +21,8 @@ pub(super) const MAX_CONNECTIONS_PER_READER: usize = 128;
 pub(super) const MAX_READER_CONNECTIONS: usize = 512;
 /// The maximum number of requests that are processed concurrently for one reader.
 const MAX_CONCURRENT_REQUESTS: usize = 2;
-/// A request that takes longer than this is assumed to be waiting, and releases its slot for the
-/// next one.
+/// A request that takes longer than this is assumed to be waiting rather than using the CPU. It
+/// releases its slot, so that the reader's next request can start.
 const SLOT_TIMEOUT: Duration = Duration::from_millis(200);
 /// After a request, its slot stays blocked for this multiple of the request's duration. This limits
 /// a reader to half a CPU at any request rate.
@@ -31,7 +31,8 @@ const COOLDOWN_FACTOR: u32 = 3;
 /// The limits for the readers of one socket or port.
 pub(crate) struct ClientLimits {
     connections: Arc<ClientQuota<String>>,
-    /// The request slots of each reader that has a connection or a slot in its cooldown.
+    /// The request slots of each reader. An entry lives while the reader has a connection or one of
+    /// its slots is still in cooldown.
     request_slots: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
@@ -74,7 +75,8 @@ impl ConnectionPermit {
             drop(turn);
             return answer.await;
         };
-        // The permit keeps the slots alive during the cooldown, so reconnecting does not reset it.
+        // Holding the permit during the cooldown also keeps the reader's semaphore alive, so the
+        // reader cannot skip the cooldown by reconnecting.
         tokio::spawn(sleep(begun.elapsed() * COOLDOWN_FACTOR).map(|()| drop(turn)));
         made
     }

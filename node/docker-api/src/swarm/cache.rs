@@ -1,8 +1,9 @@
 //! A cache for swarm responses that never returns stale data.
 //!
-//! Each reader waits for a query of the leader's log position that started after the reader
-//! arrived; concurrent readers share one query. Responses are reused as long as the position is
-//! unchanged. Nothing is watched, so the cache costs nothing while there are no requests.
+//! Before a request is answered, the cache queries the leader for its Raft log position. That query
+//! must start after the request arrived, and concurrent requests ("readers") share one query.
+//! Cached responses are reused as long as the position is unchanged. The cache does not watch for
+//! changes, so it costs nothing while there are no requests.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -23,8 +24,8 @@ use super::spec::DockerSpec;
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, reply};
 
-/// The delay between queries when several readers shared the last one. A single reader is not
-/// delayed.
+/// The pause after a query that several readers shared, so that the next query can also serve a
+/// batch. There is no pause after a query for a single reader.
 const BATCH_INTERVAL: Duration = Duration::from_millis(25);
 /// How long to wait for an election, and the retry interval during that time.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,7 +46,8 @@ type Specs = OnceCache<(ServiceId, Version), Option<Arc<DockerSpec>>>;
 #[derive(Default)]
 struct ResponseCache(OnceLock<mpsc::Sender<Reader>>);
 
-/// The cluster at one log position. Data that is fetched for it may be newer, but never older.
+/// The cluster at one log position. Data that is fetched through the snapshot may be newer than
+/// that position, but never older.
 pub(super) struct Snapshot {
     pub(super) cluster: pb::GetClusterResponse,
     pub(super) client: Client,
@@ -135,7 +137,8 @@ async fn query_leader(client: &Client) -> Result<pb::GetClusterResponse, Failure
 
 impl Snapshot {
     fn after(last: Option<Arc<Self>>, cluster: pb::GetClusterResponse, client: &Client) -> Arc<Self> {
-        // After a restore from backup, the same log position can have different content.
+        // Discard the last snapshot if the cluster's ID or incarnation changed. After a restore
+        // from backup, the same log position can have different content.
         let last = last.filter(|last| last.cluster.id == cluster.id && last.cluster.incarnation == cluster.incarnation);
         if let Some(same) = last.as_ref().filter(|last| last.cluster == cluster) {
             return Arc::clone(same);

@@ -35,8 +35,8 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
 pub(super) async fn swarm_and_tokens(moment: &Snapshot) -> Result<(Value, Value), ApiError> {
     let (client, cluster) = (&moment.client, &moment.cluster);
     let (worker, manager) = (token(client, pb::Role::WorkerNode, false).await?, token(client, pb::Role::ManagerNode, false).await?);
-    // The managers have no version number for the cluster. This hash changes with every mutable
-    // field, and is too short to reveal a token.
+    // Docker's swarm object has a version, but the managers keep none for the cluster, so we use a
+    // hash of the mutable fields. The hash covers the join tokens, but is too short to reveal them.
     let mut version = DefaultHasher::new();
     (&worker, &manager, has_autolock(cluster), cluster.incarnation).hash(&mut version);
     let (pool, created) = (cluster.network.clone().unwrap_or_default(), rfc3339(Timestamp(cluster.created_ms)));
@@ -73,8 +73,8 @@ async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, 
     Ok(call_with_timeout(client.control().get_join_token(request)).await?.token)
 }
 
-/// Returns the autolock setting of a swarm spec. The other settings are fixed, so different values
-/// are rejected.
+/// Returns the autolock setting of a swarm spec. The spec's other settings cannot be configured, so
+/// any attempt to change them is recorded as an error.
 pub(super) fn autolock(spec: &Fields<'_>) -> Option<bool> {
     let orchestration = spec.at("Orchestration");
     if orchestration.given("TaskHistoryRetentionLimit").is_some_and(|limit: Value| limit != limits::TASK_HISTORY) {

@@ -1,7 +1,7 @@
 //! Fans out cluster events from one shared manager stream to any number of subscribers.
 //!
-//! Each subscriber only keeps a cursor. It fetches earlier events, and any that it missed by
-//! lagging, from the managers' event history.
+//! Each subscriber only keeps a cursor. It fetches past events from the managers' event history,
+//! and does the same for events that it missed by falling behind the shared stream.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -24,7 +24,8 @@ use crate::wire::ApiError;
 const TYPES: [&str; 5] = ["service", "node", "network", "secret", "config"];
 /// The number of events that are buffered for the slowest subscriber.
 const CHANNEL_CAPACITY: usize = 1_024;
-/// How long a new subscriber waits for the managers. After that, it catches up once they are
+/// How long a new subscriber waits for the managers to open the event stream. After this timeout,
+/// the stream is opened in the background, and the subscriber catches up once the managers are
 /// reachable again.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -49,8 +50,8 @@ impl From<pb::Event> for SharedEvent {
 /// Streams the events between two times (in nanoseconds since the epoch) as Docker JSON. The stream
 /// is empty on a host that is not a manager.
 pub(crate) async fn follow(engine: &Engine, since_ns: Option<u64>, until_ns: Option<u64>) -> BoxStream<'static, Arc<Value>> {
-    // Without a leader, a manager sends the events that it has and continues once a leader is
-    // elected.
+    // Allow stale reads, so that a manager without a leader still sends the events that it has. The
+    // stream continues once a leader is elected.
     let (client, now_ms) = (engine.client.allow_stale(), now_ms());
     let Some(live) = engine.state::<EventHub>().subscribe(&client, now_ms).await else { return stream::empty().boxed() };
     let is_behind = since_ns.is_some() || until_ns.is_some();

@@ -163,8 +163,8 @@ impl<'a> Fields<'a> {
         made.map_err(|why| self.invalid(key, why)).ok()
     }
 
-    /// Records a warning for a Docker field that has no effect, unless its value is in `usual` and
-    /// so matches the actual behavior.
+    /// Records a warning that a Docker field has no effect. `usual` lists the values that match the
+    /// cluster's behavior anyway, and those produce no warning.
     pub(super) fn ignore<T: DeserializeOwned>(&self, key: &str, usual: &[&str]) {
         let Fields { value, path, .. } = self.at(key);
         if self.non_zero::<T>(key).is_some() && !value.as_str().is_some_and(|word| usual.contains(&word)) {

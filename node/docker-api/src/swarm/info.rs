@@ -13,8 +13,8 @@ use super::{cache, cluster};
 use crate::engine::Engine;
 use crate::wire::{ApiError, reply};
 
-/// The timeouts for the daemon, which does not respond while it joins or leaves, and for the
-/// managers.
+/// The timeouts for querying the local daemon and the managers. The daemon needs a timeout because
+/// it does not respond while it joins or leaves a cluster.
 const DAEMON_TIMEOUT: Duration = Duration::from_secs(2);
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -70,7 +70,7 @@ pub(crate) async fn info(engine: &Engine) -> Value {
     if let LocalNodeState::Worker(host) | LocalNodeState::Manager(host) = &standing {
         info["NodeID"] = json!(host.node_id);
         info["NodeAddr"] = json!(without_port(&host.advertise_address));
-        // A worker only has the addresses of its managers, not their IDs.
+        // A worker only has the addresses of its managers, so `NodeID` is left empty.
         info["RemoteManagers"] = host.manager_addresses.iter().map(|address| json!({ "NodeID": "", "Addr": address })).collect();
     }
     let more = match standing {

@@ -18,7 +18,7 @@ use super::{cache, tasks};
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, frame, reply};
 
-/// The maximum number of hosts and tasks that are reported as missing.
+/// The maximum number of hosts and tasks whose logs are reported as missing.
 const MAX_NOTICES: usize = 16;
 /// The stream ID that the Docker daemon uses for its own errors.
 const SYSTEM_ERROR_STREAM: u8 = 3;

@@ -22,7 +22,8 @@ const ALREADY_IN_SWARM: &str = "This node is already part of a swarm. Use \"dock
 const NOT_IN_SWARM: &str = "This node is not part of a swarm";
 const MANAGER_CANNOT_LEAVE: &str = "You are attempting to leave the swarm on a node that is participating as a manager. Demote it first; the last manager \
     leaves with `--force`, which erases all state of the swarm.";
-/// Docker's manager port. Scripts use it to mean the default port.
+/// Docker's default manager port. Scripts often specify it explicitly, so it is replaced with this
+/// cluster's default port.
 const DOCKER_PORT: &str = ":2377";
 /// How long to wait for an unlocked daemon to finish starting, and the polling interval.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,13 +41,14 @@ pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
         LocalNodeState::Manager(_) | LocalNodeState::Worker(_) => return Err(unavailable(ALREADY_IN_SWARM)),
     };
     set_availability(engine, &node, availability).await?;
-    // The swarm exists even if this times out.
+    // Ignore a timeout, because the swarm has been created either way.
     drop(timeout(READY_TIMEOUT, wait_until_ready(engine, &node)).await);
     reply::json(&json!(node))
 }
 
-/// Waits until the node is ready and its version is stable. Clients update the new node
-/// immediately, and its version keeps changing until its agent has finished reporting.
+/// Waits until the node is ready and its version is stable. Clients update the new node right after
+/// `init`. The node's version keeps changing until its agent has finished reporting, and each
+/// change would make that update conflict.
 async fn wait_until_ready(engine: &Engine, node: &str) -> Result<(), ApiError> {
     let mut seen = None;
     loop {
@@ -63,8 +65,8 @@ fn init_request(body: &Fields<'_>) -> pb::InitRequest {
     if pools.len() > 1 {
         body.unsupported("DefaultAddrPool", "a cluster has only one address pool; specify one that is large enough");
     }
-    // The Docker CLI always sends its default of 24, so that value only counts if a pool is
-    // specified too.
+    // The Docker CLI always sends a subnet size of 24 by default, so treat 24 as unset unless an
+    // address pool is specified too.
     let network_prefix = body.non_zero("SubnetSize").filter(|prefix| *prefix != 24 || !pools.is_empty()).unwrap_or_default();
     pb::InitRequest {
         name: spec.non_zero("Name").filter(|name| name != "default").unwrap_or_default(),
@@ -74,8 +76,8 @@ fn init_request(body: &Fields<'_>) -> pb::InitRequest {
     }
 }
 
-/// Returns the address to advertise. The listen address cannot be changed, because it is set when
-/// the daemon starts.
+/// Returns the address to advertise. Rejects a specific `ListenAddr`, because the listen address is
+/// fixed when the daemon starts.
 fn advertise_address_of(body: &Fields<'_>) -> String {
     let (listen, advertise) = (body.get::<String>("ListenAddr"), body.get::<String>("AdvertiseAddr"));
     let host = without_port(&listen);

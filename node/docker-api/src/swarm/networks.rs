@@ -26,7 +26,7 @@ pub(crate) async fn list(engine: &Engine) -> Result<Vec<Value>, ApiError> {
 
 fn to_json(view: &NetworkView, nodes: &[NodeView]) -> Value {
     let mut network = view.inspect(nodes);
-    // Docker uses this key for different data.
+    // Remove our `Services` field, because Docker uses that key for different data.
     network.as_object_mut().and_then(|network| network.remove("Services"));
     for (key, empty) in
         [("Options", json!({})), ("Containers", json!({})), ("ConfigFrom", json!({ "Network": "" })), ("ConfigOnly", json!(false))]

@@ -26,8 +26,8 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     .await
 }
 
-/// Returns whether a node matches the filters. `label` refers to Docker engine labels, which hosts
-/// do not have.
+/// Returns whether a node matches the filters. The `label` filter refers to Docker engine labels.
+/// Hosts have no such labels, so that filter never matches.
 fn matches_filters(view: &NodeView, filters: &Filters) -> bool {
     filters.allows("id", |id| view.node.id.to_string().starts_with(id))
         && filters.allows("name", |name| view.name().starts_with(name))

@@ -1,6 +1,6 @@
-//! Retries the removal of objects that the tasks of removed services are still using. Docker
-//! releases such objects immediately, so `docker stack rm` does not wait for the tasks to exit, and
-//! the server has to wait instead.
+//! Retries the removal of objects that the tasks of removed services are still using. Docker allows
+//! such objects to be removed immediately, so `docker stack rm` does not wait for the tasks to
+//! exit. The cluster refuses until the tasks are gone, so the server waits on the client's behalf.
 
 use std::time::{Duration, Instant};
 
@@ -10,10 +10,12 @@ use tokio::time::sleep;
 
 use crate::wire::ApiError;
 
-/// Several times the default stop timeout, but less than the clients' request timeout.
+/// How long to wait for the tasks to exit. This is several times the default stop timeout, but less
+/// than the clients' request timeout.
 const TASK_EXIT_TIMEOUT: Duration = Duration::from_secs(45);
 /// How long to wait for a host to release its address block lease after its standalone containers
-/// have exited. It is short because they may still be running.
+/// have exited. The timeout is short, because the containers may in fact still be running, in which
+/// case waiting does not help.
 pub(super) const LEASE_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 

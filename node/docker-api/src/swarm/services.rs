@@ -78,8 +78,9 @@ fn to_json(view: &ServiceView, previous: Option<&DockerSpec>, with_status: bool,
     shown
 }
 
-/// Returns whether an update belongs to the service's latest change. Docker clears the update
-/// status on each change, and its CLI would mistake an old completed update for its own.
+/// Returns whether an update belongs to the service's latest change. Only such an update is shown.
+/// Docker clears the update status on each change, so the Docker CLI would mistake an older
+/// completed update for the one that it just started.
 fn is_of_last_change(update: &UpdateStatus, service: &Service) -> bool {
     let scaled = service.history.last().and_then(|revision| revision.scaled.as_ref());
     let is_scaled_since = scaled.zip(update.completed).is_some_and(|(scaled, completed)| scaled.at >= completed);

@@ -2,8 +2,9 @@
 //! part of it and send it all back, so the round trip must be lossless.
 //!
 //! Settings that Docker lacks are carried over from the previous spec or set by labels
-//! (`extensions`). Docker fields that have no equivalent or a different spelling are stored in a
-//! label and returned (`passthrough`). The managers validate the resulting spec.
+//! (`extensions`). Docker fields that have no equivalent here, or that the client wrote in a
+//! non-canonical form, are stored in a label and returned as they were sent (`passthrough`). The
+//! managers validate the resulting spec.
 
 mod container;
 mod extensions;
@@ -93,7 +94,7 @@ fn docker_json(spec: &ServiceSpec) -> Value {
     extensions::strip_extensions(&mut spec.task.container);
     let mut json = spec_json(&spec);
     EXTENSION_FIELDS.iter().for_each(|(path, keys)| strip(&mut json, path, keys));
-    // Clients access this field without checking that it exists.
+    // Always include `Resources`, because clients access it without checking that it exists.
     let resources = &mut json["TaskTemplate"]["Resources"];
     if resources.is_null() {
         *resources = json!({});

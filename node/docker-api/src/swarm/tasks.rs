@@ -57,7 +57,7 @@ async fn list_json(moment: &Snapshot, filters: &Filters) -> Result<Bytes, ApiErr
     Ok(cache::json_array(tasks.iter().map(|view| with_zero_based_slot(around.to_json(view), &view.task)).chain(forgotten)))
 }
 
-/// Adjusts a job task's slot, because the Docker CLI numbers those from 0.
+/// Converts a job task's slot to zero-based, because the Docker CLI numbers job slots from 0.
 fn with_zero_based_slot(mut shown: Value, task: &Task) -> Value {
     if task.iteration > 0 && task.slot > 0 {
         shown["Slot"] = json!(task.slot - 1);
@@ -84,8 +84,9 @@ fn matches_filters(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filter
         && filters.allows_labels(spec.map_or(&BTreeMap::new(), |spec| &spec.labels))
 }
 
-/// Returns whether no update will replace the task. Changed constraints are evaluated by the
-/// managers: a task that remains after the update satisfies them.
+/// Returns whether the task is up to date, meaning that no update will replace it. Changed
+/// constraints are not evaluated here. The managers do that, so a task that still exists after the
+/// update has completed is assumed to satisfy them.
 fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service) -> bool {
     let (new, is_current) = (&*service.spec, task.spec_version == service.spec_version);
     let Some(old) = made_from.filter(|_| !is_current) else { return is_current };
@@ -98,8 +99,9 @@ fn is_up_to_date(task: &Task, made_from: Option<&ServiceSpec>, service: &Service
         && (placement.constraints == old.task.placement.constraints || !is_under_way)
 }
 
-/// Returns placeholders for a job's completed tasks that are no longer stored. The managers only
-/// keep a count and the most recent ones, but the Docker CLI counts task objects.
+/// Returns placeholders for a job's completed tasks that are no longer stored. The Docker CLI
+/// computes a job's progress by counting task objects, but the managers keep only a count and the
+/// most recent tasks.
 fn completed_placeholders(view: &ServiceView, tasks: &[TaskView]) -> impl Iterator<Item = Value> + use<> {
     let service = &view.service;
     let run = service.job.as_ref().filter(|_| matches!(service.spec.mode, ServiceMode::ReplicatedJob { .. })).map(|job| job.iteration);
@@ -158,7 +160,8 @@ impl<'a> TaskContext<'a> {
         let image_alone = || json!({ "ContainerSpec": { "Image": view.image } });
         shown["Spec"] = self.docker_spec(task).map_or_else(image_alone, |written| written.json["TaskTemplate"].clone());
         shown["Labels"] = json!({});
-        // Clients build the name themselves, and Docker's form includes the task ID.
+        // Omit the task name, because clients build it themselves. Docker's form of the name also
+        // differs from ours by including the task ID.
         shown.as_object_mut().and_then(|shown| shown.remove("Name"));
         if let Some(granted) = shown.as_object_mut().and_then(|shown| shown.remove("AssignedGenericResources")) {
             shown["GenericResources"] = granted;

@@ -62,7 +62,8 @@ impl Call {
         self.query.iter().filter(|(name, _)| name == key).map(|(_, value)| value.clone()).collect()
     }
 
-    /// Returns a boolean parameter. As in Docker, every value is true except for a few.
+    /// Returns a boolean parameter. As in Docker, every value is true except an empty string, `0`,
+    /// `no`, `false` and `none`.
     pub(crate) fn flag(&self, key: &str) -> bool {
         !["", "0", "no", "false", "none"].iter().any(|no| self.param(key).trim().eq_ignore_ascii_case(no))
     }
@@ -131,7 +132,8 @@ impl Call {
 pub(crate) fn nanoseconds(text: &str) -> Option<u64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction: u64 = format!("{fraction:0<9.9}").parse().ok()?;
-    // Go's zero time is long before the epoch.
+    // Clamp negative values to zero. Clients may send Go's zero time, which is long before the
+    // epoch.
     let seconds = u64::try_from(seconds.parse::<i64>().ok()?).unwrap_or_default();
     Some(seconds.saturating_mul(1_000_000_000).saturating_add(fraction))
 }

@@ -38,8 +38,9 @@ impl DetachKeys {
             if self.keys.get(self.typed) == Some(byte) {
                 self.typed += 1;
             } else {
-                // A key that breaks a match does not start a new one. The Docker CLI matches the
-                // same way, and would hang if the daemon detached first.
+                // A key that breaks a partial match is forwarded, and does not start a new match.
+                // The Docker CLI matches keys in the same way, and it would hang if the daemon
+                // detached on a sequence that the CLI had not recognized.
                 passed.extend(self.keys[..std::mem::take(&mut self.typed)].iter().chain([byte]));
             }
             if self.typed == self.keys.len() {

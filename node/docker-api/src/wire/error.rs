@@ -1,5 +1,5 @@
-//! API errors, consisting of an HTTP status and a message. Clients depend on both matching
-//! Docker's.
+//! API errors, consisting of an HTTP status and a message. Clients expect both the status and the
+//! message to match Docker's.
 
 use cluster_api::FieldError;
 use cluster_api::status::code;

@@ -7,8 +7,8 @@ use serde::Deserialize;
 
 use super::ApiError;
 
-/// Filter keys and their values. Any one value of each key must match, except for `label`, where
-/// all must.
+/// Filter keys and their values. An object passes if it matches at least one value of every key.
+/// For `label`, it must match all values.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
@@ -66,13 +66,14 @@ impl Filters {
         moment.ok_or_else(|| ApiError::bad_request(format!("invalid filter 'until={text}'")))
     }
 
-    /// Returns whether the labels match all `label` filters and do not match all `label!` filters.
+    /// Returns whether the labels pass the label filters. They must match every `label` filter and,
+    /// if there are `label!` filters, fail to match at least one of them.
     pub(crate) fn allows_labels(&self, labels: &BTreeMap<String, String>) -> bool {
         self.has_all("label", labels) && (self.values("label!").is_empty() || !self.has_all("label!", labels))
     }
 
-    /// Returns whether the labels match every value of a key, each of which is `NAME` or
-    /// `NAME=VALUE`.
+    /// Returns whether the labels match every value of the filter `key`. Each value has the form
+    /// `NAME` or `NAME=VALUE`.
     pub(crate) fn has_all(&self, key: &str, labels: &BTreeMap<String, String>) -> bool {
         self.values(key).iter().all(|wanted| match wanted.split_once('=') {
             Some((name, value)) => labels.get(name).is_some_and(|has| has == value),

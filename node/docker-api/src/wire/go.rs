@@ -17,8 +17,9 @@ pub(crate) fn field<'a>(object: &'a Value, key: &str) -> &'a Value {
     object.as_object().into_iter().flatten().find(|(has, _)| has.eq_ignore_ascii_case(key)).map_or(&Value::Null, |(_, value)| value)
 }
 
-/// A deserializer that matches keys to struct fields case-insensitively. Otherwise an ignored
-/// `HostIP`, for example, would publish a port on all addresses.
+/// A deserializer that matches keys to struct fields case-insensitively, as Go does. With exact
+/// matching, `HostIP` instead of `HostIp` would be ignored, for example, and the port would be
+/// published on all addresses.
 struct CaseInsensitive<'a>(&'a Value);
 
 impl<'a> CaseInsensitive<'a> {

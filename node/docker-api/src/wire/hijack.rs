@@ -16,8 +16,8 @@ use super::{ApiResult, Call, DetachKeys, Version, frame, reply};
 
 /// The size of each read.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The total time to wait for more output after a process exits, because its children may keep the
-/// streams open.
+/// The total time to wait for more output after a process exits. The wait is limited because the
+/// process's children may keep the streams open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The streams that a client attaches to.
@@ -103,8 +103,8 @@ impl HijackedConnection {
         }
     }
 
-    /// Closes the output and drains the input, because closing a socket with unread data would
-    /// reach the client as an error.
+    /// Closes the output and drains the input. If the socket were closed with unread data, the
+    /// client would get a connection error.
     pub(crate) async fn close(mut self) {
         if self.output.shutdown().await.is_ok() {
             drop(timeout(DRAIN_TIMEOUT, tokio::io::copy(&mut self.input, &mut tokio::io::sink())).await);

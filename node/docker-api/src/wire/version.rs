@@ -11,10 +11,11 @@ pub(crate) struct Version(pub(crate) u32);
 impl Version {
     /// The advertised version, which also applies to paths without a version.
     pub(crate) const CURRENT: Self = Self(50);
-    /// The oldest version whose differences are implemented.
+    /// The oldest API version whose differences from newer versions are implemented.
     pub(crate) const OLDEST: Self = Self(40);
-    /// The oldest accepted version. Clients with a fixed old version, such as Traefik 2, use
-    /// nothing that has changed since, so they are treated like [`Self::OLDEST`].
+    /// The oldest accepted version. Versions between this and [`Self::OLDEST`] are treated like
+    /// `OLDEST`. That works because clients with a hard-coded old version, such as Traefik 2, only
+    /// use parts of the API that have not changed since.
     const MIN_ACCEPTED: Self = Self(24);
     /// The newest version that a client may send without negotiating. Such clients get both the
     /// newer fields and the older ones that they replace.

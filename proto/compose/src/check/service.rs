@@ -95,7 +95,8 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks that settings with two spellings agree, and that the replica count is valid.
+    /// Checks that settings that can be given under two keys, such as `scale` and
+    /// `deploy.replicas`, have the same value in both. Also checks that the replica count is valid.
     fn duplicate_settings(&mut self, path: &str, service: &Service) {
         let none = Deploy::default();
         let deploy = service.deploy.as_ref().unwrap_or(&none);

@@ -8,7 +8,7 @@ model! {
     pub struct Deploy {
         mode: String,
         replicas: Option<i64>,
-        /// Labels of the service; those of its containers are `Service::labels`.
+        /// The labels of the service itself. The container labels are in `Service::labels`.
         labels: StringMap,
         update_config: Option<UpdateConfig>,
         rollback_config: Option<UpdateConfig>,

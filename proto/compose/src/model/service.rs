@@ -110,7 +110,7 @@ model! {
     } always {
         /// An empty list differs from `None`: it clears the image's command.
         command: Option<Vec<String>>,
-        /// An empty list differs from `None`, as for `command`.
+        /// An empty list differs from `None`: it clears the image's entrypoint.
         entrypoint: Option<Vec<String>>,
     }
 

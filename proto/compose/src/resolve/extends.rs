@@ -17,8 +17,8 @@ struct ServiceSource {
     file: String,
     services: Map,
     scope: Scope,
-    /// Whether the services are already normalized. In another file, only the extended services are
-    /// normalized.
+    /// Whether the services are already normalized. The services of a file that `extends` refers to
+    /// are not: each is normalized only if it is actually extended.
     read: bool,
 }
 

@@ -53,7 +53,7 @@ static WATCH: ObjectSchema = ObjectSchema::new(&[
 ])
 .required(&["path", "action"]);
 
-/// Converts a map of key paths to a list of `key=path`.
+/// Converts an `ssh` map from key ID to path into a list of `key=path`.
 fn ssh_map_to_list(node: Node) -> Node {
     let Value::Map(map) = &node.value else { return node };
     let text = |(key, path): (&String, &Node)| path.child(Value::Text(path.text().map_or(key.clone(), |path| format!("{key}={path}"))));

@@ -46,8 +46,8 @@ fn apply_option(mount: &mut Json, option: &str) {
     }
 }
 
-/// Splits at colons. A single letter before a colon is a Windows drive, so that colon does not
-/// split.
+/// Splits at colons. A colon after a single letter belongs to a Windows drive name, so it is not a
+/// separator.
 fn parts(text: &str) -> Vec<String> {
     let mut parts = vec![String::new()];
     for letter in text.chars() {

@@ -1,12 +1,13 @@
-//! Converts the `build` section of a service. All fields are destructured, so that adding one fails
-//! to compile until it is handled.
+//! Converts the `build` section of a service. `Build` is destructured exhaustively, so that a new
+//! field causes a compile error until it is handled here.
 
 use std::collections::BTreeMap;
 
 use super::{Converter, StackBuild};
 use crate::model::{Build, Service};
 
-/// The unsupported keys and whether each is set. Ignoring one would produce a different image.
+/// The unsupported keys and whether each is set. They are errors, because ignoring one would
+/// produce a different image.
 type UnsupportedKeys = [(&'static str, bool); 8];
 
 impl Converter<'_> {

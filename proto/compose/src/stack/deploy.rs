@@ -33,8 +33,8 @@ impl Converter<'_> {
         (mode, replicas.is_none())
     }
 
-    /// Returns the restart policy from `deploy.restart_policy`, or else from `restart`. A service
-    /// whose completion others wait for is restarted only on failure by default.
+    /// Returns the restart policy from `deploy.restart_policy`, or else from `restart`. If other
+    /// services wait for this one to complete, the default is to restart it only on failure.
     pub(super) fn restart(&mut self, path: &str, service: &Service) -> RestartPolicy {
         if let Some(policy) = service.deploy.as_ref().and_then(|deploy| deploy.restart_policy.as_ref()) {
             return self.policy(&format!("{path}.deploy.restart_policy"), policy);
@@ -49,8 +49,8 @@ impl Converter<'_> {
         RestartPolicy { condition, max_attempts: tries.parse().unwrap_or_default(), ..RestartPolicy::default() }
     }
 
-    /// Returns whether the service runs once and so becomes a job. `restart: no` implies this only
-    /// if the service publishes no ports.
+    /// Returns whether the service runs once and therefore becomes a job. That is the case if
+    /// another service waits for it to complete, or if it has `restart: no` and publishes no ports.
     fn runs_once(&self, path: &str, service: &Service) -> bool {
         self.is_awaited_to_complete(path) || (service.restart == "no" && service.ports.is_empty())
     }

@@ -18,7 +18,8 @@ impl Converter<'_> {
         if let Some(api) = &api {
             self.note(
                 api,
-                "use_api_socket mounts the socket but does not pass registry credentials: the cluster uses its own (cluster login)",
+                "use_api_socket mounts the socket but does not pass registry credentials: the \
+                 cluster uses the credentials stored with `cluster login`",
             );
         }
         let Some(given) = service.extensions.get(KEY) else {
@@ -37,7 +38,8 @@ impl Converter<'_> {
     }
 }
 
-/// Returns whether this mounts the Docker socket, for which hosts substitute their own.
+/// Returns whether `mount` is a bind mount of the Docker socket. Each host replaces that source
+/// with its own Docker API socket.
 pub(super) fn is_socket(mount: &model::Mount) -> bool {
     let source = mount.source.trim_start_matches('/');
     let is_known = ["run/docker.sock", "run/cluster/docker.sock"].contains(&source.strip_prefix("var/").unwrap_or(source));

@@ -1,10 +1,10 @@
 //! Handles bind mounts whose source is relative to the Compose file. Those files exist only on the
 //! user's machine, so they are uploaded with the stack.
 //!
-//! A file becomes a config. A directory becomes a volume that is initialized with its files. If all
-//! containers mount it read-only, the volume is anonymous and belongs to one task, so changing the
-//! files replaces the tasks. Otherwise it is a named volume, which keeps the containers' writes
-//! even if the local directory changes.
+//! A file becomes a config. A directory becomes a volume that is initialized with the directory's
+//! files. If all containers mount the directory read-only, each task gets its own anonymous volume,
+//! and changing the local files replaces the tasks. Otherwise the directory becomes a named volume,
+//! which keeps the containers' writes even if the local files change.
 
 use cluster_types::{FileKind, FileMount, Mount, MountKind, STACK_LABEL, VolumeMount, limits};
 
@@ -99,16 +99,16 @@ impl Converter<'_> {
         }
     }
 
-    /// Returns whether any service mounts `source` writable. In Compose, all services see those
-    /// writes.
+    /// Returns whether any service mounts `source` writable. With Docker Compose, those writes
+    /// would be visible to every service that mounts the same directory.
     fn is_mounted_writable(&self, source: &str) -> bool {
         let mut mounts = self.loaded.project.services.values().flat_map(|service| &service.volumes);
         mounts.any(|mount| mount.kind == "bind" && mount.source == source && !mount.read_only)
     }
 
-    /// Derives the name of a cluster object from a path. Names are limited to 63 characters, so a
-    /// longer one is replaced by a hash of the whole name followed by its end, which is the most
-    /// informative part.
+    /// Derives the name of a cluster object from a path. Names are limited to 63 characters. A
+    /// longer name is shortened to a hash of the whole name plus the name's last characters, which
+    /// are the most informative part.
     fn object_name(&self, path: &str, suffix: &str) -> String {
         let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
         let whole: String = format!("{}_{path}", self.loaded.project.name).chars().map(plain).collect();
@@ -133,9 +133,9 @@ impl Converter<'_> {
     }
 }
 
-/// Returns whether a missing source should become an empty directory. Docker always creates one,
-/// even in place of a forgotten file, which breaks the container; so a target that looks like a
-/// file is excluded.
+/// Returns whether a missing bind mount source should be treated as an empty directory. Docker
+/// always creates a directory, which breaks the container if the user actually forgot a file. To
+/// avoid that, this returns false if the target looks like a file name.
 fn creates_directory(mount: &model::Mount) -> bool {
     let name = file_name(&mount.target);
     let is_file = name.trim_start_matches('.').contains('.') && !name.ends_with(".d");

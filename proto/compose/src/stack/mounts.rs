@@ -32,12 +32,12 @@ impl Converter<'_> {
         taken
     }
 
-    /// Converts a volume mount. The stack's own volumes get its label, so that `down` can find
-    /// them.
+    /// Converts a volume mount. Volumes that belong to the stack get the stack label, so that
+    /// `cluster down` can find them.
     fn volume(&mut self, path: &str, mount: &model::Mount) -> Mount {
         let about = self.loaded.project.volumes.get(&mount.source).cloned().unwrap_or_default();
         if !["", "local"].contains(&about.driver.as_str()) {
-            let what = format!("the volume driver {} is not supported: only local volumes are", about.driver);
+            let what = format!("the volume driver {} is not supported: only the `local` driver is available", about.driver);
             self.error(&format!("volumes.{}.driver", mount.source), what, "remove the driver, or use local with driver_opts");
         }
         let own = mount.volume.clone().unwrap_or_default();

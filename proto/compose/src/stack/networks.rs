@@ -43,8 +43,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Converts a service's network attachments. As in Compose, its key and its `container_name`
-    /// are aliases on each network.
+    /// Converts a service's network attachments. As in Compose, the service's key and its
+    /// `container_name` become aliases on each network.
     pub(super) fn attachments(&mut self, path: &str, key: &str, service: &Service) -> Vec<NamedAttachment> {
         if !["", "bridge"].contains(&service.network_mode.as_str()) {
             return Vec::new();
@@ -76,7 +76,8 @@ impl Converter<'_> {
             self.error(&path, format!("{} is not a valid IPv4 address", own.ipv4_address), "");
             return None;
         };
-        // Only the cluster has the subnet of an external network.
+        // Check that the address is in one of the network's subnets. External networks are skipped,
+        // because their subnets are not in the Compose file.
         let subnets = network.into_iter().flat_map(|network| &network.ipam.config).filter_map(|pool| pool.subnet.parse::<Subnet>().ok());
         if network.is_some_and(|network| !network.external) && !subnets.clone().any(|subnet| subnet.contains(address)) {
             let help = "give the network a subnet that contains this address: ipam: {config: [{subnet: …}]}";

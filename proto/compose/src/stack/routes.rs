@@ -1,5 +1,6 @@
-//! Converts `x-route`, which holds one HTTP route or a list of them. Traefik labels are converted
-//! to routes by the managers instead, because that needs the cluster's state.
+//! Converts `x-route`, which holds one HTTP route or a list of them. Traefik labels are not
+//! converted here. The managers convert those to routes, because doing so requires the cluster's
+//! state.
 
 use cluster_types::Route;
 use cluster_types::route::EXPOSED_LABEL;

@@ -1,6 +1,6 @@
-//! Reports the service settings that the cluster does not implement. Harmless ones produce a note
-//! and the others an error. All fields are destructured, so that adding one fails to compile until
-//! it is handled.
+//! Reports the service settings that the cluster does not implement. Settings that are safe to
+//! ignore produce a note, and the others produce an error. `Service` is destructured exhaustively,
+//! so that a new field causes a compile error until it is handled here.
 
 use super::Converter;
 use crate::model::Service;
@@ -37,7 +37,8 @@ fn ignored_keys(service: &Service) -> Vec<(&'static str, &'static str)> {
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, what)| (key, what)).collect()
 }
 
-/// Returns the unsupported keys that are set. Ignoring them would change the service's behavior.
+/// Returns the unsupported keys that are set. They are errors, because ignoring them would change
+/// the service's behavior.
 fn unsupported_keys(service: &Service) -> Vec<(&'static str, &'static str)> {
     #[rustfmt::skip]
     let Service {

@@ -86,7 +86,8 @@ impl Converter<'_> {
         None
     }
 
-    /// Checks the managers' size limit early, before anything has been written.
+    /// Reports content that exceeds the size limit. The managers enforce the same limit, but
+    /// checking it here fails the deploy before anything has been written.
     pub(super) fn check_size(&mut self, path: &str, kind: FileKind, bytes: usize) {
         if bytes > kind.max_bytes() {
             let most = kind.max_bytes() >> 10;

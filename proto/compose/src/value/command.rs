@@ -1,5 +1,5 @@
-//! Splits a command line like a shell. No shell is run, so, as in Compose, shell operators end the
-//! command and unquoted parentheses are rejected.
+//! Splits a command line into arguments with shell quoting rules, but without running a shell. As
+//! in Compose, a shell operator ends the command, and unquoted parentheses are rejected.
 
 /// Splits a command line into arguments. Fails on an unterminated quote or an unquoted parenthesis.
 pub(crate) fn split_command(line: &str) -> Result<Vec<String>, String> {

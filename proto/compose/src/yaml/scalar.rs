@@ -1,5 +1,5 @@
 //! Resolves the type of unquoted scalars. Compose uses Go's YAML library, which mixes YAML 1.1 and
-//! 1.2, and existing files depend on how it parses numbers.
+//! 1.2. Existing files depend on how that library parses numbers, so this module follows its rules.
 
 use saphyr_parser::{ScalarStyle, Tag};
 
@@ -32,8 +32,8 @@ fn plain(text: &str) -> Value {
     }
 }
 
-/// Returns whether every YAML parser reads the unquoted text as a string, including YAML 1.1, in
-/// which `yes` is true and `1:30` is 90.
+/// Returns whether every YAML parser reads the unquoted text as a string. This includes YAML 1.1
+/// parsers, which read `yes` as true and `1:30` as 90.
 pub(crate) fn is_text(text: &str) -> bool {
     let old = ["y", "n", "yes", "no", "on", "off", "<<", "="].contains(&text.to_lowercase().as_str());
     let digits = text.chars().all(|letter| letter.is_ascii_digit() || "+-:._".contains(letter));

@@ -12,7 +12,8 @@ use serde::Deserialize;
 use super::HostConfig;
 use crate::wire::ApiError;
 
-/// Bind modes that either match the default behavior or request SELinux labels, which are not used.
+/// Bind modes that are accepted and ignored. They either match the default behavior or request
+/// SELinux labels, which the runtime does not use.
 const NO_OP_MODES: [&str; 9] = ["", "rw", "z", "Z", "private", "rprivate", "consistent", "cached", "delegated"];
 /// Propagation modes that are ignored with a warning. Monitoring agents request them but work
 /// without them.

@@ -22,8 +22,8 @@ use crate::wire::{ApiError, ApiResult, Call, reply};
 
 const OMIT_HINT: &str = "build without it";
 
-/// Parameters that are rejected because they would change the image, each with a description and an
-/// alternative.
+/// Parameters that are rejected because ignoring them could change the image. Each has a
+/// description and a suggested alternative.
 const UNSUPPORTED_PARAMS: [(&str, &str, &str); 10] = [
     ("remote", "remote build contexts", "clone or download the context, and build from the local directory"),
     ("outputs", "--output", "build an image, and extract its files with `docker create` and `docker cp`"),
@@ -112,8 +112,8 @@ fn string_map<T: FromIterator<(String, String)>>(call: &Call, key: &str) -> Resu
     Ok(read.into_iter().filter_map(|(name, value)| Some((name, value?))).collect())
 }
 
-/// Reads the Dockerfile. Clients send it and `.dockerignore` even if they are ignored, in which
-/// case they are deleted from the context here.
+/// Reads the Dockerfile. Clients always send the Dockerfile and `.dockerignore`, even if
+/// `.dockerignore` excludes them. Either file is deleted from the context here if it is excluded.
 fn dockerfile(folder: &Path, name: &str) -> Result<String, ApiError> {
     let usual = if folder.join("Dockerfile").exists() || !folder.join("dockerfile").exists() { "Dockerfile" } else { "dockerfile" };
     let name = if ["", "Dockerfile"].contains(&name) { usual.to_owned() } else { normalize_path(name) };
@@ -121,8 +121,8 @@ fn dockerfile(folder: &Path, name: &str) -> Result<String, ApiError> {
         read_context_file(folder, &name)?.ok_or_else(|| ApiError::bad_request(format!("Cannot locate specified Dockerfile: {name}")))?;
     let ignored = IgnorePatterns::parse(&read_context_file(folder, ".dockerignore")?.unwrap_or_default());
     for name in [name.as_str(), ".dockerignore"].into_iter().filter(|name| ignored.is_ignored(name)) {
-        // Check the parent directory, because one symlink could leave the context and the final one
-        // point back into it.
+        // Delete the file only if its parent directory is inside the context. A symlink in the path
+        // could lead out of the context, to a second symlink that points back in.
         let above = folder.join(name).parent().and_then(|above| above.canonicalize().ok());
         if above.zip(folder.canonicalize().ok()).is_some_and(|(above, folder)| above.starts_with(folder)) {
             std::fs::remove_file(folder.join(name)).map_err(ApiError::internal)?;
@@ -167,8 +167,8 @@ impl ClassicBuild {
     }
 }
 
-/// Formats a build error. A failed command uses Docker's wording, which scripts match, and its exit
-/// code becomes the client's.
+/// Formats a build error. For a failed `RUN` command, the message uses Docker's wording, because
+/// scripts match it. The command's exit code is included, and the client exits with that code.
 fn build_error_line(fault: &ApiError) -> Value {
     let command = || {
         let (step, code) = fault.message.lines().next()?.rsplit_once(": it ended with exit code ")?;

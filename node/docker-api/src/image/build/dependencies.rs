@@ -124,8 +124,8 @@ impl BuildDependencies {
 }
 
 impl ImageFetcher<'_> {
-    /// Pulls an image if it is missing, a pull was requested, or its name points to a different
-    /// image in the cluster.
+    /// Pulls an image if this host does not have it, if the client requested a pull, or if the
+    /// cluster resolves the name to a different image than this host does.
     async fn fetch(&self, name: &str) -> Result<(), ApiError> {
         let store = self.engine.image_store()?;
         let is_here = store.resolve(name).is_some_and(|here| self.catalog.find(name).ok().is_none_or(|meant| meant.id == here.id));

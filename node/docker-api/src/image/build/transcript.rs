@@ -1,7 +1,7 @@
 //! Formats build progress like Docker's classic builder, which prints every instruction. The
-//! cluster's builder only reports steps that change files, so the other instructions are printed
-//! once the build has passed them. Stages run concurrently, so steps are numbered in the order in
-//! which they start.
+//! cluster's builder only reports steps that change files, so each other instruction is printed
+//! when a later step starts or the build ends. Stages run concurrently, so steps are numbered in
+//! the order in which they start.
 
 use std::collections::VecDeque;
 

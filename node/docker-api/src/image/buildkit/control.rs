@@ -24,8 +24,8 @@ use crate::image::build::unsupported;
 use crate::image::prune;
 use crate::wire::ApiError;
 
-/// The advertised capabilities. With these, a client returns the build result without reading its
-/// files.
+/// The capabilities that the server advertises. Given this set, a client passes the build result
+/// straight back to the server, without trying to read the result's files.
 const CAPABILITIES: [&str; 6] = ["solve.base", "return", "proto.refarray", "importcaches", "gateway.solve.evaluate", "gateway.evaluate"];
 
 type Request = http::Request<Incoming>;
@@ -59,7 +59,7 @@ impl Control {
             "Control/Prune" => server_streaming(request, |asked| this.prune(asked)).await,
             "frontend.LLBBridge/Ping" => unary(request, |Empty {}| async { Ok(pong()) }).await,
             "frontend.LLBBridge/Solve" => unary(request, |make| async move { this.job(build).solve(make).await }).await,
-            // Results are always fully evaluated already.
+            // `Evaluate` has nothing to do, because `Solve` always builds its result completely.
             "frontend.LLBBridge/Evaluate" => unary(request, |Empty {}| async { Ok(Empty {}) }).await,
             "frontend.LLBBridge/Return" => unary(request, |end| async move { this.job(build).finish(end).await }).await,
             other => Status::unimplemented(unsupported(other, "it only builds images from Dockerfiles, as in `docker build .`").message)
@@ -104,8 +104,9 @@ impl Control {
     }
 }
 
-/// Describes the worker. It has no snapshotter label, so buildx itself rejects multi-platform
-/// builds, attestations and archive outputs, and pushes through `/images`.
+/// Describes the BuildKit worker. The description has no snapshotter label. Without that label,
+/// buildx itself rejects multi-platform builds, attestations and archive outputs, and it pushes
+/// images through the `/images` endpoints.
 fn worker() -> Worker {
     let version = BuildkitVersion { package: "cluster".to_owned(), version: concat!("v", env!("CARGO_PKG_VERSION")).to_owned() };
     Worker { id: "cluster".to_owned(), platforms: vec![platform()], version: Some(version) }

@@ -1,7 +1,7 @@
-//! One BuildKit build. `Control/Solve` specifies the outputs and lasts for the whole build. The
-//! build definition arrives in a separate `LLBBridge/Solve` RPC but runs within the first, so
-//! canceling `Control/Solve` cancels the build. Clients also start builds in which they request
-//! nothing.
+//! One BuildKit build. The `Control/Solve` RPC specifies the outputs and lasts for the whole build.
+//! The build definition arrives in a separate `LLBBridge/Solve` RPC. That definition is executed by
+//! the `Control/Solve` handler, so canceling `Control/Solve` cancels the build. A client may also
+//! end a build without ever sending a definition.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -23,8 +23,8 @@ use crate::engine::Engine;
 use crate::image::build::{self, BuildDependencies, Event, Progress};
 use crate::wire::ApiError;
 
-/// How long a finished build waits for its status RPC. A status RPC that arrived later would not
-/// find the build and would hang.
+/// How long a finished build waits for the client's `Control/Status` RPC. If that RPC arrived after
+/// the job was dropped, it would not find the build and would hang.
 const STATUS_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state that the RPCs of one build share.
@@ -69,7 +69,8 @@ impl Job {
 
     pub(super) async fn finish(&self, end: Return) -> Result<Empty, ApiError> {
         self.ask.send(JobCommand::Return(end)).await.map_err(|_| ended_error())?;
-        // This may be the build's first RPC, so keep the job alive until the others have arrived.
+        // This may be the first RPC of the build to arrive, so keep the job alive until the other
+        // RPCs have arrived.
         self.ask.closed().await;
         Ok(Empty {})
     }
@@ -145,7 +146,8 @@ async fn build_image(
     progress.step(&format!("writing image {}{names}", image.id), async { Ok(pb::Image { names: order.built.names, ..image }) }).await
 }
 
-/// Returns the exporter response. As in Docker without containerd, both digests are the image ID.
+/// Returns the exporter response. As in Docker without the containerd image store, both the image
+/// digest and the config digest are set to the image ID.
 fn exporter_response(image: pb::Image) -> StringMap {
     let said =
         [("containerimage.digest", image.id.clone()), ("containerimage.config.digest", image.id), ("image.name", image.names.join(","))];

@@ -15,7 +15,8 @@ macro_rules! messages {
 pub(super) type StringMap = BTreeMap<String, String>;
 
 messages! {
-    /// An empty message. It is also used for messages where only their presence matters.
+    /// An empty message. It also stands in for messages whose content is irrelevant, because only
+    /// their presence matters.
     Empty {}
     Text { 1 => text: String [string], }
     Data { 1 => data: Vec<u8> [bytes = "vec"], }

@@ -1,6 +1,7 @@
 //! Checks a build's sources against the client's source policy. buildx sets an allow-all policy
-//! whenever the context comes from stdin. Only a plain allow decision is accepted; a policy that
-//! requests source metadata or replaces a source fails the build.
+//! whenever the context comes from stdin, so policies cannot simply be rejected. Only a plain allow
+//! decision is accepted. A policy that requests source metadata or replaces a source fails the
+//! build.
 
 use super::control::platform;
 use super::messages::{CheckPolicyRequest, CheckPolicyResponse, Decision, Origin, Text};

@@ -44,7 +44,8 @@ pub(super) struct BuildOptions {
     pub(super) file: String,
     /// The URL of the build context, if it is not a directory on the client.
     pub(super) upload: Option<String>,
-    /// The session ID for each directory that is served by a session other than the build's own.
+    /// Maps a client directory's name to the ID of the session that serves it. Directories that the
+    /// build's own session serves are not listed.
     pub(super) sessions: BTreeMap<String, String>,
     /// Whether cache imports were requested. They are ignored, just as BuildKit ignores unavailable
     /// caches.
@@ -75,8 +76,8 @@ impl BuildOptions {
             ("filename", "") => self.file = value,
             ("context", "") => self.upload = Some(value),
             ("target", "") => self.built.target = value,
-            // A list of stages also disables the whole cache. That reruns more steps but builds the
-            // same image.
+            // The value may list the stages to rebuild, but the cache is disabled for all stages
+            // regardless. That reruns more steps but builds the same image.
             ("no-cache", "") => self.built.no_cache = true,
             ("image-resolve-mode", "") => self.built.pull = value == "pull",
             ("force-network-mode", "") => self.built.network = value,
@@ -113,7 +114,8 @@ fn check_supported(solve: &SolveRequest, make: &GatewaySolveRequest) -> Result<(
 
 /// Returns the image names that an exporter specifies.
 fn names(Exporter { kind, attributes }: &Exporter) -> Result<Vec<String>, ApiError> {
-    // The client only pushes the image itself for the `moby` exporter.
+    // With the `moby` exporter, the client pushes the image itself. With the `image` exporter, the
+    // server would have to push, which is not supported.
     let is_pushed = attributes.get("push").is_some_and(|push| push != "false");
     if !["", "moby", "image"].contains(&kind.as_str()) || (kind == "image" && is_pushed) {
         let instead = "build an image with -t NAME, then use `docker push`, `docker save`, or `docker create` and `docker cp`";

@@ -43,7 +43,8 @@ pub(super) struct Sessions(watch::Sender<BTreeMap<String, Session>>);
 #[derive(Clone)]
 pub(super) struct Session {
     channel: Channel,
-    /// A key that is stable for one client and context directory. May be empty.
+    /// A key that stays the same across builds by the same client from the same context directory.
+    /// May be empty.
     pub(super) key: String,
 }
 
@@ -61,8 +62,8 @@ impl SessionHeaders {
     }
 }
 
-/// Runs a session that is tunneled through the messages of an RPC, as used by builds that share a
-/// directory. Returns the stream to send to the client.
+/// Runs a session that is tunneled through the messages of the `Control/Session` RPC. Clients use
+/// such a session when several builds share a directory. Returns the stream to send to the client.
 pub(super) fn tunnel_session(engine: Arc<Engine>, names: SessionHeaders, incoming: Streaming<Data>) -> BoxStream<'static, Data> {
     let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER_BYTES), CancellationToken::new());
     let (outgoing, mut inwards) = tokio::io::split(theirs);

@@ -41,8 +41,8 @@ impl<'a> ContextSource<'a> {
         Ok(Self { engine, order, session, uploaded })
     }
 
-    /// Returns the session that serves a directory. Builds that share a directory get it from a
-    /// separate session.
+    /// Returns the session that serves a client directory. A directory that several builds share is
+    /// served by a separate session instead of the build's own.
     async fn session_for(&self, folder: &str) -> Result<Session, ApiError> {
         match self.order.sessions.get(folder) {
             Some(id) => self.engine.state::<Sessions>().find(id).await,

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use super::messages::{Log, StatusResponse, Time, Vertex};
 use crate::image::build::Event;
 
-/// Streams status messages until the build ends. `kept` is kept alive as long as the stream.
+/// Streams status messages until the build ends. `kept` is not dropped until the stream is dropped.
 pub(super) fn reports(mut events: mpsc::Receiver<Event>, kept: impl Send + 'static) -> BoxStream<'static, StatusResponse> {
     // Make the digests unique per build, because a client shows all its builds together and merges
     // steps with the same digest.

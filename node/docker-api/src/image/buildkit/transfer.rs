@@ -1,6 +1,7 @@
-//! Transfers files from a client directory with BuildKit's file sync protocol. The client lists all
-//! matching files, then sends the ones that are requested by index, several at a time. They are
-//! converted to a tar, so that the regular tar extraction confines them to their directory.
+//! Transfers files from a client directory with BuildKit's file sync protocol. The client first
+//! lists all matching files. The server then requests files by their index in that list, several at
+//! a time. The received files are converted to a tar stream, so that the regular tar extraction
+//! code keeps them from escaping the destination directory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ffi::OsStr;
@@ -183,8 +184,8 @@ impl Transfer {
         write(vec![0; 1024]).await
     }
 
-    /// Requests upcoming files within the prefetch limits. A large file is only requested when it
-    /// is next, so that it is not buffered.
+    /// Requests upcoming files within the prefetch limits. A large file is requested only when it
+    /// is the next to be written, so that it does not have to be buffered in memory.
     async fn prefetch(&mut self, unasked: &mut VecDeque<(u32, u64)>) -> io::Result<()> {
         let mut bytes = self.coming.values().fold(0_u64, |sum, file| sum.saturating_add(file.left + file.bytes.len() as u64));
         while let Some((place, size)) = unasked.pop_front_if(|(_, size)| {
@@ -199,7 +200,8 @@ impl Transfer {
 
     /// Returns the next chunk of a file, or `None` at its end.
     async fn next_chunk(&mut self, place: u32) -> io::Result<Option<Vec<u8>>> {
-        // A client sends no data for a file that it cannot open.
+        // A client sends no data for a file that it cannot open, so an unreadable file looks the
+        // same as a file that shrank.
         let changed = || io::Error::other("the client cannot read the file, or it changed during the transfer");
         loop {
             let file = self.coming.get_mut(&place).ok_or_else(changed)?;
@@ -231,7 +233,8 @@ async fn next(packets: &mut Streaming<Packet>, kind: i32) -> io::Result<Packet> 
     }
 }
 
-/// Returns the tar headers for a file. Sockets and devices are skipped, as in every build.
+/// Returns the tar headers for a file. Returns nothing for sockets and devices, which builds always
+/// skip.
 fn header(file: &Stat) -> io::Result<Vec<u8>> {
     let kind = match file.mode & MODE_TYPE {
         0 if file.link.is_empty() => EntryType::Regular,
@@ -249,7 +252,8 @@ fn header(file: &Stat) -> io::Result<Vec<u8>> {
     header.set_gid(0);
     header.set_size(if has_content(file) { file.size } else { 0 });
     header.set_mtime(u64::try_from(file.changed_nanoseconds / 1_000_000_000).unwrap_or_default());
-    // This is the only extended attribute that COPY preserves.
+    // `security.capability` is the only extended attribute that `COPY` preserves, so the others are
+    // dropped.
     if let Some(rights) = file.attributes.get("security.capability") {
         tar.append_pax_extensions([("SCHILY.xattr.security.capability", rights.as_slice())])?;
     }

@@ -76,8 +76,8 @@ async fn roll_back(client: &Client, service: &Service) -> Result<Value, ApiError
     Ok(Value::Null)
 }
 
-/// Briefly waits until the job run has started and the ports are allocated, because clients read
-/// these immediately and only once.
+/// Briefly waits until the leader has started the job run (for a job) and allocated the published
+/// ports. Clients read both right after the change, and do not retry.
 async fn wait_until_reconciled(client: &Client, written: &Service) {
     let wait = async {
         let mut is_done = is_reconciled(written);
@@ -87,7 +87,7 @@ async fn wait_until_reconciled(client: &Client, written: &Service) {
                 cache::find_one::<ServiceView>(client, &written.id.to_string()).await.ok().is_none_or(|view| is_reconciled(&view.service));
         }
     };
-    // The change has been applied even if this times out.
+    // Ignore a timeout, because the change has been applied either way.
     drop(timeout(RECONCILE_TIMEOUT, wait).await);
 }
 

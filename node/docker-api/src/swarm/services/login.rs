@@ -30,7 +30,8 @@ async fn set(client: &Client, registry: &str, user: String, password: String) ->
     let logins = client.read(client.images().list_logins(pb::ListNamedRequest::default())).await?.items;
     let known = logins.into_iter().find(|login| login.name == registry).map(Named::try_from).transpose()?;
     if let Some(other) = known.as_ref().and_then(|known| known.content.login()).filter(|login| login.user != user) {
-        // The credential helper already provides fresh credentials.
+        // If the cluster logs in with a credential helper, keep that login without a warning,
+        // because the helper already provides fresh credentials.
         if other.helper.is_some() {
             return Ok(None);
         }

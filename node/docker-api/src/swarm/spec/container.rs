@@ -55,7 +55,7 @@ fn hosts(line: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// Docker writes "unlimited" as -1.
+/// Parses a ulimit. Docker writes "unlimited" as -1, which becomes `u64::MAX`.
 fn ulimit(limit: &Fields<'_>) -> Ulimit {
     let number = |key| u64::try_from(limit.get::<i64>(key)).unwrap_or(u64::MAX);
     Ulimit { name: limit.get("Name"), soft: number("Soft"), hard: number("Hard") }

@@ -13,8 +13,8 @@ use crate::wire::ApiError;
 /// Sets a field from a label's value. An empty value resets it to the default.
 type LabelSetter = fn(&mut ServiceSpec, &str) -> Result<(), String>;
 
-/// The service labels that set a field, in the syntax of the flag with the same name. List items
-/// are separated by `;`.
+/// The service labels that set a spec field. Each value uses the syntax of the `cluster service`
+/// flag with the same name. List items are separated by `;`.
 const LABELS: [(&str, LabelSetter); 12] = [
     ("cluster.route", |spec, text| {
         spec.routes.retain(|route| route.label.is_some());
@@ -59,8 +59,8 @@ const LABELS: [(&str, LabelSetter); 12] = [
 /// The time zone of a schedule that does not specify one.
 const DEFAULT_TIME_ZONE: &str = "UTC";
 
-/// Applies the labels that were added, changed or removed. An unchanged label does not override a
-/// value that another command has set since.
+/// Applies only the labels that were added, changed or removed. Unchanged labels are skipped, so
+/// that they do not override a value that another command has set in the meantime.
 pub(super) fn apply_labels(old: Option<&ServiceSpec>, spec: &mut ServiceSpec) -> Result<(), ApiError> {
     for (label, set) in LABELS {
         let text = spec.labels.get(label).cloned();
@@ -83,7 +83,8 @@ fn parse_enum<T: DeserializeOwned + Default>(text: &str) -> Result<T, String> {
     optional(text, |text| serde_json::from_value(text.into()).map_err(|error| error.to_string())).map(Option::unwrap_or_default)
 }
 
-/// Sets a field of a setting that another label must have created.
+/// Sets a field inside an optional setting, such as the time zone of the schedule. Fails if the
+/// setting is absent and `text` is not empty. `label` names the label that creates the setting.
 fn set_dependent<T>(whole: &mut Option<T>, text: &str, label: &str, set: impl FnOnce(&mut T)) -> Result<(), String> {
     whole.as_mut().map(set).or(text.is_empty().then_some(())).ok_or_else(|| format!("requires the label {label}"))
 }
@@ -101,8 +102,9 @@ pub(super) fn strip_extensions(container: &mut ContainerSpec) {
     container.values.retain(|value| !value.fills);
 }
 
-/// Copies the settings that Docker cannot express from `old` into `spec`. `echo` is the result of
-/// parsing the Docker JSON of `old` unchanged.
+/// Copies the settings that Docker cannot express from `old` into `spec`. `echo` is `old` after a
+/// round trip through Docker's format, so a part of `spec` that equals `echo` was not changed by
+/// the client.
 pub(super) fn carry_over(old: &ServiceSpec, echo: &ServiceSpec, spec: &mut ServiceSpec) {
     if spec.name.is_empty() {
         spec.name.clone_from(&old.name);
@@ -118,13 +120,15 @@ pub(super) fn carry_over(old: &ServiceSpec, echo: &ServiceSpec, spec: &mut Servi
     } else {
         spec.ports.iter_mut().for_each(|port| port.address = address(port, &old.ports));
     }
-    // The Docker CLI sorts these on every update, which must not cause tasks to be replaced.
+    // The Docker CLI sorts mounts and ulimits on every update. Restore the old order, so that the
+    // sorting alone does not cause tasks to be replaced.
     keep_order(&echo.task.container.mounts, &mut spec.task.container.mounts);
     keep_order(&echo.task.container.ulimits, &mut spec.task.container.ulimits);
     if spec.task == echo.task {
         spec.task.clone_from(&old.task);
     } else {
-        // Canary settings only apply to one update.
+        // The task template changed, so a new update starts. Reset the canary settings, because
+        // they apply to one update only.
         spec.update = spec.update.with_canaries_of(UpdateConfig::default());
         carry_over_task(&old.task, &echo.task, &mut spec.task);
     }
@@ -136,8 +140,8 @@ fn keep_order<T: PartialEq + Clone>(old: &[T], new: &mut [T]) {
     }
 }
 
-/// Returns a port's previous host address, so that a port that was bound to one address is not
-/// exposed on all when its number changes.
+/// Returns the host address that a port was bound to before the update. Keeping it prevents a port
+/// that was bound to one address from being exposed on all addresses when its number changes.
 fn address(port: &PublishedPort, old: &[PublishedPort]) -> Option<std::net::Ipv4Addr> {
     let alike = || old.iter().filter(|old| (old.protocol, old.mode) == (port.protocol, port.mode));
     let same = alike().find(|old| (old.target, old.published) == (port.target, port.published));
@@ -164,7 +168,8 @@ fn carry_over_container(old: &ContainerSpec, container: &mut ContainerSpec) {
     let mut without = std::mem::take(&mut container.isolation.without);
     without.extend(old.isolation.without.iter().filter(|guard| **guard != Protection::Seccomp));
     container.isolation = Isolation { without, ..old.isolation.clone() };
-    // Docker's format cannot express that the image's entrypoint is cleared.
+    // Docker's format cannot express a cleared entrypoint (an empty command), so keep it from the
+    // old spec unless the client sets a command.
     container.command = container.command.take().or_else(|| old.command.clone().filter(Vec::is_empty));
     for value in &mut container.values {
         value.number = old.values.iter().find(|old| old.object == value.object).map_or(0, |old| old.number);

@@ -6,7 +6,7 @@ use crate::swarm::fields::Fields;
 
 pub(super) fn mount(mount: &Fields<'_>) -> Mount {
     mount.allow_only("Type", &["bind", "volume", "tmpfs"], "use bind, volume or tmpfs");
-    // This field only has an effect on macOS.
+    // Accept and ignore `Consistency`, which only has an effect on macOS.
     mount.get::<String>("Consistency");
     let kind = match mount.get::<String>("Type").as_str() {
         "volume" => MountKind::Volume(volume(mount.get("Source"), &mount.at("VolumeOptions"))),

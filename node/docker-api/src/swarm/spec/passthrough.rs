@@ -1,9 +1,10 @@
-//! Stores the values that a client spelled differently from the canonical form, or that have no
-//! effect, in a label, and returns them unchanged.
+//! Preserves spec values exactly as the client sent them. Values that are not in canonical form, or
+//! that have no effect, are stored in a service label and restored when the service is read.
 //!
-//! Clients compare the response with what they sent, as `--constraint-rm` does. But anyone who can
-//! write a service can write the label, and another command may have changed the spec since. A
-//! value is therefore only returned if the result still parses to the same spec.
+//! This is needed because clients compare the response with what they sent, as `--constraint-rm`
+//! does. However, the label cannot be trusted: anyone who can write a service can write the label,
+//! and another command may have changed the spec since. A value is therefore only restored if the
+//! result still parses to the same spec.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +15,13 @@ use super::{docker_json, translate};
 use crate::builtin_network::mode_of;
 use crate::swarm::fields::is_zero;
 
-/// The label's value is a JSON object that maps paths to the client's values.
+/// The label that stores the client's values, as a JSON object that maps each path to its value.
 pub(super) const LABEL: &str = "cluster.docker.given";
 /// The maximum number of values, and the maximum depth of a path.
 const MAX_VALUES: usize = 256;
 const MAX_DEPTH: usize = 10;
-/// The maximum number of values that are checked individually if they are not valid together.
+/// If the values change the spec's meaning when applied together, at most this many are then
+/// checked one by one.
 const MAX_INDIVIDUAL_CHECKS: usize = 32;
 
 type Overrides = BTreeMap<String, Value>;
@@ -29,7 +31,8 @@ type Overrides = BTreeMap<String, Value>;
 pub(super) fn label(body: &Value, spec: &ServiceSpec) -> Option<String> {
     let (ours, mut kept) = (docker_json(spec), Overrides::new());
     differences(body, &ours, "", &mut kept);
-    // Networks are returned by ID, as in Docker.
+    // Do not store network names, because Docker returns networks by ID. The IDs of the built-in
+    // `host` and `none` networks are stored.
     let is_network = |path: &str| path.starts_with("/TaskTemplate/Networks/") && path.ends_with("/Target");
     kept.retain(|path, value| !is_network(path) || value.as_str().and_then(mode_of).is_some());
     serde_json::to_string(&Some(retain_equivalent(&ours, kept)).filter(|kept| !kept.is_empty())?).ok()
@@ -67,7 +70,8 @@ fn find_key(fields: &Map<String, Value>, key: &str) -> Option<String> {
 /// Keeps only the values that do not change the meaning of the canonical JSON.
 fn retain_equivalent(ours: &Value, mut kept: Overrides) -> Overrides {
     let meaning = |json: &Value| translate(json, &[]).ok().filter(|read| read.unknown.is_empty()).map(|read| read.made);
-    // Go folds some non-ASCII letters to ASCII, so it could match a key that this parser does not.
+    // Drop non-ASCII entries. Go's case-insensitive matching folds some non-ASCII letters to ASCII,
+    // so a Go client could recognize a key that this parser does not.
     kept.retain(|path, value| path.is_ascii() && value.to_string().is_ascii() && path.split('/').count() <= MAX_DEPTH);
     let Some(meant) = Some(ours).filter(|_| (1..=MAX_VALUES).contains(&kept.len())).and_then(meaning) else { return Overrides::new() };
     let fits = |kept: &Overrides| apply_overrides(ours, kept).as_ref().and_then(meaning).as_ref() == Some(&meant);

@@ -76,7 +76,7 @@ fn published(port: &Fields<'_>) -> PublishedPort {
     if port.get::<String>("Protocol") == "sctp" {
         port.unsupported("Protocol", "use tcp or udp");
     }
-    // The port name is only informational.
+    // Accept and ignore the port name, which is only informational.
     port.get::<String>("Name");
     PublishedPort {
         target: port.get("TargetPort"),
