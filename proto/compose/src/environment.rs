@@ -55,7 +55,9 @@ fn read_file(
         "" | ".env" => read(&source, found, &own, report),
         "raw" => read_raw(&source, found, &own, report),
         other => {
-            return Err(Diagnostic::new(format!("unsupported env_file format \"{other}\"")).help("use `raw`, or omit the format".to_owned()));
+            return Err(
+                Diagnostic::new(format!("unsupported env_file format \"{other}\"")).help("use `raw`, or omit the format".to_owned())
+            );
         }
     }
     Ok(())

@@ -175,7 +175,9 @@ pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpe
     }
     if let Some(place) = conflicting_port(spec) {
         if let Some(name) = others().map(|(other, _)| &other.spec.name).chain(spec.routes.first().map(|_| &spec.name)).next() {
-            let reason = format!("every host uses this port for routes, because service {name} has a route: use a route instead of publishing the port");
+            let reason = format!(
+                "every host uses this port for routes, because service {name} has a route: use a route instead of publishing the port"
+            );
             problems.add(&format!("ports[{place}].published"), reason);
         }
     } else if !spec.routes.is_empty()

@@ -29,8 +29,11 @@ pub(super) async fn set(
     }
     let goes = |name: &&str| routes::routing(&view).chains.contains_key(*name) && !routing.chains.contains_key(*name);
     if let Some((service, name)) = routes::all(&view).find_map(|(service, route)| Some((service, route.chain.uses().find(goes)?))) {
-        return Err(ApiError::precondition(format!("cannot remove `{name}`, because a route of service {} still uses it", service.spec.name))
-            .hint("remove it from that route first"));
+        return Err(ApiError::precondition(format!(
+            "cannot remove `{name}`, because a route of service {} still uses it",
+            service.spec.name
+        ))
+        .hint("remove it from that route first"));
     }
     let content = NamedContent::Routing(routing);
     named::reject_problems(validate::content(RoutingConfig::NAME, &content))?;
