@@ -8,14 +8,14 @@ fn a_mistyped_command_is_suggested_across_levels() {
     insta::assert_snapshot!(run(&["servce", "sacle", "web=5"]).text(), @r#"
     exit 2
     stderr:
-    error: no command "servce". Did you mean "service scale"?
+    error: unknown command "servce". Did you mean "service scale"?
       fix:   cluster service scale web=5
     "#);
     insta::assert_snapshot!(run(&["frobnicate"]).text(), @r#"
     exit 2
     stderr:
-    error: no command "frobnicate"
-      fix:   see all commands: cluster --help
+    error: unknown command "frobnicate"
+      fix:   list all commands: cluster --help
     "#);
 }
 
@@ -37,7 +37,7 @@ fn a_mistyped_flag_and_a_wrong_value_are_named() {
     insta::assert_snapshot!(run(&["service", "scale", "web"]).text(), @"
     exit 2
     stderr:
-    error: invalid value 'web' for '<SERVICE=REPLICAS>...': `web` is not SERVICE=REPLICAS, such as web=5
+    error: invalid value 'web' for '<SERVICE=REPLICAS>...': expected SERVICE=REPLICAS, such as web=5, got `web`
 
     For more information, try '--help'.
     ");
@@ -49,14 +49,14 @@ fn a_flag_of_docker_that_is_not_there_yet_is_refused_by_name() {
     exit 2
     stderr:
     error: --gpus: GPUs are not supported yet
-      fix:   leave the flag out to go on without it
+      fix:   remove the flag and run the command again
       Nothing was changed.
     ");
     insta::assert_snapshot!(run(&["service", "create", "--gpus", "all", "nginx"]).text(), @"
     exit 2
     stderr:
     error: --gpus: GPUs are not supported yet
-      fix:   leave the flag out to go on without it
+      fix:   remove the flag and run the command again
       Nothing was changed.
     ");
 }
@@ -66,28 +66,28 @@ fn invalid_rollout_job_and_placement_values_show_the_expected_syntax() {
     insta::assert_snapshot!(run(&["service", "update", "--update-failure-action", "stop", "web"]).text(), @"
     exit 2
     stderr:
-    error: invalid value 'stop' for '--update-failure-action <ACTION>': `stop` is no failure action: use pause, continue or rollback
+    error: invalid value 'stop' for '--update-failure-action <ACTION>': invalid failure action `stop`: use pause, continue or rollback
 
     For more information, try '--help'.
     ");
     insta::assert_snapshot!(run(&["service", "create", "--mode", "job", "nginx"]).text(), @"
     exit 2
     stderr:
-    error: invalid value 'job' for '--mode <MODE>': `job` is no mode: use replicated, global, replicated-job or global-job
+    error: invalid value 'job' for '--mode <MODE>': invalid mode `job`: use replicated, global, replicated-job or global-job
 
     For more information, try '--help'.
     ");
     insta::assert_snapshot!(run(&["service", "create", "--placement-pref", "zone", "nginx"]).text(), @"
     exit 2
     stderr:
-    error: invalid value 'zone' for '--placement-pref <PREFERENCE>': `zone` is not a placement preference: write it like spread=node.labels.zone
+    error: invalid value 'zone' for '--placement-pref <PREFERENCE>': invalid placement preference `zone`: use a value such as spread=node.labels.zone
 
     For more information, try '--help'.
     ");
     insta::assert_snapshot!(run(&["service", "roolback", "web"]).text(), @r#"
     exit 2
     stderr:
-    error: no command "service roolback". Did you mean "service rollback"?
+    error: unknown command "service roolback". Did you mean "service rollback"?
       fix:   cluster service rollback web
     "#);
 }
@@ -104,20 +104,20 @@ fn a_network_of_another_kind_is_refused_by_name() {
     insta::assert_snapshot!(run(&["network", "create", "-o", "encrypted", "back"]).text(), @"
     exit 2
     stderr:
-    error: --opt: options of networks, such as encrypted, are not supported yet
-      fix:   leave the flag out to go on without it
+    error: --opt: network driver options, such as encrypted, are not supported yet
+      fix:   remove the flag and run the command again
       Nothing was changed.
     ");
     insta::assert_snapshot!(run(&["netwrok", "crate", "back"]).text(), @r#"
     exit 2
     stderr:
-    error: no command "netwrok". Did you mean "network create"?
+    error: unknown command "netwrok". Did you mean "network create"?
       fix:   cluster network create back
     "#);
     insta::assert_snapshot!(run(&["service", "create", "-p", "[::1]:8080:80", "nginx"]).text(), @"
     exit 2
     stderr:
-    error: invalid value '[::1]:8080:80' for '--publish <PORT>': `[::1]` is no IPv4 address of a host, where a port can be open
+    error: invalid value '[::1]:8080:80' for '--publish <PORT>': invalid host IP `[::1]`: expected an IPv4 address
 
     For more information, try '--help'.
     ");
@@ -128,10 +128,10 @@ fn an_unreachable_daemon_is_reported_with_a_fix() {
     insta::assert_snapshot!(run(&["-H", "unix:///nowhere/api.sock", "node", "ls"]).text(), @"
     exit 75
     stderr:
-    error[E0101]: no daemon answers at /nowhere/api.sock
-      cause: there is no such socket: the daemon does not run, or listens elsewhere
+    error[E0101]: cannot connect to the daemon at /nowhere/api.sock
+      cause: the socket does not exist: the daemon is not running, or listens on another path
       fix:   start it: sudo systemctl start cluster     or: sudo cluster daemon
-             or say where the cluster is: -H ssh://USER@HOST, or for good: cluster context create --help
+             or connect to a remote cluster: -H ssh://USER@HOST     to save the address: cluster context create --help
     ");
 }
 
@@ -143,9 +143,9 @@ fn a_stale_socket_has_its_own_error() {
     let said = run(&["-H", path.to_str().unwrap(), "service", "ls"]);
     assert_eq!(said.code, 75);
     insta::assert_snapshot!(said.stderr.replace(directory.path().to_str().unwrap(), "DIR"), @"
-    error[E0101]: no daemon answers at DIR/left.sock
-      cause: the socket is there but nobody listens: the daemon has stopped
-      fix:   start it: sudo systemctl start cluster     or see why: journalctl -u cluster
+    error[E0101]: cannot connect to the daemon at DIR/left.sock
+      cause: the socket exists but refuses connections: the daemon has stopped
+      fix:   start it: sudo systemctl start cluster     or check its log: journalctl -u cluster
     ");
 }
 
@@ -155,14 +155,14 @@ fn a_manager_wants_credentials_and_a_local_command_wants_a_socket() {
     exit 4
     stderr:
     error[E0107]: no credentials in /nowhere
-      cause: there is no identity.json: that daemon is in no cluster
-      fix:   a manager's port wants an access token (CLUSTER_TOKEN, or a context that has one: cluster context create --help)
-             or a manager's certificate: --identity DATA-DIR of a daemon that is a manager (or CLUSTER_IDENTITY)
+      cause: identity.json does not exist: that daemon is not in a cluster
+      fix:   to connect to a manager's port, use an access token (CLUSTER_TOKEN, or a context with a token: cluster context create --help)
+             or use a manager's certificate: pass its data directory with --identity DATA-DIR (or CLUSTER_IDENTITY)
     ");
     insta::assert_snapshot!(run(&["-H", "ftp://n1", "node", "ls"]).text(), @"
     exit 2
     stderr:
-    error: invalid value 'ftp://n1' for '-H <HOST>': `ftp://n1`: use unix:///PATH, ssh://USER@HOST or HOST:PORT
+    error: invalid value 'ftp://n1' for '-H <HOST>': unsupported scheme in `ftp://n1`: use unix:///PATH, ssh://USER@HOST or HOST:PORT
 
     For more information, try '--help'.
     ");
@@ -176,7 +176,7 @@ fn a_wrong_configuration_of_the_daemon_names_the_place() {
     let said = run(&["daemon", "--config", path.to_str().unwrap()]);
     assert_eq!(said.code, 1);
     insta::assert_snapshot!(said.stderr.replace(directory.path().to_str().unwrap(), "DIR"), @r#"
-    error[E0203]: the configuration file DIR/config.toml is wrong: TOML parse error at line 2, column 1
+    error[E0203]: invalid configuration file DIR/config.toml: TOML parse error at line 2, column 1
         |
       2 | sokcet = "/b"
         | ^^^^^^
@@ -209,32 +209,34 @@ fn help_of_a_noun_lists_its_verbs() {
     insta::assert_snapshot!(run(&["service", "--help"]).text(), @"
     exit 0
     stdout:
-    Services: what runs, and how many of it
+    Manage services
 
     Usage: cluster service [OPTIONS] <COMMAND>
 
     Commands:
       create    Create a service
-      ls        List the services [alias: list]
+      ls        List services [alias: list]
       ps        List the tasks of services
-      inspect   Print everything about services, or tasks such as web.3
-      logs      Print what the containers of a service, or of a task such as web.3, wrote
-      update    Change a service
-      rollback  Go back to an earlier spec of a service
-      history   List the specs that a service has had
-      restart   Replace the tasks of services by new ones; run jobs again
-      scale     Change how many tasks services have
-      rm        Remove services with all their tasks [alias: remove]
+      inspect   Show detailed information about services or tasks
+      logs      Show the logs of a service or task
+      update    Update a service
+      rollback  Roll a service back to an earlier revision
+      history   List the revisions of a service
+      restart   Restart services by replacing their tasks, or run jobs again
+      scale     Set the number of replicas of services
+      rm        Remove services and their tasks [alias: remove]
       help      Print this message or the help of the given subcommand(s)
 
     Options:
-      -H <HOST>             Daemon or manager to talk to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
+      -h, --help     Print help
+      -V, --version  Print version
+
+    Global options:
+      -H <HOST>             Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
                             unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
-          --context <NAME>  Context that says where the cluster is; else the one in use counts [env: CLUSTER_CONTEXT=]
-          --identity <DIR>  Data directory of the daemon whose certificate is shown to a manager [default: /var/lib/cluster]
-                            [env: CLUSTER_IDENTITY=]
-      -h, --help            Print help
-      -V, --version         Print version
+          --context <NAME>  Context to use instead of the current one [env: CLUSTER_CONTEXT=]
+          --identity <DIR>  Daemon data directory with the node certificate for authenticating to a manager [default:
+                            /var/lib/cluster] [env: CLUSTER_IDENTITY=]
     ");
 }
 
@@ -243,30 +245,39 @@ fn help_of_a_verb_lists_its_flags() {
     insta::assert_snapshot!(run(&["service", "scale", "-h"]).text(), @"
     exit 0
     stdout:
-    Change how many tasks services have
+    Set the number of replicas of services
 
     Usage: cluster service scale [OPTIONS] <SERVICE=REPLICAS>...
 
     Arguments:
-      <SERVICE=REPLICAS>...  Services and their new number of tasks
+      <SERVICE=REPLICAS>...  Services and their new replica counts, such as web=5
 
     Options:
-      -H <HOST>                Daemon or manager to talk to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
-                               unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
-      -m, --message <TEXT>     Why, for the service's history
-          --dry-run            Say what would change and where tasks would be placed; change nothing
-          --context <NAME>     Context that says where the cluster is; else the one in use counts [env: CLUSTER_CONTEXT=]
-          --format <FORMAT>    How to print what --dry-run says: table or json [env: CLUSTER_FORMAT=]
-          --check-version <N>  Only if the service still has this version, as --dry-run prints it
-          --identity <DIR>     Data directory of the daemon whose certificate is shown to a manager [default:
-                               /var/lib/cluster] [env: CLUSTER_IDENTITY=]
-      -h, --help               Print help
-      -V, --version            Print version
+      -m, --message <TEXT>           Reason for the change, recorded in the service's history
+          --dry-run                  Show what would change and where tasks would be placed, without applying anything
+          --format <FORMAT>          Output format for --dry-run: table or json [env: CLUSTER_FORMAT=]
+          --check-version <VERSION>  Apply the change only if the service is still at this version, as printed by --dry-run
+      -h, --help                     Print help
+      -V, --version                  Print version
 
     Waiting:
-      -d, --detach[=<BOOL>]     Return at once instead of waiting [env: CLUSTER_DETACH=] [possible values: true, false]
-          --timeout <DURATION>  Longest time to wait (0: no end) [env: CLUSTER_TIMEOUT=] [default: 5m]
-      -q, --quiet               Show no progress
+      -d, --detach[=<BOOL>]     Return immediately instead of waiting [env: CLUSTER_DETACH=] [possible values: true, false]
+          --timeout <DURATION>  Maximum time to wait (0: no limit) [env: CLUSTER_TIMEOUT=] [default: 5m]
+      -q, --quiet               Do not show progress
+
+    Global options:
+      -H <HOST>             Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
+                            unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
+          --context <NAME>  Context to use instead of the current one [env: CLUSTER_CONTEXT=]
+          --identity <DIR>  Daemon data directory with the node certificate for authenticating to a manager [default:
+                            /var/lib/cluster] [env: CLUSTER_IDENTITY=]
+
+    Examples:
+      # Scale two services
+      cluster service scale web=5 api=3
+
+      # Check where new replicas would be placed
+      cluster service scale --dry-run web=20
     ");
 }
 
