@@ -317,7 +317,7 @@ fn what_a_service_and_a_node_did_not_get_is_shown() {
         repairs: 3,
         repaired: Some("a rule was gone".into()),
     };
-    insta::assert_snapshot!(view.inspect()["Overlay"].to_string(), @r#"{"Addr":"10.0.0.1","Conflicts":["8080/tcp","53/udp"],"Number":2,"Repaired":"a rule was gone","Repairs":3,"Trouble":"the kernel has no vxlan"}"#);
+    insta::assert_snapshot!(view.inspect()["Overlay"].to_string(), @r#"{"Addr":"10.0.0.1","Conflicts":["8080/tcp","53/udp"],"Error":"the kernel has no vxlan","Number":2,"Repaired":"a rule was gone","Repairs":3,"Trouble":"the kernel has no vxlan"}"#);
 }
 
 #[test]

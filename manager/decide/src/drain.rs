@@ -1,6 +1,6 @@
 //! Connection draining: decides which stopping tasks keep running for now. A task is held until
 //! every node has removed it from its network view and its in-flight requests have finished. Called
-//! by the dispatcher before [`crate::assignment::wanted`].
+//! by the dispatcher before [`crate::assignment::for_node`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;

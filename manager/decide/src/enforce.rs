@@ -2,7 +2,7 @@
 //! and nodes that no longer satisfy a task's constraints, reservations or generic resources.
 //!
 //! This step only stops tasks; `orchestrate` replaces them without a restart delay. Paused nodes
-//! keep their tasks. Replicas on a reachable drained node are left to [`crate::moving`]. A task on
+//! keep their tasks. Replicas on a reachable drained node are left to [`crate::migration`]. A task on
 //! a down node stays for as long as its service's `on_node_lost` policy allows, and is unaffected
 //! if the node returns in time. A replica that fits on no other node also stays. A task whose
 //! volume is being moved is stopped and follows the volume.

@@ -1,9 +1,8 @@
 //! The container runtime of a node.
 //!
 //! The agent uses the [`Runtime`] trait, which is independent of services, managers and desired
-//! states. There are two implementations: [`fake`], for simulations and benchmarks, and the
-//! embedded runtime, which runs one monitor process per container. Both pass the same conformance
-//! suite.
+//! states. This crate implements it with one monitor process per container, and
+//! `cluster-fake-runtime` implements it in memory. Both pass the same conformance suite.
 
 pub mod allocator;
 mod async_fd;

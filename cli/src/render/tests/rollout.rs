@@ -328,13 +328,13 @@ fn a_preview_tells_fields_and_places() {
     the update would start its canaries, then wait to be promoted
     to apply exactly this change, add: --check-version 42
     ");
-    insta::assert_snapshot!(preview::object("web", &previewed).to_string(), @r#"{"Fields":[{"After":"shop/web:1.9","Before":"shop/web:1.8","Field":"task.container.image"},{"After":"B=2","Before":null,"Field":"task.container.env[1]"}],"Kept":1,"Never":"","Nodes":[{"Hostname":"n1","ID":"","Starts":2,"Stops":1}],"Service":"web","Settles":true,"Update":"canary","Version":42,"Waiting":[{"Reason":"n1: 800 MiB short\nn2: is drained","Tasks":2}]}"#);
+    insta::assert_snapshot!(preview::object("web", &previewed).to_string(), @r#"{"Converges":true,"Fields":[{"After":"shop/web:1.9","Before":"shop/web:1.8","Field":"task.container.image"},{"After":"B=2","Before":null,"Field":"task.container.env[1]"}],"Kept":1,"Never":"","Nodes":[{"Hostname":"n1","ID":"","Starts":2,"Stops":1}],"Service":"web","Settles":true,"UnschedulableReason":"","Update":"canary","Version":42,"Waiting":[{"Reason":"n1: 800 MiB short\nn2: is drained","Tasks":2}]}"#);
     let new = pb::PreviewServiceResponse { settles: true, never: "no node has a gpu".into(), ..Default::default() };
     insta::assert_snapshot!(preview::text("web", &new), @"
     web would be created
     0 tasks stay unchanged
     ");
-    insta::assert_snapshot!(preview::object("web", &new).to_string(), @r#"{"Fields":[],"Kept":0,"Never":"no node has a gpu","Nodes":[],"Service":"web","Settles":true,"Update":null,"Version":null,"Waiting":[]}"#);
+    insta::assert_snapshot!(preview::object("web", &new).to_string(), @r#"{"Fields":[],"Kept":0,"Never":"no node has a gpu","Nodes":[],"Service":"web","Settles":true,"UnschedulableReason":"","Update":null,"Version":null,"Waiting":[]}"#);
 }
 
 #[test]

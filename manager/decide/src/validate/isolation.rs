@@ -1,5 +1,5 @@
 //! Validates a container's host access settings: devices must be well formed, and settings must not
-//! conflict. [`crate::privileges`] covers whether the caller may grant them.
+//! conflict. [`cluster_types::privileges`] covers whether the caller may grant them.
 
 use std::collections::BTreeSet;
 
