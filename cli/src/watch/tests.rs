@@ -415,7 +415,7 @@ fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
                | reading /etc/app
                | panic: DATABASE_URL is not set
       fix:   see the logs: cluster service logs web     and the revisions: cluster service history web
-      web is at 2/2 with the spec of revision 1, as revision 3.
+      web is at 2/2. Revision 3 was created to restore revision 1.
     ");
     let mut asked = Progress::new(WaitGoal { rollback: true, ..goal() });
     assert_eq!(asked.observe(&view, &back, Duration::ZERO).verdict, WaitOutcome::Reached);

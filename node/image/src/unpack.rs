@@ -86,7 +86,7 @@ fn unpack_stream<R: Read>(tape: LimitedReader<R>, into: &Path, lowers: &[PathBuf
 
 /// Returns the error for a stream that is truncated, corrupt or exceeds a limit.
 fn read_error(error: io::Error) -> UnpackError {
-    UnpackError::Invalid(format!("it cannot be read: {error}"))
+    UnpackError::Invalid(format!("the data cannot be read: {error}"))
 }
 
 #[cfg(test)]

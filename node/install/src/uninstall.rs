@@ -103,7 +103,7 @@ async fn leave(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
         tell(ReportLine::new(StepStatus::Ok, "manager", "demoted to a worker"));
     }
     call_without_timeout(client.local()?.leave(pb::LeaveRequest { force })).await.map_err(|failure| anyway(failure, note))?;
-    tell(ReportLine::new(StepStatus::Ok, "cluster", "left the cluster and removed its service containers"));
+    tell(ReportLine::new(StepStatus::Ok, "cluster", "left the cluster and removed this host's service containers"));
     Ok(())
 }
 

@@ -89,8 +89,8 @@ impl Fabric {
         services.into_iter().for_each(|service| self.refresh_service(view, service));
     }
 
-    /// Returns a node's network view, which is empty if the node has no overlay number yet. `view`
-    /// must be the one last applied to the fabric.
+    /// Returns the network configuration to send to a node. It is empty until the leader has assigned
+    /// the node its number. `view` must be the cluster state with which `self` was last updated.
     #[must_use]
     pub fn node_view(&self, view: &View, node: NodeId) -> ViewItems {
         let (mut items, peers) = self.parts(view, node);

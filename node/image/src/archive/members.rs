@@ -178,7 +178,7 @@ fn invalid_member(name: &str, reason: &str) -> ImageError {
 }
 
 fn read_error(error: io::Error) -> ImageError {
-    ImageError::Archive(format!("it cannot be read: {error}"))
+    ImageError::Archive(format!("the data cannot be read: {error}"))
 }
 
 #[cfg(test)]

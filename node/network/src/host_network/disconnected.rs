@@ -40,7 +40,7 @@ impl HostNetwork {
         if state.closed || Arc::ptr_eq(&old, &new) || old == new {
             return;
         }
-        tracing::warn!("peer reachability changed while no manager was connected; sending connections only to reachable nodes");
+        tracing::warn!("peer reachability changed while disconnected from the managers; routing only to reachable nodes");
         self.shared.view.send_replace(Arc::clone(&new));
         if let Err(error) = self.reconcile(state).await {
             tracing::warn!(%error, "failed to apply the last network view; retrying");

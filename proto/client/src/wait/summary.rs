@@ -168,7 +168,7 @@ pub(super) fn rolled_back(service: &Service, why: &str, step: &ProgressUpdate) -
     let name = &service.spec.name;
     let failure = Failure::new("E0305", format!("{name} was rolled back: {why}")).exit(Exit::RolledBack);
     let now = service.history.last().and_then(|revision| Some((revision.number, revision.restores?)));
-    let now = now.map(|(number, restores)| format!(" with the spec of revision {restores}, as revision {number}")).unwrap_or_default();
+    let now = now.map(|(number, restores)| format!(". Revision {number} was created to restore revision {restores}")).unwrap_or_default();
     with_causes(failure, &step.ended)
         .fix(investigation_hint(name, step, "the revisions: cluster service history"))
         .note(format!("{name} is at {}/{}{now}.", step.running, step.goal))
