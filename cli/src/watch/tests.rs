@@ -197,7 +197,7 @@ fn tasks_that_no_node_takes_end_it_after_a_while() {
     error[E0302]: web is at 1/2: the remaining tasks cannot be scheduled on any node
       cause: web.2: n1: 800 MiB short
              n2: drained
-      fix:   free up resources, add a node, or change the service's requirements: cluster service update
+      fix:   see what each node lacks: cluster why web
       The change is still in effect: the tasks will start as soon as they can be scheduled.
     ");
 }
@@ -363,7 +363,7 @@ fn a_paused_update_tells_what_failed_and_what_it_printed() {
                | reading /etc/app
                | panic: DATABASE_URL is not set
       fix:   continue: cluster rollout resume web     or roll back: cluster service rollback web
-      Running tasks are not affected.
+      The update is paused. Tasks that it has already stopped are not restored.
     ");
 }
 
@@ -376,7 +376,7 @@ fn an_update_that_a_user_paused_is_no_failure_of_its_tasks() {
     exit 1
     error[E0306]: web has 1/2 updated, with 1 old task still serving: paused by a user
       fix:   continue: cluster rollout resume web     or roll back: cluster service rollback web
-      Running tasks are not affected.
+      The update is paused. Tasks that it has already stopped are not restored.
     ");
 }
 

@@ -107,7 +107,7 @@ pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[St
     let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node"))
         .exit(Exit::Placement);
     with_causes(failure, reasons)
-        .fix("free up resources, add a node, or change the service's requirements: cluster service update")
+        .fix(format!("see what each node lacks: cluster why {name}"))
         .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")
 }
 
@@ -160,7 +160,9 @@ pub(super) fn paused(name: &str, update: &UpdateStatus, step: &ProgressUpdate) -
     let all: Vec<String> = step.ended.iter().chain(&step.pending).cloned().collect();
     let failure = Failure::new("E0306", format!("{name} {}: {}", step.describe_count(), update.message)).exit(exit);
     let back = if update.state.is_rollback() { String::new() } else { format!("     or roll back: cluster service rollback {name}") };
-    with_causes(failure, &all).fix(format!("continue: cluster rollout resume {name}{back}")).note("Running tasks are not affected.")
+    with_causes(failure, &all)
+        .fix(format!("continue: cluster rollout resume {name}{back}"))
+        .note("The update is paused. Tasks that it has already stopped are not restored.")
 }
 
 /// Returns the error for a change that was rolled back.
