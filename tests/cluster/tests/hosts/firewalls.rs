@@ -223,7 +223,7 @@ fn init_refuses_an_overlay_port_that_a_swarm_has() {
     lab.start("m1");
     sh(&lab, "m1", "ip link add swarm type vxlan id 4096 dstport 4789; ip link set swarm up");
     let refused = lab.try_run("m1", &["init"]);
-    assert!(refused.code != 0 && refused.err.contains("4789/udp is taken") && refused.err.contains("--data-port"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("4789/udp is in use") && refused.err.contains("--data-port"), "{refused:?}");
     lab.run_ok("m1", &["init", "--data-port", "4790"]);
     lab.until("the overlay is up", || lab.try_run("m1", &["doctor"]).out.contains("ok    network").then_some(()));
     assert!(!sh(&lab, "m1", "nft list ruleset").contains("4789"));
