@@ -35,7 +35,7 @@ struct ContextFile {
 /// The on-disk store of contexts.
 #[derive(Debug, Clone)]
 pub(crate) struct Contexts {
-    folder: PathBuf,
+    directory: PathBuf,
     /// The file that holds the name of the current context.
     used: PathBuf,
 }
@@ -43,21 +43,21 @@ pub(crate) struct Contexts {
 impl Contexts {
     /// Locates the current user's contexts.
     pub(crate) fn for_current_user() -> Result<Self, Failure> {
-        let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let folder = folder("XDG_CONFIG_HOME").or_else(|| folder("HOME").map(|home| home.join(".config")));
+        let directory = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+        let directory = directory("XDG_CONFIG_HOME").or_else(|| directory("HOME").map(|home| home.join(".config")));
         let missing = || Failure::usage("cannot locate contexts: neither $XDG_CONFIG_HOME nor $HOME is set");
-        folder.map(|folder| Self::in_config_dir(&folder)).ok_or_else(missing)
+        directory.map(|directory| Self::in_config_dir(&directory)).ok_or_else(missing)
     }
 
-    fn in_config_dir(folder: &Path) -> Self {
-        Self { folder: folder.join("cluster/contexts"), used: folder.join("cluster/context") }
+    fn in_config_dir(directory: &Path) -> Self {
+        Self { directory: directory.join("cluster/contexts"), used: directory.join("cluster/context") }
     }
 
     /// Returns the names of all contexts, sorted.
     pub(crate) fn names(&self) -> Result<Vec<String>, Failure> {
-        let files = match fs::read_dir(&self.folder) {
+        let files = match fs::read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            files => files.and_then(Iterator::collect).map_err(io_failure(&self.folder))?,
+            files => files.and_then(Iterator::collect).map_err(io_failure(&self.directory))?,
         };
         let name = |file: fs::DirEntry| file.file_name().into_string().ok().filter(|name| validate_name(name).is_ok());
         let mut names: Vec<String> = files.into_iter().filter_map(name).chain([DEFAULT.to_owned()]).collect();
@@ -70,7 +70,7 @@ impl Contexts {
         if name == DEFAULT {
             return Ok(Context::default());
         }
-        let path = self.folder.join(validate_name(name)?);
+        let path = self.directory.join(validate_name(name)?);
         let text = read(&path)?.ok_or_else(|| self.not_found(name))?;
         let damaged = |why: String| {
             let failure = Failure::new("E0902", format!("the context `{name}` is corrupt: {}", path.display())).cause(why);
@@ -87,7 +87,7 @@ impl Contexts {
             let failure = Failure::new(code::NAME_TAKEN, format!("a context named `{name}` already exists")).exit(Exit::Conflict);
             Err(failure.fix(fix).note("Nothing was changed."))
         };
-        let path = self.folder.join(validate_name(name)?);
+        let path = self.directory.join(validate_name(name)?);
         if name == DEFAULT {
             return taken("choose another name: this one is reserved for the local daemon");
         }
@@ -114,7 +114,7 @@ impl Contexts {
                 failure
             });
         }
-        let path = self.folder.join(validate_name(name)?);
+        let path = self.directory.join(validate_name(name)?);
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(self.not_found(name)),
             removed => removed.map_err(io_failure(&path))?,
@@ -225,7 +225,7 @@ mod tests {
         let (_home, contexts) = store();
         contexts.create("prod", &context()).unwrap();
         contexts.set_current("prod").unwrap();
-        for (path, look) in [(contexts.folder.join("prod"), true), (contexts.used.clone(), false)] {
+        for (path, look) in [(contexts.directory.join("prod"), true), (contexts.used.clone(), false)] {
             let refused = || if look { contexts.get("prod").map(drop) } else { contexts.current().map(drop) };
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
             for mode in [0o640, 0o602] {

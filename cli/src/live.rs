@@ -12,9 +12,9 @@ pub(crate) async fn watch(mut look: UsagePoller<'_>, period: Duration, text: imp
     let mut shown = String::new();
     loop {
         match look.next().await {
-            Ok(picture) => {
-                shown = text(&picture);
-                redraw(&shown, &picture.warnings)?;
+            Ok(usage_sample) => {
+                shown = text(&usage_sample);
+                redraw(&shown, &usage_sample.warnings)?;
             }
             // A new leader is usually elected quickly, so keep the last table and mark it as stale.
             Err(failure) if failure.exit == Exit::Unavailable => redraw(&shown, &[format!("showing stale data: {}", failure.what)])?,
@@ -26,8 +26,8 @@ pub(crate) async fn watch(mut look: UsagePoller<'_>, period: Duration, text: imp
 
 /// Prints a sample's warnings about missing nodes. Call this after printing the table, so that the
 /// user notices the warnings.
-pub(crate) fn print_warnings(picture: &UsageSample) {
-    picture.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
+pub(crate) fn print_warnings(usage_sample: &UsageSample) {
+    usage_sample.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
 }
 
 /// Draws the table over the previous one.

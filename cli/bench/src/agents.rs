@@ -23,8 +23,8 @@ pub struct Agents {
     #[arg(long, default_value_t = 10_000)]
     tasks: u64,
     /// Timeout for all tasks to start
-    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
-    patience: Duration,
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
+    timeout: Duration,
 }
 
 impl Agents {
@@ -37,7 +37,7 @@ impl Agents {
         let joined = joining.read();
         crate::status(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
         let meter = Meter::start();
-        let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, patience: self.patience }, async || Ok(())).await;
+        let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, timeout: self.timeout }, async || Ok(())).await;
         let reading = meter.read();
         fleet.leave().await?;
         measured?;
@@ -54,7 +54,7 @@ impl Agents {
 /// The number of tasks to run on the simulated nodes, and the timeout for starting them.
 pub(crate) struct Workload {
     pub(crate) tasks: u64,
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// Creates a service on the simulated nodes, waits until all its tasks are acknowledged, calls
@@ -79,7 +79,7 @@ pub(crate) async fn run_tasks(
     };
     let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), ..Default::default() };
     call_with_timeout(client.control().create_service(request)).await?;
-    let done = match fleet.agents.acknowledged_tasks(wanted.tasks, wanted.patience).await {
+    let done = match fleet.agents.acknowledged_tasks(wanted.tasks, wanted.timeout).await {
         Ok(_) => then().await,
         Err(late) => Err(bench_failure(late)),
     };

@@ -91,29 +91,29 @@ impl FakeFleet {
     /// Waits until every agent has a session, and returns the elapsed time.
     ///
     /// # Errors
-    /// Fails if the timeout `patience` expires first.
-    pub(crate) async fn connected(&self, patience: Duration) -> Result<Duration, FleetTimeout> {
+    /// Fails if the timeout `timeout` expires first.
+    pub(crate) async fn connected(&self, timeout: Duration) -> Result<Duration, FleetTimeout> {
         let all = || self.agents.iter().all(|(agent, _)| self.is_open(agent));
-        self.wait_until(all, self.agents.len() as u64, patience).await
+        self.wait_until(all, self.agents.len() as u64, timeout).await
     }
 
     /// Waits until `tasks` tasks have been acknowledged as running since the fleet started, and
     /// returns the time spent waiting.
     ///
     /// # Errors
-    /// Fails if the timeout `patience` expires first.
-    pub(crate) async fn acknowledged_tasks(&self, tasks: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
-        self.wait_until(|| self.acknowledged() >= tasks, tasks, patience).await
+    /// Fails if the timeout `timeout` expires first.
+    pub(crate) async fn acknowledged_tasks(&self, tasks: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {
+        self.wait_until(|| self.acknowledged() >= tasks, tasks, timeout).await
     }
 
-    async fn wait_until(&self, reached: impl Fn() -> bool, wanted: u64, patience: Duration) -> Result<Duration, FleetTimeout> {
+    async fn wait_until(&self, reached: impl Fn() -> bool, wanted: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {
         let begun = Instant::now();
         loop {
             let looked = Instant::now();
             if reached() {
                 return Ok(begun.elapsed());
             }
-            if begun.elapsed() > patience {
+            if begun.elapsed() > timeout {
                 return Err(FleetTimeout { waited: begun.elapsed(), wanted, progress: self.progress() });
             }
             tokio::time::sleep(POLL_INTERVAL.max(looked.elapsed() * POLL_SLEEP_FACTOR)).await;

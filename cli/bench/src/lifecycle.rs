@@ -24,8 +24,8 @@ pub struct Lifecycle {
     #[arg(long, default_value_t = 20)]
     rounds: u32,
     /// Timeout for each step
-    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "30s")]
-    patience: Duration,
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "30s")]
+    timeout: Duration,
 }
 
 /// A running replica and the PID of its container.
@@ -42,7 +42,7 @@ impl Lifecycle {
         for _ in 0..self.rounds {
             let name = format!("bench-{}", request_id());
             let measured = self.round(&client, &name).await;
-            test_service::remove(&client, name, self.patience).await?;
+            test_service::remove(&client, name, self.timeout).await?;
             let (create, replace) = measured?;
             created.push(create);
             replaced.push(replace);
@@ -76,8 +76,8 @@ impl Lifecycle {
             }
             Err(bench_failure("the leader changed"))
         };
-        let late = |_| Err(bench_failure(format!("{name} is not running after {:?}", self.patience)));
-        tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
+        let late = |_| Err(bench_failure(format!("{name} is not running after {:?}", self.timeout)));
+        tokio::time::timeout(self.timeout, waiting).await.unwrap_or_else(late)
     }
 }
 

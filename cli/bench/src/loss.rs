@@ -38,8 +38,8 @@ pub struct Loss {
     #[arg(long, default_value_t = 10)]
     rounds: u32,
     /// Timeout for each step
-    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "1m")]
-    patience: Duration,
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "1m")]
+    timeout: Duration,
 }
 
 impl Loss {
@@ -102,8 +102,8 @@ impl Loss {
             }
             Ok(())
         };
-        let late = |_| Err(bench_failure(format!("timed out after {:?} waiting until {what}", self.patience)));
-        tokio::time::timeout(self.patience, waiting).await.unwrap_or_else(late)
+        let late = |_| Err(bench_failure(format!("timed out after {:?} waiting until {what}", self.timeout)));
+        tokio::time::timeout(self.timeout, waiting).await.unwrap_or_else(late)
     }
 }
 

@@ -33,8 +33,8 @@ pub struct Scale {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Timeout for each step
-    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m")]
-    patience: Duration,
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m")]
+    timeout: Duration,
 }
 
 /// The wall-clock and CPU times of one phase (scaling up or down), one entry per round.
@@ -54,7 +54,7 @@ impl Scale {
         for _ in 0..self.rounds {
             let name = format!("bench-{}", request_id());
             let started = up.measure(self.start(&client, &name)).await;
-            down.measure(test_service::remove(&client, name, self.patience)).await.and(started)?;
+            down.measure(test_service::remove(&client, name, self.timeout)).await.and(started)?;
         }
         let (up, down) = (up.summary(self.replicas), down.summary(self.replicas));
         print_result("scale", json!({ "replicas": self.replicas, "rounds": self.rounds, "started": up, "ended": down }))
@@ -64,8 +64,8 @@ impl Scale {
         let begun = Instant::now();
         test_service::create(client, name, &self.image, self.replicas.into()).await?;
         while client.one::<ServiceView>(name).await?.running < self.replicas.into() {
-            if begun.elapsed() > self.patience {
-                return Err(bench_failure(format!("not all replicas of {name} are running after {:?}", self.patience)));
+            if begun.elapsed() > self.timeout {
+                return Err(bench_failure(format!("not all replicas of {name} are running after {:?}", self.timeout)));
             }
             tokio::time::sleep(POLL_INTERVAL.max(begun.elapsed() / 50)).await;
         }

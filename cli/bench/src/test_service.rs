@@ -26,14 +26,14 @@ pub(crate) async fn create(client: &Client, name: &str, image: &str, replicas: u
 
 /// Removes the service and waits until all its tasks are gone, so that the cleanup does not affect
 /// the next round. Returns the elapsed time.
-pub(crate) async fn remove(client: &Client, name: String, patience: Duration) -> Result<Duration, Failure> {
+pub(crate) async fn remove(client: &Client, name: String, timeout: Duration) -> Result<Duration, Failure> {
     let tasks = client.tasks(pb::ListTasksRequest { service: name.clone(), ..Default::default() }).await?;
     let tasks: BTreeSet<TaskId> = tasks.iter().map(|view| view.task.id).collect();
     let begun = Instant::now();
     call_with_timeout(client.control().remove_service(pb::RemoveServiceRequest { reference: name, request_id: request_id() })).await?;
     while client.tasks(pb::ListTasksRequest::default()).await?.iter().any(|view| tasks.contains(&view.task.id)) {
-        if begun.elapsed() > patience {
-            return Err(bench_failure(format!("tasks of the removed service still exist after {patience:?}")));
+        if begun.elapsed() > timeout {
+            return Err(bench_failure(format!("tasks of the removed service still exist after {timeout:?}")));
         }
         // Poll less often for long lists, so that listing does not take CPU time from the cleanup.
         tokio::time::sleep(POLL_INTERVAL * (1 + u32::try_from(tasks.len() / 100).unwrap_or(0))).await;

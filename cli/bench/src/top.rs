@@ -24,8 +24,8 @@ pub struct Top {
     #[arg(long, default_value_t = 21, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Timeout for all tasks to start
-    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
-    patience: Duration,
+    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
+    timeout: Duration,
 }
 
 impl Top {
@@ -36,7 +36,7 @@ impl Top {
         let label = request_id()[..8].to_owned();
         let fleet = Fleet::join(&client, self.nodes, &label).await?;
         let (mut times, mut seen) = (Vec::new(), self.tasks);
-        let wanted = Workload { tasks: self.tasks, patience: self.patience };
+        let wanted = Workload { tasks: self.tasks, timeout: self.timeout };
         let measured = run_tasks(&client, &fleet, &label, wanted, async || {
             for _ in 0..self.rounds {
                 let (seconds, tasks) = sample_usage(&client).await?;
@@ -62,7 +62,7 @@ impl Top {
 /// be too low because simulated nodes drop out on a busy machine.
 async fn sample_usage(client: &Client) -> Result<(f64, u64), Failure> {
     let meter = Meter::start();
-    let picture = UsagePoller::start(client, pb::UsageRequest::default()).await?.next().await?;
+    let usage_sample = UsagePoller::start(client, pb::UsageRequest::default()).await?.next().await?;
     let seconds = meter.read().seconds;
-    Ok((seconds, picture.tasks.iter().filter(|task| task.load.cpus.is_some()).count() as u64))
+    Ok((seconds, usage_sample.tasks.iter().filter(|task| task.load.cpus.is_some()).count() as u64))
 }

@@ -83,13 +83,13 @@ fn refuse_existing(file: &Path) -> Result<(), Failure> {
 
 /// Creates `file` atomically: even after a power failure, it is either complete or absent.
 fn write_atomically(file: &Path, bytes: &[u8]) -> io::Result<()> {
-    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let name = file.file_name().ok_or(io::ErrorKind::InvalidFilename)?.to_string_lossy();
-    let partial = folder.join(format!(".{name}.{}", std::process::id()));
+    let partial = directory.join(format!(".{name}.{}", std::process::id()));
     let written = write_synced(&partial, bytes).and_then(|()| link_into_place(&partial, file));
     // The temporary name is no longer needed, whether or not the write succeeded.
     let _ = fs::remove_file(&partial);
-    written.and_then(|()| File::open(folder)?.sync_all())
+    written.and_then(|()| File::open(directory)?.sync_all())
 }
 
 /// Gives the temporary file its final name. Uses a hard link because, unlike a rename, it never

@@ -135,8 +135,8 @@ async fn copy_to_container(client: &Client, from: CopyLocation, follow: bool, re
             terminal::send_input(call.sender(), None);
             None
         }
-        Some((local, is_folder)) => Some(spawn_blocking(move || {
-            let shown = if is_folder { ".".into() } else { base_name(&local) };
+        Some((local, is_directory)) => Some(spawn_blocking(move || {
+            let shown = if is_directory { ".".into() } else { base_name(&local) };
             let mut out = BufWriter::with_capacity(MAX_CHUNK_BYTES, out);
             pack(&local, &shown, follow, &mut out).and_then(|()| out.flush())?;
             out.get_mut().close();

@@ -43,11 +43,11 @@ impl Stats {
         };
         let list = ListFlags { format: self.format.clone(), no_trunc: self.no_trunc, ..ListFlags::default() };
         if !self.no_stream && std::io::stdout().is_terminal() {
-            return live::watch(look, REFRESH_INTERVAL, |picture| list.text(&rows(picture), None)).await;
+            return live::watch(look, REFRESH_INTERVAL, |usage_sample| list.text(&rows(usage_sample), None)).await;
         }
-        let picture = look.next().await?;
-        list.show(&rows(&picture))?;
-        live::print_warnings(&picture);
+        let usage_sample = look.next().await?;
+        list.show(&rows(&usage_sample))?;
+        live::print_warnings(&usage_sample);
         Ok(())
     }
 
@@ -62,8 +62,8 @@ impl Stats {
 }
 
 /// Returns the rows in natural name order, so that `web.2` precedes `web.10`.
-fn rows(picture: &UsageSample) -> Vec<StatsRow> {
-    let mut tasks = picture.tasks.clone();
+fn rows(usage_sample: &UsageSample) -> Vec<StatsRow> {
+    let mut tasks = usage_sample.tasks.clone();
     tasks.sort_by_cached_key(|TaskLoad { usage, .. }| (usage.service_name.clone(), usage.task_name.len(), usage.task_name.clone()));
     tasks.into_iter().map(StatsRow).collect()
 }

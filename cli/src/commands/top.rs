@@ -72,10 +72,10 @@ impl Top {
         let look = UsagePoller::start(client, request).await?;
         if self.what == TopResource::Routes {
             let filters = self.list.filters(&["name"])?;
-            return self.show(look, |picture| route_rows(picture, filters.get("name"), self.sort)).await;
+            return self.show(look, |usage_sample| route_rows(usage_sample, filters.get("name"), self.sort)).await;
         }
-        let rows = |picture: &UsageSample| {
-            let mut rows = rows(self.what, picture);
+        let rows = |usage_sample: &UsageSample| {
+            let mut rows = rows(self.what, usage_sample);
             rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| matches(row, key, value))));
             sort_rows(&mut rows, self.sort);
             rows
@@ -85,31 +85,31 @@ impl Top {
 
     async fn show<R: Row>(&self, mut look: UsagePoller<'_>, rows: impl Fn(&UsageSample) -> Vec<R>) -> Result<(), Failure> {
         if self.watch {
-            return live::watch(look, REFRESH_INTERVAL, |picture| self.list.text(&rows(picture), None)).await;
+            return live::watch(look, REFRESH_INTERVAL, |usage_sample| self.list.text(&rows(usage_sample), None)).await;
         }
-        let picture = look.next().await?;
-        self.list.show(&rows(&picture))?;
-        live::print_warnings(&picture);
+        let usage_sample = look.next().await?;
+        self.list.show(&rows(&usage_sample))?;
+        live::print_warnings(&usage_sample);
         Ok(())
     }
 }
 
-fn rows(what: TopResource, picture: &UsageSample) -> Vec<UsageRow> {
+fn rows(what: TopResource, usage_sample: &UsageSample) -> Vec<UsageRow> {
     match what {
-        TopResource::Nodes => picture.nodes.iter().map(|(answer, load)| node_row(answer, *load)).collect(),
-        TopResource::Services => service_rows(&picture.tasks),
-        TopResource::Tasks => picture.tasks.iter().map(task_row).collect(),
+        TopResource::Nodes => usage_sample.nodes.iter().map(|(answer, load)| node_row(answer, *load)).collect(),
+        TopResource::Services => service_rows(&usage_sample.tasks),
+        TopResource::Tasks => usage_sample.tasks.iter().map(task_row).collect(),
         TopResource::Routes => Vec::new(),
     }
 }
 
 /// Returns one row per route and service revision, busiest first. A revision without traffic is
 /// omitted unless it is the route's newest.
-fn route_rows(picture: &UsageSample, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
+fn route_rows(usage_sample: &UsageSample, names: Option<&Vec<&str>>, sort: Sort) -> Vec<(RouteKey, RouteLoad)> {
     let is_named =
         |(service, route, _): &RouteKey| names.is_none_or(|names| names.iter().any(|it| service.starts_with(it) || route.contains(it)));
-    let is_newest = |key: &RouteKey| picture.routes.range(key..).nth(1).is_none_or(|(next, _)| (&next.0, &next.1) != (&key.0, &key.1));
-    let mut rows: Vec<_> = picture.routes.clone().into_iter().collect();
+    let is_newest = |key: &RouteKey| usage_sample.routes.range(key..).nth(1).is_none_or(|(next, _)| (&next.0, &next.1) != (&key.0, &key.1));
+    let mut rows: Vec<_> = usage_sample.routes.clone().into_iter().collect();
     rows.retain(|(key, load)| is_named(key) && (load.rate > 0.0 || load.open > 0 || is_newest(key)));
     if sort != Sort::Name {
         rows.sort_by(|(_, one), (_, other)| other.rate.total_cmp(&one.rate));

@@ -26,7 +26,7 @@ pub(crate) fn text(explained: &pb::ExplainResponse) -> String {
 }
 
 /// Describes each replica that a node's router has ejected.
-pub(crate) fn ejections(picture: &UsageSample) -> BTreeSet<String> {
+pub(crate) fn ejections(usage_sample: &UsageSample) -> BTreeSet<String> {
     let of_node = |(node, _): &(pb::UsageResponse, _)| -> Vec<String> {
         let ejected = node.routes.iter().flat_map(|traffic| &traffic.ejected);
         ejected
@@ -38,7 +38,7 @@ pub(crate) fn ejections(picture: &UsageSample) -> BTreeSet<String> {
             })
             .collect()
     };
-    picture.nodes.iter().flat_map(of_node).collect()
+    usage_sample.nodes.iter().flat_map(of_node).collect()
 }
 
 fn headline(explained: &pb::ExplainResponse) -> String {

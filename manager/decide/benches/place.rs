@@ -123,7 +123,7 @@ fn constrained_spec(number: u64, replicas: u64) -> ServiceSpec {
     let mut spec = spec(number, replicas);
     let wishes = ["service!=service-2", "node.labels.rack==7:20", "node.labels.zone!=1"];
     spec.task.placement.preferences = ["node.labels.zone", "node.labels.rack"].map(str::to_owned).to_vec();
-    spec.task.placement.affinities = wishes.map(|wish| wish.parse().expect("the affinity is valid")).to_vec();
+    spec.task.placement.affinities = wishes.map(|desired| desired.parse().expect("the affinity is valid")).to_vec();
     spec.task.generic.insert("gpu".to_owned(), 1);
     spec
 }
@@ -283,8 +283,8 @@ fn queries(bench: &mut Criterion<CpuTime>) {
     group.bench_function("why_service_on_1000_nodes", |bench| {
         bench.iter(|| black_box(schedule::why(&view, NOW, Subject::Service(service))))
     });
-    let wish = ProposedChange::Update(service, spec(1, 110));
-    group.bench_function("preview_of_10_more_of_100000", |bench| bench.iter(|| black_box(Preview::of(&view, NOW, &wish))));
+    let desired = ProposedChange::Update(service, spec(1, 110));
+    group.bench_function("preview_of_10_more_of_100000", |bench| bench.iter(|| black_box(Preview::of(&view, NOW, &desired))));
     group.finish();
 }
 

@@ -84,8 +84,8 @@ pub fn next_change(view: &View, group: &RaftGroup) -> Option<MembershipChange> {
 
 fn transfer(wanted: &BTreeMap<u64, NodeId>, group: &RaftGroup) -> Option<MembershipChange> {
     let stays = |raft_id: &&u64| **raft_id != group.own && wanted.contains_key(raft_id) && group.is_reachable(**raft_id);
-    let heir = group.voters.iter().find(stays)?;
-    (!wanted.contains_key(&group.own)).then_some(MembershipChange::TransferLeadership { to: *heir })
+    let successor = group.voters.iter().find(stays)?;
+    (!wanted.contains_key(&group.own)).then_some(MembershipChange::TransferLeadership { to: *successor })
 }
 
 /// Returns the Raft IDs that should be voters. These belong to the nodes that have the manager role

@@ -67,8 +67,8 @@ pub struct Preview {
 impl Preview {
     /// Previews a change, or returns the reason why applying it would be rejected. The spec must
     /// already have passed [`crate::validate`].
-    pub fn of(view: &View, now: Timestamp, wish: &ProposedChange) -> Result<Self, Rejection> {
-        let (id, old, change) = match wish {
+    pub fn of(view: &View, now: Timestamp, desired: &ProposedChange) -> Result<Self, Rejection> {
+        let (id, old, change) = match desired {
             ProposedChange::Create(spec) => {
                 let id = IdStream::new(view.index().0, 0).next_id();
                 (id, None, Change::Create(Object::Service(Arc::new(Service::new(id, with_larger_batches(spec), Author::default())))))
@@ -79,7 +79,7 @@ impl Preview {
                 (*id, Some(old), Change::Update { object: Object::Service(Arc::new(new)), expect: old.meta.version })
             }
         };
-        let (ProposedChange::Create(spec) | ProposedChange::Update(_, spec)) = wish;
+        let (ProposedChange::Create(spec) | ProposedChange::Update(_, spec)) = desired;
         let mut scratch = Simulation::new(view, now, id);
         scratch.apply_change(change)?;
         let settles = scratch.run_to_convergence();

@@ -159,8 +159,8 @@ fn decide_group(
     };
     let demand = TaskRequirements::of(spec);
     fleet.load_usage(draft, &demand);
-    let standing = service_stats(draft, fleet, &demand, tasks, (group[0].service, group[0].spec_version));
-    let mut placing = GroupScheduler { draft, spec, fleet, demand, standing, addresses };
+    let stats = service_stats(draft, fleet, &demand, tasks, (group[0].service, group[0].spec_version));
+    let mut placing = GroupScheduler { draft, spec, fleet, demand, stats, addresses };
     let mut ready = Vec::new();
     for task in group {
         match placing.blocked_by_writer(task) {
@@ -183,7 +183,7 @@ struct GroupScheduler<'a, 'b, 'c> {
     spec: &'a ServiceSpec,
     fleet: &'a mut NodeSet,
     demand: TaskRequirements,
-    standing: ServiceStats,
+    stats: ServiceStats,
     addresses: GroupAddresses<'b, 'c>,
 }
 
@@ -207,7 +207,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
         let outcome = companion.and_then(|companion| {
             let node = companion.as_ref().map_or(task.node, |companion| companion.node);
             let addresses = &mut self.addresses;
-            let spot = place::admit(self.fleet, &self.demand, &mut self.standing, node, |node| addresses.allocate(task.id, node))?;
+            let spot = place::admit(self.fleet, &self.demand, &mut self.stats, node, |node| addresses.allocate(task.id, node))?;
             Ok((spot, companion.map(|companion| companion.id)))
         });
         let (outcome, beside) = outcome.map_or_else(|reason| (Err(Arc::from(reason)), None), |(spot, beside)| (Ok(spot), beside));
@@ -221,13 +221,13 @@ impl<'a> GroupScheduler<'a, '_, '_> {
         self.demand.ties = self.volumes(alike[0]).affinities();
         let addresses = &mut self.addresses;
         let agrees = |turn: usize, node| addresses.allocate(alike[turn].id, node).is_none();
-        let places = place::place_with(self.fleet, &self.demand, &mut self.standing, alike.len(), agrees);
+        let places = place::place_with(self.fleet, &self.demand, &mut self.stats, alike.len(), agrees);
         let (placed, refused) = alike.split_at(places.len());
         let settle =
             |(task, spot): (&&Task, TaskPlacement)| Decision::of(task, Ok(spot)).with_volumes(self.draft, self.fleet, self.spec, task);
         decisions.extend(placed.iter().zip(places).map(settle));
         if !refused.is_empty() {
-            let why = explain::unschedulable_reason(self.fleet, &self.demand, &self.standing, self.addresses.errors());
+            let why = explain::unschedulable_reason(self.fleet, &self.demand, &self.stats, self.addresses.errors());
             refuse_all(refused, &Arc::from(why), decisions);
         }
     }
@@ -251,11 +251,11 @@ fn service_stats(
     tasks: &[Arc<Task>],
     (service, version): (ServiceId, Version),
 ) -> ServiceStats {
-    let mut standing = ServiceStats::of(fleet, tasks, version, draft.now);
-    standing.load_images(fleet, draft.view, &demand.image);
+    let mut stats = ServiceStats::of(fleet, tasks, version, draft.now);
+    stats.load_images(fleet, draft.view, &demand.image);
     let company = |fleet: &NodeSet, name: &str| affinity::find_peers(draft, fleet, service, name);
-    standing.affinities = Affinities::of(fleet, &demand.placement.affinities, company);
-    standing
+    stats.affinities = Affinities::of(fleet, &demand.placement.affinities, company);
+    stats
 }
 
 impl Decision {

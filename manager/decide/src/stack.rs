@@ -116,20 +116,20 @@ pub enum StepAction {
 
 /// Plans the changes that reach the desired state. The plan is empty if the stack is up to date.
 /// `seed` generates the IDs of new objects.
-pub fn plan(view: &View, wish: &StackSpec, author: &Author, seed: u128) -> Result<Plan, Vec<Problem>> {
+pub fn plan(view: &View, desired: &StackSpec, author: &Author, seed: u128) -> Result<Plan, Vec<Problem>> {
     let mut draft =
-        StackDraft { stack: &wish.name, state: view.fork(), ids: IdStream::new(0, seed), plan: Plan::default(), problems: Vec::new() };
-    for spec in &wish.networks {
+        StackDraft { stack: &desired.name, state: view.fork(), ids: IdStream::new(0, seed), plan: Plan::default(), problems: Vec::new() };
+    for spec in &desired.networks {
         draft.network(spec);
     }
     // Remove services first, because new services may need their ports and names.
-    for service in view.services().filter(|service| !wish.keeps_others && belongs_to(service, &wish.name)) {
-        if wish.services.iter().all(|wanted| wanted.spec.name != service.spec.name) {
+    for service in view.services().filter(|service| !desired.keeps_others && belongs_to(service, &desired.name)) {
+        if desired.services.iter().all(|wanted| wanted.spec.name != service.spec.name) {
             let remove = Change::Remove { key: ObjectKey::Service(service.id), expect: None };
             draft.push(remove, service.spec.name.clone(), StepAction::Remove);
         }
     }
-    for service in &wish.services {
+    for service in &desired.services {
         draft.service(service, author);
     }
     if bug!(DeployCutShort) {
@@ -141,7 +141,7 @@ pub fn plan(view: &View, wish: &StackSpec, author: &Author, seed: u128) -> Resul
     if !draft.problems.is_empty() {
         return Err(draft.problems);
     }
-    let marks = obsolete::marks(&draft.state.view(), wish);
+    let marks = obsolete::marks(&draft.state.view(), desired);
     draft.plan.changes_marks = !marks.is_empty();
     draft.plan.changes.extend(marks);
     Ok(draft.plan)
@@ -277,10 +277,10 @@ impl StackDraft<'_> {
         }
     }
 
-    fn service(&mut self, wish: &StackService, author: &Author) {
-        let (view, name) = (self.state.view(), &wish.spec.name);
-        let mut spec = wish.spec.clone();
-        for NamedAttachment { network, aliases, address } in &wish.networks {
+    fn service(&mut self, desired: &StackService, author: &Author) {
+        let (view, name) = (self.state.view(), &desired.spec.name);
+        let mut spec = desired.spec.clone();
+        for NamedAttachment { network, aliases, address } in &desired.networks {
             match view.network_by_name(network) {
                 Some(found) => {
                     spec.task.networks.push(NetworkAttachment { network: found.id, aliases: aliases.clone(), address: *address });
@@ -295,7 +295,7 @@ impl StackDraft<'_> {
         if old.as_ref().is_some_and(|old| !belongs_to(old, self.stack)) {
             return self.problem(name, "a service with this name already exists and does not belong to this stack".to_owned());
         }
-        if let (false, ServiceMode::Replicated { replicas }) = (wish.keeps_scale, spec.mode) {
+        if let (false, ServiceMode::Replicated { replicas }) = (desired.keeps_scale, spec.mode) {
             spec.labels.insert(REQUESTED_REPLICAS_LABEL.to_owned(), replicas.to_string());
         }
         if let Some(old) = &old {

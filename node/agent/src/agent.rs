@@ -156,7 +156,7 @@ impl Agent {
     pub async fn start(config: AgentConfig, runtime: Arc<dyn Runtime>) -> Result<Self, TaskStoreError> {
         let ledger = open_task_store(config.data_dir.clone()).await?;
         let contents = ledger.contents();
-        let book = ManagerList::new(config.managers, contents.managers.clone());
+        let manager_list = ManagerList::new(config.managers, contents.managers.clone());
         let fence = Fence { incarnation: contents.fence.0, term: contents.fence.1 };
         let fence = fence.max(Fence { incarnation: config.incarnation, term: 0 });
         config.dial.set_known_managers(&contents.known);
@@ -180,7 +180,7 @@ impl Agent {
             stop: stop.clone(),
             boot_id: config.boot_id.clone(),
             nonce: nonce(),
-            book,
+            manager_list,
             fence,
             removal: RemovalDetector::default(),
             views,
@@ -314,10 +314,10 @@ fn spawn(tasks: &TaskTracker, stop: &CancellationToken, work: impl Future<Output
     });
 }
 
-async fn open_task_store(folder: Option<PathBuf>) -> Result<TaskStore, TaskStoreError> {
-    let Some(folder) = folder else { return Ok(TaskStore::in_memory()) };
-    let path = folder.clone();
-    let opened = tokio::task::spawn_blocking(move || TaskStore::open(&folder)).await;
+async fn open_task_store(directory: Option<PathBuf>) -> Result<TaskStore, TaskStoreError> {
+    let Some(directory) = directory else { return Ok(TaskStore::in_memory()) };
+    let path = directory.clone();
+    let opened = tokio::task::spawn_blocking(move || TaskStore::open(&directory)).await;
     let opened = opened.unwrap_or_else(|error| Err(TaskStoreError::Io { path, what: "opened", source: std::io::Error::other(error) }))?;
     if let Some(aside) = opened.damaged {
         tracing::error!(path = %aside.display(), "the task store was corrupt and has been moved aside; containers keep running, and the managers will resend the assignments");

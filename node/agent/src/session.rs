@@ -46,7 +46,7 @@ pub(crate) struct Connector {
     pub(crate) boot_id: String,
     /// Distinguishes this agent process from others that use the same node identity.
     pub(crate) nonce: String,
-    pub(crate) book: ManagerList,
+    pub(crate) manager_list: ManagerList,
     pub(crate) fence: Fence,
     pub(crate) removal: RemovalDetector,
     /// The network view, which is kept across sessions.
@@ -61,7 +61,7 @@ impl Connector {
     /// Keeps a session open until the agent stops or the node is removed.
     pub(crate) async fn run(mut self) {
         loop {
-            let Some(manager) = self.book.next() else {
+            let Some(manager) = self.manager_list.next() else {
                 tracing::error!("no manager address is known; containers keep running, but the node receives no updates");
                 return self.stop.cancelled().await;
             };
@@ -72,11 +72,11 @@ impl Connector {
                 SessionEnd::Redirected(leader) => {
                     tracing::debug!(%manager, %leader, "redirected to the leader");
                     self.removal.record_redirect(&manager);
-                    self.book.redirected(leader);
+                    self.manager_list.redirected(leader);
                 }
                 SessionEnd::Removed(reason) => {
                     tracing::warn!(%manager, %reason, "a manager rejected this node as removed");
-                    if self.removal.record_rejection(&manager, self.book.managers(), Instant::now()) {
+                    if self.removal.record_rejection(&manager, self.manager_list.managers(), Instant::now()) {
                         return self.handle_removal(reason).await;
                     }
                 }
@@ -89,7 +89,7 @@ impl Connector {
                     self.set_last_error(format!("{manager}: {reason}"));
                 }
             }
-            let pause = self.book.next_backoff();
+            let pause = self.manager_list.next_backoff();
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 () = self.farewell.cancelled() => return,

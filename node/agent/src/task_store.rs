@@ -91,8 +91,8 @@ impl TaskStore {
     }
 
     /// Opens or creates the task store in a directory.
-    pub(crate) fn open(folder: &Path) -> Result<OpenedTaskStore, TaskStoreError> {
-        let (log, found) = LogFile::open(folder)?;
+    pub(crate) fn open(directory: &Path) -> Result<OpenedTaskStore, TaskStoreError> {
+        let (log, found) = LogFile::open(directory)?;
         let mut ledger = Self::with_log(Some(log));
         let damaged = match found {
             file::FileContents::Records(records) => {

@@ -60,12 +60,12 @@ pub(crate) async fn build(builder: &Builder, order: &BuildRequest, say: mpsc::Se
     if let Some(runner) = build.runner.get() {
         runner.close().await;
     }
-    let Stage { mut scene, layers, history, base, created, .. } = made?;
-    scene.settings.labels.extend(order.labels.clone());
+    let Stage { mut stage_state, layers, history, base, created, .. } = made?;
+    stage_state.settings.labels.extend(order.labels.clone());
     let built = BuiltImage {
         layers: layers.into_iter().skip(base.as_ref().map_or(0, |base| base.layers)).collect(),
         base: base.map(|base| base.digest),
-        settings: serde_json::to_value(&scene.settings).unwrap_or_default(),
+        settings: serde_json::to_value(&stage_state.settings).unwrap_or_default(),
         history,
         created: created.unwrap_or_else(|| build.now()),
         names: order.names.clone(),

@@ -33,7 +33,7 @@ pub(crate) struct CacheMounts(pub(crate) PathBuf);
 
 /// Keeps a cache directory locked while it is in use.
 pub(crate) struct CacheGuard {
-    folder: PathBuf,
+    directory: PathBuf,
     _turn: Box<dyn Any + Send + Sync>,
 }
 
@@ -41,22 +41,22 @@ impl CacheMounts {
     /// Locks a cache directory according to its sharing mode, waiting if necessary.
     pub(crate) async fn acquire(&self, id: &str, sharing: Sharing) -> CacheGuard {
         let name: String = Sha256::digest(id).iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut folder = self.0.join(&name);
+        let mut directory = self.0.join(&name);
         let turn: Box<dyn Any + Send + Sync> = match sharing {
-            Sharing::Shared => Box::new(lock(&folder).read_owned().await),
-            Sharing::Locked => Box::new(lock(&folder).write_owned().await),
+            Sharing::Shared => Box::new(lock(&directory).read_owned().await),
+            Sharing::Locked => Box::new(lock(&directory).write_owned().await),
             Sharing::Private => {
                 let mut number = 0;
                 loop {
-                    folder = self.0.join(format!("{name}.{number}"));
-                    match lock(&folder).try_write_owned() {
+                    directory = self.0.join(format!("{name}.{number}"));
+                    match lock(&directory).try_write_owned() {
                         Ok(turn) => break Box::new(turn),
                         Err(_) => number += 1,
                     }
                 }
             }
         };
-        CacheGuard { folder, _turn: turn }
+        CacheGuard { directory, _turn: turn }
     }
 }
 
@@ -66,13 +66,13 @@ impl Builder {
     /// # Errors
     /// Fails on an I/O error.
     pub async fn cache_mounts(&self) -> Result<DiskUsage, BuildError> {
-        let folders = self.images.cache_mounts();
+        let directories = self.images.cache_mounts();
         let count = move || {
             let until = Instant::now() + MEASURE_TIMEOUT;
-            let things = list_caches(&folders)?.into_iter().map(|folder| {
-                let name = fs::read_to_string(folder.join("id")).unwrap_or_default();
-                let id = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-                DiskUsageItem { id, name, size: disk::size(&folder, until).bytes, is_used: lock(&folder).try_write().is_err() }
+            let things = list_caches(&directories)?.into_iter().map(|directory| {
+                let name = fs::read_to_string(directory.join("id")).unwrap_or_default();
+                let id = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+                DiskUsageItem { id, name, size: disk::size(&directory, until).bytes, is_used: lock(&directory).try_write().is_err() }
             });
             Ok(DiskUsage::from_items(things.collect()))
         };
@@ -84,14 +84,14 @@ impl Builder {
     /// # Errors
     /// Fails on an I/O error.
     pub async fn clear_cache_mounts(&self) -> Result<u64, BuildError> {
-        let folders = self.images.cache_mounts();
+        let directories = self.images.cache_mounts();
         let clear = move || {
             let (until, mut free) = (Instant::now() + MEASURE_TIMEOUT, 0);
-            for folder in list_caches(&folders)? {
-                let turn = lock(&folder);
+            for directory in list_caches(&directories)? {
+                let turn = lock(&directory);
                 if let Ok(_alone) = turn.try_write() {
-                    free += disk::size(&folder, until).bytes;
-                    fs::remove_dir_all(&folder)?;
+                    free += disk::size(&directory, until).bytes;
+                    fs::remove_dir_all(&directory)?;
                 }
             }
             Ok(free)
@@ -100,8 +100,8 @@ impl Builder {
     }
 }
 
-fn list_caches(folders: &Path) -> io::Result<Vec<PathBuf>> {
-    match fs::read_dir(folders) {
+fn list_caches(directories: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(directories) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.path())).collect(),
     }
@@ -112,8 +112,8 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + 
     done.map_err(|error| RuntimeError::Failed(format!("cannot read or delete the build cache mounts: {error}")).into())
 }
 
-fn lock(folder: &Path) -> Arc<RwLock<()>> {
-    Arc::clone(CACHE_LOCKS.lock().unwrap_or_else(PoisonError::into_inner).entry(folder.to_owned()).or_default())
+fn lock(directory: &Path) -> Arc<RwLock<()>> {
+    Arc::clone(CACHE_LOCKS.lock().unwrap_or_else(PoisonError::into_inner).entry(directory.to_owned()).or_default())
 }
 
 impl CacheGuard {
@@ -121,12 +121,12 @@ impl CacheGuard {
     /// renamed.
     pub(crate) fn data(&self, id: &str, owned: Ownership, fill: impl FnOnce(&Path) -> Result<(), String>) -> Result<PathBuf, String> {
         let failed = |error: io::Error| format!("cannot use the cache {id}: {error}");
-        let data = self.folder.join("data");
-        fs::create_dir_all(&self.folder).map_err(failed)?;
+        let data = self.directory.join("data");
+        fs::create_dir_all(&self.directory).map_err(failed)?;
         if !data.is_dir() {
             // Record the ID for disk usage reports.
-            fs::write(self.folder.join("id"), id).map_err(failed)?;
-            let next = tempfile::tempdir_in(&self.folder).map_err(failed)?;
+            fs::write(self.directory.join("id"), id).map_err(failed)?;
+            let next = tempfile::tempdir_in(&self.directory).map_err(failed)?;
             fill(next.path())?;
             std::os::unix::fs::chown(next.path(), Some(owned.uid), Some(owned.gid)).map_err(failed)?;
             chmod(next.path(), Mode::from_raw_mode(owned.mode)).map_err(|error| failed(error.into()))?;

@@ -12,19 +12,19 @@ use cluster_dockerfile::IgnorePatterns;
 use cluster_runtime::overlay;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
 
-/// Returns the layers, lowest first, that show `folder` without its ignored files. The whiteout
+/// Returns the layers, lowest first, that show `directory` without its ignored files. The whiteout
 /// layer is written to the empty directory `into`.
 ///
 /// # Errors
 /// Fails if the directory cannot be read or cannot be used as an overlay layer.
-pub fn view(folder: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf>> {
+pub fn view(directory: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf>> {
     let mut hidden = Vec::new();
     if !ignored.trim().is_empty() {
-        collect_ignored(folder, Path::new(""), &IgnorePatterns::parse(ignored), &mut hidden)?;
+        collect_ignored(directory, Path::new(""), &IgnorePatterns::parse(ignored), &mut hidden)?;
     }
-    let mut layers = vec![folder.to_owned()];
+    let mut layers = vec![directory.to_owned()];
     if !hidden.is_empty() {
-        write_whiteouts(folder, &hidden, into)?;
+        write_whiteouts(directory, &hidden, into)?;
         layers.push(into.to_owned());
     }
     overlay::readable(&layers)?;
@@ -32,15 +32,15 @@ pub fn view(folder: &Path, ignored: &str, into: &Path) -> io::Result<Vec<PathBuf
 }
 
 /// Collects the ignored paths in a directory. Returns whether anything in it remains visible.
-fn collect_ignored(folder: &Path, path: &Path, ignored: &IgnorePatterns, hidden: &mut Vec<PathBuf>) -> io::Result<bool> {
+fn collect_ignored(directory: &Path, path: &Path, ignored: &IgnorePatterns, hidden: &mut Vec<PathBuf>) -> io::Result<bool> {
     let mut is_seen = false;
-    for entry in fs::read_dir(folder.join(path))? {
+    for entry in fs::read_dir(directory.join(path))? {
         let (entry, before) = (entry?, hidden.len());
         let path = path.join(entry.file_name());
         let text = path.to_string_lossy();
         let is_left_out = ignored.is_ignored(&text);
         let is_searched = entry.file_type()?.is_dir() && (!is_left_out || ignored.may_include_below(&text));
-        let has_more = is_searched && collect_ignored(folder, &path, ignored, hidden)?;
+        let has_more = is_searched && collect_ignored(directory, &path, ignored, hidden)?;
         is_seen |= !is_left_out || has_more;
         if is_left_out && !has_more {
             hidden.truncate(before);
@@ -52,7 +52,7 @@ fn collect_ignored(folder: &Path, path: &Path, ignored: &IgnorePatterns, hidden:
 
 /// Writes the whiteout layer. Each directory in the layer gets the metadata of the context
 /// directory that it overlays.
-fn write_whiteouts(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
+fn write_whiteouts(directory: &Path, hidden: &[PathBuf], into: &Path) -> io::Result<()> {
     let above: BTreeSet<&Path> = hidden.iter().flat_map(|path| path.ancestors().skip(1)).collect();
     for path in above.iter().filter(|path| !path.as_os_str().is_empty()) {
         fs::create_dir(into.join(path))?;
@@ -60,14 +60,14 @@ fn write_whiteouts(folder: &Path, hidden: &[PathBuf], into: &Path) -> io::Result
     for path in hidden {
         mknodat(CWD, into.join(path), FileType::CharacterDevice, Mode::empty(), 0)?;
     }
-    above.iter().rev().try_for_each(|path| copy_metadata(&into.join(path), &fs::symlink_metadata(folder.join(path))?))
+    above.iter().rev().try_for_each(|path| copy_metadata(&into.join(path), &fs::symlink_metadata(directory.join(path))?))
 }
 
-fn copy_metadata(folder: &Path, like: &Metadata) -> io::Result<()> {
-    chown(folder, Some(like.uid()), Some(like.gid()))?;
-    fs::set_permissions(folder, like.permissions())?;
+fn copy_metadata(directory: &Path, like: &Metadata) -> io::Result<()> {
+    chown(directory, Some(like.uid()), Some(like.gid()))?;
+    fs::set_permissions(directory, like.permissions())?;
     let time = Timespec { tv_sec: like.mtime(), tv_nsec: like.mtime_nsec() };
-    Ok(utimensat(CWD, folder, &Timestamps { last_access: time, last_modification: time }, AtFlags::SYMLINK_NOFOLLOW)?)
+    Ok(utimensat(CWD, directory, &Timestamps { last_access: time, last_modification: time }, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 #[cfg(test)]
@@ -76,14 +76,14 @@ mod tests {
 
     #[test]
     fn a_folder_goes_when_nothing_of_it_is_left() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         for path in ["a", "d/b", "d/k/c", "e/b", "f/g/a"] {
-            fs::create_dir_all(folder.path().join(path).parent().unwrap()).unwrap();
-            fs::write(folder.path().join(path), "").unwrap();
+            fs::create_dir_all(directory.path().join(path).parent().unwrap()).unwrap();
+            fs::write(directory.path().join(path), "").unwrap();
         }
         let hidden = |ignored: &str| {
             let mut hidden = Vec::new();
-            collect_ignored(folder.path(), Path::new(""), &IgnorePatterns::parse(ignored), &mut hidden).unwrap();
+            collect_ignored(directory.path(), Path::new(""), &IgnorePatterns::parse(ignored), &mut hidden).unwrap();
             hidden.sort();
             hidden.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
         };

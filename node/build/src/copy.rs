@@ -54,8 +54,8 @@ pub(crate) struct SourceTree {
 impl SourceTree {
     /// Opens the build context.
     pub(crate) fn context(layers: &[PathBuf]) -> Result<Self, String> {
-        let folder = overlay::readable(layers).map_err(|error| format!("cannot read the build context: {error}"))?;
-        Ok(Self { place: RootedDir::new(folder), keeps_owners: false, layers: layers.to_vec(), _hold: None })
+        let directory = overlay::readable(layers).map_err(|error| format!("cannot read the build context: {error}"))?;
+        Ok(Self { place: RootedDir::new(directory), keeps_owners: false, layers: layers.to_vec(), _hold: None })
     }
 
     /// Opens the files of a stage or an image.
@@ -95,8 +95,8 @@ impl SourceTree {
                 let inside = |name: &str| format!("{path}/{name}");
                 if !is_pattern(part) {
                     next.push(inside(part));
-                } else if let Ok(folder) = self.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY) {
-                    let names = names(folder.as_fd()).map_err(|error| format!("{path}: {error}"))?;
+                } else if let Ok(directory) = self.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY) {
+                    let names = names(directory.as_fd()).map_err(|error| format!("{path}: {error}"))?;
                     next.extend(names.iter().filter_map(|name| name.to_str()).filter(|name| glob_matches(part, name)).map(inside));
                 }
             }
@@ -143,22 +143,22 @@ pub(crate) fn copy(copy: &Copy, from: &SourceTree, to: &RootedDir) -> Result<(),
         let what = fstat(&found).map_err(|error| format!("{path}: {error}"))?;
         let failed = |error: io::Error| format!("{path}: {error}");
         if flags.has_parents {
-            let (folder, name) = parents::create_parents(from, to, (parents::from_pivot(source, path), path), &copy.target, &copier)?;
-            copier.entry(folder.source.as_fd(), folder.target.as_fd(), name.as_ref()).map_err(failed)?;
+            let (directory, name) = parents::create_parents(from, to, (parents::from_pivot(source, path), path), &copy.target, &copier)?;
+            copier.entry(directory.source.as_fd(), directory.target.as_fd(), name.as_ref()).map_err(failed)?;
         } else if FileType::from_raw_mode(what.st_mode) == FileType::Directory {
-            let folder = to.ensure_dir(&copy.target, &copier.new_owner())?;
-            copier.contents(found.as_fd(), folder.as_fd()).and_then(|()| Ok(times(&folder, &what)?)).map_err(failed)?;
+            let directory = to.ensure_dir(&copy.target, &copier.new_owner())?;
+            copier.contents(found.as_fd(), directory.as_fd()).and_then(|()| Ok(times(&directory, &what)?)).map_err(failed)?;
         } else if flags.unpacks(path) && archives::is_tar_archive(&found, &what) {
-            let folder = to.ensure_dir(&copy.target, &copier.new_owner())?;
-            archives::unpack(&found, &folder, copier.owner).map_err(failed)?;
+            let directory = to.ensure_dir(&copy.target, &copier.new_owner())?;
+            archives::unpack(&found, &directory, copier.owner).map_err(failed)?;
         } else {
-            let (folder, name) = target(to, &copy.target, name_of(path), is_one, copier.new_owner())?;
-            copier.file(&found, &what, folder.as_fd(), name.as_ref()).map_err(failed)?;
+            let (directory, name) = target(to, &copy.target, name_of(path), is_one, copier.new_owner())?;
+            copier.file(&found, &what, directory.as_fd(), name.as_ref()).map_err(failed)?;
         }
     }
     for (name, content) in &copy.files {
-        let (folder, name) = target(to, &copy.target, name, is_one, copier.new_owner())?;
-        copier.write(content, folder.as_fd(), name.as_ref()).map_err(|error| format!("{name}: {error}"))?;
+        let (directory, name) = target(to, &copy.target, name, is_one, copier.new_owner())?;
+        copier.write(content, directory.as_fd(), name.as_ref()).map_err(|error| format!("{name}: {error}"))?;
     }
     Ok(())
 }
@@ -170,15 +170,15 @@ fn name_of(path: &str) -> &str {
 /// Copies the contents of the directory `path` into `into`.
 pub(crate) fn populate(from: &SourceTree, path: &str, into: &Path) -> Result<(), String> {
     let failed = |error: io::Error| format!("{path}: {error}");
-    let folder = from.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY).map_err(|error| failed(error.into()))?;
+    let directory = from.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY).map_err(|error| failed(error.into()))?;
     let mut copier = Copier { keeps_owners: from.keeps_owners, ..Copier::default() };
-    File::open(into).and_then(|into| copier.contents(folder.as_fd(), into.as_fd())).map_err(failed)
+    File::open(into).and_then(|into| copier.contents(directory.as_fd(), into.as_fd())).map_err(failed)
 }
 
 /// Copies a container's writable layer. The container may still be running.
-pub(crate) fn copy_writable_layer(folder: &Path, into: &Path) -> io::Result<()> {
+pub(crate) fn copy_writable_layer(directory: &Path, into: &Path) -> io::Result<()> {
     let mut copier = Copier { keeps_owners: true, is_layer: true, ..Copier::default() };
-    copier.contents(File::open(folder)?.as_fd(), File::open(into)?.as_fd())
+    copier.contents(File::open(directory)?.as_fd(), File::open(into)?.as_fd())
 }
 
 /// Resolves a `--chown` value. A single number is both the user and the group ID.
@@ -201,8 +201,8 @@ fn target(to: &RootedDir, target: &str, name: &str, is_one: bool, owner: Owner) 
     let mut target = target.to_owned();
     for _ in 0..MAX_SYMLINKS {
         let (above, name) = target.rsplit_once('/').unwrap_or(("", &target));
-        let folder = to.ensure_dir(above, &owner)?;
-        let Ok(link) = readlinkat(&folder, name, Vec::new()) else { return Ok((folder, name.to_owned())) };
+        let directory = to.ensure_dir(above, &owner)?;
+        let Ok(link) = readlinkat(&directory, name, Vec::new()) else { return Ok((directory, name.to_owned())) };
         let link = link.to_string_lossy().into_owned();
         target = if link.starts_with('/') { link } else { format!("{above}/{link}") };
     }
@@ -238,8 +238,8 @@ impl Copier {
 
     fn mode(&self, what: &Stat) -> Mode {
         let mode = what.st_mode & 0o7777;
-        let is_folder = FileType::from_raw_mode(what.st_mode) == FileType::Directory;
-        Mode::from_raw_mode(self.mode.as_ref().map_or(mode, |change| change.apply(mode, is_folder)))
+        let is_directory = FileType::from_raw_mode(what.st_mode) == FileType::Directory;
+        Mode::from_raw_mode(self.mode.as_ref().map_or(mode, |change| change.apply(mode, is_directory)))
     }
 
     /// Copies the contents of a directory.
@@ -276,15 +276,15 @@ impl Copier {
                     Err(Errno::EXIST) => false,
                     Err(error) => return Err(error.into()),
                 };
-                let (source, folder) = (openat(from, name, flags, Mode::empty())?, openat(to, name, flags, Mode::empty())?);
-                self.contents(source.as_fd(), folder.as_fd())?;
+                let (source, directory) = (openat(from, name, flags, Mode::empty())?, openat(to, name, flags, Mode::empty())?);
+                self.contents(source.as_fd(), directory.as_fd())?;
                 if is_new || self.mode.is_some() {
-                    self.set_owner_and_mode(&folder, what)?;
+                    self.set_owner_and_mode(&directory, what)?;
                 }
                 if self.is_layer && is_opaque(&source) {
-                    fsetxattr(&folder, OPAQUE_XATTR, b"y", XattrFlags::empty())?;
+                    fsetxattr(&directory, OPAQUE_XATTR, b"y", XattrFlags::empty())?;
                 }
-                Ok(times(&folder, what)?)
+                Ok(times(&directory, what)?)
             }
             FileType::Symlink => {
                 remove_existing(to, name)?;
@@ -305,17 +305,17 @@ impl Copier {
         }
     }
 
-    fn file(&mut self, source: &OwnedFd, what: &Stat, folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
-        remove_existing(folder, name)?;
+    fn file(&mut self, source: &OwnedFd, what: &Stat, directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
+        remove_existing(directory, name)?;
         let key = (what.st_dev, what.st_ino);
         if let Some(first) = self.first.get(&key) {
-            return Ok(linkat(CWD, path_of(first), folder, name, AtFlags::SYMLINK_FOLLOW)?);
+            return Ok(linkat(CWD, path_of(first), directory, name, AtFlags::SYMLINK_FOLLOW)?);
         }
         if FileType::from_raw_mode(what.st_mode) == FileType::Fifo {
-            mknodat(folder, name, FileType::Fifo, self.mode(what), 0)?;
-            return Ok(set_owner(folder, name, self.owner(what))?);
+            mknodat(directory, name, FileType::Fifo, self.mode(what), 0)?;
+            return Ok(set_owner(directory, name, self.owner(what))?);
         }
-        let (from, file) = (File::open(path_of(source))?, create_file(folder, name)?);
+        let (from, file) = (File::open(path_of(source))?, create_file(directory, name)?);
         copy_content(&from, &file, what)?;
         self.set_owner_and_mode(&file, what)?;
         copy_capability(&from, &file)?;
@@ -327,12 +327,12 @@ impl Copier {
     }
 
     /// Writes a file from a heredoc in the Dockerfile.
-    fn write(&self, content: &str, folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
-        remove_existing(folder, name)?;
-        let mut file = create_file(folder, name)?;
+    fn write(&self, content: &str, directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
+        remove_existing(directory, name)?;
+        let mut file = create_file(directory, name)?;
         file.write_all(content.as_bytes())?;
         let mode = self.mode.as_ref().map_or(0o644, |change| change.apply(0o644, false));
-        set_owner(folder, name, self.new_owner())?;
+        set_owner(directory, name, self.new_owner())?;
         Ok(fchmod(&file, Mode::from_raw_mode(mode))?)
     }
 
@@ -378,14 +378,14 @@ fn copy_capability(from: &File, to: &File) -> io::Result<()> {
     }
 }
 
-fn create_file(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<File> {
+fn create_file(directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<File> {
     let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(openat(folder, name, flags, Mode::RUSR | Mode::WUSR)?.into())
+    Ok(openat(directory, name, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
 /// Removes an existing file so that it can be replaced. Fails for a directory.
-fn remove_existing(folder: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
-    match unlinkat(folder, name, AtFlags::empty()) {
+fn remove_existing(directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
+    match unlinkat(directory, name, AtFlags::empty()) {
         Ok(()) | Err(Errno::NOENT) => Ok(()),
         Err(Errno::ISDIR) => Err(io::Error::other("a directory with that name already exists")),
         Err(error) => Err(error.into()),

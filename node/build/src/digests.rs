@@ -65,8 +65,8 @@ mod tests {
 
     #[test]
     fn a_file_that_changed_is_another_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("f");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("f");
         std::fs::write(&path, "one").unwrap();
         let fresh = rustix::fs::stat(&path).unwrap();
         let (known, content) = (DigestCache::default(), ContentDigest { digest: [1; 32], capability: Vec::new() });

@@ -55,13 +55,13 @@ impl RemoteSources {
 
     /// Downloads all remote sources into a directory, and returns the instruction rewritten to use
     /// their local paths.
-    pub(crate) async fn download(self, folder: &Path) -> Result<Copy, String> {
+    pub(crate) async fn download(self, directory: &Path) -> Result<Copy, String> {
         let Self { mut copy, sources, checksum } = self;
         let keeps_git = flag(&copy, "keep-git-dir") == Some("true");
         for (number, (remote, source)) in sources.into_iter().zip(&mut copy.sources).enumerate() {
             let Some(remote) = remote else { continue };
             let place = PathBuf::from(DOWNLOADS_DIR).join(number.to_string());
-            let into = folder.join(&place);
+            let into = directory.join(&place);
             std::fs::create_dir_all(&into).map_err(|error| error.to_string())?;
             let path = match remote {
                 Remote::File(file) => place.join(file.fetch(checksum.as_deref(), &into).await?),

@@ -44,9 +44,9 @@ impl StageLayers {
 
     /// Creates an empty directory in the build's working directory.
     pub(crate) fn create_dir(&self, what: &str) -> std::io::Result<PathBuf> {
-        let folder = self.workshop.path().join(format!("{what}-{}", NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed)));
-        std::fs::create_dir(&folder)?;
-        Ok(folder)
+        let directory = self.workshop.path().join(format!("{what}-{}", NEXT_DIR_NUMBER.fetch_add(1, Ordering::Relaxed)));
+        std::fs::create_dir(&directory)?;
+        Ok(directory)
     }
 
     /// Adds the directory that a step wrote as the next layer.

@@ -40,7 +40,7 @@ impl RootedDir {
     /// Opens a directory, creating any missing components with the given owner.
     pub(crate) fn ensure_dir(&self, path: &str, owner: &Owner) -> Result<OwnedFd, String> {
         match self.open(path, OFlags::RDONLY | OFlags::DIRECTORY) {
-            Ok(folder) => return Ok(folder),
+            Ok(directory) => return Ok(directory),
             Err(Errno::NOENT) => {}
             Err(Errno::NOTDIR) => return Err(format!("{path} is not a directory")),
             Err(error) => return Err(format!("{path}: {error}")),
@@ -73,23 +73,23 @@ impl RootedDir {
 }
 
 /// Changes a file's owner without following symlinks.
-pub(crate) fn set_owner(folder: impl AsFd, name: impl rustix::path::Arg, owner: Owner) -> rustix::io::Result<()> {
-    chownat(folder, name, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)), AtFlags::SYMLINK_NOFOLLOW)
+pub(crate) fn set_owner(directory: impl AsFd, name: impl rustix::path::Arg, owner: Owner) -> rustix::io::Result<()> {
+    chownat(directory, name, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)), AtFlags::SYMLINK_NOFOLLOW)
 }
 
 /// The extended attribute that marks an overlay directory as opaque.
 pub(crate) const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 
 /// Returns whether a directory is opaque: it was recreated and hides the lower layers' contents.
-pub(crate) fn is_opaque(folder: impl AsFd) -> bool {
-    rustix::fs::fgetxattr(folder, OPAQUE_XATTR, &mut [0_u8; 8][..]).is_ok_and(|length| length > 0)
+pub(crate) fn is_opaque(directory: impl AsFd) -> bool {
+    rustix::fs::fgetxattr(directory, OPAQUE_XATTR, &mut [0_u8; 8][..]).is_ok_and(|length| length > 0)
 }
 
 /// Returns the sorted names in a directory.
-pub(crate) fn names(folder: BorrowedFd<'_>) -> std::io::Result<Vec<OsString>> {
-    let folder = openat(folder, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+pub(crate) fn names(directory: BorrowedFd<'_>) -> std::io::Result<Vec<OsString>> {
+    let directory = openat(directory, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let mut names = Vec::new();
-    for entry in Dir::read_from(&folder)? {
+    for entry in Dir::read_from(&directory)? {
         let name = OsString::from_vec(entry?.file_name().to_bytes().to_vec());
         if name != "." && name != ".." {
             names.push(name);

@@ -58,7 +58,7 @@ impl RunMounts {
                 }
                 What::Cache(id, _, files, owned) => {
                     let from = files.as_ref().map_or("/", |files| files.source.as_str());
-                    let fill = |folder: &Path| source.map_or(Ok(()), |source| copy::populate(&source, from, folder));
+                    let fill = |directory: &Path| source.map_or(Ok(()), |source| copy::populate(&source, from, directory));
                     let data = lent.caches.get(id).map(|cache| cache.data(id, *owned, fill)).transpose()?.unwrap_or_default();
                     lent.mount(target, mount.read_only, MountKind::Bind { source: data.to_string_lossy().into_owned() });
                 }

@@ -23,7 +23,7 @@ type OutputSender = mpsc::Sender<String>;
 /// The state of a stage after the steps executed so far.
 #[derive(Clone)]
 pub(crate) struct Stage {
-    pub(crate) scene: StageState,
+    pub(crate) stage_state: StageState,
     pub(crate) history: Vec<HistoryEntry>,
     /// All layers, lowest first, including those of the base image.
     pub(crate) layers: Vec<Layer>,
@@ -69,7 +69,7 @@ impl Stage {
         };
         let stand = StagePosition { place, name, steps };
         let mut stage = Self::begin(build, &stand, base).await?;
-        let triggers = stage.scene.triggers()?;
+        let triggers = stage.stage_state.triggers()?;
         let mut number = 1;
         for instruction in triggers.iter().chain(&recipe.instructions) {
             number += usize::from(instruction.is_step());
@@ -80,13 +80,13 @@ impl Stage {
 
     async fn begin(build: &Build<'_>, stand: &StagePosition, base: &Base) -> Result<Self, BuildError> {
         let platform = format!("linux/{}", build.order.options.architecture);
-        let scene = |settings| StageState::new(&build.recipe, &build.order.options, settings);
+        let stage_state = |settings| StageState::new(&build.recipe, &build.order.options, settings);
         build.recipe.check_platform(stand.place, &build.order.options)?;
-        let (scene, layers, base, created) = match base {
-            Base::Scratch => (scene(None)?, Vec::new(), None, None),
+        let (stage_state, layers, base, created) = match base {
+            Base::Scratch => (stage_state(None)?, Vec::new(), None, None),
             Base::Stage(other) => {
                 let other = build.wait_for_stage(*other).await.ok_or(BuildError::NoImage)?;
-                return Ok(Self { scene: other.scene.next_stage(), ..other });
+                return Ok(Self { stage_state: other.stage_state.next_stage(), ..other });
             }
             Base::Image(name) => {
                 let told = build.teller.begin(stand.title(1, &format!("FROM {name}"))).await;
@@ -97,13 +97,13 @@ impl Stage {
                 let settings =
                     serde_json::from_value(image.settings).map_err(|error| BuildError::Image(name.clone(), error.to_string()))?;
                 let below = StageBase { digest, layers: image.layers.len(), _hold: Arc::new(hold) };
-                (scene(Some(settings))?, image.layers, Some(below), image.created)
+                (stage_state(Some(settings))?, image.layers, Some(below), image.created)
             }
         };
         let mut files = StageLayers::new(&build.workshop, Vec::new());
         layers.iter().for_each(|layer| files.put(layer.path()));
         let key = CacheKey::for_stage(&platform, build.latest, layers.iter().map(Layer::digest));
-        Ok(Self { scene, history: Vec::new(), layers, base, created, files, key })
+        Ok(Self { stage_state, history: Vec::new(), layers, base, created, files, key })
     }
 
     async fn apply_instruction(
@@ -112,7 +112,7 @@ impl Stage {
         instruction: &Instruction,
         (stand, number): (&StagePosition, usize),
     ) -> Result<(), BuildError> {
-        let EvaluatedInstruction { step, history } = self.scene.evaluate(instruction)?;
+        let EvaluatedInstruction { step, history } = self.stage_state.evaluate(instruction)?;
         if step != Step::ConfigOnly {
             let told = build.teller.begin(stand.title(number, &instruction.text)).await;
             let at = told.step();
@@ -136,8 +136,8 @@ impl Stage {
             return Ok(true);
         }
         let fetched = self.download_sources(remotes).await?;
-        let (step, folder) = fetched.as_ref().map_or((step, None), |(step, folder)| (step, Some(folder.as_path())));
-        let (key, from) = self.cache_key(build, step, (place, folder)).await?;
+        let (step, directory) = fetched.as_ref().map_or((step, None), |(step, directory)| (step, Some(directory.as_path())));
+        let (key, from) = self.cache_key(build, step, (place, directory)).await?;
         let _equal = if build.order.no_cache { None } else { Some(turns.lock_key(&key).await) };
         let known = if build.order.no_cache { None } else { images.cached_step(key.as_str()) };
         let is_known = known.is_some();
@@ -151,7 +151,7 @@ impl Stage {
                     images.add_layer(written, self.layers.clone(), build.latest, build.now()).await.map_err(|error| error.to_string())?;
                 // Do not cache the layer if the context changed during the step, because it would
                 // not match its key.
-                if !reads_context(step) || self.cache_key(build, step, (place, folder)).await?.0 == key {
+                if !reads_context(step) || self.cache_key(build, step, (place, directory)).await?.0 == key {
                     images.cache_step(key.as_str(), &layer);
                 }
                 layer
@@ -182,8 +182,8 @@ impl Stage {
     /// Downloads a step's remote sources. Returns the rewritten step and the download directory.
     async fn download_sources(&self, remotes: Option<RemoteSources>) -> Result<Option<(Step, PathBuf)>, String> {
         let Some(remotes) = remotes else { return Ok(None) };
-        let folder = self.files.create_dir("fetched").map_err(|error| error.to_string())?;
-        Ok(Some((Step::Copy(remotes.download(&folder).await?), folder)))
+        let directory = self.files.create_dir("fetched").map_err(|error| error.to_string())?;
+        Ok(Some((Step::Copy(remotes.download(&directory).await?), directory)))
     }
 
     /// Returns a step's cache key and, for a copy, its source tree.
@@ -193,7 +193,7 @@ impl Stage {
         step: &Step,
         (place, fetched): (usize, Option<&Path>),
     ) -> Result<(CacheKey, Option<SourceTree>), String> {
-        let settings = &self.scene.settings;
+        let settings = &self.stage_state.settings;
         match step {
             Step::ConfigOnly => Ok((self.key.clone(), None)),
             Step::Workdir(path) => Ok((self.key.workdir(path, &settings.user), None)),
@@ -201,7 +201,7 @@ impl Stage {
             Step::Copy(copy) => {
                 let name = copy.transfer.flags.iter().find(|(flag, _)| flag == "from").map(|(_, name)| name.as_str());
                 let from = build.source(name, place).await?;
-                let from = if let Some(folder) = fetched { from.with_downloads(folder.to_owned())? } else { from };
+                let from = if let Some(directory) = fetched { from.with_downloads(directory.to_owned())? } else { from };
                 let (what, recipe, known) = (copy.clone(), build.order.recipe.clone(), build.builder.turns.digests.clone());
                 let (digest, from) = run_blocking(move || (from.digest(&what, &recipe, &known), from)).await?;
                 Ok((self.key.copy(copy, &digest?), Some(from)))
@@ -216,7 +216,7 @@ impl Stage {
         from: Option<SourceTree>,
         (at, say): (usize, OutputSender),
     ) -> Result<(), String> {
-        let settings = &self.scene.settings;
+        let settings = &self.stage_state.settings;
         match step {
             Step::Run(run) => {
                 let lent = build.resolve_mounts(run, place).await?;

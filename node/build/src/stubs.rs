@@ -75,8 +75,8 @@ fn open(root: &OwnedFd, path: &Path) -> rustix::io::Result<OwnedFd> {
 
 /// Removes a file or an empty directory if `is_ours` returns true.
 fn remove(root: &OwnedFd, path: &Path, is_ours: impl FnOnce(&Stat) -> bool) -> io::Result<()> {
-    let (Ok(folder), Some(name)) = (open(root, path.parent().unwrap_or(Path::new(""))), path.file_name()) else { return Ok(()) };
-    let Ok(what) = statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW) else { return Ok(()) };
+    let (Ok(directory), Some(name)) = (open(root, path.parent().unwrap_or(Path::new(""))), path.file_name()) else { return Ok(()) };
+    let Ok(what) = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) else { return Ok(()) };
     let flags = match FileType::from_raw_mode(what.st_mode) {
         FileType::Directory => AtFlags::REMOVEDIR,
         FileType::RegularFile => AtFlags::empty(),
@@ -85,7 +85,7 @@ fn remove(root: &OwnedFd, path: &Path, is_ours: impl FnOnce(&Stat) -> bool) -> i
     if !is_ours(&what) {
         return Ok(());
     }
-    match unlinkat(&folder, name, flags) {
+    match unlinkat(&directory, name, flags) {
         Err(Errno::NOTEMPTY) | Ok(()) => Ok(()),
         Err(error) => Err(error.into()),
     }

@@ -103,12 +103,12 @@ fn images_digest(bytes: &[u8]) -> String {
 
 /// Creates a case's build context, without the files that its `.dockerignore` excludes.
 fn context(case: &Value) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("Dockerfile"), case["dockerfile"].as_str().unwrap()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("Dockerfile"), case["dockerfile"].as_str().unwrap()).unwrap();
     let files = case["context"].as_object().cloned().unwrap_or_default();
-    let (mut folders, mut links) = (Vec::new(), Vec::new());
+    let (mut directories, mut links) = (Vec::new(), Vec::new());
     for (name, what) in &files {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         if let Some(text) = what["text"].as_str() {
             fs::write(&path, text).unwrap();
@@ -116,11 +116,11 @@ fn context(case: &Value) -> TempDir {
             symlink(link, &path).unwrap();
             continue;
         } else if let Some(first) = what["hard"].as_str() {
-            links.push((folder.path().join(first), path));
+            links.push((directory.path().join(first), path));
             continue;
         } else if what["dir"].as_bool() == Some(true) {
             fs::create_dir_all(&path).unwrap();
-            folders.push((path, what));
+            directories.push((path, what));
             continue;
         } else if let Some(text) = what["gztext"].as_str() {
             fs::write(&path, gzip(text.as_bytes())).unwrap();
@@ -131,15 +131,15 @@ fn context(case: &Value) -> TempDir {
         apply_metadata(&path, what);
     }
     links.into_iter().for_each(|(first, path)| fs::hard_link(first, path).unwrap());
-    folders.into_iter().for_each(|(path, what)| apply_metadata(&path, what));
-    let ignored = IgnorePatterns::parse(&fs::read_to_string(folder.path().join(".dockerignore")).unwrap_or_default());
-    for path in below(folder.path(), "") {
-        let whole = folder.path().join(&path);
+    directories.into_iter().for_each(|(path, what)| apply_metadata(&path, what));
+    let ignored = IgnorePatterns::parse(&fs::read_to_string(directory.path().join(".dockerignore")).unwrap_or_default());
+    for path in below(directory.path(), "") {
+        let whole = directory.path().join(&path);
         if ignored.is_ignored(&path) && !(whole.is_dir() && ignored.may_include_below(&path)) && whole.symlink_metadata().is_ok() {
             let _ = if whole.is_dir() { fs::remove_dir_all(whole) } else { fs::remove_file(whole) };
         }
     }
-    folder
+    directory
 }
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
@@ -179,14 +179,14 @@ fn apply_metadata(path: &Path, what: &Value) {
     }
 }
 
-fn below(folder: &Path, from: &str) -> Vec<String> {
+fn below(directory: &Path, from: &str) -> Vec<String> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder.join(from)).unwrap() {
+    for entry in fs::read_dir(directory.join(from)).unwrap() {
         let entry = entry.unwrap();
         let path = Path::new(from).join(entry.file_name()).to_str().unwrap().to_owned();
         found.push(path.clone());
         if entry.file_type().unwrap().is_dir() {
-            found.extend(below(folder, &path));
+            found.extend(below(directory, &path));
         }
     }
     found.sort();
@@ -200,8 +200,8 @@ fn entries(layer: &Path) -> BTreeSet<String> {
         let what = fs::symlink_metadata(layer.join(path)).unwrap();
         let (kind, owner) = (what.file_type(), format!("{:o} {}:{} /{path}", what.mode() & 0o7777, what.uid(), what.gid()));
         if kind.is_char_device() && what.rdev() == 0 {
-            let (folder, name) = path.rsplit_once('/').map_or(("", path.as_str()), |(folder, name)| (folder, name));
-            return format!("f 0 0:0 {}/.wh.{name} \"\"", if folder.is_empty() { String::new() } else { format!("/{folder}") });
+            let (directory, name) = path.rsplit_once('/').map_or(("", path.as_str()), |(directory, name)| (directory, name));
+            return format!("f 0 0:0 {}/.wh.{name} \"\"", if directory.is_empty() { String::new() } else { format!("/{directory}") });
         }
         if what.nlink() > 1
             && !kind.is_dir()
@@ -278,12 +278,12 @@ fn compare_config(case: &Value, image: &Image, store: &Path) -> Vec<String> {
 }
 
 /// Reports files whose modification time Docker preserves but this builder does not.
-fn compare_times(layer: &Value, folder: &Path) -> Vec<String> {
+fn compare_times(layer: &Value, directory: &Path) -> Vec<String> {
     let kept = |entry: &Value| {
         let entry = entry.as_str().unwrap();
         let (head, _) = entry.split_once(" @kept").filter(|_| entry.starts_with("f "))?;
         let path = head.splitn(4, ' ').nth(3).unwrap();
-        let time = fs::symlink_metadata(folder.join(path.trim_start_matches('/'))).ok()?.mtime();
+        let time = fs::symlink_metadata(directory.join(path.trim_start_matches('/'))).ok()?.mtime();
         (time != TIME.cast_signed()).then(|| format!("  {path} has another time: {time}"))
     };
     layer.as_array().unwrap().iter().filter_map(kept).collect()
@@ -310,8 +310,8 @@ fn compare(case: &Value, image: &Image) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn layers_have_the_files_that_those_of_docker_have() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("images");
+    let directory = tempfile::tempdir().unwrap();
+    let store = directory.path().join("images");
     let images = ImageStore::open(&store).unwrap();
     import_base(&images).await;
     let shim = ShimCommand {

@@ -84,14 +84,14 @@ impl Host {
     }
 }
 
-fn below(folder: &Path, from: &str) -> Vec<(String, String)> {
+fn below(directory: &Path, from: &str) -> Vec<(String, String)> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder.join(from)).unwrap() {
+    for entry in fs::read_dir(directory.join(from)).unwrap() {
         let entry = entry.unwrap();
         let path = format!("{from}/{}", entry.file_name().to_str().unwrap()).trim_start_matches('/').to_owned();
         if entry.file_type().unwrap().is_dir() {
             found.push((path.clone(), "folder".to_owned()));
-            found.extend(below(folder, &path));
+            found.extend(below(directory, &path));
         } else {
             found.push((path, String::from_utf8_lossy(&fs::read(entry.path()).unwrap()).into_owned()));
         }
@@ -161,8 +161,8 @@ async fn writes_to_bind_mounts_are_discarded() {
     assert!(built.is_err());
 }
 
-fn run(program: &str, arguments: &[&str], folder: &Path) {
-    let ended = std::process::Command::new(program).args(arguments).current_dir(folder).output().unwrap();
+fn run(program: &str, arguments: &[&str], directory: &Path) {
+    let ended = std::process::Command::new(program).args(arguments).current_dir(directory).output().unwrap();
     assert!(ended.status.success(), "{program}: {}", String::from_utf8_lossy(&ended.stderr));
 }
 
@@ -426,13 +426,13 @@ fn serve(text: &'static str) -> SocketAddr {
     address
 }
 
-fn serve_git(folder: PathBuf) -> SocketAddr {
+fn serve_git(directory: PathBuf) -> SocketAddr {
     let server = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = server.local_addr().unwrap();
     std::thread::spawn(move || {
         for client in server.incoming() {
             let client = OwnedFd::from(client.unwrap());
-            let base = format!("--base-path={}", folder.display());
+            let base = format!("--base-path={}", directory.display());
             let mut git = std::process::Command::new("git");
             git.args(["daemon", "--inetd", "--export-all", &base]).stdin(client.try_clone().unwrap()).stdout(client);
             git.status().unwrap();

@@ -111,7 +111,7 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let membership = resume(host, &containers).await?;
     let _leases = containers.plain.clone().map(|plain| leases::start(&membership, plain));
     let _metrics = serve_metrics(&membership, &containers).await?;
-    let keeper = tokio::spawn(renewal::run(Arc::clone(&membership)));
+    let renewal_task = tokio::spawn(renewal::run(Arc::clone(&membership)));
     let follower = tokio::spawn(readdress::watch_address(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
     // The lookup is consulted only for callers with a certificate. Clients of the Unix socket have
@@ -137,7 +137,7 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
         // This does nothing without systemd.
         let _ = sd_notify::notify(&[sd_notify::NotifyState::Stopping]);
     }
-    keeper.abort();
+    renewal_task.abort();
     follower.abort();
     if ending.get() == ExitAction::Stop && machine::is_shutting_down().await {
         shutdown::shut_down(&membership, containers.runtime.as_ref()).await;

@@ -18,14 +18,14 @@ pub(crate) const UNAVAILABLE: &str = "container DNS is unavailable";
 /// A handle to the DNS server, which stops when the handle is dropped.
 pub(crate) struct DnsService {
     trouble: watch::Receiver<Option<String>>,
-    _keeper: AbortOnDropHandle<()>,
+    _monitor: AbortOnDropHandle<()>,
 }
 
 impl DnsService {
     /// Starts the DNS server. `network` identifies the container that sent each query.
     pub(crate) fn start(network: HostNetwork) -> Self {
         let (said, trouble) = watch::channel(None);
-        Self { trouble, _keeper: AbortOnDropHandle::new(tokio::spawn(run(network, said))) }
+        Self { trouble, _monitor: AbortOnDropHandle::new(tokio::spawn(run(network, said))) }
     }
 
     /// Subscribes to the error that keeps the server from listening. The value is `None` while it
@@ -37,7 +37,7 @@ impl DnsService {
 
 async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
     let upstreams = network.upstreams();
-    let lookup = move |asker| client_info(&network, asker);
+    let lookup = move |requester| client_info(&network, requester);
     let _server = loop {
         match DnsServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
             Ok(server) => break server,
@@ -57,10 +57,10 @@ async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
 
 /// Returns the networks and DNS servers of the container that has `address`.
 fn client_info(network: &HostNetwork, address: Ipv4Addr) -> Option<ClientInfo> {
-    let asker = network.dns_client(address)?;
+    let requester = network.dns_client(address)?;
     // Exclude this server's own address, which would cause a forwarding loop.
-    let servers = asker.name_servers.into_iter().filter(|server| *server != RESOLVER).map(|server| SocketAddr::new(server, PORT));
-    Some(ClientInfo { networks: asker.networks, view: network.view(), servers: servers.collect() })
+    let servers = requester.name_servers.into_iter().filter(|server| *server != RESOLVER).map(|server| SocketAddr::new(server, PORT));
+    Some(ClientInfo { networks: requester.networks, view: network.view(), servers: servers.collect() })
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ type BuildRequests = Streaming<pb::BuildImageRequest>;
 
 /// The location of the build context on the client.
 struct ContextSource {
-    folder: PathBuf,
+    directory: PathBuf,
     mark: String,
     ignored: String,
     /// Whether the client supports sending only the changed files.
@@ -58,7 +58,7 @@ pub(crate) async fn build(builder: Builder, registry: Arc<NodeRegistry>, mut inc
     let limits = Limits { nano_cpus: asked.nano_cpus, memory: asked.memory, ..Limits::default() };
     let secrets = asked.secrets.into_iter().map(|(name, content)| (name, content.into())).collect();
     let (no_cache, pull) = (asked.no_cache, asked.pull);
-    let place = ContextSource { folder: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
+    let place = ContextSource { directory: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
     let labels = asked.labels.into_iter().collect();
     let order = BuildRequest {
         recipe: asked.dockerfile,
@@ -134,17 +134,17 @@ impl ContextSource {
     /// fingerprint (`mark`), because they change with the directory's content.
     fn cache_key(&self) -> Option<String> {
         let disk = self.mark.rsplitn(3, '.').last().filter(|disk| self.compares && !disk.is_empty())?;
-        Some(format!("{} {disk}", self.folder.display()))
+        Some(format!("{} {disk}", self.directory.display()))
     }
 
     /// Returns a view of the client's context directory if that directory is on this host, so that
     /// it need not be uploaded. Returns `None` if the same path is a different directory on this
     /// host, or if the kernel cannot use it as an overlay layer.
     async fn local_view(self, into: PathBuf) -> Option<Vec<PathBuf>> {
-        let Self { folder, mark, ignored, .. } = self;
+        let Self { directory, mark, ignored, .. } = self;
         let look = move || {
-            let is_it = !mark.is_empty() && archive::directory_fingerprint(&folder).is_ok_and(|here| here == mark);
-            is_it.then(|| std::fs::create_dir(&into).and_then(|()| cluster_build::view(&folder, &ignored, &into)).ok())?
+            let is_it = !mark.is_empty() && archive::directory_fingerprint(&directory).is_ok_and(|here| here == mark);
+            is_it.then(|| std::fs::create_dir(&into).and_then(|()| cluster_build::view(&directory, &ignored, &into)).ok())?
         };
         tokio::task::spawn_blocking(look).await.ok()?
     }

@@ -39,12 +39,12 @@ impl NodeRegistry {
     ///
     /// # Errors
     /// Fails if the blob store cannot be opened.
-    pub fn open(folder: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
-        let depot = Arc::new(BlobStore::open(folder).map_err(DaemonError::host("failed to open the registry"))?);
-        images.set_layer_sink(layer_sink(Arc::clone(&depot)));
+    pub fn open(directory: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
+        let blob_store = Arc::new(BlobStore::open(directory).map_err(DaemonError::host("failed to open the registry"))?);
+        images.set_layer_sink(layer_sink(Arc::clone(&blob_store)));
         let link = Arc::new(ManagerConnections::default());
         images.set_logins(pull_through::login_provider(Arc::clone(&link)));
-        let copies = Arc::new(Replicator::new(depot, Arc::clone(&link), images.clone()));
+        let copies = Arc::new(Replicator::new(blob_store, Arc::clone(&link), images.clone()));
         Ok(Self { link, copies, images })
     }
 
@@ -53,7 +53,7 @@ impl NodeRegistry {
     /// # Errors
     /// The blobs cannot be listed.
     pub(crate) async fn disk_usage(&self) -> Result<DiskUsage, String> {
-        let content = self.copies.depot.list_blobs().await.map_err(|error| error.to_string())?;
+        let content = self.copies.blob_store.list_blobs().await.map_err(|error| error.to_string())?;
         // All blobs count as used, because unneeded ones are garbage collected automatically.
         let thing =
             |(digest, size): (Digest, u64)| DiskUsageItem { id: digest.to_string(), size, is_used: true, ..DiskUsageItem::default() };
@@ -75,12 +75,12 @@ impl NodeRegistry {
 
 /// Returns a sink that keeps compressed layers for a while after the image store has unpacked them,
 /// because a build or another node may need them.
-fn layer_sink(depot: Arc<BlobStore>) -> LayerSink {
+fn layer_sink(blob_store: Arc<BlobStore>) -> LayerSink {
     Box::new(move |digest, file| {
         let kept = digest
             .parse()
             .map_err(|_| "invalid digest".to_owned())
-            .and_then(|digest| depot.adopt(file, &digest, now()).map_err(|e| e.to_string()));
+            .and_then(|digest| blob_store.adopt(file, &digest, now()).map_err(|e| e.to_string()));
         kept.unwrap_or_else(|error| tracing::warn!(%error, digest, "failed to keep a compressed layer for other nodes"));
     })
 }

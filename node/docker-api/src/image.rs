@@ -66,7 +66,7 @@ pub(crate) async fn count_containers(engine: &Engine, images: &mut [Value]) {
     let Ok(plain) = engine.standalone() else { return };
     let containers = plain.list().await;
     for image in images {
-        image["Containers"] = json!(containers.iter().filter(|container| image["Id"] == container.wish.image_id).count());
+        image["Containers"] = json!(containers.iter().filter(|container| image["Id"] == container.desired.image_id).count());
     }
 }
 

@@ -58,8 +58,8 @@ fn listen(sockets: &DockerSockets, access: &str) -> io::Result<UnixListener> {
     let path = sockets.path(access)?;
     // A socket path is limited to 107 bytes, so bind through the directory's short path in
     // `/proc/self/fd`.
-    let folder = fs::File::open(path.parent().unwrap_or(&path))?;
-    let near = std::path::PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
+    let directory = fs::File::open(path.parent().unwrap_or(&path))?;
+    let near = std::path::PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
     let listener = socket::listen(&near.join(path.file_name().unwrap_or_default()))?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o666))?;
     Ok(listener)

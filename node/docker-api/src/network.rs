@@ -156,7 +156,7 @@ async fn connect(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
 async fn disconnect(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
-    let by_id = container.wish.endpoints.iter().find(|endpoint| endpoint.network.to_string() == call.object).map(|its| its.name.clone());
+    let by_id = container.desired.endpoints.iter().find(|endpoint| endpoint.network.to_string() == call.object).map(|its| its.name.clone());
     let name = if let Some(name) = by_id { name } else { endpoint::read(engine, &call.object, &Value::Null).await?.name };
     plain.disconnect(&container, &name).await?;
     reply::empty(StatusCode::OK)

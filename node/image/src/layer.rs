@@ -39,19 +39,19 @@ pub(crate) struct LayerInfo {
 
 /// Computes the digest and sizes of a layer on top of `below` (lowest first). Timestamps after
 /// `latest` are clamped to `latest`.
-pub(crate) fn measure(folder: &Path, below: &[PathBuf], latest: Option<i64>) -> io::Result<LayerInfo> {
-    let (hasher, size, uses_lower) = walk(folder, below, latest, Hasher { hash: Sha256::new(), length: 0 })?;
+pub(crate) fn measure(directory: &Path, below: &[PathBuf], latest: Option<i64>) -> io::Result<LayerInfo> {
+    let (hasher, size, uses_lower) = walk(directory, below, latest, Hasher { hash: Sha256::new(), length: 0 })?;
     Ok(LayerInfo { digest: Digest::from_sha256(hasher.hash), packed: hasher.length, size, uses_lower })
 }
 
 /// Writes the tar of a layer that has already been passed to [`measure`].
-pub(crate) fn write_tar(folder: &Path, below: &[PathBuf], into: impl Write) -> io::Result<()> {
-    walk(folder, below, None, into).map(drop)
+pub(crate) fn write_tar(directory: &Path, below: &[PathBuf], into: impl Write) -> io::Result<()> {
+    walk(directory, below, None, into).map(drop)
 }
 
-fn walk<W: Write>(folder: &Path, below: &[PathBuf], latest: Option<i64>, into: W) -> io::Result<(W, u64, bool)> {
+fn walk<W: Write>(directory: &Path, below: &[PathBuf], latest: Option<i64>, into: W) -> io::Result<(W, u64, bool)> {
     let (tar, latest) = (Builder::new(into), latest.unwrap_or(i64::MAX));
-    let mut packer = TarWriter { folder, below, latest, tar, names: HashMap::new(), size: 0, uses_lower: false };
+    let mut packer = TarWriter { directory, below, latest, tar, names: HashMap::new(), size: 0, uses_lower: false };
     packer.add_directory(Path::new(""))?;
     let (size, uses_lower) = (packer.size, packer.uses_lower);
     Ok((packer.tar.into_inner()?, size, uses_lower))
@@ -75,7 +75,7 @@ impl Write for Hasher {
 }
 
 struct TarWriter<'a, W: Write> {
-    folder: &'a Path,
+    directory: &'a Path,
     below: &'a [PathBuf],
     latest: i64,
     tar: Builder<W>,
@@ -87,7 +87,7 @@ struct TarWriter<'a, W: Write> {
 
 impl<W: Write> TarWriter<'_, W> {
     fn add_directory(&mut self, path: &Path) -> io::Result<()> {
-        let whole = self.folder.join(path);
+        let whole = self.directory.join(path);
         let mut names = fs::read_dir(&whole)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<BTreeSet<OsString>>>()?;
         if is_opaque(&whole) {
             self.uses_lower = true;
@@ -103,7 +103,7 @@ impl<W: Write> TarWriter<'_, W> {
     }
 
     fn add(&mut self, path: &Path) -> io::Result<()> {
-        let whole = self.folder.join(path);
+        let whole = self.directory.join(path);
         let what = match fs::symlink_metadata(&whole) {
             // This is a whiteout name that was generated for an opaque directory and does not exist
             // on disk.
@@ -123,7 +123,7 @@ impl<W: Write> TarWriter<'_, W> {
             // created. Remove the unchanged copy and keep the new link. The removal changes the
             // modification time of the parent directory, which is already in the tar, so restore
             // that time.
-            let above = whole.parent().unwrap_or(self.folder);
+            let above = whole.parent().unwrap_or(self.directory);
             let time = fs::symlink_metadata(above)?.mtime();
             fs::remove_file(&whole)?;
             return set_time(above, time);
@@ -166,7 +166,7 @@ impl<W: Write> TarWriter<'_, W> {
         };
         let known = |what: &Metadata| (what.mode(), what.uid(), what.gid(), what.len(), what.mtime());
         Ok(known(&fs::symlink_metadata(&other)?) == known(what)
-            && Digest::sha256(&fs::read(other)?) == Digest::sha256(&fs::read(self.folder.join(path))?))
+            && Digest::sha256(&fs::read(other)?) == Digest::sha256(&fs::read(self.directory.join(path))?))
     }
 
     fn add_whiteout(&mut self, path: PathBuf) -> io::Result<()> {
@@ -183,7 +183,7 @@ impl<W: Write> TarWriter<'_, W> {
     /// Appends an entry, preceded by PAX records for any values that do not fit in the header.
     fn put(&mut self, mut header: Header, path: &Path, link: Option<&Path>, content: impl io::Read) -> io::Result<()> {
         // Preserve file capabilities, which programs such as `ping` need.
-        let (whole, mut rights) = (self.folder.join(path), [0_u8; 64]);
+        let (whole, mut rights) = (self.directory.join(path), [0_u8; 64]);
         let rights = lgetxattr(&whole, CAPABILITY_XATTR, &mut rights[..])
             .ok()
             .filter(|_| header.entry_type().is_file())
@@ -235,17 +235,17 @@ fn set_time(path: &Path, seconds: i64) -> io::Result<()> {
 }
 
 /// Returns whether the directory is opaque, which hides its content in the lower layers.
-fn is_opaque(folder: &Path) -> bool {
-    lgetxattr(folder, "trusted.overlay.opaque", &mut [0_u8; 8][..]).is_ok_and(|length| length > 0)
+fn is_opaque(directory: &Path) -> bool {
+    lgetxattr(directory, "trusted.overlay.opaque", &mut [0_u8; 8][..]).is_ok_and(|length| length > 0)
 }
 
 /// Returns the names that are visible in a directory when `layers` are stacked.
 fn lower_names(layers: &[PathBuf], path: &Path) -> io::Result<BTreeSet<OsString>> {
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
     for layer in layers.iter().rev() {
-        let folder = layer.join(path);
+        let directory = layer.join(path);
         let is_hidden = path.ancestors().any(|above| fs::symlink_metadata(layer.join(above)).is_ok_and(|what| !what.is_dir()));
-        match fs::read_dir(&folder) {
+        match fs::read_dir(&directory) {
             Ok(entries) => {
                 for entry in entries {
                     let (name, kind) = entry.and_then(|entry| Ok((entry.file_name(), entry.metadata()?)))?;

@@ -90,7 +90,7 @@ pub(crate) struct Inner {
     pub(crate) manifests: ManifestCache,
     pub(crate) compressed: CompressedLayers,
     pub(crate) pulls: Pulls,
-    heir: OnceLock<LayerSink>,
+    layer_sink: OnceLock<LayerSink>,
     pub(crate) logins: OnceLock<LoginProvider>,
     /// The address of the cluster registry on this host.
     pub(crate) own_registry: OnceLock<String>,
@@ -149,7 +149,7 @@ impl ImageStore {
             manifests: ManifestCache::default(),
             compressed: CompressedLayers::default(),
             pulls: Pulls::default(),
-            heir: OnceLock::new(),
+            layer_sink: OnceLock::new(),
             logins: OnceLock::new(),
             own_registry: OnceLock::new(),
             building,
@@ -376,8 +376,8 @@ impl Pins {
             }
         }
         drop(state);
-        if let Some(heir) = self.inner.heir.get() {
-            left.iter().for_each(|(digest, file)| heir(digest.as_str(), file));
+        if let Some(layer_sink) = self.inner.layer_sink.get() {
+            left.iter().for_each(|(digest, file)| layer_sink(digest.as_str(), file));
         }
     }
 }

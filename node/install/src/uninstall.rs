@@ -142,9 +142,9 @@ async fn await_demotion(client: &Client) -> Result<(), Failure> {
 
 /// Empties a directory, except for the subdirectory `kept` if that has contents, and removes the
 /// directory if nothing is left. Returns whether something was kept.
-pub(crate) fn clear_dir_except(folder: &Path, kept: &str) -> Result<bool, Failure> {
+pub(crate) fn clear_dir_except(directory: &Path, kept: &str) -> Result<bool, Failure> {
     let mut keeps = false;
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let has_volumes = entry.file_name() == kept && fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.next().is_some());
         if has_volumes {
             keeps = true;
@@ -153,7 +153,7 @@ pub(crate) fn clear_dir_except(folder: &Path, kept: &str) -> Result<bool, Failur
         }
     }
     // This fails, harmlessly, if the directory is a mount point or not empty.
-    let _ = fs::remove_dir(folder);
+    let _ = fs::remove_dir(directory);
     Ok(keeps)
 }
 

@@ -43,8 +43,8 @@ pub(crate) struct RecoveryRequest {
 pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: RecoveryRequest) -> Result<pb::RecoverResponse, DaemonError> {
     let pb::RecoverRequest { confirmed, force, advertise_address, .. } = asked.first;
     let backup = asked.backup.map(|bytes| recovery::read_backup(&bytes)).transpose()?;
-    let heir = survivor(host, slot.as_ref(), &advertise_address)?;
-    let report = build_report(slot.as_ref(), backup.as_ref(), &heir).await?;
+    let survivor = local_survivor(host, slot.as_ref(), &advertise_address)?;
+    let report = build_report(slot.as_ref(), backup.as_ref(), &survivor).await?;
     if !confirmed {
         return Ok(report);
     }
@@ -63,7 +63,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Recov
         data_dir: host.config.data_dir.clone(),
         sealed: host.encrypted_storage(),
         life: host.config.certificate_life,
-        heir,
+        survivor,
         backup,
     };
     let founded =
@@ -86,7 +86,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Recov
 }
 
 /// Describes the surviving manager: this node, or a new node if the host is not in a cluster.
-fn survivor(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, DaemonError> {
+fn local_survivor(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivor, DaemonError> {
     let asked = Some(asked).filter(|asked| !asked.is_empty());
     let address = match (asked, member) {
         (None, Some(member)) => member.identity.advertise,
@@ -106,7 +106,7 @@ fn survivor(host: &Host, member: Option<&Member>, asked: &str) -> Result<Survivo
 async fn build_report(
     member: Option<&Member>,
     backup: Option<&RecoveredState>,
-    heir: &Survivor,
+    survivor: &Survivor,
 ) -> Result<pb::RecoverResponse, DaemonError> {
     let raft = member.and_then(Member::raft);
     let nothing = || {
@@ -124,7 +124,7 @@ async fn build_report(
         return Err(error.hint("leave the current cluster first: cluster leave").into());
     }
     let digest = ca::digest(&cluster.ca.certificate).map_err(DaemonError::host("invalid cluster root certificate"))?;
-    let others = view.nodes().filter(|node| node.id != heir.node).filter_map(|node| Some((node, node.manager.as_ref()?.address)));
+    let others = view.nodes().filter(|node| node.id != survivor.node).filter_map(|node| Some((node, node.manager.as_ref()?.address)));
     let asked = others.map(async |(node, address)| (node, address, fetch_incarnation(address, digest).await));
     let asked = futures::future::join_all(asked).await;
     let (own, total) = (usize::from(raft.is_some()), asked.len() + usize::from(raft.is_some()));
@@ -147,7 +147,7 @@ async fn build_report(
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     Ok(pb::RecoverResponse {
         cluster_name: cluster.name.clone(),
-        advertise_address: heir.address.to_string(),
+        advertise_address: survivor.address.to_string(),
         log_index: view.index().0,
         written_ms: view.time().0,
         nodes: count(view.node_count()),
@@ -175,23 +175,23 @@ struct RecoveryInput {
     data_dir: PathBuf,
     sealed: EncryptedStorage,
     life: Duration,
-    heir: Survivor,
+    survivor: Survivor,
     backup: Option<RecoveredState>,
 }
 
 impl RecoveryInput {
     /// Writes the new log and then the identity that refers to it. Performs blocking I/O.
     fn write_state(self) -> Result<StoredIdentity, DaemonError> {
-        let Self { data_dir, sealed, life, heir, backup } = self;
+        let Self { data_dir, sealed, life, survivor, backup } = self;
         let remains = match backup {
             Some(backup) => backup,
             None => RecoveredState::read(&data_dir.join("raft"), sealed.keyring.key_set())
                 .map_err(DaemonError::host("failed to read this manager's Raft log"))?,
         };
-        let RecoveredCluster { state, raft_id } = recovery::recover(remains.state, &heir, SystemClock::default().wall())?;
+        let RecoveredCluster { state, raft_id } = recovery::recover(remains.state, &survivor, SystemClock::default().wall())?;
         let view = state.view();
         let certified =
-            ca::issue_own_certificate(&view, heir.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));
+            ca::issue_own_certificate(&view, survivor.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));
         let Some(((issued, key), (cluster_id, incarnation))) = certified else {
             return Err(ApiError::internal("the recovered state does not contain this manager").into());
         };
@@ -204,7 +204,7 @@ impl RecoveryInput {
             dir: staged_dir(&data_dir, raft_id),
             raft_id,
             cluster_id,
-            address: heir.address,
+            address: survivor.address,
             dial: Arc::new(PlaintextDial),
             timing: Timing::default(),
             seals: sealed.keyring.key_set().clone(),
@@ -215,9 +215,9 @@ impl RecoveryInput {
             certificate: issued.certificate_pem,
             key,
             root: issued.root_pem,
-            advertise: heir.address,
+            advertise: survivor.address,
             raft_id: Some(raft_id),
-            managers: vec![heir.address.to_string()],
+            managers: vec![survivor.address.to_string()],
             incarnation,
         };
         sealed.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;

@@ -72,12 +72,12 @@ impl ProbeExchange {
         Ok(Self { receiver: Receiver::open(way)?, sender: Sender::open(way, mtu).await? })
     }
 
-    /// Sends probes and listens until both kinds are received or the timeout `patience` expires.
+    /// Sends probes and listens until both kinds are received or the timeout `timeout` expires.
     /// Returns the received kinds and the first send error.
     ///
     /// Sending continues in the background until all rounds are done, because the other host may
     /// still be waiting for probes. `kept` is held until the last round has been sent.
-    pub async fn run(self, patience: Duration, kept: impl Send + 'static) -> (ReceivedProbes, Option<String>) {
+    pub async fn run(self, timeout: Duration, kept: impl Send + 'static) -> (ReceivedProbes, Option<String>) {
         let Self { receiver, sender } = self;
         // The first round is sent before listening, because the other host's probes may already
         // have arrived, which would end the wait immediately.
@@ -86,7 +86,7 @@ impl ProbeExchange {
             sender.resend().await;
             drop(kept);
         });
-        (receiver.wait_for_probes(patience).await, trouble)
+        (receiver.wait_for_probes(timeout).await, trouble)
     }
 }
 

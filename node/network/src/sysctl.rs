@@ -94,27 +94,27 @@ pub(crate) fn configure_container_namespace() {
         fsconfig_create(&proc)?;
         fsmount(&proc, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
     });
-    for (folder, switches) in CONTAINER_SYSCTLS {
+    for (directory, switches) in CONTAINER_SYSCTLS {
         match &own {
-            Ok(proc) => set_all_at(proc, &format!("sys/net/{folder}"), switches),
-            Err(_) => set_all(folder, switches),
+            Ok(proc) => set_all_at(proc, &format!("sys/net/{directory}"), switches),
+            Err(_) => set_all(directory, switches),
         };
     }
 }
 
 /// Sets sysctls and returns whether any had to be changed. Missing ones are ignored, because the
 /// kernel may lack IPv6 or the interface may be gone.
-fn set_all(folder: &str, switches: &[(&str, &str)]) -> bool {
-    set_all_at(CWD, &path(folder), switches)
+fn set_all(directory: &str, switches: &[(&str, &str)]) -> bool {
+    set_all_at(CWD, &path(directory), switches)
 }
 
-fn set_all_at(from: impl AsFd, folder: &str, switches: &[(&str, &str)]) -> bool {
-    let Ok(folder) = openat(from, folder, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) else { return false };
-    switches.iter().fold(false, |changed, (name, value)| set(&folder, name, value) || changed)
+fn set_all_at(from: impl AsFd, directory: &str, switches: &[(&str, &str)]) -> bool {
+    let Ok(directory) = openat(from, directory, OFlags::PATH | OFlags::CLOEXEC, Mode::empty()) else { return false };
+    switches.iter().fold(false, |changed, (name, value)| set(&directory, name, value) || changed)
 }
 
-fn set(folder: &OwnedFd, name: &str, value: &str) -> bool {
-    let open = |way| openat(folder, name, way | OFlags::CLOEXEC, Mode::empty()).map(File::from).map_err(io::Error::from);
+fn set(directory: &OwnedFd, name: &str, value: &str) -> bool {
+    let open = |way| openat(directory, name, way | OFlags::CLOEXEC, Mode::empty()).map(File::from).map_err(io::Error::from);
     match open(OFlags::RDONLY).and_then(io::read_to_string) {
         Ok(has) if has.trim() == value => return false,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return false,

@@ -20,13 +20,13 @@ use tokio::net::TcpListener;
 #[tokio::main]
 async fn main() {
     let mut arguments = std::env::args().skip(1);
-    let (address, folder) = (arguments.next().unwrap(), arguments.next().unwrap());
+    let (address, directory) = (arguments.next().unwrap(), arguments.next().unwrap());
     let cluster = Arc::new(MemoryCluster::new(arguments.next()));
     let haste: u32 = std::env::var("HASTE").map_or(1, |haste| haste.parse().unwrap());
     let (start, begun) = (Timestamp::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap()), Instant::now());
     let clock: Clock = Arc::new(move || start.plus(begun.elapsed() * haste));
-    let depot = Arc::new(BlobStore::open(folder).unwrap());
-    let (kept, known, now) = (Arc::clone(&depot), Arc::clone(&cluster), Arc::clone(&clock));
+    let blob_store = Arc::new(BlobStore::open(directory).unwrap());
+    let (kept, known, now) = (Arc::clone(&blob_store), Arc::clone(&cluster), Arc::clone(&clock));
     tokio::spawn(async move {
         loop {
             let (kept, known, now) = (Arc::clone(&kept), Arc::clone(&known), now());
@@ -34,9 +34,9 @@ async fn main() {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
     });
-    let registry = Arc::new(Registry::new(Arc::clone(&depot), cluster, Arc::clone(&clock)));
+    let registry = Arc::new(Registry::new(Arc::clone(&blob_store), cluster, Arc::clone(&clock)));
     let routes = registry.routes(Scheme::HTTP).merge(peers::routes(
-        depot,
+        blob_store,
         Box::new(|_, _| Box::pin(async { Err("there is no external registry".to_owned()) })),
         clock,
     ));

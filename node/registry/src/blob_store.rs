@@ -53,9 +53,9 @@ impl BlobStore {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub fn open(folder: impl Into<PathBuf>) -> Result<Self, BlobStoreError> {
+    pub fn open(directory: impl Into<PathBuf>) -> Result<Self, BlobStoreError> {
         let open = BlobStoreError::io("opening the blob store");
-        let disk = Arc::new(Disk::open(folder.into()).map_err(&open)?);
+        let disk = Arc::new(Disk::open(directory.into()).map_err(&open)?);
         let uploads = Uploads::open(Arc::clone(&disk)).map_err(&open)?;
         Ok(Self { disk, arrivals: Downloads::default(), uploads })
     }
@@ -110,8 +110,8 @@ impl BlobStore {
         S: Stream<Item = Result<Bytes, E>> + Send + 'static,
         E: std::fmt::Display + Send + 'static,
     {
-        let (depot, wanted) = (Arc::clone(self), digest.clone());
-        let mut receiving = tokio::spawn(async move { depot.receive(&wanted, size, stream, now).await });
+        let (blob_store, wanted) = (Arc::clone(self), digest.clone());
+        let mut receiving = tokio::spawn(async move { blob_store.receive(&wanted, size, stream, now).await });
         loop {
             let begun = self.arrivals.begun.notified();
             if self.read(digest).await?.is_some() {

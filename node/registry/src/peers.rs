@@ -26,14 +26,14 @@ use crate::timeouts::with_timeouts;
 pub type FetchBlob = Box<dyn Fn(Digest, u64) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 struct Peers {
-    depot: Arc<BlobStore>,
+    blob_store: Arc<BlobStore>,
     bring: FetchBlob,
     clock: Clock,
 }
 
 /// Returns the routes for other nodes: `/depot/DIGEST`.
-pub fn routes(depot: Arc<BlobStore>, bring: FetchBlob, clock: Clock) -> Router {
-    Router::new().route("/depot/{digest}", get(read).put(store)).with_state(Arc::new(Peers { depot, bring, clock }))
+pub fn routes(blob_store: Arc<BlobStore>, bring: FetchBlob, clock: Clock) -> Router {
+    Router::new().route("/depot/{digest}", get(read).put(store)).with_state(Arc::new(Peers { blob_store, bring, clock }))
 }
 
 /// Handles GET and HEAD for a blob. HEAD also leases it for an hour, because the calling node will
@@ -47,17 +47,17 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
     let asked: Vec<_> = form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes()).collect();
     let size = asked.iter().find(|(name, _)| name == "bring").and_then(|(_, size)| size.parse().ok());
     if let Some(size) = size.filter(|_| request.method == Method::HEAD)
-        && peers.depot.read(&digest).await?.is_none()
+        && peers.blob_store.read(&digest).await?.is_none()
     {
         let brought = (peers.bring)(digest.clone(), size).await;
         // If the fetch fails and this node is low on disk space, respond with 507 so that the
         // caller tries another node.
-        let status = if peers.depot.has_space_for_peer(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
+        let status = if peers.blob_store.has_space_for_peer(size) { StatusCode::BAD_GATEWAY } else { StatusCode::INSUFFICIENT_STORAGE };
         brought.map_err(|reason| RegistryError::new(status, "UNAVAILABLE", reason))?;
     }
-    let blob = peers.depot.read(&digest).await?.ok_or_else(missing)?;
+    let blob = peers.blob_store.read(&digest).await?.ok_or_else(missing)?;
     let counts = |(name, value): &(Cow<'_, str>, Cow<'_, str>)| match &**name {
-        "for" => peers.depot.is_leased_to(&digest, value, now),
+        "for" => peers.blob_store.is_leased_to(&digest, value, now),
         "whole" => !blob.is_downloading(),
         _ => true,
     };
@@ -65,7 +65,7 @@ async fn read(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, reque
         return Err(missing());
     }
     if request.method == Method::HEAD {
-        peers.depot.lease(&digest, "", now).await?;
+        peers.blob_store.lease(&digest, "", now).await?;
     }
     Ok(blob_response(&request, blob, &digest, OCTET_STREAM))
 }
@@ -76,11 +76,11 @@ async fn store(State(peers): State<Arc<Peers>>, Path(digest): Path<String>, requ
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
     let unknown = || RegistryError::new(StatusCode::LENGTH_REQUIRED, "SIZE_INVALID", "the Content-Length header is required");
     let length = length.ok_or_else(unknown)?;
-    if !peers.depot.has_space_for_peer(length) {
+    if !peers.blob_store.has_space_for_peer(length) {
         return Err(BlobStoreError::Full.into());
     }
     let stream = with_timeouts(request.into_body().into_data_stream());
-    peers.depot.receive(&digest, length, stream, (peers.clock)()).await?;
+    peers.blob_store.receive(&digest, length, stream, (peers.clock)()).await?;
     Ok(StatusCode::CREATED.into_response())
 }
 

@@ -43,7 +43,7 @@ const MAX_BUFFERED_MANIFESTS: usize = 16;
 
 /// The distribution API server.
 pub struct Registry {
-    depot: Arc<BlobStore>,
+    blob_store: Arc<BlobStore>,
     cluster: Arc<dyn Cluster>,
     clock: Clock,
     readers: Semaphore,
@@ -52,8 +52,8 @@ pub struct Registry {
 impl Registry {
     /// Creates a registry on top of a blob store and a cluster.
     #[must_use]
-    pub fn new(depot: Arc<BlobStore>, cluster: Arc<dyn Cluster>, clock: Clock) -> Self {
-        Self { depot, cluster, clock, readers: Semaphore::new(MAX_BUFFERED_MANIFESTS) }
+    pub fn new(blob_store: Arc<BlobStore>, cluster: Arc<dyn Cluster>, clock: Clock) -> Self {
+        Self { blob_store, cluster, clock, readers: Semaphore::new(MAX_BUFFERED_MANIFESTS) }
     }
 
     /// Returns the routes under `/v2/`. `scheme` is the URL scheme that clients use to reach them.
@@ -97,13 +97,13 @@ impl Registry {
 
     /// Opens a blob that belongs to a repository, either through a lease or through a manifest.
     async fn open_blob(&self, at: &Repository, digest: &Digest) -> Result<Option<Blob>, RegistryError> {
-        if self.depot.is_leased_to(digest, &at.to_string(), (self.clock)())
-            && let Some(blob) = self.depot.read(digest).await?
+        if self.blob_store.is_leased_to(digest, &at.to_string(), (self.clock)())
+            && let Some(blob) = self.blob_store.read(digest).await?
         {
             return Ok(Some(blob));
         }
         match self.cluster.fetch(at, digest).await? {
-            Some(_) => Ok(self.depot.read(digest).await?),
+            Some(_) => Ok(self.blob_store.read(digest).await?),
             None => Ok(None),
         }
     }
@@ -112,13 +112,13 @@ impl Registry {
     /// then skip uploading it.
     async fn lease_blob(&self, at: &Repository, digest: &Digest) -> Result<Option<u64>, RegistryError> {
         let (name, now) = (at.to_string(), (self.clock)());
-        let own = if self.depot.is_leased_to(digest, &name, now) { self.depot.read(digest).await? } else { None };
+        let own = if self.blob_store.is_leased_to(digest, &name, now) { self.blob_store.read(digest).await? } else { None };
         let size = match own {
             Some(blob) => Some(blob.size()),
             None => self.cluster.lease(at, digest).await?,
         };
         if size.is_some() {
-            self.depot.lease(digest, &name, now).await?;
+            self.blob_store.lease(digest, &name, now).await?;
         }
         Ok(size)
     }

@@ -39,7 +39,7 @@ pub(crate) struct Forwarder<'a> {
     pub(crate) port: u16,
     pub(crate) head: &'a RequestHead,
     pub(crate) upload: &'a Upload,
-    pub(crate) wish: ReplicaPreference<'a>,
+    pub(crate) desired: ReplicaPreference<'a>,
     pub(crate) tries: &'a mut Attempts,
 }
 
@@ -93,7 +93,7 @@ impl Forwarder<'_> {
     }
 
     fn avoid(&mut self, InFlightRequest(replica): &InFlightRequest) {
-        self.wish.tried.push(replica.view.address);
+        self.desired.tried.push(replica.view.address);
         self.entry.service.book.record_retry(&self.entry.way, replica);
     }
 
@@ -102,7 +102,7 @@ impl Forwarder<'_> {
     fn choose(&self, now: Instant) -> Option<InFlightRequest> {
         loop {
             let table = self.router.table.load();
-            if let Some(open) = table.services.get(&self.entry.service.view.id)?.choose(&self.wish, table.node, now)?.begin() {
+            if let Some(open) = table.services.get(&self.entry.service.view.id)?.choose(&self.desired, table.node, now)?.begin() {
                 return Some(open);
             }
         }
@@ -124,7 +124,7 @@ impl Forwarder<'_> {
                 (*held, self.tries.was_held) = (Some(service.book.try_queue(limits.held).ok_or(refusal)?), true);
             }
             let _ = timeout(failing.map_or(left, |_| (begun.elapsed() / 4).clamp(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY)), changed).await;
-            self.wish.tried.clear();
+            self.desired.tried.clear();
             if let Some(open) = self.choose(Instant::now()) {
                 return Ok(open);
             }

@@ -66,7 +66,7 @@ struct ClientConnection {
     peer: Peer,
     /// The address whose connection limit applies.
     counts_as: Option<IpAddr>,
-    patience: Arc<ActivityTracker>,
+    activity: Arc<ActivityTracker>,
 }
 
 /// A client stream, with or without TLS.
@@ -88,7 +88,7 @@ async fn serve(router: Arc<Router>, stream: TcpStream, mut address: IpAddr, sche
     let greeted = Box::pin(timeout(router.limits.head, handshake(&router, stream, &mut address, scheme))).await;
     let Ok(Ok((stream, is_h2))) = greeted else { return };
     let peer = Peer { address, text: header_value(&address.to_string()), scheme };
-    let guest = Arc::new(ClientConnection { router, peer, counts_as: stream.place.1, patience: Arc::clone(&stream.patience) });
+    let guest = Arc::new(ClientConnection { router, peer, counts_as: stream.place.1, activity: Arc::clone(&stream.activity) });
     if is_h2 { Box::pin(guest.serve_http2(stream)).await } else { guest.serve_http1(stream).await }
 }
 
@@ -113,7 +113,7 @@ async fn handshake(router: &Router, mut stream: TcpStream, address: &mut IpAddr,
         let stream = Box::pin(tls::accept(router, stream)).await?.ok_or(io::ErrorKind::ConnectionAborted)?;
         (stream.get_ref().1.alpn_protocol() == Some(b"h2"), Bytes::new(), Box::new(stream))
     };
-    Ok((TrackedStream { stream, unread, patience: ActivityTracker::new(is_h2), place }, is_h2))
+    Ok((TrackedStream { stream, unread, activity: ActivityTracker::new(is_h2), place }, is_h2))
 }
 
 impl ClientConnection {
@@ -136,14 +136,14 @@ impl ClientConnection {
         let ended = tokio::select! {
             biased;
             ended = &mut connection => Some(ended),
-            lull = self.patience.wait_for_inactivity(&self.router.limits) => if lull == IdleReason::TimedOut { return None } else { None },
+            lull = self.activity.wait_for_inactivity(&self.router.limits) => if lull == IdleReason::TimedOut { return None } else { None },
         };
         let (mut stream, unread) = connection.into_parts().map(|parts| (parts.io.into_inner(), parts.read_buf))?;
         // The bytes are copied because a slice would keep the whole buffer alive.
         stream.unread = [unread, stream.unread].concat().into();
         match ended {
             None => return Some(stream),
-            Some(Ok(())) if stream.unread.is_empty() && self.patience.is_idle() && !self.router.retired.is_cancelled() => {}
+            Some(Ok(())) if stream.unread.is_empty() && self.activity.is_idle() && !self.router.retired.is_cancelled() => {}
             Some(_) => drop(timeout(LINGER_TIMEOUT, stream.linger()).await),
         }
         None
@@ -161,15 +161,15 @@ impl ClientConnection {
         let last = tokio::select! {
             biased;
             _ = &mut connection => return,
-            () = self.router.retired.cancelled() => self.patience.wait_for_inactivity(limits).map(drop).boxed(),
-            _ = self.patience.wait_for_inactivity(limits) => tokio::time::sleep(limits.head).boxed(),
+            () = self.router.retired.cancelled() => self.activity.wait_for_inactivity(limits).map(drop).boxed(),
+            _ = self.activity.wait_for_inactivity(limits) => tokio::time::sleep(limits.head).boxed(),
         };
         Pin::new(&mut connection).graceful_shutdown();
         futures::future::select(connection, last).await;
     }
 
     fn handle_request(self: Arc<Self>, request: Request<Incoming>) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> {
-        let mut busy = self.patience.begin(!request.body().is_end_stream());
+        let mut busy = self.activity.begin(!request.body().is_end_stream());
         let (is_h2, is_head) = (request.version() == Version::HTTP_2, request.method() == Method::HEAD);
         busy.place = is_h2.then(|| self.router.crowd.try_acquire(self.counts_as, &self.router.limits).ok()).flatten();
         async move {
@@ -181,7 +181,7 @@ impl ClientConnection {
                 request::handle(&self.router, &self.peer, request).await
             };
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-                self.patience.mark_upgraded();
+                self.activity.mark_upgraded();
             } else if self.router.retired.is_cancelled() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }

@@ -130,8 +130,15 @@ impl<'a> RequestContext<'a> {
         let sticky = route.sticky.as_ref().and_then(|name| head.cookie(name));
         let drawn = canary.and_then(|_| head.cookie(CANARY_COOKIE)?.parse().ok());
         let lot = canary.map(|_| drawn.unwrap_or_else(|| rand::random_range(0..1_000)));
-        let pass =
-            Forwarder { router, entry, port: route.port, head, upload, wish: ReplicaPreference { sticky, lot, tried: Vec::new() }, tries };
+        let pass = Forwarder {
+            router,
+            entry,
+            port: route.port,
+            head,
+            upload,
+            desired: ReplicaPreference { sticky, lot, tried: Vec::new() },
+            tries,
+        };
         let mut response = pass.forward().await.unwrap_or_else(ErrorResponse::response);
         let moved = route.sticky.as_ref().zip(tries.last.as_ref()).filter(|(_, replica)| sticky != Some(&replica.mark));
         let cookies = [
@@ -156,7 +163,7 @@ impl<'a> RequestContext<'a> {
             port,
             head,
             upload: &Upload::default(),
-            wish: ReplicaPreference::default(),
+            desired: ReplicaPreference::default(),
             tries: &mut Attempts::default(),
         }
         .forward()

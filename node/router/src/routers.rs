@@ -42,9 +42,9 @@ pub struct Routers {
 impl Routers {
     /// Discovers the running routers whose control sockets are in a directory. They are left
     /// unchanged until a view is applied.
-    pub async fn discover(folder: PathBuf) -> Self {
+    pub async fn discover(directory: PathBuf) -> Self {
         let wake = Arc::default();
-        let crew = Mutex::new(RouterSupervisor::discover(folder, Arc::clone(&wake)).await);
+        let crew = Mutex::new(RouterSupervisor::discover(directory, Arc::clone(&wake)).await);
         Self { crew, certificates: Default::default(), wake, answering: Default::default(), trouble: Default::default() }
     }
 

@@ -52,11 +52,11 @@ impl UpstreamService {
     }
 
     /// Chooses a replica, or returns `None` if all have been tried.
-    pub(crate) fn choose(&self, wish: &ReplicaPreference<'_>, here: Option<NodeId>, now: Instant) -> Option<&Arc<Replica>> {
-        let load = |replica: &Arc<Replica>| (!wish.tried.contains(&replica.view.address)).then(|| replica.load(here, now));
-        let sticky = wish.sticky.and_then(|mark| self.replicas.iter().find(|replica| replica.mark == mark));
+    pub(crate) fn choose(&self, desired: &ReplicaPreference<'_>, here: Option<NodeId>, now: Instant) -> Option<&Arc<Replica>> {
+        let load = |replica: &Arc<Replica>| (!desired.tried.contains(&replica.view.address)).then(|| replica.load(here, now));
+        let sticky = desired.sticky.and_then(|mark| self.replicas.iter().find(|replica| replica.mark == mark));
         let among = |replicas| balance::choose(replicas, load, |below| rand::random_range(0..below));
-        let side = self.routes.canary.zip(wish.lot).map(|(canary, lot)| {
+        let side = self.routes.canary.zip(desired.lot).map(|(canary, lot)| {
             let (old, new) = self.replicas.split_at(self.replicas.partition_point(|replica| replica.revision() < canary.revision));
             if lot < canary.share.0 { new } else { old }
         });

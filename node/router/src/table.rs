@@ -96,13 +96,13 @@ impl RoutingTable {
         self.best(scheme, &head.host, head.parts.uri.path(), takes)
     }
 
-    /// Resolves the target of a middleware in one of the routes of the service `asker`. Two stacks
-    /// may use the same alias, so an alias resolves only if it is in the same network as `asker` or
+    /// Resolves the target of a middleware in one of the routes of the service `requester`. Two stacks
+    /// may use the same alias, so an alias resolves only if it is in the same network as `requester` or
     /// is unique.
-    pub(crate) fn target(&self, asker: &UpstreamService, target: &ServiceUrl) -> Option<RouteEntry> {
+    pub(crate) fn target(&self, requester: &UpstreamService, target: &ServiceUrl) -> Option<RouteEntry> {
         let named = self.named.get(&target.host).map_or(&[][..], Vec::as_slice);
         let network = |service: &UpstreamService| service.view.networks.first().map(|first| first.network);
-        let near = named.iter().find(|service| network(service) == network(asker));
+        let near = named.iter().find(|service| network(service) == network(requester));
         match near.or_else(|| named.iter().find(|service| named.len() == 1 || service.view.name == target.host)) {
             Some(service) => {
                 let way = service.ways.iter().min_by_key(|way| Some(way.route.port) != target.port)?;

@@ -113,14 +113,14 @@ impl Layout {
 
     /// Returns the PIDs in the cgroup and its descendants.
     pub(crate) fn processes(&self, group: &str) -> Vec<i32> {
-        let all: BTreeSet<i32> = self.directories(group).iter().flat_map(|folder| members(folder)).collect();
+        let all: BTreeSet<i32> = self.directories(group).iter().flat_map(|directory| members(directory)).collect();
         all.into_iter().collect()
     }
 
     /// Sends SIGKILL to every process in the cgroup and its descendants.
     pub(crate) fn kill(&self, group: &str) {
-        for folder in self.directories(group) {
-            kill_tree(&folder);
+        for directory in self.directories(group) {
+            kill_tree(&directory);
         }
     }
 
@@ -130,8 +130,8 @@ impl Layout {
     /// Returns the first removal error, usually because the cgroup still has a process.
     pub(crate) fn remove(&self, group: &str) -> io::Result<()> {
         let mut outcome = Ok(());
-        for folder in self.directories(group) {
-            let removed = remove_tree(&folder);
+        for directory in self.directories(group) {
+            let removed = remove_tree(&directory);
             if outcome.is_ok() {
                 outcome = removed;
             }
@@ -141,34 +141,34 @@ impl Layout {
 
     /// Removes a parent cgroup if it is empty.
     pub(crate) fn remove_if_empty(&self, group: &str) {
-        for folder in self.directories(group) {
-            let _ = std::fs::remove_dir(folder);
+        for directory in self.directories(group) {
+            let _ = std::fs::remove_dir(directory);
         }
     }
 }
 
-fn kill_tree(folder: &Path) {
-    for pid in members(folder) {
+fn kill_tree(directory: &Path) {
+    for pid in members(directory) {
         let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
     }
 }
 
-fn members(folder: &Path) -> Vec<i32> {
-    let below = child_groups(folder).into_iter().flat_map(|child| members(&child));
-    let own = std::fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default();
+fn members(directory: &Path) -> Vec<i32> {
+    let below = child_groups(directory).into_iter().flat_map(|child| members(&child));
+    let own = std::fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default();
     below.chain(own.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 1)).collect()
 }
 
-fn remove_tree(folder: &Path) -> io::Result<()> {
-    let remove = || match std::fs::remove_dir(folder) {
+fn remove_tree(directory: &Path) -> io::Result<()> {
+    let remove = || match std::fs::remove_dir(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     };
     // Try removal first: most cgroups have no children, and listing one is slower than removing it.
-    remove().or_else(|_| child_groups(folder).iter().try_for_each(|child| remove_tree(child)).and_then(|()| remove()))
+    remove().or_else(|_| child_groups(directory).iter().try_for_each(|child| remove_tree(child)).and_then(|()| remove()))
 }
 
-fn child_groups(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+fn child_groups(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path()).collect()
 }

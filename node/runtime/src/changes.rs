@@ -34,15 +34,15 @@ pub enum Change {
 /// Fails on an I/O error.
 pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, Change>> {
     let image = overlay::readable(&record.layers)?;
-    let (mut found, mut folders) = (BTreeMap::new(), vec![PathBuf::from("/")]);
-    while let Some(folder) = folders.pop() {
+    let (mut found, mut directories) = (BTreeMap::new(), vec![PathBuf::from("/")]);
+    while let Some(directory) = directories.pop() {
         // Skip unreadable entries, which were removed concurrently.
-        for entry in fs::read_dir(written.join(folder.strip_prefix("/").unwrap_or(&folder))).into_iter().flatten().flatten() {
-            let (path, Ok(what)) = (folder.join(entry.file_name()), entry.metadata()) else { continue };
+        for entry in fs::read_dir(written.join(directory.strip_prefix("/").unwrap_or(&directory))).into_iter().flatten().flatten() {
+            let (path, Ok(what)) = (directory.join(entry.file_name()), entry.metadata()) else { continue };
             if DEFAULT_MOUNT_POINTS.iter().any(|mounted| path == Path::new(mounted)) {
                 continue;
             }
-            folders.extend(what.is_dir().then(|| path.clone()));
+            directories.extend(what.is_dir().then(|| path.clone()));
             let is_deleted = what.file_type().is_char_device() && what.rdev() == 0;
             let change = if exists_in(&image, &path) { Change::Changed } else { Change::Added };
             found.insert(path, if is_deleted { Change::Deleted } else { change });

@@ -11,17 +11,17 @@ use crate::VolumeSize;
 /// Returns the disk usage of a directory, or a partial result if the deadline `until` passes.
 /// Symlinks are not followed, and hard-linked files count once.
 #[must_use]
-pub fn size(folder: &Path, until: Instant) -> VolumeSize {
-    let (mut bytes, mut linked, mut folders) = (0, HashSet::new(), vec![folder.to_owned()]);
-    while let Some(folder) = folders.pop() {
+pub fn size(directory: &Path, until: Instant) -> VolumeSize {
+    let (mut bytes, mut linked, mut directories) = (0, HashSet::new(), vec![directory.to_owned()]);
+    while let Some(directory) = directories.pop() {
         // Skip unreadable entries, which were removed concurrently.
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             if Instant::now() > until {
                 return VolumeSize { bytes, is_partial: true };
             }
             let Ok(what) = entry.metadata() else { continue };
             if what.is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else if what.nlink() == 1 || linked.insert((what.dev(), what.ino())) {
                 bytes += what.blocks() * 512;
             }

@@ -46,14 +46,14 @@ impl DockerSockets {
     /// # Errors
     /// Fails if the directory cannot be created.
     pub fn path(&self, access: &str) -> io::Result<PathBuf> {
-        self.directory(access).map(|folder| folder.join(SOCKET_NAME))
+        self.directory(access).map(|directory| directory.join(SOCKET_NAME))
     }
 
     fn directory(&self, access: &str) -> io::Result<PathBuf> {
-        let folder = self.0.join(access);
-        private_dir(&folder)?;
-        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755))?;
-        Ok(folder)
+        let directory = self.0.join(access);
+        private_dir(&directory)?;
+        fs::set_permissions(&directory, fs::Permissions::from_mode(0o755))?;
+        Ok(directory)
     }
 }
 
@@ -76,14 +76,14 @@ pub(crate) fn socket_directory(
 
 /// Returns the spec's mounts with the Docker socket mounts replaced. The socket of a real Docker
 /// daemon on the host is never mounted.
-pub(crate) fn mounts(spec: &ContainerSpec, folder: Option<&Path>) -> Vec<Mount> {
+pub(crate) fn mounts(spec: &ContainerSpec, directory: Option<&Path>) -> Vec<Mount> {
     let bind =
         |source: &str, target: &str| Mount { kind: MountKind::Bind { source: source.into() }, target: target.into(), read_only: true };
     let mut all: Vec<Mount> = spec.mounts.iter().filter(|mount| !is_socket_mount(mount)).cloned().collect();
-    if let Some(folder) = folder {
+    if let Some(directory) = directory {
         // The directory is shared, so it is read-only to keep a container from removing or
         // replacing the socket.
-        all.push(bind(&folder.to_string_lossy(), CONTAINER_SOCKET_DIR));
+        all.push(bind(&directory.to_string_lossy(), CONTAINER_SOCKET_DIR));
         all.extend(targets(spec).map(|target| bind(PLACEHOLDER, target)));
     }
     all

@@ -283,6 +283,6 @@ impl Runtime for EmbeddedRuntime {
 
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<LogStream, RuntimeError> {
         let container = self.shared.find(task)?;
-        reader::read(&container.folder.0, container.folder.exit(), options)
+        reader::read(&container.directory.0, container.directory.exit(), options)
     }
 }

@@ -97,7 +97,8 @@ pub struct LayerSubtree {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StartRecord {
     /// The container monitor, which waits for the container and writes its log.
-    pub(crate) keeper: ProcessId,
+    #[serde(rename = "keeper")]
+    pub(crate) monitor: ProcessId,
     /// PID 1 of the container.
     pub(crate) init: ProcessId,
     /// The start time in milliseconds since the epoch.

@@ -109,19 +109,19 @@ fn run_spawner() -> io::Result<()> {
 }
 
 fn handle_request(Received { request, reply, streams }: Received, void: &EmptyMountNamespace) -> i32 {
-    let folder = request.container_dir();
+    let directory = request.container_dir();
     match (detach(), request.verb) {
         (Err(error), _) => {
             message::reply(&reply, &message::Reply::Failed(format!("cannot detach the shim process from the agent: {error}")));
             1
         }
-        (Ok(()), ShimOperation::Start(sizes)) => monitor::start(&folder, void, StartPayload::Files(sizes, streams), reply),
-        (Ok(()), ShimOperation::StartAttached { once }) => monitor::start(&folder, void, StartPayload::Client(streams, once), reply),
-        (Ok(()), ShimOperation::Adopt) => monitor::adopt(&folder, reply),
-        (Ok(()), ShimOperation::Probe(check)) => probe::run(&folder, check, &reply),
-        (Ok(()), ShimOperation::Exec(exec)) => exec::run(&folder, &exec, streams, reply),
-        (Ok(()), ShimOperation::Copy(copy)) => copy::run(&folder, &copy, streams, reply),
-        (Ok(()), ShimOperation::Visit(copy)) => copy::run_offline(&folder, &copy, streams, reply),
+        (Ok(()), ShimOperation::Start(sizes)) => monitor::start(&directory, void, StartPayload::Files(sizes, streams), reply),
+        (Ok(()), ShimOperation::StartAttached { once }) => monitor::start(&directory, void, StartPayload::Client(streams, once), reply),
+        (Ok(()), ShimOperation::Adopt) => monitor::adopt(&directory, reply),
+        (Ok(()), ShimOperation::Probe(check)) => probe::run(&directory, check, &reply),
+        (Ok(()), ShimOperation::Exec(exec)) => exec::run(&directory, &exec, streams, reply),
+        (Ok(()), ShimOperation::Copy(copy)) => copy::run(&directory, &copy, streams, reply),
+        (Ok(()), ShimOperation::Visit(copy)) => copy::run_offline(&directory, &copy, streams, reply),
     }
 }
 

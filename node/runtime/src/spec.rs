@@ -94,7 +94,7 @@ pub(crate) enum NetworkNamespace<'a> {
 ///
 /// # Errors
 /// Fails on an unknown user, group, capability, ulimit or sysctl, or if there is no command.
-pub(crate) fn build(record: &Record, folder: &ContainerDir, accounts: &Accounts) -> Result<Spec, SpecError> {
+pub(crate) fn build(record: &Record, directory: &ContainerDir, accounts: &Accounts) -> Result<Spec, SpecError> {
     let container = &record.config.spec.container;
     let is_named = !container.isolation.shares_namespace(HostNamespace::Uts);
     let (masked, read_only) = mounts::protected_paths(&container.isolation);
@@ -108,7 +108,7 @@ pub(crate) fn build(record: &Record, folder: &ContainerDir, accounts: &Accounts)
         default_sysctls: resources::default_sysctls(&record.config.spec),
         read_only,
         masked,
-        mounts: mounts::container_mounts(record, folder)?,
+        mounts: mounts::container_mounts(record, directory)?,
         is_read_only: container.read_only,
         process: process(record, accounts)?,
     })

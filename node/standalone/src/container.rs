@@ -34,7 +34,8 @@ pub struct Container {
     /// The creation time in nanoseconds since the epoch.
     pub created_ns: u64,
     /// The requested configuration.
-    pub wish: StandaloneSpec,
+    #[serde(rename = "wish")]
+    pub desired: StandaloneSpec,
     /// The current state.
     pub state: State,
     /// Whether the container belongs to a task. Docker clients can inspect and stop such a
@@ -183,7 +184,7 @@ impl Container {
     /// Returns the container's labels.
     #[must_use]
     pub fn labels(&self) -> &BTreeMap<String, String> {
-        &self.wish.spec.container.labels
+        &self.desired.spec.container.labels
     }
 
     /// Returns the container's current address in a network.
@@ -195,7 +196,7 @@ impl Container {
     /// Returns whether the container mounts a volume.
     #[must_use]
     pub fn uses(&self, volume: &str) -> bool {
-        self.wish.spec.container.volumes().any(|mounted| mounted.name == volume)
+        self.desired.spec.container.volumes().any(|mounted| mounted.name == volume)
     }
 
     /// Checks that the container is running and not paused.

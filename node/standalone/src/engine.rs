@@ -55,7 +55,7 @@ pub struct StandaloneEngine {
     volumes: JsonStore,
     /// Persists [`Index::ending`].
     endings: JsonStore,
-    book: Mutex<Index>,
+    index: Mutex<Index>,
     /// The address block lease client. `None` until the daemon has determined whether it is in a
     /// cluster.
     lender: tokio::sync::watch::Sender<Option<Arc<dyn BlockLeaseClient>>>,
@@ -117,7 +117,7 @@ impl StandaloneEngine {
             return Ok(found);
         }
         let all = self.list().await;
-        let named = all.iter().find(|container| container.wish.name == reference);
+        let named = all.iter().find(|container| container.desired.name == reference);
         let begun: Vec<_> = all.iter().filter(|container| !reference.is_empty() && container.id.starts_with(reference)).collect();
         match (named, begun.as_slice()) {
             (Some(found), _) | (None, &[found]) => Ok(Arc::clone(found)),
@@ -152,22 +152,22 @@ impl StandaloneEngine {
 
     /// Emits an event for a container.
     pub fn emit(&self, container: &Container, action: &str, more: &[(&str, String)]) {
-        let own = [("image", container.wish.image.clone()), ("name", container.wish.name.clone())];
+        let own = [("image", container.desired.image.clone()), ("name", container.desired.name.clone())];
         let mut attributes = container.labels().clone();
         attributes.extend(own.iter().chain(more).map(|(key, value)| ((*key).to_owned(), value.clone())));
         self.journal.emit("container", action, &container.id, attributes);
     }
 
     fn find_exact(&self, reference: &str) -> Option<Arc<Container>> {
-        let book = self.index();
-        book.containers.get(reference).or_else(|| book.containers.get(book.names.get(reference)?)).map(|entry| entry.current())
+        let index = self.index();
+        index.containers.get(reference).or_else(|| index.containers.get(index.names.get(reference)?)).map(|entry| entry.current())
     }
 
     /// Returns a standalone container's entry. Fails for a task's container, which its service
     /// manages.
     fn entry(&self, container: &Container) -> Result<Arc<Entry>, StandaloneError> {
         if container.is_task {
-            let name = &container.wish.name;
+            let name = &container.desired.name;
             return Err(StandaloneError::Conflict(format!("{name} is a task that is managed by its service: use `docker service update`")));
         }
         self.index()
@@ -181,19 +181,19 @@ impl StandaloneEngine {
     async fn save(&self, entry: &Entry) -> Result<(), StandaloneError> {
         let _one = entry.saving.lock().await;
         let now = entry.current();
-        self.containers.save(&now.task.to_string(), &*now, now.wish.standalone.is_lasting).await
+        self.containers.save(&now.task.to_string(), &*now, now.desired.standalone.is_lasting).await
     }
 
     /// Like `save`, but only logs errors, for changes that have already taken effect. A restarted
     /// daemon recovers the state from the runtime.
     async fn save_best_effort(&self, entry: &Entry) {
         if let Err(error) = self.save(entry).await {
-            tracing::warn!(%error, container = entry.current().wish.name, "failed to save the container's state");
+            tracing::warn!(%error, container = entry.current().desired.name, "failed to save the container's state");
         }
     }
 
     fn index(&self) -> MutexGuard<'_, Index> {
         // No code panics while holding the lock.
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -16,9 +16,9 @@ pub(crate) struct JsonStore(PathBuf);
 impl JsonStore {
     /// Opens the directory. Only root can read it, because container environments contain
     /// passwords.
-    pub(crate) fn open(folder: PathBuf) -> Result<Self, StandaloneError> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(|error| failed(&folder, &error))?;
-        Ok(Self(folder))
+    pub(crate) fn open(directory: PathBuf) -> Result<Self, StandaloneError> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(|error| failed(&directory, &error))?;
+        Ok(Self(directory))
     }
 
     /// Loads all readable objects. Unreadable files are skipped but not deleted, because another
@@ -63,7 +63,7 @@ fn replace(file: &Path, bytes: &[u8], is_lasting: bool) -> io::Result<()> {
         if is_lasting { written.sync_data() } else { Ok(()) }
     };
     write().and_then(|()| fs::rename(&next, file)).inspect_err(|_| drop(fs::remove_file(&next)))?;
-    file.parent().filter(|_| is_lasting).map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    file.parent().filter(|_| is_lasting).map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 fn failed(path: &Path, error: &io::Error) -> StandaloneError {
@@ -79,8 +79,9 @@ mod tests {
         fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {
             cluster_golden::golden_paths(name).iter().map(|file| serde_json::from_slice(&fs::read(file).unwrap()).unwrap()).collect()
         }
-        let is_whole =
-            |it: &crate::Container| it.uses("data") && it.wish.restart == crate::RestartPolicy::OnFailure(3) && it.state.health.is_some();
+        let is_whole = |it: &crate::Container| {
+            it.uses("data") && it.desired.restart == crate::RestartPolicy::OnFailure(3) && it.state.health.is_some()
+        };
         assert!(all("plain-container.json").iter().all(is_whole));
         assert!(all::<crate::Network>("plain-network.json").iter().all(|network| network.range.is_some()));
         assert!(all::<crate::Volume>("plain-volume.json").iter().all(|volume| volume.labels.len() == 1));

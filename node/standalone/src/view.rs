@@ -40,7 +40,7 @@ pub(crate) fn unpublished_names(view: &ViewItems, network: &NetworkView) -> Opti
 
 fn links(containers: &[Arc<Container>]) -> Links<'_> {
     let mut links = Links::new();
-    for endpoint in containers.iter().flat_map(|container| &container.wish.endpoints) {
+    for endpoint in containers.iter().flat_map(|container| &container.desired.endpoints) {
         for link in &endpoint.links {
             let (name, alias) = link.split_once(':').unwrap_or((link, link));
             let alias = alias.rsplit('/').next().unwrap_or(alias).to_owned();
@@ -52,20 +52,20 @@ fn links(containers: &[Arc<Container>]) -> Links<'_> {
 }
 
 fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
-    let name = &container.wish.name;
+    let name = &container.desired.name;
     let part = |endpoint: &Endpoint| {
         let linked = [name, &container.id].into_iter().filter_map(|name| links.get(&(endpoint.network, name.as_str()))).flatten();
         let mut aliases: Vec<String> = linked.chain(&endpoint.aliases).cloned().collect();
         if endpoint.name == BRIDGE && aliases.is_empty() {
             return None;
         }
-        aliases.extend(container.wish.spec.container.hostname.clone().into_iter().chain([container.short_id().to_owned()]));
+        aliases.extend(container.desired.spec.container.hostname.clone().into_iter().chain([container.short_id().to_owned()]));
         aliases.sort();
         aliases.dedup();
         let endpoints = vec![EndpointView { address: container.address(endpoint.network)?, hostname: name.clone(), replica: None }];
         Some(ServiceNetworkView { network: endpoint.network, vip: None, aliases, endpoints })
     };
-    let networks: Vec<_> = container.wish.endpoints.iter().filter_map(part).collect();
+    let networks: Vec<_> = container.desired.endpoints.iter().filter_map(part).collect();
     let (id, mode, affinity) = (ServiceId::from_bits(container.task.bits()), EndpointMode::Dnsrr, EndpointAffinity::None);
     (!networks.is_empty())
         .then(|| ViewItem::Service(ServiceView { id, name: name.clone(), mode, affinity, networks, ports: Vec::new(), routes: None }))

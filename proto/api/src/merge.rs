@@ -57,18 +57,18 @@ enum Choice {
 /// Chooses the stream with the earliest line. If another stream has been idle for less than `hold`,
 /// chooses to wait instead, because that stream may still produce an earlier line.
 fn choose(logs: impl Iterator<Item = SourceState>, hold: Duration) -> Choice {
-    let (mut first, mut patience) = (None, Duration::ZERO);
+    let (mut first, mut timeout) = (None, Duration::ZERO);
     for (place, next) in logs.enumerate() {
         match next {
             SourceState::Line(at) if first.is_none_or(|(earliest, _)| at < earliest) => first = Some((at, place)),
             SourceState::Line(_) => {}
-            SourceState::Idle(since) => patience = patience.max(hold.saturating_sub(since)),
+            SourceState::Idle(since) => timeout = timeout.max(hold.saturating_sub(since)),
         }
     }
     match first {
         None => Choice::NoLine,
-        Some((_, place)) if patience.is_zero() => Choice::Take(place),
-        Some(_) => Choice::Wait(patience),
+        Some((_, place)) if timeout.is_zero() => Choice::Take(place),
+        Some(_) => Choice::Wait(timeout),
     }
 }
 
@@ -112,8 +112,8 @@ where
             match choose(this.logs.iter().map(|log| log.state(now)), this.hold) {
                 Choice::Take(place) => return Poll::Ready(this.logs.get_mut(place).and_then(|log| log.next.take())),
                 Choice::NoLine => return Poll::Pending,
-                Choice::Wait(patience) => {
-                    this.timer.as_mut().reset(now + patience);
+                Choice::Wait(timeout) => {
+                    this.timer.as_mut().reset(now + timeout);
                     if this.timer.as_mut().poll(cx).is_pending() {
                         return Poll::Pending;
                     }

@@ -101,9 +101,9 @@ impl CopyOperation {
 
 /// Drops privileged metadata and the owner, so that copied files belong to the user who extracts
 /// them.
-fn strip_ownership(dress: &mut FileMetadata) {
-    strip_privileges(dress);
-    dress.owner = None;
+fn strip_ownership(file_metadata: &mut FileMetadata) {
+    strip_privileges(file_metadata);
+    file_metadata.owner = None;
 }
 
 /// Extracts an archive created by [`pack`](crate::pack()), following the rules of `docker cp`. If

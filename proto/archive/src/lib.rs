@@ -41,9 +41,9 @@ const XATTR_PREFIX: &str = "SCHILY.xattr.";
 ///
 /// # Errors
 /// Fails if the directory does not exist.
-pub fn directory_fingerprint(folder: &Path) -> io::Result<String> {
+pub fn directory_fingerprint(directory: &Path) -> io::Result<String> {
     use std::os::unix::fs::MetadataExt as _;
-    let what = std::fs::metadata(folder)?;
+    let what = std::fs::metadata(directory)?;
     Ok(format!("{}.{}.{}.{}", what.dev(), what.ino(), what.ctime(), what.ctime_nsec()))
 }
 

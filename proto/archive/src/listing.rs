@@ -78,9 +78,9 @@ impl Listing {
 
     fn remove_changed_below(&self, other: &Self, copy: &Path, path: &Path) -> io::Result<()> {
         for entry in fs::read_dir(copy.join(path))? {
-            let (entry, is_folder) = entry.and_then(|entry| entry.file_type().map(|kind| (entry, kind.is_dir())))?;
+            let (entry, is_directory) = entry.and_then(|entry| entry.file_type().map(|kind| (entry, kind.is_dir())))?;
             let path = path.join(entry.file_name());
-            match (self.is_unchanged(other, &path), is_folder) {
+            match (self.is_unchanged(other, &path), is_directory) {
                 (true, true) => self.remove_changed_below(other, copy, &path)?,
                 (true, false) => {}
                 (false, true) => fs::remove_dir_all(entry.path())?,
@@ -95,28 +95,28 @@ impl Listing {
 mod tests {
     use super::*;
 
-    fn list(folder: &Path, names: &[&str], later: u64) -> Listing {
+    fn list(directory: &Path, names: &[&str], later: u64) -> Listing {
         let mut listing = Listing::default();
         let now = SystemTime::now() + Duration::from_secs(later);
-        names.iter().for_each(|name| listing.add(Path::new(name), &fs::symlink_metadata(folder.join(name)).unwrap(), now));
+        names.iter().for_each(|name| listing.add(Path::new(name), &fs::symlink_metadata(directory.join(name)).unwrap(), now));
         listing
     }
 
     #[test]
     fn only_certainly_unchanged_files_are_skipped() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("d")).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join("d")).unwrap();
         let names = ["a b", "d", "d/c", "d/\n"];
-        names.iter().filter(|name| **name != "d").for_each(|name| fs::write(folder.path().join(name), "1").unwrap());
-        let (fresh, first) = (list(folder.path(), &names, 0), list(folder.path(), &names, 10));
+        names.iter().filter(|name| **name != "d").for_each(|name| fs::write(directory.path().join(name), "1").unwrap());
+        let (fresh, first) = (list(directory.path(), &names, 0), list(directory.path(), &names, 10));
         assert_eq!(Listing::read(&first.to_bytes()), first);
         assert!(!fresh.is_unchanged(&fresh, Path::new("a b")), "a recently changed file may change again within the same clock tick");
         // Replace the file with one of the same size and mtime.
-        let time = fs::metadata(folder.path().join("d/c")).unwrap().modified().unwrap();
-        fs::write(folder.path().join("next"), "2").unwrap();
-        fs::File::options().write(true).open(folder.path().join("next")).unwrap().set_modified(time).unwrap();
-        fs::rename(folder.path().join("next"), folder.path().join("d/c")).unwrap();
-        let second = list(folder.path(), &names, 10);
+        let time = fs::metadata(directory.path().join("d/c")).unwrap().modified().unwrap();
+        fs::write(directory.path().join("next"), "2").unwrap();
+        fs::File::options().write(true).open(directory.path().join("next")).unwrap().set_modified(time).unwrap();
+        fs::rename(directory.path().join("next"), directory.path().join("d/c")).unwrap();
+        let second = list(directory.path(), &names, 10);
         let spared: Vec<&str> = names.into_iter().filter(|name| second.can_skip(&first, Path::new(name))).collect();
         assert_eq!(spared, ["a b", "d/\n"]);
     }
@@ -124,16 +124,16 @@ mod tests {
     /// The paths in a listing are untrusted, so only files inside the copy may be removed.
     #[test]
     fn a_copy_loses_what_has_changed_and_nothing_else() {
-        let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        fs::create_dir(folder.path().join("d")).unwrap();
+        let (directory, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::create_dir(directory.path().join("d")).unwrap();
         fs::write(outside.path().join("x"), "").unwrap();
-        std::os::unix::fs::symlink(outside.path(), folder.path().join("link")).unwrap();
-        ["d/a", "d/b"].iter().for_each(|name| fs::write(folder.path().join(name), "").unwrap());
-        let old = list(folder.path(), &["d", "d/a", "d/b", "link"], 10);
-        let mut new = list(folder.path(), &["d", "d/b"], 10);
+        std::os::unix::fs::symlink(outside.path(), directory.path().join("link")).unwrap();
+        ["d/a", "d/b"].iter().for_each(|name| fs::write(directory.path().join(name), "").unwrap());
+        let old = list(directory.path(), &["d", "d/a", "d/b", "link"], 10);
+        let mut new = list(directory.path(), &["d", "d/b"], 10);
         new.0.insert("../x".into(), "1".to_owned());
-        new.remove_changed(&old, folder.path()).unwrap();
-        let left = |name: &str| fs::symlink_metadata(folder.path().join(name)).is_ok();
+        new.remove_changed(&old, directory.path()).unwrap();
+        let left = |name: &str| fs::symlink_metadata(directory.path().join(name)).is_ok();
         assert_eq!(["d", "d/a", "d/b", "link"].map(left), [true, false, true, false]);
         assert!(outside.path().join("x").exists());
     }

@@ -47,14 +47,14 @@ pub fn pack(path: &Path, name: &Path, follow: bool, out: impl Write) -> io::Resu
 ///
 /// # Errors
 /// Returns the I/O error, including the path.
-pub fn pack_directory(folder: &Path, is_plain: bool, out: impl Write) -> io::Result<()> {
+pub fn pack_directory(directory: &Path, is_plain: bool, out: impl Write) -> io::Result<()> {
     let manner = if is_plain { PackMode::Reproducible } else { PackMode::Copy };
-    write(open(folder, true)?, Path::new("."), manner, None, out)
+    write(open(directory, true)?, Path::new("."), manner, None, out)
 }
 
 /// Writes the contents of a volume as a tar archive.
-pub fn pack_volume(folder: &Path, out: impl Write) -> io::Result<()> {
-    write(open(folder, false)?, Path::new("."), PackMode::Volume, None, out)
+pub fn pack_volume(directory: &Path, out: impl Write) -> io::Result<()> {
+    write(open(directory, false)?, Path::new("."), PackMode::Volume, None, out)
 }
 
 /// Opens a path with `O_PATH`. The handle refers to the same file even if the path is replaced
@@ -95,10 +95,10 @@ impl<W: Write> Packer<'_, W> {
         let (what, shown) = (found.metadata()?, if path.as_os_str().is_empty() { self.name.to_owned() } else { self.name.join(path) });
         let kind = what.file_type();
         if kind.is_dir() {
-            let folder = found.open_directory()?;
-            let mut header = self.header(&what, Some(&folder), &shown.join(""))?;
+            let directory = found.open_directory()?;
+            let mut header = self.header(&what, Some(&directory), &shown.join(""))?;
             self.tar.append_data(&mut header, shown.join(""), io::empty())?;
-            return names(&folder);
+            return names(&directory);
         }
         if !kind.is_symlink() && !kind.is_fifo() && !kind.is_file() {
             return Ok(Vec::new());
@@ -190,8 +190,8 @@ impl<W: Write> Packer<'_, W> {
 }
 
 /// Returns the names of a directory's entries.
-fn names(folder: &File) -> io::Result<Vec<OsString>> {
-    let names = Dir::read_from(folder)?.map(|entry| Ok(OsString::from_vec(entry?.file_name().to_bytes().to_vec())));
+fn names(directory: &File) -> io::Result<Vec<OsString>> {
+    let names = Dir::read_from(directory)?.map(|entry| Ok(OsString::from_vec(entry?.file_name().to_bytes().to_vec())));
     names.filter(|name| !name.as_ref().is_ok_and(|name| name == "." || name == "..")).collect()
 }
 

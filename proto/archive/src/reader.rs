@@ -38,7 +38,7 @@ pub(crate) struct Entry {
     pub(crate) path: PathBuf,
     /// The link target.
     pub(crate) link: PathBuf,
-    pub(crate) dress: FileMetadata,
+    pub(crate) file_metadata: FileMetadata,
     /// The offset and length of each data extent.
     parts: Vec<(u64, u64)>,
     /// The size of the file, including holes.
@@ -143,7 +143,7 @@ impl<R: Read> Reader<R> {
             let name = key.strip_prefix(XATTR_PREFIX.as_bytes()).filter(|name| is_preserved(name))?;
             Some((OsString::from_vec(name.to_vec()), value.clone()))
         });
-        let dress = FileMetadata {
+        let file_metadata = FileMetadata {
             owner: Some((owner("uid", header.uid())?, owner("gid", header.gid())?)),
             mode: header.mode().map_err(|_| invalid_archive("invalid file mode"))? & 0o7777,
             time: fact("mtime")
@@ -157,8 +157,8 @@ impl<R: Read> Reader<R> {
         let path = name(fact("path"), &before.path, &header.path_bytes());
         let link = name(fact("linkpath"), &before.link, &header.link_name_bytes().unwrap_or_default());
         // Pre-POSIX archives mark a directory only by a trailing slash.
-        let is_folder = kind == EntryType::Regular && path.as_os_str().as_encoded_bytes().ends_with(b"/");
-        Ok(Entry { kind: if is_folder { EntryType::Directory } else { kind }, path, link, dress, parts, size: real })
+        let is_directory = kind == EntryType::Regular && path.as_os_str().as_encoded_bytes().ends_with(b"/");
+        Ok(Entry { kind: if is_directory { EntryType::Directory } else { kind }, path, link, file_metadata, parts, size: real })
     }
 
     /// Returns the extents of a sparse file and its total size.

@@ -16,9 +16,9 @@ fn snapshot(root: &Path) -> Vec<String> {
     snapshot_with(root, true)
 }
 
-fn snapshot_with(root: &Path, at_times_of_folders: bool) -> Vec<String> {
-    let (mut found, mut folders) = (Vec::new(), vec![root.to_owned()]);
-    while let Some(path) = folders.pop() {
+fn snapshot_with(root: &Path, directory_times: bool) -> Vec<String> {
+    let (mut found, mut directories) = (Vec::new(), vec![root.to_owned()]);
+    while let Some(path) = directories.pop() {
         let what = fs::symlink_metadata(&path).unwrap();
         let content = match what.file_type() {
             kind if kind.is_symlink() => fs::read_link(&path).unwrap().display().to_string(),
@@ -26,7 +26,7 @@ fn snapshot_with(root: &Path, at_times_of_folders: bool) -> Vec<String> {
             _ => String::new(),
         };
         let attributes = if what.is_file() || what.is_dir() { attributes::read(File::open(&path).unwrap()).unwrap() } else { Vec::new() };
-        let times = (at_times_of_folders || !what.is_dir()).then(|| (what.mtime(), what.mtime_nsec()));
+        let times = (directory_times || !what.is_dir()).then(|| (what.mtime(), what.mtime_nsec()));
         let name = path.strip_prefix(root).unwrap().display();
         found.push(format!(
             "{name} {:o} {}:{} {times:?} {} {} {content} {attributes:?}",
@@ -37,7 +37,7 @@ fn snapshot_with(root: &Path, at_times_of_folders: bool) -> Vec<String> {
             if what.is_dir() { 0 } else { what.len() },
         ));
         if what.is_dir() {
-            folders.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+            directories.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }
     }
     found.sort();
@@ -142,17 +142,17 @@ fn no_archive_writes_outside_of_its_folder() {
     let outside = dir.path().join("outside");
     fs::write(&outside, "safe").unwrap();
     let out = outside.display().to_string();
-    let (regular, link, symlink, folder) = (EntryType::Regular, EntryType::Link, EntryType::Symlink, EntryType::Directory);
+    let (regular, link, symlink, directory) = (EntryType::Regular, EntryType::Link, EntryType::Symlink, EntryType::Directory);
     let archives: Vec<(Vec<Header>, &str)> = vec![
         (vec![entry(b"../outside", regular, "")], "outside the destination"),
-        (vec![entry(b"a/../../outside", folder, "")], "outside the destination"),
+        (vec![entry(b"a/../../outside", directory, "")], "outside the destination"),
         (vec![entry(b"a", symlink, ".."), entry(b"a/outside", regular, "")], "symlink that points outside"),
-        (vec![entry(b"a", symlink, ".."), entry(b"a/", folder, "")], "symlink that points outside"),
+        (vec![entry(b"a", symlink, ".."), entry(b"a/", directory, "")], "symlink that points outside"),
         (vec![entry(b"a", link, "../outside")], "outside the destination"),
         (vec![entry(b"a", link, &out)], "No such file"),
         (vec![entry(b"a", symlink, ".."), entry(b"b", link, "a/outside")], "symlink that points outside"),
-        (vec![entry(b"a", folder, ""), entry(b"b", link, "a")], "not permitted"),
-        (vec![entry(b"a", folder, ""), entry(b"a", regular, "")], "a directory with that name"),
+        (vec![entry(b"a", directory, ""), entry(b"b", link, "a")], "not permitted"),
+        (vec![entry(b"a", directory, ""), entry(b"a", regular, "")], "a directory with that name"),
         (vec![entry(b"./", regular, "")], ""),
         (vec![entry(b"a", EntryType::new(b'Z'), "")], "unknown entry type"),
         (vec![], "empty"),

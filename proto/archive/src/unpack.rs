@@ -24,10 +24,10 @@ use crate::{attributes, error_at, system};
 ///
 /// # Errors
 /// Fails if the archive is invalid or an entry would escape the directory.
-pub fn unpack_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
+pub fn unpack_volume(tar: impl Read, directory: &Path) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let first = tar.first()?;
-    Unpacker::new(folder, true, |_| ())?.unpack_all(first, tar)
+    Unpacker::new(directory, true, |_| ())?.unpack_all(first, tar)
 }
 
 /// Returns whether the input starts with a valid tar header.
@@ -42,14 +42,14 @@ pub fn is_archive(what: impl Read) -> bool {
 /// # Errors
 /// Fails if the archive is invalid, an entry would escape the directory, or the files total more
 /// than `room` bytes.
-pub fn unpack_into(tar: impl Read, folder: &Path, owner: Option<(u32, u32)>, mut room: u64) -> io::Result<()> {
+pub fn unpack_into(tar: impl Read, directory: &Path, owner: Option<(u32, u32)>, mut room: u64) -> io::Result<()> {
     let mut tar = Reader::new(tar);
-    let mut unpacker = Unpacker { is_chroot: true, ..Unpacker::new(folder, false, |_| ())? };
+    let mut unpacker = Unpacker { is_chroot: true, ..Unpacker::new(directory, false, |_| ())? };
     let mut next = Some(tar.first()?);
     while let Some(mut entry) = next {
         // Holes count toward the limit: they use no disk space, but still take time to read.
         room = room.checked_sub(entry.size).ok_or_else(|| invalid_data("the files in the archive are larger than the size limit"))?;
-        entry.dress.owner = owner.or(entry.dress.owner);
+        entry.file_metadata.owner = owner.or(entry.file_metadata.owner);
         unpacker.add(&entry, &mut tar).map_err(|error| error_at(&entry.path, error))?;
         next = tar.next()?;
     }
@@ -58,18 +58,18 @@ pub fn unpack_into(tar: impl Read, folder: &Path, owner: Option<(u32, u32)>, mut
 }
 
 /// Populates a new volume with files that a user uploaded.
-pub fn populate_volume(tar: impl Read, folder: &Path) -> io::Result<()> {
+pub fn populate_volume(tar: impl Read, directory: &Path) -> io::Result<()> {
     let mut tar = Reader::new(tar);
     let first = tar.first()?;
-    Unpacker::new(folder, true, strip_privileges)?.unpack_all(first, tar)
+    Unpacker::new(directory, true, strip_privileges)?.unpack_all(first, tar)
 }
 
 /// Removes the setuid and setgid bits, and all extended attributes except `user.*`. Also drops an
 /// mtime of zero, which reproducible archives use as a placeholder.
-pub(crate) fn strip_privileges(dress: &mut FileMetadata) {
-    dress.mode &= 0o1777;
-    dress.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
-    dress.time = dress.time.filter(|time| time.tv_sec != 0);
+pub(crate) fn strip_privileges(file_metadata: &mut FileMetadata) {
+    file_metadata.mode &= 0o1777;
+    file_metadata.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
+    file_metadata.time = file_metadata.time.filter(|time| time.tv_sec != 0);
 }
 
 pub(crate) struct Unpacker {
@@ -85,7 +85,7 @@ pub(crate) struct Unpacker {
     /// The parent directories of the current entry. Their metadata is applied only after their last
     /// entry, because adding files changes the mtime, the mode may deny writing, and new files
     /// would inherit the default ACL.
-    folders: Vec<(PathBuf, FileMetadata)>,
+    directories: Vec<(PathBuf, FileMetadata)>,
 }
 
 fn invalid_data(why: &str) -> io::Error {
@@ -93,12 +93,12 @@ fn invalid_data(why: &str) -> io::Error {
 }
 
 impl Unpacker {
-    pub(crate) fn new(folder: &Path, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
+    pub(crate) fn new(directory: &Path, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root = rustix::fs::open(folder, flags, Mode::empty()).map_err(|error| error_at(folder, error))?.into();
+        let root = rustix::fs::open(directory, flags, Mode::empty()).map_err(|error| error_at(directory, error))?.into();
         // If the destination is `/`, no path can escape it, so absolute symlinks are allowed.
-        let is_chroot = folder == Path::new("/");
-        Ok(Self { root, is_chroot, is_new, limit, last: None, folders: Vec::new() })
+        let is_chroot = directory == Path::new("/");
+        Ok(Self { root, is_chroot, is_new, limit, last: None, directories: Vec::new() })
     }
 
     /// Extracts the whole archive.
@@ -114,45 +114,47 @@ impl Unpacker {
 
     pub(crate) fn add(&mut self, entry: &Entry, tar: &mut Reader<impl Read>) -> io::Result<()> {
         let path = sanitize_path(&entry.path)?;
-        self.finish_directories(|folder| !path.starts_with(folder))?;
-        let mut dress = entry.dress.clone();
-        (self.limit)(&mut dress);
+        self.finish_directories(|directory| !path.starts_with(directory))?;
+        let mut file_metadata = entry.file_metadata.clone();
+        (self.limit)(&mut file_metadata);
         if entry.kind == EntryType::Directory {
             self.ensure_directory(&path)?;
             if self.is_new || !path.as_os_str().is_empty() {
-                self.folders.push((path, dress));
+                self.directories.push((path, file_metadata));
             }
             return Ok(());
         }
         let name = path.file_name().ok_or_else(|| invalid_data("the archive has a file in place of the destination directory"))?;
-        let folder = &*self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
+        let directory = &*self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
         let read_write = Mode::RUSR | Mode::WUSR;
         match entry.kind {
             // Skip device nodes, because they would give access to the host.
             EntryType::Char | EntryType::Block => Ok(()),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
                 let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let file = File::from(create_replacing(folder, name, || openat(folder, name, flags, read_write))?);
+                let file = File::from(create_replacing(directory, name, || openat(directory, name, flags, read_write))?);
                 tar.content(entry, &file)?;
-                apply_metadata(&file, &dress)
+                apply_metadata(&file, &file_metadata)
             }
             EntryType::Symlink => {
-                create_replacing(folder, name, || symlinkat(&entry.link, folder, name))?;
-                if let Some((uid, gid)) = dress.owner {
-                    chownat(folder, name, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
+                create_replacing(directory, name, || symlinkat(&entry.link, directory, name))?;
+                if let Some((uid, gid)) = file_metadata.owner {
+                    chownat(directory, name, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
                 }
-                times(&dress).map_or(Ok(()), |times| Ok(utimensat(folder, name, &times, AtFlags::SYMLINK_NOFOLLOW)?))
+                times(&file_metadata).map_or(Ok(()), |times| Ok(utimensat(directory, name, &times, AtFlags::SYMLINK_NOFOLLOW)?))
             }
             EntryType::Fifo => {
-                create_replacing(folder, name, || system::create_fifo(folder, name, read_write))?;
+                create_replacing(directory, name, || system::create_fifo(directory, name, read_write))?;
                 let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                apply_metadata(openat(folder, name, flags, Mode::empty())?, &dress)
+                apply_metadata(openat(directory, name, flags, Mode::empty())?, &file_metadata)
             }
             // A hard link to an earlier file in the archive.
             EntryType::Link => {
                 let first = sanitize_path(&entry.link)?;
                 let there = self.ensure_directory(first.parent().unwrap_or(Path::new("")))?;
-                create_replacing(folder, name, || linkat(&*there, first.file_name().unwrap_or_default(), folder, name, AtFlags::empty()))
+                create_replacing(directory, name, || {
+                    linkat(&*there, first.file_name().unwrap_or_default(), directory, name, AtFlags::empty())
+                })
             }
             other => Err(invalid_data(&format!("unknown entry type {:?}", char::from(other.as_byte())))),
         }
@@ -160,10 +162,10 @@ impl Unpacker {
 
     /// Opens a directory, creating it with mode 0755 if it does not exist.
     fn ensure_directory(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
-        if let Some((known, folder)) = &self.last
+        if let Some((known, directory)) = &self.last
             && known == path
         {
-            return Ok(Rc::clone(folder));
+            return Ok(Rc::clone(directory));
         }
         let opened = match self.open_directory(path) {
             Err(Errno::NOENT) => {
@@ -173,13 +175,13 @@ impl Unpacker {
             }
             opened => opened,
         };
-        let folder = Rc::new(opened.map_err(|error| match error {
+        let directory = Rc::new(opened.map_err(|error| match error {
             Errno::XDEV => invalid_data("the path contains a symlink that points outside the destination directory"),
             Errno::NOTDIR => invalid_data("a path component is not a directory"),
             _ => error.into(),
         })?);
-        self.last = Some((path.to_owned(), Rc::clone(&folder)));
-        Ok(folder)
+        self.last = Some((path.to_owned(), Rc::clone(&directory)));
+        Ok(directory)
     }
 
     /// Opens an existing directory. Symlinks are followed, but cannot escape the root.
@@ -189,8 +191,8 @@ impl Unpacker {
 
     /// Applies the metadata of pending directories, innermost first, while `is_over` returns true.
     fn finish_directories(&mut self, is_over: impl Fn(&Path) -> bool) -> io::Result<()> {
-        while let Some((path, dress)) = self.folders.pop_if(|(path, _)| is_over(path)) {
-            apply_metadata(&*self.ensure_directory(&path)?, &dress).map_err(|error| error_at(&path, error))?;
+        while let Some((path, file_metadata)) = self.directories.pop_if(|(path, _)| is_over(path)) {
+            apply_metadata(&*self.ensure_directory(&path)?, &file_metadata).map_err(|error| error_at(&path, error))?;
         }
         Ok(())
     }
@@ -198,9 +200,9 @@ impl Unpacker {
 
 /// Calls `make`, which creates a file and fails if the name is taken. As in other tar tools, an
 /// existing file is then replaced, but an existing directory is not.
-fn create_replacing<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
+fn create_replacing<T>(directory: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix::io::Result<T>) -> io::Result<T> {
     match make() {
-        Err(Errno::EXIST) => match unlinkat(folder, name, AtFlags::empty()) {
+        Err(Errno::EXIST) => match unlinkat(directory, name, AtFlags::empty()) {
             Err(Errno::ISDIR) => Err(invalid_data("a directory with that name already exists")),
             Err(error) if error != Errno::NOENT => Err(error.into()),
             _ => Ok(make()?),
@@ -211,17 +213,17 @@ fn create_replacing<T>(folder: &OwnedFd, name: &OsStr, make: impl Fn() -> rustix
 
 /// Applies metadata to an open file. The owner is set first, because `chown` clears setuid bits and
 /// capabilities.
-fn apply_metadata(file: impl AsFd, dress: &FileMetadata) -> io::Result<()> {
-    if let Some((uid, gid)) = dress.owner {
+fn apply_metadata(file: impl AsFd, file_metadata: &FileMetadata) -> io::Result<()> {
+    if let Some((uid, gid)) = file_metadata.owner {
         fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
     }
-    fchmod(&file, Mode::from_raw_mode(dress.mode as _))?;
-    attributes::write(&file, &dress.attributes)?;
-    times(dress).map_or(Ok(()), |times| Ok(futimens(&file, &times)?))
+    fchmod(&file, Mode::from_raw_mode(file_metadata.mode as _))?;
+    attributes::write(&file, &file_metadata.attributes)?;
+    times(file_metadata).map_or(Ok(()), |times| Ok(futimens(&file, &times)?))
 }
 
-fn times(dress: &FileMetadata) -> Option<Timestamps> {
-    dress.time.map(|time| Timestamps { last_access: time, last_modification: time })
+fn times(file_metadata: &FileMetadata) -> Option<Timestamps> {
+    file_metadata.time.map(|time| Timestamps { last_access: time, last_modification: time })
 }
 
 /// Converts an entry's path to a relative one. A leading `/` is stripped, as in other tar tools,

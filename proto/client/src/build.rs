@@ -26,7 +26,7 @@ const SOURCE_DATE_EPOCH: &str = "SOURCE_DATE_EPOCH";
 #[derive(Debug, Clone, Default)]
 pub struct BuildInput {
     /// The directory of the build context.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// The path of the Dockerfile, which may have its own `.dockerignore` next to it.
     pub file: PathBuf,
     /// The request, without the contents of these files.
@@ -57,12 +57,12 @@ pub async fn build(
     plan: BuildInput,
     mut on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
 ) -> Result<pb::Image, Failure> {
-    let BuildInput { folder, file, mut order } = plan;
+    let BuildInput { directory, file, mut order } = plan;
     // With a fixed timestamp, the same files produce the same digest, as in BuildKit.
     if let Ok(time) = std::env::var(SOURCE_DATE_EPOCH) {
         order.arguments.entry(SOURCE_DATE_EPOCH.to_owned()).or_insert(time);
     }
-    let order = context::complete_request(order, &folder, &file)?;
+    let order = context::complete_request(order, &directory, &file)?;
     let ignored = order.ignored.clone();
     let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
     let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
@@ -84,8 +84,8 @@ pub async fn build(
         if message.event() == pb::BuildEvent::Kept {
             kept.get_or_insert_with(Vec::new).extend(message.kept);
         } else if message.event() == pb::BuildEvent::Files {
-            let (folder, ignored, sender, kept) = (folder.clone(), ignored.clone(), sender.take(), kept.take());
-            sending = sender.map(|to| tokio::task::spawn_blocking(move || context::send(&folder, &ignored, kept.as_deref(), &to)));
+            let (directory, ignored, sender, kept) = (directory.clone(), ignored.clone(), sender.take(), kept.take());
+            sending = sender.map(|to| tokio::task::spawn_blocking(move || context::send(&directory, &ignored, kept.as_deref(), &to)));
         } else if let Some(image) = message.image {
             return Ok(image);
         } else {

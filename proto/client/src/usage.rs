@@ -130,24 +130,24 @@ impl<'a> UsagePoller<'a> {
     /// Returns the usage since the previous sample.
     pub async fn next(&mut self) -> Result<UsageSample, Failure> {
         let mut answers = self.client.control().usage(self.request.clone()).await?.into_inner();
-        let (mut picture, mut read) = (UsageSample::default(), BTreeMap::new());
+        let (mut usage_sample, mut read) = (UsageSample::default(), BTreeMap::new());
         while let Some(mut answer) = answers.message().await? {
             if !answer.silent.is_empty() {
-                picture.warnings.push(format!("{} {}: its usage is not included", answer.node_hostname, answer.silent));
+                usage_sample.warnings.push(format!("{} {}: its usage is not included", answer.node_hostname, answer.silent));
                 continue;
             }
-            self.routes.add(&answer, &mut picture.routes);
+            self.routes.add(&answer, &mut usage_sample.routes);
             let node_memory = answer.capacity.unwrap_or_default().memory;
             for usage in std::mem::take(&mut answer.tasks) {
                 let load = self.load(&mut read, &usage.task, usage.counters);
-                picture.tasks.push(TaskLoad { usage, node_hostname: answer.node_hostname.clone(), node_memory, load });
+                usage_sample.tasks.push(TaskLoad { usage, node_hostname: answer.node_hostname.clone(), node_memory, load });
             }
             let load = self.load(&mut read, &answer.node, answer.host);
-            picture.nodes.push((answer, load));
+            usage_sample.nodes.push((answer, load));
         }
-        picture.warnings.sort();
+        usage_sample.warnings.sort();
         self.before = read;
-        Ok(picture)
+        Ok(usage_sample)
     }
 
     fn load(&self, read: &mut BTreeMap<String, pb::Counters>, id: &str, counters: Option<pb::Counters>) -> Load {

@@ -12,7 +12,7 @@ const MAX_FILE_BYTES: usize = 8 << 20;
 /// The caller's file system and the user's working directory.
 pub(crate) struct FileLoader<'a> {
     pub(crate) files: &'a dyn FileSystem,
-    pub(crate) folder: String,
+    pub(crate) directory: String,
 }
 
 impl FileLoader<'_> {
@@ -29,7 +29,7 @@ impl FileLoader<'_> {
 
     /// Returns a file's name for messages: relative to the working directory if it is inside it.
     pub(crate) fn display_name<'p>(&self, path: &'p str) -> &'p str {
-        path.strip_prefix(&self.folder).and_then(|rest| rest.strip_prefix('/')).unwrap_or(path)
+        path.strip_prefix(&self.directory).and_then(|rest| rest.strip_prefix('/')).unwrap_or(path)
     }
 
     /// Reads a file that must exist.

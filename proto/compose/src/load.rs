@@ -22,7 +22,7 @@ pub struct LoadedProject {
     /// The warnings.
     pub warnings: Vec<Diagnostic>,
     /// The project directory, against which relative paths are resolved.
-    pub folder: String,
+    pub directory: String,
     /// The files that were requested or discovered, excluding those that they include.
     pub files: Vec<String>,
     places: SourceMap,
@@ -48,9 +48,9 @@ impl LoadedProject {
 /// # Errors
 ///
 /// Returns all the errors that can be found in one run.
-pub fn load(request: &LoadRequest, folder: &dyn FileSystem) -> Result<LoadedProject, Diagnostics> {
+pub fn load(request: &LoadRequest, directory: &dyn FileSystem) -> Result<LoadedProject, Diagnostics> {
     let mut report = Report::default();
-    let loaded = run_passes(request, &FileLoader { files: folder, folder: request.folder.clone() }, &mut report);
+    let loaded = run_passes(request, &FileLoader { files: directory, directory: request.directory.clone() }, &mut report);
     match loaded {
         Some(loaded) if report.problems.is_empty() => Ok(LoadedProject { warnings: Diagnostics::sorted(report.warnings).0, ..loaded }),
         _ => Err(report.into_errors()),
@@ -80,7 +80,7 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     restrict(&mut project, &request.services);
     read_files(&mut project, &scope.variables, disk, &places, report);
     prune(&mut project);
-    Some(LoadedProject { project, warnings: Vec::new(), folder: scope.base.folder, files: setting.files, places })
+    Some(LoadedProject { project, warnings: Vec::new(), directory: scope.base.directory, files: setting.files, places })
 }
 
 /// Deserializes the tree into the typed model. The schema guarantees that this succeeds, unless an

@@ -27,16 +27,16 @@ impl ProjectOptions {
     /// files are discovered, because a variable such as `COMPOSE_FILE` can select them, and
     /// afterwards, because there may be a `.env` file next to them.
     pub(crate) fn find(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report) -> Self {
-        let here = PathBase { folder: request.folder.clone(), home: request.home.clone() };
+        let here = PathBase { directory: request.directory.clone(), home: request.home.clone() };
         let mut setting =
             Self { files: Vec::new(), variables: request.variables.clone(), profiles: request.profiles.clone(), base: here.clone() };
-        setting.variables.entry("PWD".to_owned()).or_insert_with(|| request.folder.clone());
+        setting.variables.entry("PWD".to_owned()).or_insert_with(|| request.directory.clone());
         setting.files = request.files.iter().map(|file| absolute_or_stdin(&here, file)).collect();
-        setting.base.folder = setting.directory(request, &here);
+        setting.base.directory = setting.directory(request, &here);
         setting.read_variables(request, &here, disk, report);
         if setting.files.is_empty() {
             setting.find_files(&here, disk, report);
-            setting.base.folder = setting.directory(request, &here);
+            setting.base.directory = setting.directory(request, &here);
             setting.read_variables(request, &here, disk, report);
         }
         if setting.profiles.is_empty() {
@@ -48,7 +48,12 @@ impl ProjectOptions {
 
     fn directory(&self, request: &LoadRequest, here: &PathBase) -> String {
         let first = || self.files.iter().find(|file| *file != "-").map(|file| parent(file));
-        request.project_directory.as_ref().map(|folder| here.absolute(folder)).or_else(first).unwrap_or_else(|| here.folder.clone())
+        request
+            .project_directory
+            .as_ref()
+            .map(|directory| here.absolute(directory))
+            .or_else(first)
+            .unwrap_or_else(|| here.directory.clone())
     }
 
     /// Reads the environment files. Variables that are already set take precedence.
@@ -70,25 +75,25 @@ impl ProjectOptions {
             self.files = files.split(separator).map(|file| absolute_or_stdin(here, file)).collect();
             return;
         }
-        let mut folder = self.base.folder.clone();
+        let mut directory = self.base.directory.clone();
         while self.files.is_empty() {
             for names in [DEFAULT_FILE_NAMES, OVERRIDE_FILE_NAMES] {
                 let found: Vec<String> =
-                    names.iter().map(|name| here.with_dir(folder.clone()).absolute(name)).filter(|path| disk.exists(path)).collect();
+                    names.iter().map(|name| here.with_dir(directory.clone()).absolute(name)).filter(|path| disk.exists(path)).collect();
                 if let [first, _, ..] = found.as_slice() {
                     report.warning(Diagnostic::new(format!("found several Compose files: {}; using {first}", found.join(", "))));
                 }
                 let counts = names == DEFAULT_FILE_NAMES || !self.files.is_empty();
                 self.files.extend(found.into_iter().next().filter(|_| counts));
             }
-            if folder == "/" {
+            if directory == "/" {
                 break;
             }
-            folder = parent(&folder);
+            directory = parent(&directory);
         }
         if self.files.is_empty() {
             report.error(
-                Diagnostic::new(format!("no Compose file found in {} or its parent directories", self.base.folder))
+                Diagnostic::new(format!("no Compose file found in {} or its parent directories", self.base.directory))
                     .help(format!("supported file names: {}", DEFAULT_FILE_NAMES.join(", "))),
             );
         }

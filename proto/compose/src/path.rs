@@ -28,12 +28,12 @@ pub(crate) fn file_name(path: &str) -> &str {
     path.trim_end_matches('/').rsplit('/').next().unwrap_or_default()
 }
 
-/// Returns `path` relative to `folder`. Both must be absolute.
-pub(crate) fn relative(folder: &str, path: &str) -> String {
+/// Returns `path` relative to `directory`. Both must be absolute.
+pub(crate) fn relative(directory: &str, path: &str) -> String {
     let parts = |path| clean(path).split('/').filter(|part| !part.is_empty()).map(ToOwned::to_owned).collect::<Vec<_>>();
-    let (folder, path) = (parts(folder), parts(path));
-    let shared = folder.iter().zip(&path).take_while(|(one, other)| one == other).count();
-    let up = folder.iter().skip(shared).map(|_| "..");
+    let (directory, path) = (parts(directory), parts(path));
+    let shared = directory.iter().zip(&path).take_while(|(one, other)| one == other).count();
+    let up = directory.iter().skip(shared).map(|_| "..");
     let parts: Vec<&str> = up.chain(path.iter().skip(shared).map(String::as_str)).collect();
     if parts.is_empty() { ".".to_owned() } else { parts.join("/") }
 }
@@ -41,14 +41,14 @@ pub(crate) fn relative(folder: &str, path: &str) -> String {
 /// The directories against which relative paths and `~` are resolved.
 #[derive(Debug, Clone)]
 pub(crate) struct PathBase {
-    pub(crate) folder: String,
+    pub(crate) directory: String,
     pub(crate) home: Option<String>,
 }
 
 impl PathBase {
     /// Returns a base with another directory and the same home.
-    pub(crate) fn with_dir(&self, folder: String) -> Self {
-        Self { folder, home: self.home.clone() }
+    pub(crate) fn with_dir(&self, directory: String) -> Self {
+        Self { directory, home: self.home.clone() }
     }
 
     /// Returns whether `path` is resolved against the base directory.
@@ -61,7 +61,7 @@ impl PathBase {
         if let (Some(rest), Some(home)) = (path.strip_prefix('~'), &self.home) {
             return clean(&format!("{home}/{rest}"));
         }
-        if path.starts_with('/') || is_windows(path) { path.to_owned() } else { clean(&format!("{}/{path}", self.folder)) }
+        if path.starts_with('/') || is_windows(path) { path.to_owned() } else { clean(&format!("{}/{path}", self.directory)) }
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn paths_begin_at_their_base() {
-        let base = PathBase { folder: "/project".to_owned(), home: Some("/home/user".to_owned()) };
+        let base = PathBase { directory: "/project".to_owned(), home: Some("/home/user".to_owned()) };
         let cases = [
             ("./data", "/project/data"),
             ("../data/", "/data"),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Clone, Default)]
 pub struct LoadRequest {
     /// The absolute path of the user's working directory.
-    pub folder: String,
+    pub directory: String,
     /// The files (`-f`). Later ones override earlier ones. If empty, the default file names are
     /// searched for.
     pub files: Vec<String>,

@@ -115,7 +115,7 @@ pub trait LocalFiles {
     /// # Errors
     ///
     /// Fails if the directory cannot be read or is larger than [`MAX_UPLOAD_BYTES`].
-    fn tar_directory(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String>;
+    fn tar_directory(&self, directory: &str, is_plain: bool) -> Result<Vec<u8>, String>;
 }
 
 /// Converts a project to a stack.

@@ -88,7 +88,7 @@ impl FileSystem for Project<'_> {
 fn run(set: &TestCase) -> Result<LoadedProject, Diagnostics> {
     let project = Project { root: corpus().join(&set.project), create: &set.create };
     let request = LoadRequest {
-        folder: project.path(),
+        directory: project.path(),
         files: set.files.clone(),
         env_files: set.env_files.clone(),
         profiles: vec!["*".to_owned()],
@@ -111,7 +111,7 @@ impl FileSystem for Printed {
 /// Checks that the printed YAML loads to the same project, and returns the difference if not.
 fn round_trip_difference(loaded: &LoadedProject) -> Option<String> {
     let request = LoadRequest {
-        folder: "/".to_owned(),
+        directory: "/".to_owned(),
         files: vec!["printed.yaml".to_owned()],
         profiles: vec!["*".to_owned()],
         ..LoadRequest::default()

@@ -38,7 +38,7 @@ mod rules {
     /// Returns a request for `files` in `/project`.
     pub(crate) fn request(files: &[&str]) -> LoadRequest {
         LoadRequest {
-            folder: "/project".to_owned(),
+            directory: "/project".to_owned(),
             files: files.iter().map(|file| (*file).to_owned()).collect(),
             home: Some("/home/user".to_owned()),
             ..LoadRequest::default()

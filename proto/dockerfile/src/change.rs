@@ -17,9 +17,9 @@ pub fn apply_changes(settings: ImageConfig, instructions: &[String]) -> Result<I
     if let Some(other) = recipe.stages.get(1) {
         return Err(his(DockerfileError { line: other.line, what: "FROM is not allowed here".to_owned() }));
     }
-    let mut scene = StageState::new(&recipe, &Options::default(), Some(settings))?;
+    let mut stage_state = StageState::new(&recipe, &Options::default(), Some(settings))?;
     for instruction in recipe.stages.iter().flat_map(|stage| &stage.instructions) {
-        let done = scene.evaluate(instruction).map_err(his)?;
+        let done = stage_state.evaluate(instruction).map_err(his)?;
         if matches!(done.step, Step::Run(_) | Step::Copy(_)) {
             let what = "instructions that change files are not allowed here: use CMD, ENTRYPOINT, \
              ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME or WORKDIR"
@@ -27,7 +27,7 @@ pub fn apply_changes(settings: ImageConfig, instructions: &[String]) -> Result<I
             return Err(his(DockerfileError { line: instruction.line, what }));
         }
     }
-    Ok(scene.settings)
+    Ok(stage_state.settings)
 }
 
 #[cfg(test)]

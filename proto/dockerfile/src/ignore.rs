@@ -31,8 +31,8 @@ impl IgnorePatterns {
 
     /// Returns true if a `!` pattern could re-include something below an excluded directory.
     #[must_use]
-    pub fn may_include_below(&self, folder: &str) -> bool {
-        let parts: Vec<&str> = folder.split('/').collect();
+    pub fn may_include_below(&self, directory: &str) -> bool {
+        let parts: Vec<&str> = directory.split('/').collect();
         let leads = |line: &IgnorePattern| {
             let any = line.parts.iter().position(|part| part == "**");
             let sure = &line.parts[..any.unwrap_or(line.parts.len())];

@@ -366,18 +366,18 @@ impl StageState {
         };
         let files = transfer.heredocs.iter().map(content).collect::<Result<Vec<_>, String>>()?;
         let history = history::transfer(transfer, owner.as_ref(), mode.as_ref(), &sources, &typed);
-        let is_folder = typed.ends_with('/') || typed == "." || typed.ends_with("/.");
+        let is_directory = typed.ends_with('/') || typed == "." || typed.ends_with("/.");
         let target = resolve_path(&self.settings.working_dir, &typed);
-        let target = if is_folder && target != "/" { target + "/" } else { target };
+        let target = if is_directory && target != "/" { target + "/" } else { target };
         let sources = sources.into_iter().filter(|source| files.is_empty() || !source.starts_with("<<")).collect();
         let copy = Copy { transfer: transfer.clone(), sources, files, target, owner, mode };
         Ok(EvaluatedInstruction { step: Step::Copy(copy), history: Some(history) })
     }
 }
 
-/// Resolves `path` against `folder`, and removes `.`, `..` and repeated slashes.
-pub(crate) fn resolve_path(folder: &str, path: &str) -> String {
-    let from = if path.starts_with('/') { "" } else { folder };
+/// Resolves `path` against `directory`, and removes `.`, `..` and repeated slashes.
+pub(crate) fn resolve_path(directory: &str, path: &str) -> String {
+    let from = if path.starts_with('/') { "" } else { directory };
     let mut parts: Vec<&str> = Vec::new();
     for part in from.split('/').chain(path.split('/')) {
         match part {

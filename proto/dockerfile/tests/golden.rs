@@ -27,21 +27,21 @@ fn build(case: &Value) -> Result<(ImageConfig, Vec<String>), DockerfileError> {
     let recipe = Dockerfile::parse(case["dockerfile"].as_str().unwrap())?;
     let mut scenes: BTreeMap<usize, (StageState, Vec<String>)> = BTreeMap::new();
     for (place, base_of) in recipe.required_stages(&options)? {
-        let (mut scene, mut history) = match base_of {
+        let (mut stage_state, mut history) = match base_of {
             Base::Scratch => (StageState::new(&recipe, &options, None)?, Vec::new()),
             Base::Image(_) => (StageState::new(&recipe, &options, Some(base()))?, Vec::new()),
             Base::Stage(other) => (scenes[&other].0.next_stage(), scenes[&other].1.clone()),
         };
-        let triggers = scene.triggers()?;
+        let triggers = stage_state.triggers()?;
         for instruction in triggers.iter().chain(&recipe.stages[place].instructions) {
-            let done = scene.evaluate(instruction)?;
+            let done = stage_state.evaluate(instruction)?;
             let end = if done.step == Step::ConfigOnly { " [empty]" } else { "" };
             history.extend(done.history.map(|text| text + end));
         }
-        scenes.insert(place, (scene, history));
+        scenes.insert(place, (stage_state, history));
     }
-    let (scene, history) = scenes.pop_last().unwrap().1;
-    Ok((scene.settings, history))
+    let (stage_state, history) = scenes.pop_last().unwrap().1;
+    Ok((stage_state.settings, history))
 }
 
 #[test]

@@ -90,14 +90,14 @@ impl FromStr for Affinity {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (wish, weight) = match text.rsplit_once(':') {
-            Some((wish, weight)) if weight.bytes().all(|byte| byte.is_ascii_digit()) && !weight.is_empty() => {
+        let (desired, weight) = match text.rsplit_once(':') {
+            Some((desired, weight)) if weight.bytes().all(|byte| byte.is_ascii_digit()) && !weight.is_empty() => {
                 let weight = weight.parse().ok().filter(|weight| (1..=100).contains(weight));
-                (wish, weight.ok_or_else(|| format!("`{text}`: the weight must be between 1 and 100"))?)
+                (desired, weight.ok_or_else(|| format!("`{text}`: the weight must be between 1 and 100"))?)
             }
             Some(_) | None => (text, DEFAULT_WEIGHT),
         };
-        let service = wish.trim().strip_prefix("service").map(str::trim_start);
+        let service = desired.trim().strip_prefix("service").map(str::trim_start);
         let named = |name: &str| match name.trim() {
             "" => Err(format!("`{text}` is missing a service name")),
             name => Ok(name.to_owned()),
@@ -105,7 +105,7 @@ impl FromStr for Affinity {
         let target = match service.map(|rest| (rest.strip_prefix("=="), rest.strip_prefix("!="))) {
             Some((Some(name), _)) => AffinityTarget::With(named(name)?),
             Some((None, Some(name))) => AffinityTarget::Without(named(name)?),
-            Some((None, None)) | None => AffinityTarget::Node(wish.parse().map_err(|error| format!("{error}"))?),
+            Some((None, None)) | None => AffinityTarget::Node(desired.parse().map_err(|error| format!("{error}"))?),
         };
         Ok(Self { target, weight })
     }

@@ -13,10 +13,10 @@ impl Lab {
     pub fn bare(hosts: &[&str]) -> Self {
         let lab = Self::boot(&[&["admin"], hosts].concat());
         for host in hosts {
-            let folder = format!("{}/{host}/own", lab.directory().display());
+            let directory = format!("{}/{host}/own", lab.directory().display());
             let own = |of: &str| {
-                let options = format!("lowerdir=/{of},upperdir={folder}/{of}/new,workdir={folder}/{of}/work");
-                format!("mkdir -p {folder}/{of}/new {folder}/{of}/work && mount -t overlay overlay -o {options} /{of}")
+                let options = format!("lowerdir=/{of},upperdir={directory}/{of}/new,workdir={directory}/{of}/work");
+                format!("mkdir -p {directory}/{of}/new {directory}/{of}/work && mount -t overlay overlay -o {options} /{of}")
             };
             let made = lab.shell(host, &format!("{} && {} && mount -t tmpfs tmpfs /var/log", own("usr"), own("etc")));
             assert_eq!(made.code, 0, "{made:?}");
@@ -28,15 +28,15 @@ impl Lab {
     /// Starts sshd on the hosts. Sessions find `cluster` in their `PATH` even if it is not
     /// installed.
     pub fn serve_ssh(&self, hosts: &[&str]) {
-        let folder = self.directory().join("ssh");
-        let at = folder.display();
-        if !folder.exists() {
-            fs::create_dir(&folder).expect("a directory");
-            run(std::process::Command::new("ssh-keygen").args(["-qt", "ed25519", "-N", "", "-f"]).arg(folder.join("key")));
-            symlink(binary(), folder.join("cluster")).expect("a link");
+        let directory = self.directory().join("ssh");
+        let at = directory.display();
+        if !directory.exists() {
+            fs::create_dir(&directory).expect("a directory");
+            run(std::process::Command::new("ssh-keygen").args(["-qt", "ed25519", "-N", "", "-f"]).arg(directory.join("key")));
+            symlink(binary(), directory.join("cluster")).expect("a link");
             let quiet = "-o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR";
-            fs::write(folder.join("ssh"), format!("#!/bin/sh\nexec /usr/bin/ssh -i {at}/key {quiet} \"$@\"\n")).expect("a script");
-            fs::set_permissions(folder.join("ssh"), fs::Permissions::from_mode(0o755)).expect("an executable script");
+            fs::write(directory.join("ssh"), format!("#!/bin/sh\nexec /usr/bin/ssh -i {at}/key {quiet} \"$@\"\n")).expect("a script");
+            fs::set_permissions(directory.join("ssh"), fs::Permissions::from_mode(0o755)).expect("an executable script");
         }
         let options =
             format!("-o AuthorizedKeysFile={at}/key.pub -o StrictModes=no -o UsePAM=no -o SetEnv=PATH=/usr/sbin:/usr/bin:/bin:{at}");

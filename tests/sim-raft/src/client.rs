@@ -28,7 +28,7 @@ pub(crate) async fn run(world: Arc<World>) {
     loop {
         let pause = world.chance(|chance| chance.millis(1..=150));
         sleep(pause).await;
-        if world.lock().weather.is_fair {
+        if world.lock().conditions.is_fair {
             return;
         }
         if world.chance(|chance| chance.percent(15)) {

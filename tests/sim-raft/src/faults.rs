@@ -15,7 +15,7 @@ pub(crate) async fn run(world: Arc<World>) {
         // Short pauses make faults overlap, and long ones let the group recover.
         let pause = world.chance(|chance| if chance.percent(50) { chance.millis(1..=300) } else { chance.millis(300..=4_000) });
         sleep(pause).await;
-        if world.lock().weather.is_fair {
+        if world.lock().conditions.is_fair {
             return;
         }
         inject_fault(&world);
@@ -47,7 +47,7 @@ fn undo_later(world: &Arc<World>, most: u64, undo: impl FnOnce(&Arc<World>) + Se
     let span = world.chance(|chance| chance.millis(100..=most));
     spawn(async move {
         sleep(span).await;
-        if !world.lock().weather.is_fair {
+        if !world.lock().conditions.is_fair {
             undo(&world);
         }
     });
@@ -56,11 +56,11 @@ fn undo_later(world: &Arc<World>, most: u64, undo: impl FnOnce(&Arc<World>) + Se
 fn degrade_network(world: &Arc<World>) {
     let (kind, strength) = world.chance(|chance| (chance.below(3), chance.within(5..=60)));
     world.log(&format!("storm {kind} of {strength}"));
-    let weather = &mut world.lock().weather;
+    let conditions = &mut world.lock().conditions;
     match kind {
-        0 => weather.loss = strength,
-        1 => weather.doubled = strength,
-        _ => weather.late = strength * 10,
+        0 => conditions.loss = strength,
+        1 => conditions.doubled = strength,
+        _ => conditions.late = strength * 10,
     }
     restore_network_later(world, kind);
 }
@@ -71,11 +71,11 @@ fn restore_network_later(world: &Arc<World>, kind: u64) {
     spawn(async move {
         let span = world.chance(|chance| chance.millis(300..=5_000));
         sleep(span).await;
-        let weather = &mut world.lock().weather;
+        let conditions = &mut world.lock().conditions;
         match kind {
-            0 => weather.loss = 0,
-            1 => weather.doubled = 0,
-            _ => weather.late = 0,
+            0 => conditions.loss = 0,
+            1 => conditions.doubled = 0,
+            _ => conditions.late = 0,
         }
     });
 }
@@ -107,8 +107,8 @@ fn others(world: &World, manager: u64) -> Vec<u64> {
 fn cut_links(world: &Arc<World>, class: Class, ways: Vec<(u64, u64)>, most: u64) {
     world.log(&format!("{}: {ways:?}", class.word()));
     world.fired(class);
-    world.lock().weather.cut(&ways);
-    undo_later(world, most, move |world| world.lock().weather.restore(&ways));
+    world.lock().conditions.cut(&ways);
+    undo_later(world, most, move |world| world.lock().conditions.restore(&ways));
 }
 
 fn crash(world: &Arc<World>, manager: u64, class: Class) {
@@ -135,8 +135,8 @@ fn slow_disk(world: &Arc<World>, manager: u64) {
     let most = world.chance(|chance| chance.within(50..=1_500));
     world.log(&format!("the disk of manager {manager} takes up to {most} ms"));
     world.fired(Class::SlowDisk);
-    world.lock().weather.slow.insert(manager, most);
-    undo_later(world, 5_000, move |world| _ = world.lock().weather.slow.remove(&manager));
+    world.lock().conditions.slow.insert(manager, most);
+    undo_later(world, 5_000, move |world| _ = world.lock().conditions.slow.remove(&manager));
 }
 
 fn transfer(world: &Arc<World>) {

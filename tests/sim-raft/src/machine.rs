@@ -52,7 +52,7 @@ impl ObservedMachine {
         }
         // Ignore anything that a crashed process still applies.
         if self.process.is_alive() {
-            let is_hashed = id.index.is_multiple_of(HASH_INTERVAL) || self.world.lock().weather.is_fair;
+            let is_hashed = id.index.is_multiple_of(HASH_INTERVAL) || self.world.lock().conditions.is_fair;
             let hash = is_hashed.then(|| self.machine.state().hash());
             self.world.applied(self.process.id, AppliedEntry { id, request, quorums, hash, events });
         }

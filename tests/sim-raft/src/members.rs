@@ -26,7 +26,7 @@ pub(crate) async fn run(world: Arc<World>) {
     loop {
         let pause = world.chance(|chance| chance.millis(100..=5_000));
         sleep(pause).await;
-        if world.lock().weather.is_fair {
+        if world.lock().conditions.is_fair {
             return;
         }
         let Some((raft, leader)) = world.leader() else { continue };
@@ -72,10 +72,10 @@ fn target_voters(raft: &Raft) -> BTreeSet<u64> {
 /// Asks another voter to become the leader, as a real manager does. Returns whether the transfer
 /// was started.
 pub(crate) async fn transfer_leadership(world: &World, raft: &Raft, leader: u64) -> bool {
-    let heirs: Vec<u64> = target_voters(raft).into_iter().filter(|id| *id != leader).collect();
-    let Some(heir) = world.chance(|chance| chance.pick(&heirs)) else { return false };
-    world.log(&format!("manager {leader} is asked to hand the lead to {heir}"));
-    raft.trigger().transfer_leader(heir).await.is_ok()
+    let successors: Vec<u64> = target_voters(raft).into_iter().filter(|id| *id != leader).collect();
+    let Some(successor) = world.chance(|chance| chance.pick(&successors)) else { return false };
+    world.log(&format!("manager {leader} is asked to hand the lead to {successor}"));
+    raft.trigger().transfer_leader(successor).await.is_ok()
 }
 
 async fn add_member(world: &World, raft: &Raft, id: u64) {

@@ -83,7 +83,7 @@ async fn begin(world: &World) {
 
 fn end_all_faults(world: &World) {
     world.log("the faults end");
-    world.lock().weather.end_all_faults();
+    world.lock().conditions.end_all_faults();
     // Cancel the crashes that are scheduled but have not occurred yet.
     (1..=world.managers).for_each(|id| world.disk(id).cancel_crash());
 }

@@ -43,7 +43,7 @@ pub(crate) struct World {
 pub(crate) struct Inner {
     pub(crate) chance: SeededRng,
     pub(crate) trace: Trace,
-    pub(crate) weather: Conditions,
+    pub(crate) conditions: Conditions,
     pub(crate) checks: Checks,
     pub(crate) fired: Fired,
     pub(crate) violation: Option<Violation>,
@@ -60,7 +60,7 @@ impl World {
         let inner = Inner {
             chance,
             trace: Trace::new(aloud),
-            weather: Conditions::default(),
+            conditions: Conditions::default(),
             checks: Checks::default(),
             fired: Fired::default(),
             violation: None,
@@ -101,15 +101,15 @@ impl World {
         inner.trace.mix(from << 8 | to);
         inner.trace.mix(u64::from(matches!(action, RPCTypes::Vote)));
         let (from, to) = (self.machine_of(from), self.machine_of(to));
-        let (weather, chance) = (&inner.weather, &mut inner.chance);
-        if weather.is_cut(from, to) {
+        let (conditions, chance) = (&inner.conditions, &mut inner.chance);
+        if conditions.is_cut(from, to) {
             return Vec::new();
         }
-        let lost = chance.percent(weather.loss);
-        let doubled = !lost && chance.percent(weather.doubled);
+        let lost = chance.percent(conditions.loss);
+        let doubled = !lost && chance.percent(conditions.doubled);
         let copies = if lost { 0 } else { 1 + u32::from(doubled) };
-        let delays = (0..copies).map(|_| weather.delay(chance)).collect();
-        let is_late = weather.late > 0;
+        let delays = (0..copies).map(|_| conditions.delay(chance)).collect();
+        let is_late = conditions.late > 0;
         for (class, fires) in [(Class::Loss, lost), (Class::Duplicate, doubled), (Class::Delay, is_late && !lost)] {
             if fires {
                 inner.fired(class);
@@ -121,18 +121,18 @@ impl World {
     /// Returns the delay of a response, or `None` if it is lost.
     pub(crate) fn response_delay(&self, from: u64, to: u64) -> Option<Duration> {
         let inner = &mut *self.lock();
-        if inner.weather.is_cut(self.machine_of(from), self.machine_of(to)) {
+        if inner.conditions.is_cut(self.machine_of(from), self.machine_of(to)) {
             return None;
         }
-        if inner.chance.percent(inner.weather.loss) {
+        if inner.chance.percent(inner.conditions.loss) {
             inner.fired(Class::Loss);
             return None;
         }
-        Some(inner.weather.delay(&mut inner.chance))
+        Some(inner.conditions.delay(&mut inner.chance))
     }
 
     pub(crate) fn is_cut(&self, from: u64, to: u64) -> bool {
-        self.lock().weather.is_cut(self.machine_of(from), self.machine_of(to))
+        self.lock().conditions.is_cut(self.machine_of(from), self.machine_of(to))
     }
 
     pub(crate) fn delivered(&self, from: u64, to: u64) {
@@ -144,7 +144,7 @@ impl World {
 
     pub(crate) fn sync_time(&self, manager: u64) -> Duration {
         let inner = &mut *self.lock();
-        inner.weather.sync_time(self.machine_of(manager), &mut inner.chance)
+        inner.conditions.sync_time(self.machine_of(manager), &mut inner.chance)
     }
 
     /// Returns the number of a manager's machine.

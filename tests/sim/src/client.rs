@@ -25,7 +25,7 @@ const MAX_ATTEMPTS: u32 = 12;
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
     pub(crate) key: RequestId,
-    pub(crate) wish: Operation,
+    pub(crate) desired: Operation,
 }
 
 /// Identifies the client and the attempt that a request came from.
@@ -74,7 +74,7 @@ impl Client {
     }
 
     /// Handles the client's timer by starting the next operation or retrying the current one.
-    pub(crate) fn on_timer(&mut self, attempt: u64, context: &mut Context, wish: impl FnOnce(&mut Context) -> Option<Operation>) {
+    pub(crate) fn on_timer(&mut self, attempt: u64, context: &mut Context, desired: impl FnOnce(&mut Context) -> Option<Operation>) {
         if attempt != self.attempt {
             return;
         }
@@ -87,17 +87,17 @@ impl Client {
             if self.is_idle {
                 return self.pause(1_000..=2_000, context);
             }
-            let Some(wish) = wish(context) else { return self.pause(200..=2_000, context) };
+            let Some(desired) = desired(context) else { return self.pause(200..=2_000, context) };
             let key = context.chance.id();
-            context.log(&format!("client {} wants {wish}", self.index));
-            self.asks = Some((Arc::new(Request { key, wish }), 0));
+            context.log(&format!("client {} wants {desired}", self.index));
+            self.asks = Some((Arc::new(Request { key, desired }), 0));
         }
         self.send_request(context);
     }
 
     /// Sends the given operation instead of a random one.
-    pub(crate) fn submit(&mut self, wish: Operation, context: &mut Context) {
-        self.asks = Some((Arc::new(Request { key: context.chance.id(), wish }), 0));
+    pub(crate) fn submit(&mut self, desired: Operation, context: &mut Context) {
+        self.asks = Some((Arc::new(Request { key: context.chance.id(), desired }), 0));
         self.send_request(context);
     }
 
@@ -105,17 +105,17 @@ impl Client {
         self.attempt += 1;
         let Some((request, tries)) = &mut self.asks else { return };
         *tries += 1;
-        if *tries > MAX_ATTEMPTS && !context.weather.is_fair {
+        if *tries > MAX_ATTEMPTS && !context.conditions.is_fair {
             self.asks = None;
             return self.pause(100..=2_000, context);
         }
-        let is_move = matches!(request.wish, Operation::MoveVolumes(..));
+        let is_move = matches!(request.desired, Operation::MoveVolumes(..));
         let manager = self.named.take().unwrap_or_else(|| context.chance.index(self.managers));
         self.hangs_on = Some(manager).filter(|_| is_move);
         let (client, attempt, request) = (self.index, self.attempt, Arc::clone(request));
         context.after_random(0..=3, Event::Request { manager, client, attempt, request });
-        let patience = if is_move { move_timeout(context) } else { REQUEST_TIMEOUT_MS };
-        context.after(patience, Event::Client { client, attempt });
+        let timeout = if is_move { move_timeout(context) } else { REQUEST_TIMEOUT_MS };
+        context.after(timeout, Event::Client { client, attempt });
     }
 
     pub(crate) fn on_reply(&mut self, attempt: u64, answer: Reply, context: &mut Context) {
@@ -126,10 +126,10 @@ impl Client {
         match answer {
             Reply::Done(index) => {
                 context.watch.acknowledged(index, request.key);
-                let next = request.wish.follow_up();
+                let next = request.desired.follow_up();
                 self.asks = None;
                 match next {
-                    Some(wish) => self.submit(wish, context),
+                    Some(desired) => self.submit(desired, context),
                     None => self.pause(50..=4_000, context),
                 }
             }
@@ -142,7 +142,7 @@ impl Client {
             }
             Reply::Refused(reason) => {
                 context.log(&format!("client {} is refused: {reason}", self.index));
-                context.watch.refused(&request.wish, &reason);
+                context.watch.refused(&request.desired, &reason);
                 self.asks = None;
                 self.pause(50..=2_000, context);
             }
@@ -163,5 +163,5 @@ impl Client {
 
 /// Returns how long a client waits for a volume move. Short times simulate interrupted commands.
 fn move_timeout(context: &mut Context) -> u64 {
-    if context.weather.is_fair || context.chance.percent(70) { 60_000 } else { context.chance.within(100..=8_000) }
+    if context.conditions.is_fair || context.chance.percent(70) { 60_000 } else { context.chance.within(100..=8_000) }
 }

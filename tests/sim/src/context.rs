@@ -21,7 +21,7 @@ pub(crate) struct Context {
     pub(crate) links: Links,
     pub(crate) errands: Relays,
     pub(crate) trace: Trace,
-    pub(crate) weather: NetworkConditions,
+    pub(crate) conditions: NetworkConditions,
     pub(crate) watch: Checker,
     /// The number of times that each fault class has taken effect.
     pub(crate) fired: Fired,

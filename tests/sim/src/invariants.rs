@@ -190,9 +190,9 @@ impl Checker {
 
     /// Records that a client's request was rejected. A rollback must not be rejected as a no-op,
     /// because its target was chosen from the latest state.
-    pub(crate) fn refused(&mut self, wish: &Operation, reason: &str) {
-        if matches!(wish, Operation::RollBack(_)) && reason.contains("already") {
-            self.fail("rollback", format!("{wish} has no effect: {reason}"));
+    pub(crate) fn refused(&mut self, desired: &Operation, reason: &str) {
+        if matches!(desired, Operation::RollBack(_)) && reason.contains("already") {
+            self.fail("rollback", format!("{desired} has no effect: {reason}"));
         }
     }
 
@@ -225,8 +225,8 @@ impl Checker {
     }
 
     /// Records that a leader proposed a stack deployment.
-    pub(crate) fn deploys(&mut self, request: RequestId, wish: &stack::StackSpec) {
-        self.stacks.proposed(request, wish);
+    pub(crate) fn deploys(&mut self, request: RequestId, desired: &stack::StackSpec) {
+        self.stacks.proposed(request, desired);
     }
 
     /// Records that a node was asked to delete a volume for a client.

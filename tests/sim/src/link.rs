@@ -134,17 +134,17 @@ impl Context {
         if !self.links.is_reachable(from, to) {
             return;
         }
-        let weather = self.weather.clone();
-        if weather.affects(Class::Loss, from, to) && self.chance.percent(30) {
+        let conditions = self.conditions.clone();
+        if conditions.affects(Class::Loss, from, to) && self.chance.percent(30) {
             return self.fired(Class::Loss);
         }
-        if weather.affects(Class::Duplicate, from, to) && self.chance.percent(30) {
+        if conditions.affects(Class::Duplicate, from, to) && self.chance.percent(30) {
             self.fired(Class::Duplicate);
             let millis = self.latency(from, to);
             self.after(millis, Event::Raft { from, to, message: message.clone() });
         }
         let mut millis = self.latency(from, to);
-        if weather.affects(Class::Reorder, from, to) && self.chance.percent(30) {
+        if conditions.affects(Class::Reorder, from, to) && self.chance.percent(30) {
             self.fired(Class::Reorder);
             millis += self.chance.within(1..=60);
         }
@@ -172,7 +172,7 @@ impl Context {
     fn arrival(&mut self, stream: SessionId, from: usize, to: usize, is_down: bool) -> Option<u64> {
         let hears = self.links.is_reachable(from, to);
         let mut millis = self.latency(from, to);
-        if self.weather.affects(Class::Loss, from, to) && self.chance.percent(30) {
+        if self.conditions.affects(Class::Loss, from, to) && self.chance.percent(30) {
             self.fired(Class::Loss);
             // The kernel retransmits the message.
             millis += self.chance.within(200..=800);
@@ -189,7 +189,7 @@ impl Context {
             return 0;
         }
         let usual = self.chance.within(0..=2);
-        if self.weather.affects(Class::Delay, from, to) && self.chance.percent(50) {
+        if self.conditions.affects(Class::Delay, from, to) && self.chance.percent(50) {
             self.fired(Class::Delay);
             return usual + self.chance.within(20..=400);
         }

@@ -31,7 +31,7 @@ pub(crate) struct Build {
     /// Build context directory, or - to read a Dockerfile or a tar archive of the context from
     /// standard input
     #[arg(value_name = "DIR|-", default_value = ".")]
-    folder: PathBuf,
+    directory: PathBuf,
     /// Name and optional tag for the image
     #[arg(short, long = "tag", value_name = "NAME[:TAG]")]
     tags: Vec<String>,
@@ -87,15 +87,15 @@ pub(crate) struct Build {
 impl Build {
     /// Builds the image and prints its ID to stdout.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let input = if self.folder.as_os_str() == "-" { Some(stdin::read_context()?) } else { None };
-        let folder = input.as_ref().map_or(self.folder.as_path(), |folder| folder.path());
+        let input = if self.directory.as_os_str() == "-" { Some(stdin::read_context()?) } else { None };
+        let directory = input.as_ref().map_or(self.directory.as_path(), |directory| directory.path());
         let file = match &self.file {
-            Some(file) if input.is_some() => folder.join(file),
+            Some(file) if input.is_some() => directory.join(file),
             Some(file) => file.clone(),
-            None => folder.join("Dockerfile"),
+            None => directory.join("Dockerfile"),
         };
         self.platform.iter().try_for_each(|platform| check_platform(platform))?;
-        let input = BuildInput { folder: folder.to_owned(), file, order: self.build_request()? };
+        let input = BuildInput { directory: directory.to_owned(), file, order: self.build_request()? };
         let mut show = ProgressPrinter::new(self.progress, self.quiet);
         let image = match &self.node {
             None => build(client.local()?, input, |event| show.event(event)).await?,

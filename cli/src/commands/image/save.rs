@@ -29,9 +29,9 @@ impl Save {
         }
         let pieces = client.local()?.save_images(pb::SaveImagesRequest { references: self.references }).await?.into_inner();
         let Some(file) = self.output else { return copy(pieces, io::stdout().lock()).await };
-        let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| ".".as_ref());
+        let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or_else(|| ".".as_ref());
         let unwritable = |error: io::Error| Failure::usage(format!("cannot write {}: {error}", file.display()));
-        let mut written = tempfile::NamedTempFile::new_in(folder).map_err(unwritable)?;
+        let mut written = tempfile::NamedTempFile::new_in(directory).map_err(unwritable)?;
         copy(pieces, written.as_file_mut()).await?;
         written.persist(&file).map(drop).map_err(|error| unwritable(error.error))
     }

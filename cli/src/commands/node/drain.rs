@@ -85,8 +85,8 @@ impl DrainNode {
     async fn follow(&self, client: &Client, node: &NodeView, screen: &Screen) -> Result<(), Failure> {
         let hostname = &node.node.description.hostname;
         let (started, report) = (Instant::now(), screen.report(hostname));
-        let patience = self.timeout.unwrap_or_else(|| self.deadline.map_or(DEFAULT_WAIT_TIMEOUT, |deadline| deadline + STOP_MARGIN));
-        let end = (!patience.is_zero()).then(|| started + patience);
+        let timeout = self.timeout.unwrap_or_else(|| self.deadline.map_or(DEFAULT_WAIT_TIMEOUT, |deadline| deadline + STOP_MARGIN));
+        let end = (!timeout.is_zero()).then(|| started + timeout);
         let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname), BTreeSet::new());
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
         loop {

@@ -40,12 +40,12 @@ impl Trust {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let found = client.read(client.images().list_keepers(pb::ListKeepersRequest {})).await?;
         let registries =
-            if self.registries.is_empty() { found.keepers.into_iter().map(|keeper| keeper.address).collect() } else { self.registries };
+            if self.registries.is_empty() { found.keepers.into_iter().map(|holder| holder.address).collect() } else { self.registries };
         if self.write {
             return registries.iter().try_for_each(|registry| install_certificate(registry, &found.root_pem));
         }
-        for (who, folder) in CERT_DIRS {
-            print::status(&format!("{who}: {folder}/HOST:PORT/ca.crt"));
+        for (who, directory) in CERT_DIRS {
+            print::status(&format!("{who}: {directory}/HOST:PORT/ca.crt"));
         }
         print::status(&format!(
             "Save the certificate at these paths for each registry ({}), or run: cluster registry trust --write",
@@ -59,23 +59,24 @@ fn install_certificate(registry: &str, certificate: &str) -> Result<(), Failure>
     if registry.is_empty() || registry.contains('/') || registry.starts_with('.') {
         return Err(Failure::usage(format!("invalid registry `{registry}`: expected HOST:PORT")));
     }
-    for (who, folder) in CERT_DIRS {
-        let folder = PathBuf::from(folder).join(registry);
-        let mut written = write_file(&folder, "ca.crt", certificate);
+    for (who, directory) in CERT_DIRS {
+        let directory = PathBuf::from(directory).join(registry);
+        let mut written = write_file(&directory, "ca.crt", certificate);
         if who == "containerd" {
             let hosts =
-                format!("server = \"https://{registry}\"\n\n[host.\"https://{registry}\"]\n  ca = \"{}/ca.crt\"\n", folder.display());
-            written = written.and_then(|()| write_file(&folder, "hosts.toml", &hosts));
+                format!("server = \"https://{registry}\"\n\n[host.\"https://{registry}\"]\n  ca = \"{}/ca.crt\"\n", directory.display());
+            written = written.and_then(|()| write_file(&directory, "hosts.toml", &hosts));
         }
         written.map_err(|error| {
-            Failure::usage(format!("cannot write {}: {error}", folder.display())).fix("run it as root: sudo cluster registry trust --write")
+            Failure::usage(format!("cannot write {}: {error}", directory.display()))
+                .fix("run it as root: sudo cluster registry trust --write")
         })?;
     }
     print::status(&format!("ok  Docker, Podman and containerd on this host now trust {registry}"));
     Ok(())
 }
 
-fn write_file(folder: &Path, name: &str, text: &str) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    fs::write(folder.join(name), text)
+fn write_file(directory: &Path, name: &str, text: &str) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    fs::write(directory.join(name), text)
 }

@@ -30,13 +30,14 @@ impl Ls {
         let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let (services, certificates) = (client.all::<ServiceView>().await?, client.all::<CertificateView>().await?);
-        let picture = UsagePoller::sample_routes(client, Vec::new()).await;
+        let usage_sample = UsagePoller::sample_routes(client, Vec::new()).await;
         let routes = services.iter().flat_map(|service| service.spec().routes.iter().map(move |route| (service, route)));
-        let mut rows: Vec<RouteRow<'_>> = routes.map(|(service, route)| RouteRow::new(service, route, &certificates, &picture)).collect();
+        let mut rows: Vec<RouteRow<'_>> =
+            routes.map(|(service, route)| RouteRow::new(service, route, &certificates, &usage_sample)).collect();
         rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| matches(row, key, value))));
         rows.sort_by_key(|row| (&row.route.host, row.route.match_key()));
         self.list.show(&rows)?;
-        live::print_warnings(&picture);
+        live::print_warnings(&usage_sample);
         Ok(())
     }
 }

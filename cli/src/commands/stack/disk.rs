@@ -42,9 +42,9 @@ impl LocalFiles for LocalDisk {
         }
     }
 
-    fn tar_directory(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
+    fn tar_directory(&self, directory: &str, is_plain: bool) -> Result<Vec<u8>, String> {
         let mut tar = BoundedBuffer(Vec::new());
-        match pack_directory(Path::new(folder), is_plain, &mut tar) {
+        match pack_directory(Path::new(directory), is_plain, &mut tar) {
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(format!("it is larger than {} MiB", MAX_UPLOAD_BYTES >> 20)),
             packed => packed.map(|()| tar.0).map_err(|error| error.to_string()),
         }

@@ -39,11 +39,11 @@ impl ComposeFiles {
 
     /// Loads the files and prints any warnings to stderr.
     pub(crate) fn load(self) -> Result<LoadedProject, Failure> {
-        let folder = std::env::current_dir()?.to_string_lossy().into_owned();
+        let directory = std::env::current_dir()?.to_string_lossy().into_owned();
         let variables: BTreeMap<String, String> =
             std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?))).collect();
         let request = LoadRequest {
-            folder,
+            directory,
             files: self.file,
             project_directory: self.project_directory,
             name: self.project_name,

@@ -17,12 +17,13 @@ pub(crate) struct RouteRow<'a> {
 }
 
 impl<'a> RouteRow<'a> {
-    pub(crate) fn new(service: &'a ServiceView, route: &'a Route, certificates: &'a [CertificateView], picture: &UsageSample) -> Self {
+    pub(crate) fn new(service: &'a ServiceView, route: &'a Route, certificates: &'a [CertificateView], usage_sample: &UsageSample) -> Self {
         let its = |host| certificates.iter().filter(move |view| covers(view.name(), host) || view.certificate.covers(host));
         let certificate =
             route.certificate_names().take(1).flat_map(its).map(|view| &view.certificate).max_by_key(|it| Some(it.issued.as_ref()?.until));
         let key = |revision| (service.name().to_owned(), route.name(), revision);
-        let answers = picture.routes.range(key(0)..=key(u64::MAX)).fold(ResponseStats::default(), |sum, (_, load)| sum.merged(&load.all));
+        let answers =
+            usage_sample.routes.range(key(0)..=key(u64::MAX)).fold(ResponseStats::default(), |sum, (_, load)| sum.merged(&load.all));
         Self { route, service, certificate, answers }
     }
 

@@ -59,8 +59,9 @@ fn vip(
     lacks: &mut Vec<String>,
 ) -> Result<Ipv4Addr, AddressError> {
     let kept = service.endpoint.vips.get(&network).filter(|_| draft.view.network(network).is_some()).copied();
-    let wish = service.spec.task.networks.iter().find(|attachment| attachment.network == network).and_then(|attachment| attachment.address);
-    if let Some(address) = wish.filter(|_| kept != wish) {
+    let desired =
+        service.spec.task.networks.iter().find(|attachment| attachment.network == network).and_then(|attachment| attachment.address);
+    if let Some(address) = desired.filter(|_| kept != desired) {
         match pools.take_exactly(draft.view, TaskAddress { network, address }) {
             Ok(given) => return Ok(given.address),
             Err(lack) => lacks.push(lack.to_string()),

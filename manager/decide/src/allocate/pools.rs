@@ -85,9 +85,10 @@ impl Pools {
     }
 
     /// Allocates a specific address for a service.
-    pub(crate) fn take_exactly(&mut self, view: &View, wish: TaskAddress) -> Result<TaskAddress, AddressError> {
-        let pool = self.pool(view, wish.network)?;
-        let choice = pool.choose_exact(view, wish.address).ok_or_else(|| AddressError::Taken(Arc::clone(&pool.network), wish.address))?;
+    pub(crate) fn take_exactly(&mut self, view: &View, desired: TaskAddress) -> Result<TaskAddress, AddressError> {
+        let pool = self.pool(view, desired.network)?;
+        let choice =
+            pool.choose_exact(view, desired.address).ok_or_else(|| AddressError::Taken(Arc::clone(&pool.network), desired.address))?;
         self.commit(&choice, BlockOwner::Services);
         Ok(choice.address)
     }
@@ -224,14 +225,14 @@ impl Pool {
     /// Finds an unowned block, or else an unused block to reclaim: first from a removed node, then
     /// from an owner with other blocks, then from any owner. Leased blocks are never reclaimed,
     /// because the managers cannot tell whether they are in use.
-    fn spare_block(&mut self, view: &View, asker: BlockOwner) -> Option<u32> {
-        if let Some(block) = self.unowned(asker) {
+    fn spare_block(&mut self, view: &View, requester: BlockOwner) -> Option<u32> {
+        if let Some(block) = self.unowned(requester) {
             return Some(block);
         }
         if self.is_spent {
             return None;
         }
-        let mut owned: Vec<(u32, BlockOwner)> = self.blocks().filter(|(_, owner)| *owner != asker && !owner.is_leased()).collect();
+        let mut owned: Vec<(u32, BlockOwner)> = self.blocks().filter(|(_, owner)| *owner != requester && !owner.is_leased()).collect();
         owned.retain(|(block, _)| self.used(view, *block) == 0);
         let idle = owned.into_iter().min_by_key(|(block, owner)| (self.reclaim_cost(view, *owner), *block));
         self.is_spent = idle.is_none();
@@ -240,14 +241,14 @@ impl Pool {
 
     /// Finds an unowned block. If the user chose the subnet, nodes get blocks from its end, because
     /// users tend to pick low addresses for their services.
-    fn unowned(&mut self, asker: BlockOwner) -> Option<u32> {
+    fn unowned(&mut self, requester: BlockOwner) -> Option<u32> {
         while !self.free.is_empty() && self.owner(self.free.start).is_some() {
             self.free.start += 1;
         }
         while !self.free.is_empty() && self.owner(self.free.end - 1).is_some() {
             self.free.end -= 1;
         }
-        let is_from_end = asker != BlockOwner::Services && self.network.spec.subnet.is_some();
+        let is_from_end = requester != BlockOwner::Services && self.network.spec.subnet.is_some();
         (!self.free.is_empty()).then_some(if is_from_end { self.free.end.saturating_sub(1) } else { self.free.start })
     }
 

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use super::*;
 use crate::testbed::{Testbed, host_port, node_id, service_id, spec};
 
-fn preview_of(bed: &Testbed, wish: ProposedChange) -> Preview {
-    Preview::of(&bed.view(), bed.now, &wish).unwrap()
+fn preview_of(bed: &Testbed, desired: ProposedChange) -> Preview {
+    Preview::of(&bed.view(), bed.now, &desired).unwrap()
 }
 
 fn edited(bed: &Testbed, id: ServiceId, edit: impl FnOnce(&mut ServiceSpec)) -> ProposedChange {
@@ -104,8 +104,8 @@ proptest! {
         web.ports.extend(port.then(|| host_port(80)));
         let id = bed.create(1, web);
         bed.settle();
-        let wish = edited(&bed, id, |spec| spec.mode = ServiceMode::Replicated { replicas: after });
-        let expected = preview_of(&bed, wish);
+        let desired = edited(&bed, id, |spec| spec.mode = ServiceMode::Replicated { replicas: after });
+        let expected = preview_of(&bed, desired);
         let was = bed.running(id);
         bed.update(id, |spec| spec.mode = ServiceMode::Replicated { replicas: after });
         bed.settle();

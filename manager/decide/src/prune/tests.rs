@@ -41,9 +41,9 @@ fn shop(image: &str, network: &str, secret: Option<FileMount>) -> StackSpec {
     }
 }
 
-fn deploy(bed: &mut Testbed, wish: &StackSpec) {
+fn deploy(bed: &mut Testbed, desired: &StackSpec) {
     let view = bed.view();
-    bed.apply(plan(&view, wish, &Author::default(), u128::from(view.index().0)).unwrap().changes);
+    bed.apply(plan(&view, desired, &Author::default(), u128::from(view.index().0)).unwrap().changes);
 }
 
 /// Returns a cluster that runs the stack with the secret `key` and the network `old`.

@@ -43,9 +43,9 @@ pub struct LabelRoutes {
 /// returns notes and errors. During a stack deploy, `stack` holds the specs that are deployed with
 /// it.
 pub fn apply(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>) -> (Vec<String>, Vec<Problem>) {
-    let sheet = LabelSet::of(spec);
+    let label_set = LabelSet::of(spec);
     let old = view.service_by_name(&spec.name).filter(|_| stack.is_none());
-    if old.map_or(sheet.is_empty(), |old| LabelSet::of(&old.spec) == sheet) {
+    if old.map_or(label_set.is_empty(), |old| LabelSet::of(&old.spec) == label_set) {
         return Default::default();
     }
     spec.routes.retain(|route| route.label.is_none());
@@ -68,28 +68,29 @@ pub fn apply(view: &View, spec: &mut ServiceSpec, stack: Option<&[ServiceSpec]>)
 /// Converts a spec's labels. Middlewares may be defined by the labels of `siblings`.
 #[must_use]
 pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &RoutingConfig) -> LabelRoutes {
-    let sheet = LabelSet::of(spec);
-    if let Some(word) = sheet.get("enable").filter(|word| !["true", "t", "1"].contains(&word.to_lowercase().as_str())) {
+    let label_set = LabelSet::of(spec);
+    if let Some(word) = label_set.get("enable").filter(|word| !["true", "t", "1"].contains(&word.to_lowercase().as_str())) {
         return LabelRoutes {
             notes: vec![format!("traefik.enable={word}: no routes are created from its labels")],
             ..LabelRoutes::default()
         };
     }
-    if let Some(problem) = traefik_v1::check(&sheet, &spec.name) {
+    if let Some(problem) = traefik_v1::check(&label_set, &spec.name) {
         return LabelRoutes { problems: vec![problem], ..LabelRoutes::default() };
     }
     let siblings: Vec<LabelSet> = siblings.iter().map(|sibling| LabelSet::of(sibling)).collect();
-    let mut reader = LabelReader { spec, sheet: &sheet, siblings: &siblings, routing, made: Vec::new(), read: LabelRoutes::default() };
-    for name in sheet.names("http.routers") {
+    let mut reader =
+        LabelReader { spec, label_set: &label_set, siblings: &siblings, routing, made: Vec::new(), read: LabelRoutes::default() };
+    for name in label_set.names("http.routers") {
         if let Err(reason) = reader.router(&name) {
             reader.read.problems.push(Problem { field: format!("labels[traefik.http.routers.{name}]"), reason });
         }
     }
-    let (mut read, unread) = (reader.finish(), sheet.unread("").join(", "));
+    let (mut read, unread) = (reader.finish(), label_set.unread("").join(", "));
     if read.problems.is_empty() && !unread.is_empty() {
         read.notes.push(format!("these labels have no effect on routes: {unread}"));
     }
-    if read == LabelRoutes::default() && !sheet.is_empty() {
+    if read == LabelRoutes::default() && !label_set.is_empty() {
         read.notes.push(format!("its labels define no rule: add traefik.http.routers.{}.rule=Host(`example.com`)", spec.name));
     }
     read.notes.dedup();
@@ -98,7 +99,7 @@ pub fn read(spec: &ServiceSpec, siblings: &[&ServiceSpec], routing: &RoutingConf
 
 struct LabelReader<'a> {
     spec: &'a ServiceSpec,
-    sheet: &'a LabelSet,
+    label_set: &'a LabelSet,
     siblings: &'a [LabelSet],
     routing: &'a RoutingConfig,
     made: Vec<(Route, SchemeMatch)>,
@@ -119,8 +120,8 @@ enum SchemeMatch {
 
 impl LabelReader<'_> {
     fn router(&mut self, name: &str) -> Result<(), String> {
-        let (sheet, key) = (self.sheet, |rest: &str| format!("http.routers.{name}.{rest}"));
-        let service = sheet.get(&key("service"));
+        let (label_set, key) = (self.label_set, |rest: &str| format!("http.routers.{name}.{rest}"));
+        let service = label_set.get(&key("service"));
         if let Some(own) = service.filter(|service| service.ends_with("@internal") && *service != NOOP_SERVICE) {
             self.read.notes.push(format!(
                 "router {name} is ignored: it points to Traefik's built-in service \
@@ -128,17 +129,17 @@ impl LabelReader<'_> {
             ));
             return Ok(());
         }
-        let text = sheet.get(&key("rule")).ok_or("has no rule: add one, such as rule=Host(`example.com`)")?;
+        let text = label_set.get(&key("rule")).ok_or("has no rule: add one, such as rule=Host(`example.com`)")?;
         let rule: Rule = text.parse().map_err(|why| format!("invalid rule: {why}"))?;
-        let priority = sheet.number(&key("priority"))?.filter(|priority| *priority > 0).or(u32::try_from(text.len()).ok());
+        let priority = label_set.number(&key("priority"))?.filter(|priority| *priority > 0).or(u32::try_from(text.len()).ok());
         let mut route = Route { priority, label: Some(name.to_owned()), ..Route::new(Scheme::Http, ANY_HOST) };
         route.rule = (!rule.is_only_hosts()).then(|| text.to_owned());
         route.certificates =
-            sheet.with_prefix(&key("tls.domains[")).into_iter().flat_map(|(_, names)| label_set::list(&names.to_lowercase())).collect();
+            label_set.with_prefix(&key("tls.domains[")).into_iter().flat_map(|(_, names)| label_set::list(&names.to_lowercase())).collect();
         if rule.hosts().is_none() {
             route.certificates.extend(rule.named_hosts().into_iter().map(ToOwned::to_owned));
         }
-        for middleware in sheet.list(&key("middlewares")) {
+        for middleware in label_set.list(&key("middlewares")) {
             self.middleware(&middleware, &mut route.chain.0, &mut Vec::new())?;
         }
         let mut schemes = self.schemes(name)?;
@@ -149,13 +150,14 @@ impl LabelReader<'_> {
         } else {
             self.service(service, &mut route)?;
         }
-        if let Some(unknown) = sheet.unread(&key("")).iter().find(|key| !IGNORED_ROUTER_OPTIONS.iter().any(|word| key.contains(word))) {
+        if let Some(unknown) = label_set.unread(&key("")).iter().find(|key| !IGNORED_ROUTER_OPTIONS.iter().any(|word| key.contains(word))) {
             return Err(format!(
                 "{unknown} is not a known Traefik label: a router supports rule, \
                  entrypoints, middlewares, service, priority and tls"
             ));
         }
-        let yields = (sends_on || sheet.list(&key("entrypoints")).is_empty()) && !self.routing.expand(&route.chain).any(is_access_control);
+        let yields =
+            (sends_on || label_set.list(&key("entrypoints")).is_empty()) && !self.routing.expand(&route.chain).any(is_access_control);
         let hosts = rule.hosts().unwrap_or_else(|| [ANY_HOST].into());
         for scheme in schemes.iter().copied() {
             let meant = match scheme {
@@ -191,13 +193,13 @@ impl LabelReader<'_> {
 
     fn schemes(&self, router: &str) -> Result<Vec<Scheme>, String> {
         let key = |rest: &str| format!("http.routers.{router}.{rest}");
-        if let Some(options) = self.sheet.get(&key("tls.options")).filter(|options| without_provider(options) != "default") {
+        if let Some(options) = self.label_set.get(&key("tls.options")).filter(|options| without_provider(options) != "default") {
             return Err(format!(
                 "tls.options={options} is not supported, because it may require client \
                  certificates: remove it (routes use TLS 1.2 and 1.3)"
             ));
         }
-        let has_tls = self.sheet.flag(&key("tls")).unwrap_or_default() | !self.sheet.with_prefix(&key("tls.")).is_empty();
+        let has_tls = self.label_set.flag(&key("tls")).unwrap_or_default() | !self.label_set.with_prefix(&key("tls.")).is_empty();
         let scheme = |name: &String| {
             let usual = ENTRY_POINTS.iter().find(|(usual, _)| name.eq_ignore_ascii_case(usual)).map(|(_, scheme)| scheme);
             let fix = format!("cluster route settings --entry-point {name}={}", if has_tls { "https" } else { "http" });
@@ -208,14 +210,14 @@ impl LabelReader<'_> {
                 .copied()
                 .ok_or(format!("unknown entry point `{name}`: if it may be open to all clients, run `{fix}`"))
         };
-        let named: Vec<Scheme> = self.sheet.list(&key("entrypoints")).iter().map(scheme).collect::<Result<_, _>>()?;
+        let named: Vec<Scheme> = self.label_set.list(&key("entrypoints")).iter().map(scheme).collect::<Result<_, _>>()?;
         let is_meant = |scheme: &Scheme| if has_tls { *scheme == Scheme::Https } else { named.is_empty() || named.contains(scheme) };
         Ok(Scheme::ALL.into_iter().filter(is_meant).collect())
     }
 
     /// Sets the route's container port, protocol and sticky cookie from a Traefik service.
     fn service(&mut self, named: Option<&str>, route: &mut Route) -> Result<(), String> {
-        let (sheet, all) = (self.sheet, self.sheet.names("http.services"));
+        let (label_set, all) = (self.label_set, self.label_set.names("http.services"));
         let name = match (named.map(|name| without_provider(name).to_lowercase()), all.as_slice()) {
             (Some(name), _) if all.contains(&name) || (all.is_empty() && self.spec.name.ends_with(&name)) => name,
             (Some(name), _) => {
@@ -228,11 +230,14 @@ impl LabelReader<'_> {
             (None, _) => return Err(format!("could point to {}: choose one with service=", all.join(" or "))),
         };
         let key = |rest: &str| format!("http.services.{name}.loadbalancer.{rest}");
-        route.port = sheet.number(&key("server.port"))?.unwrap_or_else(|| self.likely_port());
-        route.protocol = sheet.get(&key("server.scheme")).map_or(Ok(AppProtocol::Http), str::parse)?;
-        let is_on = sheet.flag(&key("sticky")).or(sheet.flag(&key("sticky.cookie"))).unwrap_or(!sheet.unread(&key("sticky.")).is_empty());
-        route.sticky = is_on.then(|| sheet.get(&key("sticky.cookie.name")).unwrap_or(STICKY_COOKIE).to_owned());
-        if sheet.flag(&key("passhostheader")) == Some(false) {
+        route.port = label_set.number(&key("server.port"))?.unwrap_or_else(|| self.likely_port());
+        route.protocol = label_set.get(&key("server.scheme")).map_or(Ok(AppProtocol::Http), str::parse)?;
+        let is_on = label_set
+            .flag(&key("sticky"))
+            .or(label_set.flag(&key("sticky.cookie")))
+            .unwrap_or(!label_set.unread(&key("sticky.")).is_empty());
+        route.sticky = is_on.then(|| label_set.get(&key("sticky.cookie.name")).unwrap_or(STICKY_COOKIE).to_owned());
+        if label_set.flag(&key("passhostheader")) == Some(false) {
             route.chain.0.push(Middleware::RequestHeader("host".to_owned(), format!("{}:{}", self.spec.name, route.port)));
         }
         Ok(())

@@ -38,9 +38,9 @@ impl Affinities {
         if !wishes.is_empty() {
             sums.fixed = vec![0; fleet.rooms.len()];
         }
-        for wish in wishes {
-            let weight = i32::from(wish.weight);
-            match &wish.target {
+        for desired in wishes {
+            let weight = i32::from(desired.weight);
+            match &desired.target {
                 AffinityTarget::With(service) => sums.add_peers(weight, company(fleet, service)),
                 AffinityTarget::Without(service) => sums.add_peers(-weight, company(fleet, service)),
                 AffinityTarget::Node(constraint) => sums.add_nodes(weight, constraint, fleet),

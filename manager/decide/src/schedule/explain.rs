@@ -15,16 +15,16 @@ use super::service_stats::ServiceStats;
 const MAX_LISTED_NODES: usize = 10;
 
 /// Returns the message for tasks that no node can run.
-pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, standing: &ServiceStats, lacks: &AddressErrors) -> String {
+pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, stats: &ServiceStats, lacks: &AddressErrors) -> String {
     if fleet.rooms.is_empty() {
         return "no suitable node: the cluster has no nodes".to_owned();
     }
     let lacks = |room: &NodeCapacity| lacks.get(&room.node.id).map(|lack| FilterFailure::Address(lack.to_string()));
     let refusal = |room: &NodeCapacity, count: u32| demand.first_failure(room, count).or_else(|| lacks(room));
-    if let Some(text) = volume_reason(fleet, demand, |place| refusal(&fleet.rooms[place], standing.tasks[place])) {
+    if let Some(text) = volume_reason(fleet, demand, |place| refusal(&fleet.rooms[place], stats.tasks[place])) {
         return text;
     }
-    let refused = fleet.rooms.iter().zip(&standing.tasks).filter_map(|(room, count)| Some((room, refusal(room, *count)?)));
+    let refused = fleet.rooms.iter().zip(&stats.tasks).filter_map(|(room, count)| Some((room, refusal(room, *count)?)));
     let mut text = String::from("no suitable node: ");
     list(&mut text, refused);
     text

@@ -20,8 +20,8 @@ pub(super) struct TaskPlacement {
 
 /// Returns nodes for up to `count` identical tasks, in order, and reserves their capacity. Returns
 /// fewer if capacity runs out.
-pub fn place(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &mut ServiceStats, count: usize) -> Vec<NodeId> {
-    place_with(fleet, demand, standing, count, |_, _| true).into_iter().map(|spot| spot.node).collect()
+pub fn place(fleet: &mut NodeSet, demand: &TaskRequirements, stats: &mut ServiceStats, count: usize) -> Vec<NodeId> {
+    place_with(fleet, demand, stats, count, |_, _| true).into_iter().map(|spot| spot.node).collect()
 }
 
 /// Like [`place`], but `agrees` must approve each choice. It receives the task's index and the
@@ -29,7 +29,7 @@ pub fn place(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &mut Serv
 pub(super) fn place_with(
     fleet: &mut NodeSet,
     demand: &TaskRequirements,
-    standing: &mut ServiceStats,
+    stats: &mut ServiceStats,
     count: usize,
     mut agrees: impl FnMut(usize, NodeId) -> bool,
 ) -> Vec<TaskPlacement> {
@@ -37,7 +37,7 @@ pub(super) fn place_with(
     if count == 0 {
         return placed;
     }
-    let mut group = candidates(fleet, demand, standing);
+    let mut group = candidates(fleet, demand, stats);
     while placed.len() < count {
         let outcome = group.step(&mut |index| {
             let room = &mut fleet.rooms[index as usize];
@@ -45,9 +45,9 @@ pub(super) fn place_with(
                 return OfferOutcome::Declined;
             }
             placed.push(TaskPlacement { node: room.node.id, generic: room.take(demand) });
-            let own = &mut standing.tasks[index as usize];
+            let own = &mut stats.tasks[index as usize];
             *own += 1;
-            OfferOutcome::Took(demand.fits(room, *own).then(|| Rank::of(demand, room, standing, index)))
+            OfferOutcome::Took(demand.fits(room, *own).then(|| Rank::of(demand, room, stats, index)))
         });
         if outcome.is_none() {
             break;
@@ -61,7 +61,7 @@ pub(super) fn place_with(
 pub(super) fn admit(
     fleet: &mut NodeSet,
     demand: &TaskRequirements,
-    standing: &mut ServiceStats,
+    stats: &mut ServiceStats,
     node: Option<NodeId>,
     takes: impl FnOnce(NodeId) -> Option<FilterFailure>,
 ) -> Result<TaskPlacement, String> {
@@ -72,29 +72,29 @@ pub(super) fn admit(
     if let Some(refusal) = demand.first_failure(room, 0).or_else(|| takes(room.node.id)) {
         return Err(format!("its node {} {refusal}", room.node.description.hostname));
     }
-    standing.tasks[index] += 1;
+    stats.tasks[index] += 1;
     Ok(TaskPlacement { node: room.node.id, generic: room.take(demand) })
 }
 
 /// Returns the nodes that pass all filters except the one for generic resources.
-fn candidates(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> Group {
-    let branches = Branches::of(fleet, demand, standing);
+fn candidates(fleet: &mut NodeSet, demand: &TaskRequirements, stats: &ServiceStats) -> Group {
+    let branches = Branches::of(fleet, demand, stats);
     let fits = |room: &NodeCapacity, count| demand.fits_except_generic(room, count);
-    Group::of(ranks_of(fleet, demand, standing, fits), &branches)
+    Group::of(ranks_of(fleet, demand, stats, fits), &branches)
 }
 
 /// Returns the ranks of the nodes that could run one more task, in ID order.
-pub(super) fn ranks(fleet: &NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> impl Iterator<Item = Rank> {
-    ranks_of(fleet, demand, standing, |room, count| demand.fits(room, count))
+pub(super) fn ranks(fleet: &NodeSet, demand: &TaskRequirements, stats: &ServiceStats) -> impl Iterator<Item = Rank> {
+    ranks_of(fleet, demand, stats, |room, count| demand.fits(room, count))
 }
 
 fn ranks_of(
     fleet: &NodeSet,
     demand: &TaskRequirements,
-    standing: &ServiceStats,
+    stats: &ServiceStats,
     fits: impl Fn(&NodeCapacity, u32) -> bool,
 ) -> impl Iterator<Item = Rank> {
     let fitting =
-        (0..).zip(&fleet.rooms).filter(move |(index, room)| fits(room, standing.tasks[*index as usize]) && demand.admits(&room.node));
-    fitting.map(|(index, room)| Rank::of(demand, room, standing, index))
+        (0..).zip(&fleet.rooms).filter(move |(index, room)| fits(room, stats.tasks[*index as usize]) && demand.admits(&room.node));
+    fitting.map(|(index, room)| Rank::of(demand, room, stats, index))
 }

@@ -40,7 +40,7 @@ const NETWORK_FAULT_PENALTY: u32 = u32::MAX / 2;
 pub(super) struct Rank {
     pub(super) malus: u32,
     /// The negated affinity score, so that a higher score sorts first.
-    wish: i32,
+    desired: i32,
     own: u32,
     share: u32,
     tasks: u32,
@@ -51,18 +51,16 @@ pub(super) struct Rank {
 
 impl Rank {
     /// Computes a node's current rank.
-    pub(super) fn of(demand: &TaskRequirements, room: &NodeCapacity, standing: &ServiceStats, index: u32) -> Self {
+    pub(super) fn of(demand: &TaskRequirements, room: &NodeCapacity, stats: &ServiceStats, index: u32) -> Self {
         let place = index as usize;
-        let leaving = standing.leaving[place];
+        let leaving = stats.leaving[place];
         let (own, share, tasks) = match demand.placement.ranking {
-            Ranking::Spread => {
-                (standing.staying(place), SHARE_SCALE - free_share(demand, room, leaving), room.tasks.saturating_sub(leaving))
-            }
+            Ranking::Spread => (stats.staying(place), SHARE_SCALE - free_share(demand, room, leaving), room.tasks.saturating_sub(leaving)),
             Ranking::Binpack => (0, free_share(demand, room, 0), u32::MAX - room.tasks),
         };
         let fault = if room.node.network_fault().is_some() { NETWORK_FAULT_PENALTY } else { 0 };
-        let (malus, wish) = (standing.penalty(place).saturating_add(fault), -standing.affinity(place));
-        Self { malus, wish, own, share, tasks, lacks_image: standing.lacks_image(place), index }
+        let (malus, desired) = (stats.penalty(place).saturating_add(fault), -stats.affinity(place));
+        Self { malus, desired, own, share, tasks, lacks_image: stats.lacks_image(place), index }
     }
 }
 

@@ -21,19 +21,19 @@ pub(crate) fn fits_instead<'a>(draft: &Draft<'_>, tasks: &[Arc<Task>], mut pairs
     pairs.retain(|(new, _)| !dependency::is_blocking(draft, new));
     let Some((first, _)) = pairs.first() else { return pairs };
     let mut fleet = NodeSet::of(draft);
-    let mut standing = ServiceStats::of(&fleet, tasks, first.spec_version, draft.now);
+    let mut stats = ServiceStats::of(&fleet, tasks, first.spec_version, draft.now);
     let demand = |task: &Task| draft.spec_of(task).map(|spec| TaskRequirements::of(spec)).unwrap_or_default();
     for (new, old) in &pairs {
         fleet.load_usage(draft, &demand(new));
         let Some(place) = old.node.and_then(|node| fleet.find(node)) else { continue };
         fleet.rooms[place].release(&demand(old), old);
-        standing.tasks[place] = standing.tasks[place].saturating_sub(1);
+        stats.tasks[place] = stats.tasks[place].saturating_sub(1);
     }
     pairs.retain(|(new, old)| {
         let place = old.node.and_then(|node| fleet.find(node));
         // A count of 0 skips the max-replicas-per-node check, which does not apply to a global
         // service.
-        let count = |place: usize| if new.slot == 0 { 0 } else { standing.tasks[place] };
+        let count = |place: usize| if new.slot == 0 { 0 } else { stats.tasks[place] };
         place.is_some_and(|place| demand(new).first_failure(&fleet.rooms[place], count(place)).is_none())
     });
     pairs

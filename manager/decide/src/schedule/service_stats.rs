@@ -51,21 +51,21 @@ impl ServiceStats {
     /// Computes the statistics from a service's tasks, sorted by slot. Failures of other specs do
     /// not count.
     pub(crate) fn of(fleet: &NodeSet, tasks: &[Arc<Task>], version: Version, now: Timestamp) -> Self {
-        let mut standing = Self::none(fleet);
+        let mut stats = Self::none(fleet);
         for slot in tasks.chunk_by(|one, other| one.slot == other.slot) {
             let newest = slot.iter().filter(|task| task.slot > 0 && is_live(task)).max_by_key(|task| (task.meta.created, task.id));
             for task in slot {
                 let Some(node) = task.node.and_then(|node| fleet.find(node)) else { continue };
                 if task.should_run() && task.holds_resources() {
-                    standing.tasks[node] += 1;
-                    standing.leaving[node] += u32::from(newest.is_some_and(|newest| newest.id != task.id));
+                    stats.tasks[node] += 1;
+                    stats.leaving[node] += u32::from(newest.is_some_and(|newest| newest.id != task.id));
                 } else if is_recent_failure(task, version, now) {
-                    standing.failures[node] += 1;
-                    standing.rejects[node] |= task.status.state == TaskState::Rejected;
+                    stats.failures[node] += 1;
+                    stats.rejects[node] |= task.status.state == TaskState::Rejected;
                 }
             }
         }
-        standing
+        stats
     }
 
     /// Records which nodes have the image.

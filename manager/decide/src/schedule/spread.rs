@@ -36,14 +36,14 @@ struct BranchInfo {
 }
 
 impl Branches {
-    pub(super) fn of(fleet: &mut NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> Self {
+    pub(super) fn of(fleet: &mut NodeSet, demand: &TaskRequirements, stats: &ServiceStats) -> Self {
         let mut branches = Self { leaves: Vec::with_capacity(fleet.rooms.len()), known: vec![BranchInfo::default()] };
         let columns: Vec<_> = demand.levels.iter().map(|level| fleet.label_index(level)).collect();
         for place in 0..fleet.rooms.len() {
             let mut branch = 0;
             for column in &columns {
                 branch = branches.within(branch, column.numbers[place]);
-                branches.known[branch].tasks += standing.staying(place);
+                branches.known[branch].tasks += stats.staying(place);
             }
             branches.known[branch].nodes += 1;
             branches.leaves.push(branch);

@@ -52,7 +52,7 @@ fn some_placement() -> impl Strategy<Value = Placement> {
         prop::sample::subsequence(vec!["node.labels.zone==a:30", "node.hostname==node-1:70", "node.platform.arch!=arm64:5"], 0..=3);
     (levels, wishes, any::<bool>(), prop::bool::weighted(0.2)).prop_map(|(levels, wishes, binpack, only_amd64)| Placement {
         preferences: levels.into_iter().map(str::to_owned).collect(),
-        affinities: wishes.into_iter().map(|wish| wish.parse().unwrap()).collect(),
+        affinities: wishes.into_iter().map(|desired| desired.parse().unwrap()).collect(),
         ranking: if binpack { Ranking::Binpack } else { Ranking::Spread },
         platforms: only_amd64.then(|| Platform { os: String::new(), arch: "amd64".to_owned() }).into_iter().collect(),
         ..Placement::default()
@@ -83,24 +83,24 @@ fn nodes() -> impl Strategy<Value = Vec<Arc<Node>>> {
 }
 
 /// Returns the statistics of a service without tasks, including its node affinities.
-fn standing(fleet: &mut NodeSet, demand: &TaskRequirements) -> ServiceStats {
+fn stats(fleet: &mut NodeSet, demand: &TaskRequirements) -> ServiceStats {
     let nobody = |_: &NodeSet, _: &str| AffinityPeers::On(std::collections::BTreeSet::new());
     ServiceStats { affinities: Affinities::of(fleet, &demand.placement.affinities, nobody), ..ServiceStats::none(fleet) }
 }
 
 /// A naive implementation of the ranking: among suitable nodes, picks the lowest penalty, then the
 /// fewest tasks in the branch at each level, then the best rank.
-fn naive_best(fleet: &NodeSet, demand: &TaskRequirements, standing: &ServiceStats) -> Option<usize> {
+fn naive_best(fleet: &NodeSet, demand: &TaskRequirements, stats: &ServiceStats) -> Option<usize> {
     let path =
         |room: &NodeCapacity| demand.levels.iter().map(|level| constraint::value(&room.node, level).into_owned()).collect::<Vec<_>>();
     let paths: Vec<_> = fleet.rooms.iter().map(path).collect();
     let tasks_within = |prefix: &[String]| -> u32 {
-        let within = paths.iter().zip(&standing.tasks).filter(|(path, _)| path.starts_with(prefix));
+        let within = paths.iter().zip(&stats.tasks).filter(|(path, _)| path.starts_with(prefix));
         within.map(|(_, tasks)| tasks).sum()
     };
     let counts = |path: &[String]| (1..=path.len()).map(|depth| tasks_within(&path[..depth])).collect::<Vec<_>>();
     let key = |rank: &Rank| (rank.malus, counts(&paths[rank.index as usize]), *rank);
-    ranks(fleet, demand, standing).min_by_key(key).map(|rank| rank.index as usize)
+    ranks(fleet, demand, stats).min_by_key(key).map(|rank| rank.index as usize)
 }
 
 fn counts(places: &[NodeId]) -> BTreeMap<NodeId, u64> {
@@ -115,8 +115,8 @@ proptest! {
     #[test]
     fn placements_fit_and_refusals_are_true(nodes in nodes(), demand in some_demand(), count in 0_usize..40) {
         let mut fleet = NodeSet::empty(nodes.clone());
-        let mut standing = standing(&mut fleet, &demand);
-        let places = place(&mut fleet, &demand, &mut standing, count);
+        let mut stats = stats(&mut fleet, &demand);
+        let places = place(&mut fleet, &demand, &mut stats, count);
         for (id, tasks) in counts(&places) {
             let node = nodes.iter().find(|node| node.id == id).unwrap();
             prop_assert!(demand.admits(node));
@@ -127,10 +127,10 @@ proptest! {
             prop_assert!(tasks * demand.generic.values().sum::<u64>() <= 3);
         }
         if places.len() < count {
-            for (room, tasks) in fleet.rooms.iter().zip(&standing.tasks) {
+            for (room, tasks) in fleet.rooms.iter().zip(&stats.tasks) {
                 prop_assert!(demand.first_failure(room, *tasks).is_some(), "{} would take one more", room.node.id);
             }
-            let text = super::explain::unschedulable_reason(&fleet, &demand, &standing, &BTreeMap::new());
+            let text = super::explain::unschedulable_reason(&fleet, &demand, &stats, &BTreeMap::new());
             prop_assert!(nodes.iter().take(10).all(|node| text.contains(&node.description.hostname)), "{text}");
         }
     }
@@ -140,20 +140,20 @@ proptest! {
         let mut sorted = nodes.clone();
         sorted.sort_by_key(|node| node.id);
         let (mut one, mut other) = (NodeSet::empty(nodes), NodeSet::empty(sorted));
-        let (mut standing, mut same) = (standing(&mut one, &demand), standing(&mut other, &demand));
-        prop_assert_eq!(place(&mut one, &demand, &mut standing, count), place(&mut other, &demand, &mut same, count));
+        let (mut stats, mut same) = (stats(&mut one, &demand), stats(&mut other, &demand));
+        prop_assert_eq!(place(&mut one, &demand, &mut stats, count), place(&mut other, &demand, &mut same, count));
     }
 
     /// The heaps give the same result as ranking all nodes again for each task.
     #[test]
     fn each_task_goes_to_the_node_that_ranks_best(nodes in nodes(), demand in some_demand(), failing in 0_usize..12, count in 0_usize..30) {
         let mut fleet = NodeSet::empty(nodes);
-        let mut standing = standing(&mut fleet, &demand);
-        if let Some(failures) = standing.failures.get_mut(failing) {
+        let mut stats = stats(&mut fleet, &demand);
+        if let Some(failures) = stats.failures.get_mut(failing) {
             *failures = 7;
         }
-        let (mut plain, mut own) = (fleet.clone(), standing.clone());
-        let places = place(&mut fleet, &demand, &mut standing, count);
+        let (mut plain, mut own) = (fleet.clone(), stats.clone());
+        let places = place(&mut fleet, &demand, &mut stats, count);
         let mut expected = Vec::new();
         for _ in 0..count {
             let best = naive_best(&plain, &demand, &own);
@@ -173,9 +173,9 @@ proptest! {
     #[test]
     fn instances_are_given_once(nodes in nodes(), demand in some_demand(), count in 0_usize..30) {
         let mut fleet = NodeSet::empty(nodes.clone());
-        let mut standing = standing(&mut fleet, &demand);
+        let mut stats = stats(&mut fleet, &demand);
         let mut given = std::collections::BTreeSet::new();
-        for spot in place_with(&mut fleet, &demand, &mut standing, count, |_, _| true) {
+        for spot in place_with(&mut fleet, &demand, &mut stats, count, |_, _| true) {
             let node = nodes.iter().find(|node| node.id == spot.node).unwrap();
             prop_assert_eq!(spot.generic.len(), demand.generic.len());
             for (kind, names) in spot.generic {
@@ -209,11 +209,11 @@ proptest! {
         let mut spec = testbed::spec("web", 1);
         spec.task.placement.preferences = ["node.labels.zone", "node.labels.rack"].map(str::to_owned).to_vec();
         let demand = TaskRequirements::of(&spec);
-        let mut standing = ServiceStats::none(&fleet);
-        prop_assert_eq!(place(&mut fleet, &demand, &mut standing, count).len(), count);
+        let mut stats = ServiceStats::none(&fleet);
+        prop_assert_eq!(place(&mut fleet, &demand, &mut stats, count).len(), count);
         let mut siblings: BTreeMap<u8, BTreeMap<u8, u32>> = BTreeMap::new();
         let mut by_branch: BTreeMap<(u8, u8), Vec<u32>> = BTreeMap::new();
-        for ((zone, rack), tasks) in zones.iter().zip(&standing.tasks) {
+        for ((zone, rack), tasks) in zones.iter().zip(&stats.tasks) {
             *siblings.entry(*zone).or_default().entry(*rack).or_default() += tasks;
             by_branch.entry((*zone, *rack)).or_default().push(*tasks);
         }
@@ -229,21 +229,21 @@ proptest! {
         nodes in nodes(), demand in some_demand(), images in prop::collection::vec(any::<bool>(), 12), count in 1_usize..30,
     ) {
         let mut fleet = NodeSet::empty(nodes);
-        let mut standing = standing(&mut fleet, &demand);
-        standing.images = images[..fleet.rooms.len()].to_vec();
+        let mut stats = stats(&mut fleet, &demand);
+        stats.images = images[..fleet.rooms.len()].to_vec();
         for _ in 0..count {
-            let blind = ServiceStats { images: Vec::new(), ..standing.clone() };
+            let blind = ServiceStats { images: Vec::new(), ..stats.clone() };
             let branches = Branches::of(&mut fleet, &demand, &blind);
             let merit = |mut rank: Rank| {
                 let place = std::mem::take(&mut rank.index) as usize;
                 (place, (rank.malus, branches.counts(place), rank))
             };
             let merits: BTreeMap<usize, _> = ranks(&fleet, &demand, &blind).map(merit).collect();
-            let Some(node) = place(&mut fleet, &demand, &mut standing, 1).pop() else { break };
+            let Some(node) = place(&mut fleet, &demand, &mut stats, 1).pop() else { break };
             let taken = fleet.find(node).unwrap();
             prop_assert_eq!(merits.get(&taken), merits.values().min());
-            let has_equal = merits.iter().any(|(place, merit)| standing.images[*place] && *merit == merits[&taken]);
-            prop_assert!(standing.images[taken] || !has_equal);
+            let has_equal = merits.iter().any(|(place, merit)| stats.images[*place] && *merit == merits[&taken]);
+            prop_assert!(stats.images[taken] || !has_equal);
         }
     }
 
@@ -254,13 +254,13 @@ proptest! {
         count in 1_u128..12, batches in prop::collection::vec(0_usize..30, 1..5), nano_cpus in 0_u64..1_000, image in 0_usize..12,
     ) {
         let mut fleet = NodeSet::empty((1..=count).map(|number| Arc::new(testbed::node(number))));
-        let mut standing = ServiceStats::none(&fleet);
-        standing.images = (0..fleet.rooms.len()).map(|place| place == image).collect();
+        let mut stats = ServiceStats::none(&fleet);
+        stats.images = (0..fleet.rooms.len()).map(|place| place == image).collect();
         for batch in batches {
             let demand = TaskRequirements { reservation: Reservation { nano_cpus, memory: 0 }, ..TaskRequirements::default() };
-            prop_assert_eq!(place(&mut fleet, &demand, &mut standing, batch).len(), batch);
-            let (least, most) = (standing.tasks.iter().min().unwrap(), standing.tasks.iter().max().unwrap());
-            prop_assert!(most - least <= 1, "{:?}", standing.tasks);
+            prop_assert_eq!(place(&mut fleet, &demand, &mut stats, batch).len(), batch);
+            let (least, most) = (stats.tasks.iter().min().unwrap(), stats.tasks.iter().max().unwrap());
+            prop_assert!(most - least <= 1, "{:?}", stats.tasks);
         }
     }
 }
@@ -268,15 +268,15 @@ proptest! {
 #[test]
 fn own_tasks_rank_before_all_tasks_and_failures_before_both() {
     let mut fleet = NodeSet::empty((1..=3).map(|number| Arc::new(testbed::node(number))));
-    let mut standing = ServiceStats::none(&fleet);
+    let mut stats = ServiceStats::none(&fleet);
     fleet.rooms[0].tasks = 9;
-    standing.tasks[1] = 1;
-    standing.failures[2] = 5;
-    let places = place(&mut fleet, &TaskRequirements::default(), &mut standing, 4);
+    stats.tasks[1] = 1;
+    stats.failures[2] = 5;
+    let places = place(&mut fleet, &TaskRequirements::default(), &mut stats, 4);
     let numbers: Vec<u128> = places.iter().map(|node| node.bits()).collect();
     assert_eq!(numbers, [1, 2, 1, 2], "node 3 has many failures");
-    standing.failures[2] = 4;
-    assert_eq!(place(&mut fleet, &TaskRequirements::default(), &mut standing, 1)[0].bits(), 3, "four failures are below the threshold");
+    stats.failures[2] = 4;
+    assert_eq!(place(&mut fleet, &TaskRequirements::default(), &mut stats, 1)[0].bits(), 3, "four failures are below the threshold");
 }
 
 #[test]

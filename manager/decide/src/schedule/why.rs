@@ -115,13 +115,13 @@ pub fn why(view: &View, now: Timestamp, subject: Subject) -> Option<Explanation>
     if let Some(task) = &case.task {
         case.demand.ties = TaskVolumes { draft: &draft, placed: &mut PlacedVolumes::new(), spec: &case.spec, task }.affinities();
     }
-    let (mut fleet, standing) = case.load_nodes(&draft);
-    let scores = case.scores(&mut fleet, &standing);
+    let (mut fleet, stats) = case.load_nodes(&draft);
+    let scores = case.scores(&mut fleet, &stats);
     let (mut pools, mut rows, mut refused) = (Pools::default(), Vec::new(), Vec::new());
     for (place, room) in fleet.rooms.iter().enumerate() {
-        let verdict = case.verdict(view, &mut pools, (room, standing.tasks[place]), scores.get(&place));
+        let verdict = case.verdict(view, &mut pools, (room, stats.tasks[place]), scores.get(&place));
         if let NodeVerdict::Refused(first) = &verdict {
-            let all = case.demand.all_failures(room, case.count(standing.tasks[place]));
+            let all = case.demand.all_failures(room, case.count(stats.tasks[place]));
             refused.push((room, if all.is_empty() { vec![first.clone()] } else { all }));
         }
         rows.push(NodeExplanation { node: room.node.id, hostname: room.name(), verdict });
@@ -152,9 +152,9 @@ pub fn failure_after_volume_move(view: &View, now: Timestamp, task: &Task, volum
     let draft = Draft::new(view, now, 0, &dirty);
     case.demand.ties = TaskVolumes { draft: &draft, placed: &mut PlacedVolumes::new(), spec: &case.spec, task }.affinities();
     case.demand.ties.retain(|tie| !volumes.contains(&tie.volume.as_str()));
-    let (fleet, standing) = case.load_nodes(&draft);
+    let (fleet, stats) = case.load_nodes(&draft);
     let place = fleet.find(node)?;
-    case.demand.first_failure(&fleet.rooms[place], case.count(standing.tasks[place]))
+    case.demand.first_failure(&fleet.rooms[place], case.count(stats.tasks[place]))
 }
 
 impl NodeExplanation {
@@ -200,13 +200,13 @@ impl Evaluation {
     fn load_nodes(&self, draft: &Draft<'_>) -> (NodeSet, ServiceStats) {
         let mut fleet = NodeSet::of(draft);
         fleet.load_usage(draft, &self.demand);
-        let mut standing = super::service_stats(draft, &mut fleet, &self.demand, &self.tasks, (self.service, self.version));
+        let mut stats = super::service_stats(draft, &mut fleet, &self.demand, &self.tasks, (self.service, self.version));
         let there = self.task.as_ref().filter(|task| task.holds_resources());
         if let Some((task, place)) = there.and_then(|task| Some((task, fleet.find(task.node?)?))) {
             fleet.rooms[place].release(&self.demand, task);
-            standing.tasks[place] = standing.tasks[place].saturating_sub(u32::from(task.should_run()));
+            stats.tasks[place] = stats.tasks[place].saturating_sub(u32::from(task.should_run()));
         }
-        (fleet, standing)
+        (fleet, stats)
     }
 
     /// Returns the number of tasks that count against the per-node limit. A global service has no
@@ -216,9 +216,9 @@ impl Evaluation {
     }
 
     /// Returns the scores of the suitable nodes, by node set index.
-    fn scores(&self, fleet: &mut NodeSet, standing: &ServiceStats) -> BTreeMap<usize, Score> {
-        let branches = Branches::of(fleet, &self.demand, standing);
-        let mut keys: Vec<SortKey> = ranks(fleet, &self.demand, standing).map(|rank| SortKey::of(rank, &branches)).collect();
+    fn scores(&self, fleet: &mut NodeSet, stats: &ServiceStats) -> BTreeMap<usize, Score> {
+        let branches = Branches::of(fleet, &self.demand, stats);
+        let mut keys: Vec<SortKey> = ranks(fleet, &self.demand, stats).map(|rank| SortKey::of(rank, &branches)).collect();
         keys.sort();
         let score = |(place, key): (u64, SortKey)| {
             let at = key.index();
@@ -226,10 +226,10 @@ impl Evaluation {
             let value = |key| constraint::value(&fleet.rooms[at].node, key).into_owned();
             let score = Score {
                 place,
-                failures: standing.failures[at],
+                failures: stats.failures[at],
                 levels: levels.map(|(key, tasks)| SpreadLevel { key: key.to_string(), value: value(key), tasks }).collect(),
-                affinity: standing.affinity(at),
-                own: standing.tasks[at],
+                affinity: stats.affinity(at),
+                own: stats.tasks[at],
                 free: free_share(&self.demand, &fleet.rooms[at], 0),
                 tasks: fleet.rooms[at].tasks,
             };

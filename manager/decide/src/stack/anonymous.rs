@@ -35,14 +35,14 @@ impl StackSpec {
     }
 }
 
-fn name_volumes(view: &View, stack: &str, wish: &mut StackService, old: Option<&Service>) -> Option<String> {
+fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Option<&Service>) -> Option<String> {
     let kept: Vec<String> = old.iter().flat_map(|old| anonymous(&old.spec)).map(|(mount, _)| mount.target.clone()).collect();
     // If the image cannot be inspected, the service keeps its current volumes.
-    let declared = wish.image_volumes.clone().unwrap_or_else(|| kept.clone());
+    let declared = desired.image_volumes.clone().unwrap_or_else(|| kept.clone());
     let (mut targets, mut added): (Vec<String>, Vec<String>) =
-        ephemeral_paths(&wish.spec.task.container, &declared).into_iter().partition(|target| kept.contains(target));
+        ephemeral_paths(&desired.spec.task.container, &declared).into_iter().partition(|target| kept.contains(target));
     added.sort();
-    let (service, paths) = (wish.spec.name.clone(), added.join(", "));
+    let (service, paths) = (desired.spec.name.clone(), added.join(", "));
     let outdated = old.and_then(|old| placed(view, old).find(|(_, node)| !node.supports(FormatVersion::SERVERS)));
     let warning = match outdated {
         Some((_, node)) => format!(
@@ -57,7 +57,7 @@ fn name_volumes(view: &View, stack: &str, wish: &mut StackService, old: Option<&
         }
     };
     targets.sort();
-    targets.iter().for_each(|target| name_volume(stack, &mut wish.spec, target));
+    targets.iter().for_each(|target| name_volume(stack, &mut desired.spec, target));
     (!paths.is_empty()).then_some(warning)
 }
 

@@ -12,24 +12,24 @@ use super::{StackSpec, belongs_to};
 use crate::prune::{candidates, labels, uses};
 
 /// Returns the label changes for a deploy. `view` already includes the deploy's other changes.
-pub(super) fn marks(view: &View, wish: &StackSpec) -> Vec<Change> {
+pub(super) fn marks(view: &View, desired: &StackSpec) -> Vec<Change> {
     // Mark objects only if every node supports pruning. A leader that runs an older version would
     // not unmark an object that a later deploy adds back.
     let prunes = view.nodes().all(|node| node.supports(FormatVersion::SERVERS));
-    let is_own = |object: &Object| labels(object).and_then(stack_of) == Some(&wish.name);
-    candidates(view).filter(is_own).filter_map(|object| relabel(&object, prunes && has_left(view, wish, &object))).collect()
+    let is_own = |object: &Object| labels(object).and_then(stack_of) == Some(&desired.name);
+    candidates(view).filter(is_own).filter_map(|object| relabel(&object, prunes && has_left(view, desired, &object))).collect()
 }
 
 /// Returns whether the deploy prunes an object. An object that the stack's services use stays even
 /// if it is not listed, because it may be external or a config that initialized a volume.
-fn has_left(view: &View, wish: &StackSpec, object: &Object) -> bool {
-    let Some(files) = &wish.prune_except else { return false };
-    let is_listed_network = |network: &Network| wish.networks.iter().any(|listed| listed.name == network.spec.name);
+fn has_left(view: &View, desired: &StackSpec, object: &Object) -> bool {
+    let Some(files) = &desired.prune_except else { return false };
+    let is_listed_network = |network: &Network| desired.networks.iter().any(|listed| listed.name == network.spec.name);
     let is_listed_file =
         |named: &Named| files.iter().any(|(kind, name)| named.content.kind() == NamedKind::File(*kind) && *name == named.name);
     !object.network().is_some_and(is_listed_network)
         && !object.object().is_some_and(is_listed_file)
-        && !view.services().any(|service| belongs_to(service, &wish.name) && uses(&service.spec, object.key()))
+        && !view.services().any(|service| belongs_to(service, &desired.name) && uses(&service.spec, object.key()))
 }
 
 /// Returns the change that sets or clears the obsolete label, or `None` if the label is already

@@ -46,9 +46,9 @@ mod tests {
         let (mut bed, mut spec) = (Testbed::new(1), spec("app", 1));
         spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
         (spec.mode, spec.task.restart.condition) = (mode, condition);
-        let wish =
+        let desired =
             StackSpec { name: "shop".to_owned(), services: vec![StackService { spec, ..StackService::default() }], ..StackSpec::default() };
-        let changes = |bed: &Testbed| plan(&bed.view(), &wish, &Author::default(), 7).unwrap().changes;
+        let changes = |bed: &Testbed| plan(&bed.view(), &desired, &Author::default(), 7).unwrap().changes;
         bed.apply(changes(&bed));
         bed.settle();
         if let Some(end) = end {

@@ -26,9 +26,9 @@ fn scale(state: &mut State, name: &str, replicas: u64) {
 }
 
 /// Plans and applies in one atomic entry.
-fn deploy(state: &mut State, wish: &StackSpec) -> Plan {
+fn deploy(state: &mut State, desired: &StackSpec) -> Plan {
     let index = state.index().0 + 1;
-    let plan = plan(&state.view(), wish, &Author::default(), u128::from(index)).unwrap();
+    let plan = plan(&state.view(), desired, &Author::default(), u128::from(index)).unwrap();
     let request = RequestId::from_bits(u128::from(index) << 64);
     let entry = Entry { request, at: Timestamp(index), mode: EntryMode::Atomic, changes: plan.changes.clone() };
     assert!(state.apply(index, &entry).outcomes.iter().all(Result::is_ok), "{plan:?}");
@@ -85,8 +85,8 @@ fn the_same_files_again_change_nothing_and_others_only_what_differs() {
 }
 
 /// Adds a volume that is populated from a directory, as the client sends it.
-fn filled(wish: &mut StackSpec, numbers: &[u64]) {
-    let container = &mut wish.services[0].spec.task.container;
+fn filled(desired: &mut StackSpec, numbers: &[u64]) {
+    let container = &mut desired.services[0].spec.task.container;
     let volume = VolumeMount { name: "shop_data".to_owned(), ..VolumeMount::default() };
     container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
     let value = |number: &u64| FileMount {
@@ -134,9 +134,9 @@ fn services_swap_their_ports_and_a_renamed_one_takes_its_own_along() {
     let published =
         |published| vec![PublishedPort { target: 80, published, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None }];
     let with = |ports: &[(&str, u16)]| {
-        let mut wish = stack_spec(&ports.iter().map(|(name, _)| *name).collect::<Vec<_>>());
-        wish.services.iter_mut().zip(ports).for_each(|(service, (_, port))| service.spec.ports = published(*port));
-        wish
+        let mut desired = stack_spec(&ports.iter().map(|(name, _)| *name).collect::<Vec<_>>());
+        desired.services.iter_mut().zip(ports).for_each(|(service, (_, port))| service.spec.ports = published(*port));
+        desired
     };
     let mut state = cluster();
     deploy(&mut state, &with(&[("a", 8001), ("b", 8002), ("c", 8003)]));
@@ -151,10 +151,10 @@ fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
     let mut state = cluster();
     let foreign = Service::new(ServiceId::from_bits(9), ServiceSpec { name: "shop-web".to_owned(), ..spec() }, Author::default());
     apply(&mut state, 0, [Change::Create(Object::Service(foreign.into()))]);
-    let mut wish = stack_spec(&["web", "db", "api"]);
-    wish.services[1].networks.push(NamedAttachment { network: "elsewhere".to_owned(), ..NamedAttachment::default() });
-    wish.services[2].spec.task.container.image = "NOT AN IMAGE".to_owned();
-    let problems = plan(&state.view(), &wish, &Author::default(), 1).unwrap_err();
+    let mut desired = stack_spec(&["web", "db", "api"]);
+    desired.services[1].networks.push(NamedAttachment { network: "elsewhere".to_owned(), ..NamedAttachment::default() });
+    desired.services[2].spec.task.container.image = "NOT AN IMAGE".to_owned();
+    let problems = plan(&state.view(), &desired, &Author::default(), 1).unwrap_err();
     let told: Vec<String> = problems.iter().map(ToString::to_string).collect();
     for (said, part) in
         told.iter().zip(["does not belong to this stack", "network elsewhere does not exist", "shop-api.task.container.image"])
@@ -179,10 +179,10 @@ fn a_plan_counts_on_secrets_that_are_yet_to_be_written() {
 fn what_people_scaled_stays_until_the_files_ask_for_another_number() {
     let mut state = cluster();
     let asks = |replicas| {
-        let mut wish = stack_spec(&["app"]);
-        wish.services[0].keeps_scale = false;
-        wish.services[0].spec.mode = ServiceMode::Replicated { replicas };
-        wish
+        let mut desired = stack_spec(&["app"]);
+        desired.services[0].keeps_scale = false;
+        desired.services[0].spec.mode = ServiceMode::Replicated { replicas };
+        desired
     };
     deploy(&mut state, &asks(2));
     scale(&mut state, "shop-app", 10);

@@ -33,10 +33,10 @@ pub(crate) type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<Type
 /// misaddressed or cannot be decoded ends the stream with that error.
 pub(super) fn serve(label: Recipient, raft: &openraft::Raft<TypeConfig, StateMachine>, messages: Streaming<RaftMessage>) -> ResponseStream {
     let failure = Arc::<Mutex<Option<Status>>>::default();
-    let keeper = failure.clone();
+    let first_failure = failure.clone();
     let requests = tokio_stream::StreamExt::map_while(messages, move |message| {
         let request = message.and_then(|message| label.decode::<AppendEntriesRequest<TypeConfig>>(&message));
-        request.map_err(|status| *keeper.lock().unwrap_or_else(PoisonError::into_inner) = Some(status)).ok()
+        request.map_err(|status| *first_failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(status)).ok()
     });
     let results = raft.stream_append(requests).map(move |result| label.encode(&result.map_err(stopped_error)?));
     let ending = futures::stream::once(async move { failure.lock().unwrap_or_else(PoisonError::into_inner).take() });

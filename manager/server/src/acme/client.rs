@@ -82,8 +82,8 @@ pub(super) async fn account(core: &Core, issuer: &Issuer) -> Result<Account, Att
     }
     let contact = issuer.email.as_ref().map(|email| format!("mailto:{email}"));
     let contact = contact.as_deref();
-    let wish = NewAccount { contact: contact.as_slice(), terms_of_service_agreed: true, only_return_existing: false };
-    let (account, credentials) = builder.create(&wish, issuer.directory.clone(), external_account_key(&issuer)?.as_ref()).await?;
+    let desired = NewAccount { contact: contact.as_slice(), terms_of_service_agreed: true, only_return_existing: false };
+    let (account, credentials) = builder.create(&desired, issuer.directory.clone(), external_account_key(&issuer)?.as_ref()).await?;
     let issuer = Issuer { account: Some(serde_json::to_vec(&credentials).map_err(AttemptError::transient)?.into()), ..issuer };
     let known = view.named_by_name(NamedKind::Issuer, issuer.name()).map(|known| &**known);
     core.upsert_named(IdempotencyKey::random(), known, issuer.name(), author(), NamedContent::Issuer(issuer.into())).await?;

@@ -12,11 +12,11 @@ use crate::core::Core;
 
 /// Inspects each image of a stack once, except those in `unbuilt`. Returns a warning for each image
 /// that cannot be inspected.
-pub(super) async fn inspect(core: &Core, wish: &mut StackSpec, unbuilt: &BTreeSet<String>) -> Vec<String> {
-    let images: BTreeSet<String> = wish.services.iter().map(|service| service.spec.task.container.image.clone()).collect();
+pub(super) async fn inspect(core: &Core, desired: &mut StackSpec, unbuilt: &BTreeSet<String>) -> Vec<String> {
+    let images: BTreeSet<String> = desired.services.iter().map(|service| service.spec.task.container.image.clone()).collect();
     let inspected = images.difference(unbuilt).map(async |image| (image.clone(), declared_volumes(core, image).await));
     let inspected: BTreeMap<String, Result<Vec<String>, String>> = join_all(inspected).await.into_iter().collect();
-    for service in &mut wish.services {
+    for service in &mut desired.services {
         service.image_volumes = inspected.get(&service.spec.task.container.image).and_then(|paths| paths.clone().ok());
     }
     let warning = |(image, paths): (String, Result<_, String>)| {

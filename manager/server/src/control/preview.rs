@@ -18,7 +18,7 @@ use crate::core::{Core, Freshness};
 pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> Result<(pb::PreviewServiceResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let mut spec = service::parse_spec(&view, request.spec)?;
-    let wish = if request.reference.is_empty() {
+    let desired = if request.reference.is_empty() {
         service::prepare_spec(&view, &mut spec, None)?;
         pin(core, &mut spec, None, request.resolve).await;
         ProposedChange::Create(spec)
@@ -31,7 +31,7 @@ pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> 
     let now = core.clock.now();
     // Run the preview on a blocking thread. It makes several passes, which for a large service
     // would block an executor thread for too long.
-    let computed = tokio::task::spawn_blocking(move || Preview::of(&view, now, &wish).map(|preview| preview_response(&view, &preview)));
+    let computed = tokio::task::spawn_blocking(move || Preview::of(&view, now, &desired).map(|preview| preview_response(&view, &preview)));
     let answer = computed.await.map_err(|error| ApiError::internal(format!("the preview was aborted: {error}")))?;
     Ok((answer?, freshness))
 }

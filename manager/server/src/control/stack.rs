@@ -39,23 +39,23 @@ pub(super) async fn deploy(
     }
     let author = by.author(request.message.clone())?;
     let index = view.index();
-    let decide = |view: &View, wish: &StackSpec| {
+    let decide = |view: &View, desired: &StackSpec| {
         check_unchanged(view, &request.name, Version(request.seen))?;
-        authorize(by, view, wish)?;
-        stack::plan(view, wish, &author, key.request().bits()).map_err(validation_error)
+        authorize(by, view, desired)?;
+        stack::plan(view, desired, &author, key.request().bits()).map_err(validation_error)
     };
     let (view, written) = stack::with_versioned_files(&view, &planned_files(&request)?, key.request().bits()).map_err(validation_error)?;
-    let mut wish = parse_request(&view, &request)?;
-    let mut warnings = wish.apply_labels(&view).map_err(validation_error)?;
+    let mut desired = parse_request(&view, &request)?;
+    let mut warnings = desired.apply_labels(&view).map_err(validation_error)?;
     // Validate first, so that an invalid request causes no registry lookups.
-    decide(&view, &wish)?;
-    let unbuilt = unbuilt_images(&view, &request, &wish);
+    decide(&view, &desired)?;
+    let unbuilt = unbuilt_images(&view, &request, &desired);
     let how = request.resolve.map_or(pb::Resolve::Always, |_| request.resolve());
-    warnings.extend(pin_all(core, &view, &mut wish, how, &unbuilt).await?);
-    warnings.extend(image_volumes::inspect(core, &mut wish, &unbuilt).await);
-    warnings.extend(wish.name_volumes(&view));
+    warnings.extend(pin_all(core, &view, &mut desired, how, &unbuilt).await?);
+    warnings.extend(image_volumes::inspect(core, &mut desired, &unbuilt).await);
+    warnings.extend(desired.name_volumes(&view));
     let mut plan =
-        if request.plan_only { decide(&view, &wish)? } else { apply(core, key, &request.name, |view| decide(view, &wish)).await? };
+        if request.plan_only { decide(&view, &desired)? } else { apply(core, key, &request.name, |view| decide(view, &desired)).await? };
     plan.steps.splice(0..0, written);
     Ok(deploy_response(index, &plan, warnings))
 }
@@ -95,20 +95,20 @@ fn is_applied(view: &View, key: IdempotencyKey) -> bool {
 }
 
 /// Checks that the caller is authorized for both the existing and the requested service specs.
-fn authorize(by: &Requester, view: &View, wish: &StackSpec) -> Result<(), ApiError> {
-    let old = wish.services.iter().filter_map(|service| existing_service(view, wish, service)).map(|service| &*service.spec);
-    wish.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.authorize_spec(spec))
+fn authorize(by: &Requester, view: &View, desired: &StackSpec) -> Result<(), ApiError> {
+    let old = desired.services.iter().filter_map(|service| existing_service(view, desired, service)).map(|service| &*service.spec);
+    desired.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.authorize_spec(spec))
 }
 
 /// Returns the existing service that has the same name as `service`, if it belongs to the stack.
-fn existing_service<'v>(view: &'v View, wish: &StackSpec, service: &StackService) -> Option<&'v Service> {
-    view.service_by_name(&service.spec.name).filter(|known| stack::belongs_to(known, &wish.name)).map(|known| &**known)
+fn existing_service<'v>(view: &'v View, desired: &StackSpec, service: &StackService) -> Option<&'v Service> {
+    view.service_by_name(&service.spec.name).filter(|known| stack::belongs_to(known, &desired.name)).map(|known| &**known)
 }
 
 /// Returns the images that the stack builds itself and that the cluster does not have yet. Their
 /// names are private, so they are never looked up in a registry.
-fn unbuilt_images(view: &View, request: &pb::DeployStackRequest, wish: &StackSpec) -> BTreeSet<String> {
-    let built = request.services.iter().zip(&wish.services).filter(|(asked, _)| asked.is_built);
+fn unbuilt_images(view: &View, request: &pb::DeployStackRequest, desired: &StackSpec) -> BTreeSet<String> {
+    let built = request.services.iter().zip(&desired.services).filter(|(asked, _)| asked.is_built);
     let is_missing = |image: &&String| image.parse::<ImageRef>().is_ok_and(|image| images::resolve_tag(view, &image).is_none());
     built.map(|(_, service)| &service.spec.task.container.image).filter(is_missing).cloned().collect()
 }
@@ -116,12 +116,12 @@ fn unbuilt_images(view: &View, request: &pb::DeployStackRequest, wish: &StackSpe
 async fn pin_all(
     core: &Core,
     view: &View,
-    wish: &mut StackSpec,
+    desired: &mut StackSpec,
     how: pb::Resolve,
     unbuilt: &BTreeSet<String>,
 ) -> Result<Vec<String>, ApiError> {
-    let known: Vec<Option<&Service>> = wish.services.iter().map(|service| existing_service(view, wish, service)).collect();
-    let specs = wish.services.iter_mut().map(|service| &mut service.spec).zip(known);
+    let known: Vec<Option<&Service>> = desired.services.iter().map(|service| existing_service(view, desired, service)).collect();
+    let specs = desired.services.iter_mut().map(|service| &mut service.spec).zip(known);
     pin_stack(core, specs.filter(|(spec, _)| !unbuilt.contains(&spec.task.container.image)).collect(), how).await
 }
 

@@ -109,8 +109,8 @@ impl LogReader {
         }
         self.request_logs(&view, &tasks, &mut lines).await;
         let is_there = || self.wanted.of.iter().any(|of| self.core.raft.view().service(of.service).is_some());
-        let patience = tokio::time::sleep(FIRST_RESPONSE_TIMEOUT);
-        tokio::pin!(patience);
+        let timeout = tokio::time::sleep(FIRST_RESPONSE_TIMEOUT);
+        tokio::pin!(timeout);
         let mut waiting = true;
         let mut looks = tokio::time::interval(POLL_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -125,7 +125,7 @@ impl LogReader {
                         next = lines.next().now_or_never().flatten();
                     }
                 },
-                () = &mut patience, if waiting => {
+                () = &mut timeout, if waiting => {
                     waiting = false;
                     self.report_unresponsive_nodes().await;
                 }

@@ -52,21 +52,21 @@ pub fn read_backup(bytes: &[u8]) -> Result<RecoveredState, ApiError> {
 ///
 /// # Errors
 /// Fails if the state contains no cluster.
-pub fn recover(mut state: State, heir: &Survivor, now: Timestamp) -> Result<RecoveredCluster, ApiError> {
+pub fn recover(mut state: State, survivor: &Survivor, now: Timestamp) -> Result<RecoveredCluster, ApiError> {
     let view = state.view();
     let raft_id = view.index().0 + INDEX_GAP;
-    let mut changes = vec![next_incarnation(require_cluster(&view)?, &view, heir, now)];
-    changes.extend(view.nodes().filter(|node| node.id != heir.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
-    changes.extend(make_sole_manager(&view, heir, RaftMember { raft_id, address: heir.address }));
+    let mut changes = vec![next_incarnation(require_cluster(&view)?, &view, survivor, now)];
+    changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
+    changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
     let applied = state.apply(raft_id, &entry);
     applied.outcomes.into_iter().collect::<Result<(), _>>().map_err(ApiError::from)?;
     Ok(RecoveredCluster { state, raft_id })
 }
 
-fn next_incarnation(cluster: &Arc<Cluster>, view: &View, heir: &Survivor, now: Timestamp) -> Change {
-    let seats = view.nodes().filter(|node| node.id != heir.node).filter_map(|node| Some(node.manager.as_ref()?.address));
-    let given_up = seats.chain(cluster.given_up.iter().copied()).filter(|address| *address != heir.address).collect();
+fn next_incarnation(cluster: &Arc<Cluster>, view: &View, survivor: &Survivor, now: Timestamp) -> Change {
+    let seats = view.nodes().filter(|node| node.id != survivor.node).filter_map(|node| Some(node.manager.as_ref()?.address));
+    let given_up = seats.chain(cluster.given_up.iter().copied()).filter(|address| *address != survivor.address).collect();
     let incarnation = now.0.max(cluster.incarnation + 1);
     let cluster_now = Cluster { incarnation, given_up, ..Cluster::clone(cluster) };
     Change::Update { object: Object::Cluster(Arc::new(cluster_now)), expect: cluster.meta.version }
@@ -83,16 +83,16 @@ fn with_role(node: &Node, role: Role) -> Change {
     Change::Update { object: Object::Node(Arc::new(Node { spec, ..node.clone() })), expect: node.meta.version }
 }
 
-fn make_sole_manager(view: &View, heir: &Survivor, seat: RaftMember) -> Vec<Change> {
-    if let Some(node) = view.node(heir.node) {
+fn make_sole_manager(view: &View, survivor: &Survivor, seat: RaftMember) -> Vec<Change> {
+    if let Some(node) = view.node(survivor.node) {
         return vec![with_role(node, Role::Manager), Change::Node(node.id, NodeStep::Seat(Some(seat)))];
     }
     let node = Node {
         meta: Meta::default(),
-        id: heir.node,
+        id: survivor.node,
         spec: NodeSpec { role: Role::Manager, ..NodeSpec::default() },
-        description: heir.description.clone(),
-        status: NodeStatus { address: heir.address.ip().to_string(), ..NodeStatus::default() },
+        description: survivor.description.clone(),
+        status: NodeStatus { address: survivor.address.ip().to_string(), ..NodeStatus::default() },
         manager: Some(seat),
         number: None,
         network: NodeNetwork::default(),

@@ -51,14 +51,14 @@ fn change(put: Vec<Arc<TaskAssignment>>) -> SyncUpdate<TaskAssignment> {
     SyncUpdate { put, ..SyncUpdate::default() }
 }
 
-fn config(folder: &Path, managers: &[&FakeManager]) -> AgentConfig {
+fn config(directory: &Path, managers: &[&FakeManager]) -> AgentConfig {
     let addresses = managers.iter().map(|manager| manager.address.clone()).collect();
     let config = AgentConfig::new(NodeId::from_bits(1), Arc::new(PlaintextDialer), addresses);
-    AgentConfig { data_dir: Some(folder.join("agent")), boot_id: "first".to_owned(), ..config }
+    AgentConfig { data_dir: Some(directory.join("agent")), boot_id: "first".to_owned(), ..config }
 }
 
-async fn start(folder: &Path, managers: &[&FakeManager], runtime: &Arc<FakeRuntime>) -> Agent {
-    Agent::start(config(folder, managers), Arc::clone(runtime) as Arc<dyn Runtime>).await.unwrap()
+async fn start(directory: &Path, managers: &[&FakeManager], runtime: &Arc<FakeRuntime>) -> Agent {
+    Agent::start(config(directory, managers), Arc::clone(runtime) as Arc<dyn Runtime>).await.unwrap()
 }
 
 /// Waits until a condition holds, with a generous timeout.
@@ -72,18 +72,18 @@ async fn eventually(what: &str, holds: impl Fn() -> bool) {
 }
 
 struct Lab {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     manager: FakeManager,
     runtime: Arc<FakeRuntime>,
 }
 
 impl Lab {
     async fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), manager: FakeManager::start().await, runtime: Arc::new(FakeRuntime::new()) }
+        Self { directory: tempfile::tempdir().unwrap(), manager: FakeManager::start().await, runtime: Arc::new(FakeRuntime::new()) }
     }
 
     async fn agent(&self) -> Agent {
-        start(self.folder.path(), &[&self.manager], &self.runtime).await
+        start(self.directory.path(), &[&self.manager], &self.runtime).await
     }
 
     /// Starts an agent that runs one task and has no unacknowledged reports.
@@ -155,7 +155,7 @@ async fn a_restarted_agent_takes_its_containers_over_without_a_manager() {
     lab.settled(1).await.shutdown().await;
     assert_eq!(lab.runtime.running(), [task(1)]);
     // The container exits while no manager is reachable.
-    let agent = start(lab.folder.path(), &[], &lab.runtime).await;
+    let agent = start(lab.directory.path(), &[], &lab.runtime).await;
     lab.runtime.exit(task(1), 5);
     agent.shutdown().await;
     let _agent = lab.agent().await;
@@ -170,7 +170,7 @@ async fn a_reboot_fails_what_ran_once() {
     lab.settled(1).await.shutdown().await;
     // The host reboots, which kills all processes.
     let after = Arc::new(FakeRuntime::new());
-    let config = AgentConfig { boot_id: "second".to_owned(), ..config(lab.folder.path(), &[&lab.manager]) };
+    let config = AgentConfig { boot_id: "second".to_owned(), ..config(lab.directory.path(), &[&lab.manager]) };
     let agent = Agent::start(config.clone(), Arc::clone(&after) as Arc<dyn Runtime>).await.unwrap();
     let mut session = lab.manager.welcome(1).await;
     session.assign(&full(vec![running(1)])).await;
@@ -311,7 +311,7 @@ async fn another_refusal_stops_nothing() {
 async fn a_corrupt_task_store_restarts_no_container() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
-    let ledger = lab.folder.path().join("agent/ledger");
+    let ledger = lab.directory.path().join("agent/ledger");
     let mut bytes = std::fs::read(&ledger).unwrap();
     bytes[12] ^= 1;
     std::fs::write(&ledger, bytes).unwrap();
@@ -333,7 +333,7 @@ async fn a_corrupt_task_store_restarts_no_container() {
 async fn an_orphaned_container_is_removed_after_the_first_full_set() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
-    std::fs::remove_dir_all(lab.folder.path().join("agent")).unwrap();
+    std::fs::remove_dir_all(lab.directory.path().join("agent")).unwrap();
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     assert_eq!(lab.runtime.running(), [task(1)]);

@@ -76,12 +76,12 @@ pub(super) struct SessionConnection<'a> {
 impl<'a> SessionConnection<'a> {
     /// Opens a session with a manager and serves it until it ends.
     pub(super) async fn run(agent: &'a mut Connector, manager: &str) -> SessionEnd {
-        let (stop, patience) = (agent.stop.clone(), agent.book.open_timeout(manager));
+        let (stop, open_timeout) = (agent.stop.clone(), agent.manager_list.open_timeout(manager));
         let session = async {
             let opening = Self::open(agent, manager);
-            let link = timeout(patience, opening)
+            let link = timeout(open_timeout, opening)
                 .await
-                .map_err(|_| SessionEnd::Lost(format!("timed out opening a session after {} ms", patience.as_millis())))?;
+                .map_err(|_| SessionEnd::Lost(format!("timed out opening a session after {} ms", open_timeout.as_millis())))?;
             let mut link = link?;
             let farewell = link.agent.farewell.clone();
             match farewell.run_until_cancelled(link.serve()).await {
@@ -143,7 +143,7 @@ impl<'a> SessionConnection<'a> {
     async fn handle_first_welcome(&mut self, manager: &str, stamp: SessionStamp, welcome: pb::Welcome) -> Result<(), SessionEnd> {
         self.agent.removal.reset();
         self.apply_welcome(stamp, welcome).await?;
-        self.agent.book.succeeded(manager);
+        self.agent.manager_list.succeeded(manager);
         tracing::info!(%manager, term = stamp.term, period = ?self.period, "session opened");
         let presence = SessionState::Open { manager: manager.to_owned(), incarnation: stamp.incarnation, term: stamp.term };
         self.agent.status.send_modify(|status| {
@@ -158,7 +158,7 @@ impl<'a> SessionConnection<'a> {
     /// message.
     async fn apply_welcome(&mut self, stamp: SessionStamp, welcome: pb::Welcome) -> Result<(), SessionEnd> {
         self.set_period(welcome.heartbeat_period_ms);
-        self.agent.book.update(&welcome.manager_addresses);
+        self.agent.manager_list.update(&welcome.manager_addresses);
         self.agent.status.send_modify(|status| status.managers.clone_from(&welcome.manager_addresses));
         let SessionStamp { incarnation, term, .. } = stamp;
         let nodes = welcome.managers.iter().filter_map(|node| node.parse().ok()).collect();

@@ -122,9 +122,9 @@ mod tests {
 
     #[test]
     fn every_manager_is_asked_once_a_round() {
-        let mut book = manager_list();
+        let mut list = manager_list();
         for _ in 0..5 {
-            let mut round: Vec<String> = (0..3).filter_map(|_| book.next()).collect();
+            let mut round: Vec<String> = (0..3).filter_map(|_| list.next()).collect();
             round.sort_unstable();
             assert_eq!(round, ["a", "b", "c"]);
         }
@@ -133,12 +133,12 @@ mod tests {
 
     #[test]
     fn the_leader_is_asked_at_once_but_not_for_ever() {
-        let mut book = manager_list();
+        let mut list = manager_list();
         let mut waits = Vec::new();
         for _ in 0..4 {
-            book.redirected("leader".to_owned());
-            waits.push(book.next_backoff());
-            assert_eq!(book.next().as_deref(), Some("leader"));
+            list.redirected("leader".to_owned());
+            waits.push(list.next_backoff());
+            assert_eq!(list.next().as_deref(), Some("leader"));
         }
         assert_eq!(waits[..3], [Duration::ZERO; 3]);
         assert!(waits[3] > Duration::ZERO);
@@ -146,19 +146,19 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_a_limit_and_begin_anew_after_a_session() {
-        let mut book = manager_list();
-        let pauses: Vec<Duration> = (0..20).map(|_| book.next_backoff()).collect();
+        let mut list = manager_list();
+        let pauses: Vec<Duration> = (0..20).map(|_| list.next_backoff()).collect();
         assert!(pauses[0] <= INITIAL_BACKOFF && pauses.iter().all(|pause| *pause <= MAX_BACKOFF));
         assert!(pauses[19] >= MAX_BACKOFF / 2);
-        book.succeeded("a");
-        assert!(book.open_timeout("a") < book.open_timeout("b"));
-        assert!(book.next_backoff() <= INITIAL_BACKOFF);
+        list.succeeded("a");
+        assert!(list.open_timeout("a") < list.open_timeout("b"));
+        assert!(list.next_backoff() <= INITIAL_BACKOFF);
     }
 
     #[test]
     fn the_open_timeout_grows_from_round_to_round_to_a_limit() {
-        let mut book = manager_list();
-        let mut round = || (0..3).map(|_| book.next().map(|manager| book.open_timeout(&manager)).unwrap()).max().unwrap();
+        let mut list = manager_list();
+        let mut round = || (0..3).map(|_| list.next().map(|manager| list.open_timeout(&manager)).unwrap()).max().unwrap();
         let rounds: Vec<Duration> = (0..6).map(|_| round()).collect();
         assert_eq!(rounds, [1, 2, 4, 8, 8, 8].map(|times| INITIAL_OPEN_TIMEOUT * times));
     }
@@ -167,17 +167,17 @@ mod tests {
     /// must be less than the timeout after which a node is marked down.
     #[test]
     fn a_leader_whose_host_is_gone_costs_a_moment_each_time_it_is_named() {
-        let mut book = manager_list();
-        book.next();
-        book.succeeded("b");
+        let mut list = manager_list();
+        list.next();
+        list.succeeded("b");
         let mut lost = Duration::ZERO;
         for _ in 0..3 {
-            if book.next().is_some_and(|manager| manager != "b") {
-                book.redirected("b".to_owned());
-                lost += book.next_backoff();
-                assert_eq!(book.next().as_deref(), Some("b"));
+            if list.next().is_some_and(|manager| manager != "b") {
+                list.redirected("b".to_owned());
+                lost += list.next_backoff();
+                assert_eq!(list.next().as_deref(), Some("b"));
             }
-            lost += book.open_timeout("b") + book.next_backoff();
+            lost += list.open_timeout("b") + list.next_backoff();
         }
         assert!(lost < Duration::from_millis(2_500), "{lost:?}");
     }
@@ -185,10 +185,10 @@ mod tests {
     #[test]
     fn the_last_manager_is_tried_after_the_others_and_before_unlisted_ones() {
         for _ in 0..20 {
-            let mut book = manager_list();
-            book.next();
-            book.succeeded("b");
-            let round: Vec<String> = (0..3).filter_map(|_| book.next()).collect();
+            let mut list = manager_list();
+            list.next();
+            list.succeeded("b");
+            let round: Vec<String> = (0..3).filter_map(|_| list.next()).collect();
             assert_eq!(round, ["c", "b", "a"]);
         }
     }

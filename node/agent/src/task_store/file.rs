@@ -17,7 +17,7 @@ const MAX_RECORD_BYTES: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct LogFile {
-    folder: PathBuf,
+    directory: PathBuf,
     pub(super) file: File,
     /// The offset of the end of the last intact record. The next write overwrites anything that a
     /// failed write left beyond it.
@@ -32,18 +32,18 @@ pub(super) enum FileContents {
 }
 
 impl LogFile {
-    pub(super) fn open(folder: &Path) -> Result<(Self, FileContents), TaskStoreError> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io_error(folder, "created"))?;
-        let path = folder.join("ledger");
+    pub(super) fn open(directory: &Path) -> Result<(Self, FileContents), TaskStoreError> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(io_error(directory, "created"))?;
+        let path = directory.join("ledger");
         let file = create(&path, false)?;
         let mut bytes = Vec::new();
         (&file).read_to_end(&mut bytes).map_err(io_error(&path, "read"))?;
-        let mut log = Self { folder: folder.to_owned(), file, size: 0 };
+        let mut log = Self { directory: directory.to_owned(), file, size: 0 };
         if let Some((records, intact)) = parse(&bytes) {
             log.size = intact as u64;
             return Ok((log, FileContents::Records(records)));
         }
-        let aside = folder.join("ledger.damaged");
+        let aside = directory.join("ledger.damaged");
         fs::rename(&path, &aside).map_err(io_error(&path, "moved aside"))?;
         let file = create(&path, true)?;
         Ok((Self { file, ..log }, FileContents::Damaged(aside)))
@@ -57,9 +57,9 @@ impl LogFile {
     /// failure, the records count as not written.
     pub(super) fn append(&mut self, records: &[Record], durable: bool) -> Result<(), TaskStoreError> {
         let bytes = encode(records)?;
-        self.file.write_all_at(&bytes, self.size).map_err(io_error(&self.folder, "written"))?;
+        self.file.write_all_at(&bytes, self.size).map_err(io_error(&self.directory, "written"))?;
         if durable {
-            self.file.sync_data().map_err(io_error(&self.folder, "synced"))?;
+            self.file.sync_data().map_err(io_error(&self.directory, "synced"))?;
         }
         self.size += bytes.len() as u64;
         Ok(())
@@ -67,12 +67,12 @@ impl LogFile {
 
     /// Atomically replaces the file with one that holds these records.
     pub(super) fn replace(&mut self, records: &[Record]) -> Result<(), TaskStoreError> {
-        let (path, next) = (self.folder.join("ledger"), self.folder.join("ledger.next"));
+        let (path, next) = (self.directory.join("ledger"), self.directory.join("ledger.next"));
         let file = create(&next, true)?;
         let bytes = [MAGIC.as_slice(), &encode(records)?].concat();
         file.write_all_at(&bytes, 0).and_then(|()| file.sync_all()).map_err(io_error(&next, "written"))?;
         fs::rename(&next, &path).map_err(io_error(&path, "replaced"))?;
-        File::open(&self.folder).and_then(|folder| folder.sync_all()).map_err(io_error(&self.folder, "synced"))?;
+        File::open(&self.directory).and_then(|directory| directory.sync_all()).map_err(io_error(&self.directory, "synced"))?;
         (self.file, self.size) = (file, bytes.len() as u64);
         Ok(())
     }

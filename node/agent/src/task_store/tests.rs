@@ -43,8 +43,8 @@ fn record() -> impl Strategy<Value = Record> {
     ]
 }
 
-fn reopened(folder: &Path) -> (StoreContents, bool) {
-    let opened = TaskStore::open(folder).unwrap();
+fn reopened(directory: &Path) -> (StoreContents, bool) {
+    let opened = TaskStore::open(directory).unwrap();
     (opened.ledger.contents().clone(), opened.damaged.is_some())
 }
 
@@ -52,12 +52,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
     fn what_was_written_is_read_again(batches in prop::collection::vec(prop::collection::vec(record(), 0..4), 0..6)) {
-        let folder = tempfile::tempdir().unwrap();
-        let mut ledger = TaskStore::open(folder.path()).unwrap().ledger;
+        let directory = tempfile::tempdir().unwrap();
+        let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
         for batch in &batches {
             ledger.append(batch, false).unwrap();
         }
-        prop_assert_eq!(reopened(folder.path()), (ledger.contents().clone(), false));
+        prop_assert_eq!(reopened(directory.path()), (ledger.contents().clone(), false));
     }
 }
 
@@ -72,11 +72,11 @@ fn the_task_store_of_each_earlier_version_is_read() {
 
 #[test]
 fn a_tail_torn_at_any_byte_is_dropped_and_nothing_else() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(folder.path()).unwrap().ledger;
+    let directory = tempfile::tempdir().unwrap();
+    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     ledger.append(&[assigned(1)], true).unwrap();
     let before = ledger.contents().clone();
-    let path = folder.path().join("ledger");
+    let path = directory.path().join("ledger");
     let intact = usize::try_from(fs::metadata(&path).unwrap().len()).unwrap();
     ledger.append(&[assigned(2)], true).unwrap();
     let bytes = fs::read(&path).unwrap();
@@ -89,48 +89,48 @@ fn a_tail_torn_at_any_byte_is_dropped_and_nothing_else() {
         }
     }
     fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
-    assert_eq!(reopened(folder.path()), (before, false));
+    assert_eq!(reopened(directory.path()), (before, false));
 }
 
 #[test]
 fn damage_before_intact_records_is_put_aside() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(folder.path()).unwrap().ledger;
+    let directory = tempfile::tempdir().unwrap();
+    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     ledger.append(&[assigned(1), assigned(2), Record::Fence(1, 1)], true).unwrap();
-    let path = folder.path().join("ledger");
+    let path = directory.path().join("ledger");
     let intact = fs::read(&path).unwrap();
     for position in [0, 20, intact.len() / 2] {
         let mut bytes = intact.clone();
         bytes[position] ^= 0x40;
         fs::write(&path, &bytes).unwrap();
-        let (contents, damaged) = reopened(folder.path());
+        let (contents, damaged) = reopened(directory.path());
         assert!(damaged && contents == StoreContents::default(), "a flipped bit at {position} was not detected");
-        assert_eq!(fs::read(folder.path().join("ledger.damaged")).unwrap(), bytes);
+        assert_eq!(fs::read(directory.path().join("ledger.damaged")).unwrap(), bytes);
     }
 }
 
 #[test]
 fn a_long_life_does_not_grow_the_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(folder.path()).unwrap().ledger;
+    let directory = tempfile::tempdir().unwrap();
+    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     let batch: Vec<Record> = (0..50).map(assigned).collect();
     for _ in 0..200 {
         ledger.append(&batch, false).unwrap();
     }
-    assert!(fs::metadata(folder.path().join("ledger")).unwrap().len() < 2 * CHECKPOINT_MIN_BYTES);
-    assert_eq!(reopened(folder.path()).0.tasks.len(), 50);
+    assert!(fs::metadata(directory.path().join("ledger")).unwrap().len() < 2 * CHECKPOINT_MIN_BYTES);
+    assert_eq!(reopened(directory.path()).0.tasks.len(), 50);
 }
 
 #[test]
 fn a_write_that_fails_leaves_an_intact_task_store() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(folder.path()).unwrap().ledger;
+    let directory = tempfile::tempdir().unwrap();
+    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     ledger.append(&[assigned(1)], true).unwrap();
-    let writable = ledger.swap_file(fs::File::open(folder.path().join("ledger")).unwrap()).unwrap();
+    let writable = ledger.swap_file(fs::File::open(directory.path().join("ledger")).unwrap()).unwrap();
     assert!(ledger.append(&[assigned(2)], true).is_err());
     assert_eq!(ledger.contents().tasks.len(), 1, "a failed write must not change the contents");
     ledger.swap_file(writable);
     ledger.append(&[assigned(3)], true).unwrap();
-    let (contents, damaged) = reopened(folder.path());
+    let (contents, damaged) = reopened(directory.path());
     assert_eq!((contents.tasks.keys().map(|task| task.bits()).collect::<Vec<_>>(), damaged), (vec![1, 3], false));
 }

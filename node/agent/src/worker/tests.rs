@@ -43,14 +43,14 @@ struct Running {
 }
 
 impl Running {
-    async fn start(folder: &Path, runtime: &Arc<FakeRuntime>) -> Self {
+    async fn start(directory: &Path, runtime: &Arc<FakeRuntime>) -> Self {
         let reports = Arc::new(ReportQueue::default());
         let worker = Worker::new(WorkerConfig {
             node: NodeId::from_bits(1),
             runtime: Arc::clone(runtime) as Arc<dyn Runtime>,
             clock: Arc::new(SystemClock::default()),
             reports: Arc::clone(&reports),
-            ledger: TaskStore::open(folder).unwrap().ledger,
+            ledger: TaskStore::open(directory).unwrap().ledger,
             boot_id: "boot".to_owned(),
         })
         .await;
@@ -86,9 +86,9 @@ async fn eventually(what: &str, holds: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn a_full_disk_starts_nothing_and_stops_what_it_must() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full([wanted(1, DesiredState::Running)])).await;
     eventually("the first runs", || runtime.running().len() == 1).await;
     let full_disk = OpenOptions::new().read(true).write(true).open("/dev/full").unwrap();
@@ -101,16 +101,16 @@ async fn a_full_disk_starts_nothing_and_stops_what_it_must() {
     worker.ledger.lock().unwrap().swap_file(disk);
     eventually("the second runs once there is space", || runtime.running() == [TaskId::from_bits(2)]).await;
     worker.end().await;
-    let known = TaskStore::open(folder.path()).unwrap().ledger.contents().tasks.clone();
+    let known = TaskStore::open(directory.path()).unwrap().ledger.contents().tasks.clone();
     assert_eq!(known[&TaskId::from_bits(1)].memory.status.state, TaskState::Shutdown);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_assignments_cost_few_writes() {
     const TASKS: u128 = 1000;
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full((0..TASKS).map(|number| wanted(number, DesiredState::Running)))).await;
     eventually("all run", || runtime.running().len() == 1000).await;
     eventually("all statuses are taken", || worker.reports.take(usize::MAX).is_empty()).await;
@@ -122,9 +122,9 @@ async fn a_thousand_assignments_cost_few_writes() {
 
 #[tokio::test]
 async fn tasks_that_wait_for_their_image_hold_back_no_other() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     let slow = |number| {
         let mut assignment = (*wanted(number, DesiredState::Running)).clone();
         let container = ContainerSpec { image: "fake/slow".to_owned(), ..ContainerSpec::default() };
@@ -167,21 +167,21 @@ async fn a_lost_event_is_made_up_for() {
 
 #[tokio::test]
 async fn an_assignment_is_synced_before_its_container_is_created() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
     worker.handle_command(full([wanted(1, DesiredState::Ready)]));
     worker.round().await;
     assert_eq!(worker.ledger.as_ref().unwrap().lock().unwrap().asked.durable, 1);
     assert!(!runtime.has(TaskId::from_bits(1)));
-    assert_eq!(TaskStore::open(folder.path()).unwrap().ledger.contents().tasks.len(), 1);
+    assert_eq!(TaskStore::open(directory.path()).unwrap().ledger.contents().tasks.len(), 1);
 }
 
 #[tokio::test]
 async fn a_write_that_panicked_is_retried_before_any_action() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
     worker.round().await;
     worker.ledger.as_ref().unwrap().lock().unwrap().asked.panics = 1;
     worker.handle_command(full([wanted(1, DesiredState::Running)]));
@@ -190,7 +190,7 @@ async fn a_write_that_panicked_is_retried_before_any_action() {
     // The next round retries the write and the task.
     worker.ready.insert(TaskId::from_bits(1));
     worker.round().await;
-    let known = TaskStore::open(folder.path()).unwrap().ledger.contents().tasks.clone();
+    let known = TaskStore::open(directory.path()).unwrap().ledger.contents().tasks.clone();
     assert!(known.contains_key(&TaskId::from_bits(1)), "the worker acted on an unsaved assignment");
     settle(&mut worker).await;
     assert!(runtime.has(TaskId::from_bits(1)));
@@ -198,9 +198,9 @@ async fn a_write_that_panicked_is_retried_before_any_action() {
 
 #[tokio::test]
 async fn a_removal_that_was_cut_short_goes_on_without_managers() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
     worker.handle_command(full([wanted(1, DesiredState::Running)]));
     settle(&mut worker).await;
     worker.handle_command(full([]));
@@ -208,7 +208,7 @@ async fn a_removal_that_was_cut_short_goes_on_without_managers() {
     worker.round().await;
     drop(worker);
     assert_eq!(runtime.running(), [TaskId::from_bits(1)]);
-    let mut worker = new_worker(TaskStore::open(folder.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
     settle(&mut worker).await;
     assert!(!runtime.has(TaskId::from_bits(1)) && worker.held.is_empty());
 }
@@ -216,16 +216,16 @@ async fn a_removal_that_was_cut_short_goes_on_without_managers() {
 /// Repeatedly starts a worker, sends it assignments and stops it after the given number of
 /// microseconds.
 async fn run_with_restarts(ends_after: &[u16], last: DesiredState) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     for (round, micros) in ends_after.iter().enumerate() {
-        let worker = Running::start(folder.path(), &runtime).await;
+        let worker = Running::start(directory.path(), &runtime).await;
         let desired = if round == 0 { DesiredState::Ready } else { DesiredState::Running };
         worker.send(full((0..5).map(|number| wanted(number, desired)))).await;
         tokio::time::sleep(Duration::from_micros(u64::from(*micros))).await;
         worker.end().await;
     }
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full((0..5).map(|number| wanted(number, DesiredState::Running)))).await;
     eventually("all run", || runtime.running().len() == 5).await;
     for number in 0..5 {

@@ -21,7 +21,7 @@ pub(super) fn is_tar_archive(file: &OwnedFd, what: &Stat) -> bool {
 }
 
 /// Extracts an archive into a directory. Files keep their owners unless `owner` is given.
-pub(super) fn unpack(file: &OwnedFd, folder: &OwnedFd, owner: Option<Owner>) -> io::Result<()> {
-    let (tar, into) = (uncompressed(File::open(path_of(file))?)?, path_of(folder));
+pub(super) fn unpack(file: &OwnedFd, directory: &OwnedFd, owner: Option<Owner>) -> io::Result<()> {
+    let (tar, into) = (uncompressed(File::open(path_of(file))?)?, path_of(directory));
     archive::unpack_into(tar, &into, owner.map(|owner| (owner.uid, owner.gid)), write_quota(&into)?)
 }

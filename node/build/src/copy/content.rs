@@ -94,9 +94,9 @@ impl TreeHasher<'_> {
         let what = fstat(&file)?;
         let name = path.rsplit('/').next().unwrap_or_default();
         if FileType::from_raw_mode(what.st_mode) == FileType::Directory {
-            let folder = openat(&file, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+            let directory = openat(&file, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
             self.listing.add(&Seen { path: b"/", ..Seen::default() });
-            return self.add_directory(folder.as_fd(), b"");
+            return self.add_directory(directory.as_fd(), b"");
         }
         if FileType::from_raw_mode(what.st_mode) != FileType::RegularFile {
             self.add(name.as_bytes(), &what, &[], &[]);
@@ -107,24 +107,24 @@ impl TreeHasher<'_> {
         Ok(())
     }
 
-    fn add_directory(&mut self, folder: BorrowedFd<'_>, above: &[u8]) -> io::Result<()> {
-        for name in names(folder)? {
+    fn add_directory(&mut self, directory: BorrowedFd<'_>, above: &[u8]) -> io::Result<()> {
+        for name in names(directory)? {
             let path = [above, b"/", name.as_bytes()].concat();
             let failed = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", String::from_utf8_lossy(&path)));
-            self.entry(folder, &name, &path).map_err(failed)?;
+            self.entry(directory, &name, &path).map_err(failed)?;
         }
         Ok(())
     }
 
-    fn entry(&mut self, folder: BorrowedFd<'_>, name: &OsStr, path: &[u8]) -> io::Result<()> {
-        let what = statat(folder, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let open = |flags| openat(folder, name, flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+    fn entry(&mut self, directory: BorrowedFd<'_>, name: &OsStr, path: &[u8]) -> io::Result<()> {
+        let what = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let open = |flags| openat(directory, name, flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
         match FileType::from_raw_mode(what.st_mode) {
             FileType::Directory => {
                 self.add(path, &what, &[], &[]);
                 self.add_directory(open(OFlags::DIRECTORY)?.as_fd(), path)?;
             }
-            FileType::Symlink => self.add(path, &what, readlinkat(folder, name, Vec::new())?.as_bytes(), &[]),
+            FileType::Symlink => self.add(path, &what, readlinkat(directory, name, Vec::new())?.as_bytes(), &[]),
             FileType::RegularFile => {
                 let ContentDigest { digest, capability } = self.content(&what, || Ok(open(OFlags::NONBLOCK)?.into()))?;
                 let is_recipe = self.recipe == Some(digest);

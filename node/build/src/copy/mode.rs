@@ -32,23 +32,23 @@ impl ModeChange {
         steps.map(Self::Symbolic).ok_or_else(|| format!("invalid mode {text}: use a form such as 755 or u=rwX,go=rX"))
     }
 
-    pub(super) fn apply(&self, mode: u32, is_folder: bool) -> u32 {
+    pub(super) fn apply(&self, mode: u32, is_directory: bool) -> u32 {
         match self {
             Self::Octal(mode) => *mode,
-            Self::Symbolic(steps) => steps.iter().fold(mode, |mode, step| step.apply(mode, is_folder)),
+            Self::Symbolic(steps) => steps.iter().fold(mode, |mode, step| step.apply(mode, is_directory)),
         }
     }
 }
 
 impl ModeClause {
-    fn apply(&self, mode: u32, is_folder: bool) -> u32 {
+    fn apply(&self, mode: u32, is_directory: bool) -> u32 {
         let is = |who: char| self.who.contains([who, 'a']);
         let all: u32 = [('u', 0o700), ('g', 0o070), ('o', 0o007)].into_iter().filter(|(who, _)| is(*who)).map(|(_, mask)| mask).sum();
         let right = |letter: char| match letter {
             'r' => 0o444 & all,
             'w' => 0o222 & all,
             'x' => 0o111 & all,
-            'X' if is_folder || mode & 0o111 != 0 => 0o111 & all,
+            'X' if is_directory || mode & 0o111 != 0 => 0o111 & all,
             's' => (if is('u') { 0o4000 } else { 0 }) | (if is('g') { 0o2000 } else { 0 }),
             't' => 0o1000,
             _ => 0,
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn modes_are_set_and_changed() {
-        let apply = |text: &str, mode, is_folder| ModeChange::read(text).unwrap().apply(mode, is_folder);
+        let apply = |text: &str, mode, is_directory| ModeChange::read(text).unwrap().apply(mode, is_directory);
         assert_eq!(apply("4755", 0o600, false), 0o4755);
         assert_eq!((apply("u=rwX,go=rX", 0o600, false), apply("u=rwX,go=rX", 0o750, true)), (0o644, 0o755));
         assert_eq!((apply("+x", 0o644, false), apply("go-r,u+s", 0o755, false)), (0o755, 0o4711));

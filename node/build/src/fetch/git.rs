@@ -18,7 +18,7 @@ const PROTOCOLS: &str = "git:http:https:ssh";
 pub(super) struct GitSource {
     url: String,
     reference: Option<String>,
-    folder: String,
+    directory: String,
 }
 
 /// Kills a child's whole process group when dropped.
@@ -39,9 +39,9 @@ impl GitSource {
         let (url, fragment) = source.split_once('#').unwrap_or((source, ""));
         let is_git = ["git://", "ssh://", "git@"].into_iter().any(|begin| url.starts_with(begin));
         let is_web = ["http://", "https://"].into_iter().any(|begin| url.starts_with(begin)) && url.trim_end_matches('/').ends_with(".git");
-        let (reference, folder) = fragment.split_once(':').unwrap_or((fragment, ""));
+        let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
         let reference = Some(reference).filter(|reference| !reference.is_empty()).map(str::to_owned);
-        (is_git || is_web).then(|| Self { url: url.to_owned(), reference, folder: folder.trim_matches('/').to_owned() })
+        (is_git || is_web).then(|| Self { url: url.to_owned(), reference, directory: directory.trim_matches('/').to_owned() })
     }
 
     /// Fetches the repository into a directory. Returns the relative path of the requested
@@ -77,16 +77,16 @@ impl GitSource {
             std::fs::remove_dir_all(place.join(".git")).map_err(failed)?;
         }
         super::set_times_recursively(&place, time).map_err(failed)?;
-        Ok(if self.folder.is_empty() { "repository".to_owned() } else { format!("repository/{}", self.folder) })
+        Ok(if self.directory.is_empty() { "repository".to_owned() } else { format!("repository/{}", self.directory) })
     }
 }
 
 /// Runs git in a directory and returns its output. Prompts are disabled and the host's git
 /// configuration is ignored.
-async fn git(folder: &Path, arguments: &[&str]) -> Result<String, String> {
+async fn git(directory: &Path, arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new("git");
     command.args(["-c", "core.hooksPath=/dev/null", "-c", "http.lowSpeedLimit=1000", "-c", "http.lowSpeedTime=60"]).args(arguments);
-    command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+    command.current_dir(directory).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
     for (name, value) in [
         ("GIT_TERMINAL_PROMPT", "0"),
         ("GIT_CONFIG_NOSYSTEM", "1"),
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn repositories_are_known_by_their_urls() {
-        let source = |text| GitSource::read(text).map(|source| (source.url, source.reference, source.folder));
+        let source = |text| GitSource::read(text).map(|source| (source.url, source.reference, source.directory));
         let text = |text: &str| text.to_owned();
         assert_eq!(source("https://a.example/b.git#v1:docs"), Some((text("https://a.example/b.git"), Some(text("v1")), text("docs"))));
         assert_eq!(source("git@a.example:b#:docs/"), Some((text("git@a.example:b"), None, text("docs"))));

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 pub(crate) struct BuildFixture {
     pub(crate) builder: Builder,
-    pub(crate) folder: TempDir,
+    pub(crate) directory: TempDir,
 }
 
 /// The title of each step, and whether it was cached.
@@ -25,8 +25,8 @@ impl BuildFixture {
     }
 
     pub(crate) async fn with(config: StoreConfig) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let bench = Self { builder: builder(folder.path(), config), folder };
+        let directory = tempfile::tempdir().unwrap();
+        let bench = Self { builder: builder(directory.path(), config), directory };
         let busybox = ["/bin/busybox", "/usr/bin/busybox"].iter().find(|path| Path::new(path).exists()).unwrap();
         fs::create_dir(bench.context()).unwrap();
         fs::copy(busybox, bench.context().join("sh")).unwrap();
@@ -38,13 +38,13 @@ impl BuildFixture {
 
     /// Reopens the store, as after a restart.
     pub(crate) fn reopen(self) -> Self {
-        let Self { builder: before, folder } = self;
+        let Self { builder: before, directory } = self;
         drop(before);
-        Self { builder: builder(folder.path(), StoreConfig::default()), folder }
+        Self { builder: builder(directory.path(), StoreConfig::default()), directory }
     }
 
     pub(crate) fn context(&self) -> PathBuf {
-        self.folder.path().join("context")
+        self.directory.path().join("context")
     }
 
     pub(crate) fn order(&self, recipe: &str) -> BuildRequest {
@@ -76,9 +76,9 @@ impl BuildFixture {
     }
 }
 
-fn builder(folder: &Path, config: StoreConfig) -> Builder {
+fn builder(directory: &Path, config: StoreConfig) -> Builder {
     let shim = ShimCommand { program: std::env::var_os("CLUSTER_BIN").unwrap().into(), args: vec!["shim".into()] };
-    let images = ImageStore::open_with(&folder.join("images"), config).unwrap();
+    let images = ImageStore::open_with(&directory.join("images"), config).unwrap();
     let tag = format!("c{}x{}", std::process::id(), rand::random::<u16>());
     Builder { images, shim, tag, turns: BuildConcurrency::default() }
 }

@@ -61,14 +61,14 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     let cap = 3 * PIECE + PIECE / 2;
     let bench = BuildFixture::with(StoreConfig { cache: Some(cap), ..StoreConfig::default() }).await;
     let images = &bench.builder.images;
-    let (base, folders) = (images.bytes(), || fs::read_dir(bench.folder.path().join("images/layers")).unwrap().count());
-    let (before, step) = (folders(), |number: usize| format!("FROM base\nRUN busybox head -c {PIECE} /dev/urandom >/{number}\n"));
+    let (base, directories) = (images.bytes(), || fs::read_dir(bench.directory.path().join("images/layers")).unwrap().count());
+    let (before, step) = (directories(), |number: usize| format!("FROM base\nRUN busybox head -c {PIECE} /dev/urandom >/{number}\n"));
     for number in 0..6 {
         bench.make(bench.order(&format!("{}RUN exit 1", step(number)))).await.unwrap_err();
         // Keep using the first entry.
         bench.make(bench.order(&format!("{}RUN exit 1", step(0)))).await.unwrap_err();
         let kept = images.bytes() - base;
-        assert!(kept <= cap && folders() - before == usize::try_from(kept / PIECE).unwrap(), "{kept} after {number}");
+        assert!(kept <= cap && directories() - before == usize::try_from(kept / PIECE).unwrap(), "{kept} after {number}");
     }
     assert_eq!(images.bytes() - base, 3 * PIECE);
     for (number, is_kept) in [(0, true), (5, true), (4, true), (1, false)] {
@@ -77,7 +77,7 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
     // Layers used by images are kept beyond the limit. Pruning the images frees all of them.
     assert_eq!(images.bytes() - base, 4 * PIECE);
     assert_eq!(images.prune(false).await.unwrap().freed, 4 * PIECE);
-    assert_eq!((images.bytes(), folders()), (base, before));
+    assert_eq!((images.bytes(), directories()), (base, before));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,7 +157,7 @@ async fn nothing_is_left_of_a_build_that_nobody_waits_for() {
     let (built, ()) = tokio::join!(bench.builder.build(&order, say), listen);
     assert!(matches!(built, Err(BuildError::Canceled)), "{built:?}");
     let bench = bench.reopen();
-    assert_eq!(fs::read_dir(bench.folder.path().join("images/tmp")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(bench.directory.path().join("images/tmp")).unwrap().count(), 0);
     let running = |entry: &Path| fs::read(entry.join("cmdline")).is_ok_and(|line| line.windows(10).any(|part| part == b"sleep\x001000"));
     assert!(!fs::read_dir("/proc").unwrap().any(|entry| running(&entry.unwrap().path())));
 }

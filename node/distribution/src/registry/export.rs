@@ -55,11 +55,11 @@ impl NodeRegistry {
             return self.publish(&[Image { names: vec![to.to_string()], ..image }]).await.map(|()| pushed);
         }
         let media_type = self.collect_blobs(&image).await?.media_type;
-        let depot = Arc::clone(&self.copies.depot);
+        let blob_store = Arc::clone(&self.copies.blob_store);
         let open = Box::new(move |digest: String| -> BoxFuture<'static, io::Result<BlobStream>> {
-            let depot = Arc::clone(&depot);
+            let blob_store = Arc::clone(&blob_store);
             Box::pin(async move {
-                let content = read(&depot, &digest.parse().map_err(io::Error::other)?).await.map_err(io::Error::other)?;
+                let content = read(&blob_store, &digest.parse().map_err(io::Error::other)?).await.map_err(io::Error::other)?;
                 Ok(content.map_err(io::Error::other).boxed())
             })
         });
@@ -88,7 +88,7 @@ impl NodeRegistry {
             );
             for (digest, size) in manifest.parts.into_iter().chain([(manifest.digest, manifest.size)]) {
                 if !written.contains(&digest) {
-                    write_entry(to, &path(&digest.to_string()), size, read(&self.copies.depot, &digest).await?).await?;
+                    write_entry(to, &path(&digest.to_string()), size, read(&self.copies.blob_store, &digest).await?).await?;
                     written.push(digest);
                 }
             }
@@ -104,8 +104,11 @@ impl NodeRegistry {
     }
 }
 
-async fn read(depot: &BlobStore, digest: &Digest) -> Result<impl Stream<Item = Result<Bytes, BlobStoreError>> + Send + use<>, ApiError> {
-    let blob = depot.read(digest).await.map_err(internal)?;
+async fn read(
+    blob_store: &BlobStore,
+    digest: &Digest,
+) -> Result<impl Stream<Item = Result<Bytes, BlobStoreError>> + Send + use<>, ApiError> {
+    let blob = blob_store.read(digest).await.map_err(internal)?;
     let blob = blob.ok_or_else(|| internal(format!("blob {digest} no longer exists")))?;
     let size = blob.size();
     Ok(blob.read(0..size))

@@ -32,18 +32,18 @@ pub(super) async fn run(link: Arc<ManagerConnections>, copies: Arc<Replicator>) 
 }
 
 async fn reconcile(link: &ManagerConnections, copies: &Arc<Replicator>) -> Result<(), ReplicationError> {
-    let content = copies.depot.list_blobs().await?;
+    let content = copies.blob_store.list_blobs().await?;
     let has = content.iter().map(|(digest, _)| digest.to_string()).collect();
-    let is_short = copies.depot.is_disk_low();
+    let is_short = copies.blob_store.is_disk_low();
     let review = ask!(link, None, review_content(pb::ReviewContentRequest { has, is_short }))?;
     let mut gone: BTreeSet<Digest> = review.unneeded.iter().filter_map(|digest| digest.parse().ok()).collect();
     for digest in review.foreign.iter().filter_map(|digest| digest.parse().ok()) {
-        if !copies.depot.is_leased(&digest, now()) && copies.is_fully_replicated(&digest).await {
+        if !copies.blob_store.is_leased(&digest, now()) && copies.is_fully_replicated(&digest).await {
             gone.insert(digest);
         }
     }
-    let depot = Arc::clone(&copies.depot);
-    let collecting = tokio::task::spawn_blocking(move || depot.collect_garbage(|digest| !gone.contains(digest), now()));
+    let blob_store = Arc::clone(&copies.blob_store);
+    let collecting = tokio::task::spawn_blocking(move || blob_store.collect_garbage(|digest| !gone.contains(digest), now()));
     let missing = review.missing.into_iter().filter_map(|blob| Some((blob.digest.parse::<Digest>().ok()?, blob.size)));
     for (digest, size) in missing {
         if !copies.copy(&digest, size).await? {

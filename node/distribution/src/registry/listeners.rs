@@ -70,7 +70,7 @@ async fn serve_at(registry: &Arc<NodeRegistry>, address: IpAddr) {
         }
         .boxed()
     });
-    let with_peers = routes.clone().merge(peers::routes(Arc::clone(&registry.copies.depot), bring, clock()));
+    let with_peers = routes.clone().merge(peers::routes(Arc::clone(&registry.copies.blob_store), bring, clock()));
     let greeting = Arc::new((Arc::clone(registry), routes, with_peers));
     let serve = async |listener| {
         let greeting = Arc::clone(&greeting);
@@ -139,7 +139,7 @@ async fn listen(address: IpAddr) -> TcpListener {
 impl NodeRegistry {
     fn routes(&self, is_here: bool) -> Router {
         let own = ClusterBackend { link: Arc::clone(&self.link), copies: Arc::clone(&self.copies), is_here, believed: Mutex::default() };
-        let registry = Registry::new(Arc::clone(&self.copies.depot), Arc::new(own), clock());
+        let registry = Registry::new(Arc::clone(&self.copies.blob_store), Arc::new(own), clock());
         Arc::new(registry).routes(if is_here { Scheme::HTTP } else { Scheme::HTTPS })
     }
 }

@@ -98,7 +98,7 @@ impl ManagerConnections {
     pub(super) async fn ask<T>(
         &self,
         token: Option<&AccessToken>,
-        patience: Duration,
+        timeout: Duration,
         call: impl Fn(Client) -> BoxFuture<'static, Result<Response<T>, Status>> + Send + Sync,
     ) -> Result<T, ApiError> {
         let place = self
@@ -109,8 +109,8 @@ impl ManagerConnections {
         let mut silent = Vec::new();
         for address in place.managers() {
             let client = ImagesClient::with_interceptor(self.channel(&place, &address, token.is_some())?, shown.clone());
-            let answer = tokio::time::timeout(patience, call(client)).await;
-            match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {} s", patience.as_secs())))) {
+            let answer = tokio::time::timeout(timeout, call(client)).await;
+            match answer.unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {} s", timeout.as_secs())))) {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => {
                     let error = ApiError::from(&status);
@@ -152,13 +152,13 @@ macro_rules! ask {
     ($link:expr, $token:expr, $method:ident($request:expr)) => {
         $crate::registry::managers::ask!($link, $token, $method($request), within $crate::registry::managers::REQUEST_TIMEOUT)
     };
-    ($link:expr, $token:expr, $method:ident($request:expr), within $patience:expr) => {{
+    ($link:expr, $token:expr, $method:ident($request:expr), within $timeout:expr) => {{
         let request = $request;
         let call = move |mut client: $crate::registry::managers::Client| -> futures::future::BoxFuture<'static, _> {
             let request = request.clone();
             Box::pin(async move { client.$method(request).await })
         };
-        $link.ask($token, $patience, call).await
+        $link.ask($token, $timeout, call).await
     }};
 }
 pub(super) use ask;

@@ -118,12 +118,12 @@ impl NodeRegistry {
     /// Ensures that a blob is in the blob store, taking it from the image store, another node or
     /// its original registry.
     async fn ensure_blob(&self, image: &Image, digest: &Digest, size: u64) -> Result<(), ApiError> {
-        let depot = &self.copies.depot;
-        if depot.lease(digest, "", now()).await.map_err(internal)? {
+        let blob_store = &self.copies.blob_store;
+        if blob_store.lease(digest, "", now()).await.map_err(internal)? {
             return Ok(());
         }
         if let Some(part) = self.images.local_blob(&image.digest, &digest.to_string()) {
-            return depot.receive(digest, size, stream_blob(part), now()).await.map_err(internal);
+            return blob_store.receive(digest, size, stream_blob(part), now()).await.map_err(internal);
         }
         if self.copies.fetch(digest, size).await.map_err(internal)? {
             return Ok(());
@@ -133,7 +133,7 @@ impl NodeRegistry {
             let why = format!("a compressed base layer of {} is no longer available ({error})", image.names.join(", "));
             ApiError::new(ApiErrorKind::Precondition, cluster_api::status::code::IMAGE, why).hint("import or pull the base image again")
         })?;
-        depot.receive(digest, size, again, now()).await.map_err(internal)
+        blob_store.receive(digest, size, again, now()).await.map_err(internal)
     }
 }
 

@@ -55,7 +55,7 @@ impl NodeRegistry {
         let manifest = Manifest::from_bytes(&bytes)?;
         let content = futures::stream::iter([Ok::<_, String>(Bytes::from(bytes))]);
         let keep = async {
-            self.copies.depot.receive(&manifest.digest, manifest.size, content, now()).await?;
+            self.copies.blob_store.receive(&manifest.digest, manifest.size, content, now()).await?;
             self.copies.replicate(std::slice::from_ref(&manifest.digest)).await
         };
         if let Ok(Err(error)) = tokio::time::timeout(REPLICATION_TIMEOUT, keep).await {

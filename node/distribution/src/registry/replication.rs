@@ -33,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Transfers blobs between this node's blob store and other nodes.
 pub(super) struct Replicator {
-    pub(super) depot: Arc<BlobStore>,
+    pub(super) blob_store: Arc<BlobStore>,
     pub(super) link: Arc<ManagerConnections>,
     pub(super) images: ImageStore,
     others: Mutex<Option<Arc<PeerSet>>>,
@@ -75,8 +75,8 @@ pub(super) enum ReplicationError {
 }
 
 impl Replicator {
-    pub(super) fn new(depot: Arc<BlobStore>, link: Arc<ManagerConnections>, images: ImageStore) -> Self {
-        Self { depot, link, images, others: Mutex::default(), sought: std::sync::Mutex::default() }
+    pub(super) fn new(blob_store: Arc<BlobStore>, link: Arc<ManagerConnections>, images: ImageStore) -> Self {
+        Self { blob_store, link, images, others: Mutex::default(), sought: std::sync::Mutex::default() }
     }
 
     /// Returns whether the managers list `node` as a cluster node that stores blobs.
@@ -92,16 +92,16 @@ impl Replicator {
     pub(super) async fn fetch(&self, digest: &Digest, size: u64) -> Result<bool, ReplicationError> {
         let turn = self.fetch_lock(digest);
         let _turn = turn.lock().await;
-        if self.depot.read(digest).await?.is_some() {
+        if self.blob_store.read(digest).await?.is_some() {
             return Ok(true);
         }
         // Check for disk space before starting. Otherwise other nodes would stream from this
         // download and see it fail on every attempt.
-        if !self.depot.has_space(size) {
+        if !self.blob_store.has_space(size) {
             return Err(BlobStoreError::Full.into());
         }
         let Some(stream) = self.locate(digest, size).await? else { return Ok(false) };
-        self.depot.receive_in_background(digest, size, stream, now()).await?;
+        self.blob_store.receive_in_background(digest, size, stream, now()).await?;
         Ok(true)
     }
 
@@ -111,7 +111,7 @@ impl Replicator {
         if is_coming {
             // The stream is empty because `receive` only waits for the download that is already in
             // progress.
-            self.depot.receive(digest, size, stream::empty::<Result<Bytes, String>>(), now()).await?;
+            self.blob_store.receive(digest, size, stream::empty::<Result<Bytes, String>>(), now()).await?;
         }
         Ok(is_coming)
     }
@@ -174,7 +174,7 @@ impl Replicator {
         if client::has_complete_blob(&others.client, peer, digest).await {
             return Ok(());
         }
-        let blob = self.depot.read(digest).await.map_err(|error| error.to_string())?;
+        let blob = self.blob_store.read(digest).await.map_err(|error| error.to_string())?;
         let blob = blob.ok_or_else(|| format!("blob {digest} no longer exists"))?;
         client::write(&others.client, peer, digest, blob).await.map_err(|error| error.to_string())
     }
@@ -208,7 +208,7 @@ impl Replicator {
             (asked, before) => {
                 let asked = asked?;
                 let addresses = addresses(&asked);
-                let managers = asked.keepers.iter().filter(|keeper| keeper.is_manager).filter_map(|keeper| keeper.node.parse().ok());
+                let managers = asked.keepers.iter().filter(|holder| holder.is_manager).filter_map(|holder| holder.node.parse().ok());
                 let managers = managers.collect();
                 let client = match before.filter(|before| before.addresses == addresses) {
                     Some(before) => before.client.clone(),
@@ -251,7 +251,7 @@ impl PeerSet {
 }
 
 fn addresses(answer: &pb::ListKeepersResponse) -> BTreeMap<NodeId, SocketAddr> {
-    answer.keepers.iter().filter_map(|keeper| Some((keeper.node.parse().ok()?, keeper.address.parse().ok()?))).collect()
+    answer.keepers.iter().filter_map(|holder| Some((holder.node.parse().ok()?, holder.address.parse().ok()?))).collect()
 }
 
 /// Creates an HTTP client that addresses each node by its ID, which is the name in the node's

@@ -14,7 +14,7 @@ use crate::wire::{ApiError, ApiResult, Call, DetachKeys, reply};
 
 pub(super) async fn attach(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
-    let spec = &container.wish.spec.container;
+    let spec = &container.desired.spec.container;
     let wanted = AttachOptions {
         has_terminal: spec.tty,
         input: call.flag("stdin") && spec.interactive,

@@ -21,19 +21,19 @@ use crate::wire::{ApiError, ApiResult, Call, go, reply};
 pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.param("platform")).await?;
-    let CreateRequest { mut wish, host, mut warnings } = create_request::parse(&body, call.param("name"), &image)?;
+    let CreateRequest { mut desired, host, mut warnings } = create_request::parse(&body, call.param("name"), &image)?;
     // The Docker CLI interprets any 404 as a missing image, so report other missing objects as 400.
     let not_of_image = |fault: ApiError| if fault.status == StatusCode::NOT_FOUND { ApiError::bad_request(fault.message) } else { fault };
-    connect(engine, &body, &host, &mut wish).await.map_err(not_of_image)?;
-    mount_volumes_from(plain, &host, &mut wish).await.map_err(not_of_image)?;
-    create_request::add_anonymous(&mut wish)?;
-    prepare_bind_sources(&host, &wish)?;
+    connect(engine, &body, &host, &mut desired).await.map_err(not_of_image)?;
+    mount_volumes_from(plain, &host, &mut desired).await.map_err(not_of_image)?;
+    create_request::add_anonymous(&mut desired)?;
+    prepare_bind_sources(&host, &desired)?;
     let settings = endpoints_config(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
     warnings.extend(settings.flat_map(endpoint::ignored_options).map(|key| format!("{key} is not supported and was ignored.")));
-    if wish.spec.network != NetworkMode::Default && !std::mem::take(&mut wish.ports).is_empty() {
+    if desired.spec.network != NetworkMode::Default && !std::mem::take(&mut desired.ports).is_empty() {
         warnings.push(format!("Published ports are discarded when using {} network mode", host.network_mode));
     }
-    reply::created(&json!({ "Id": plain.create(wish).await?.id, "Warnings": warnings }))
+    reply::created(&json!({ "Id": plain.create(desired).await?.id, "Warnings": warnings }))
 }
 
 pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
@@ -42,9 +42,9 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     body.retain(|key, value| go::is_set(if key == "RestartPolicy" { &value["Name"] } else { value }));
     let body = Value::Object(body);
     let (resources, warnings) = (go::read::<Resources>(&body)?, create_request::check_unsupported(&body)?);
-    let change = |wish: &mut StandaloneSpec| {
-        wish.given["HostConfig"] = go::overlaid(wish.given["HostConfig"].take(), &body);
-        resources.apply(wish).map_err(|fault| fault.message)
+    let change = |desired: &mut StandaloneSpec| {
+        desired.given["HostConfig"] = go::overlaid(desired.given["HostConfig"].take(), &body);
+        resources.apply(desired).map_err(|fault| fault.message)
     };
     plain.update(&container, change).await?;
     reply::json(&json!({ "Warnings": warnings }))
@@ -70,24 +70,24 @@ fn endpoints_config(body: &Value) -> &Value {
     go::field(go::field(body, "NetworkingConfig"), "EndpointsConfig")
 }
 
-async fn connect(engine: &Engine, body: &Value, host: &HostConfig, wish: &mut StandaloneSpec) -> Result<(), ApiError> {
-    let mode = if wish.given["Config"]["NetworkDisabled"] == true { "none" } else { host.network_mode.as_str() };
-    wish.spec.network = match (mode, mode.strip_prefix("container:")) {
+async fn connect(engine: &Engine, body: &Value, host: &HostConfig, desired: &mut StandaloneSpec) -> Result<(), ApiError> {
+    let mode = if desired.given["Config"]["NetworkDisabled"] == true { "none" } else { host.network_mode.as_str() };
+    desired.spec.network = match (mode, mode.strip_prefix("container:")) {
         ("host", _) => NetworkMode::Host,
         ("none", _) => NetworkMode::None,
         (_, Some(other)) => {
             let other = engine.standalone()?.find(other).await?;
-            wish.spec.container.hostname.clone_from(&other.wish.spec.container.hostname);
+            desired.spec.container.hostname.clone_from(&other.desired.spec.container.hostname);
             // If the other container has no network namespace of its own, there is nothing to
             // share, so copy its network mode instead.
-            if other.wish.spec.network == NetworkMode::Default {
+            if other.desired.spec.network == NetworkMode::Default {
                 NetworkMode::Service(other.id.clone())
             } else {
-                other.wish.spec.network.clone()
+                other.desired.spec.network.clone()
             }
         }
         (_, None) => {
-            wish.endpoints = endpoints(engine, endpoints_config(body), host).await?;
+            desired.endpoints = endpoints(engine, endpoints_config(body), host).await?;
             NetworkMode::Default
         }
     };
@@ -112,11 +112,11 @@ async fn endpoints(engine: &Engine, given: &Value, host: &HostConfig) -> Result<
 }
 
 /// Applies `--volumes-from NAME[:ro]`.
-async fn mount_volumes_from(plain: &StandaloneEngine, host: &HostConfig, wish: &mut StandaloneSpec) -> Result<(), ApiError> {
+async fn mount_volumes_from(plain: &StandaloneEngine, host: &HostConfig, desired: &mut StandaloneSpec) -> Result<(), ApiError> {
     for text in &host.volumes_from {
         let (name, mode) = text.split_once(':').unwrap_or((text, ""));
-        let (other, mounts) = (plain.find(name).await?, &mut wish.spec.container.mounts);
-        for mount in other.wish.spec.container.mounts.iter().filter(|mount| !matches!(mount.kind, MountKind::Tmpfs { .. })) {
+        let (other, mounts) = (plain.find(name).await?, &mut desired.spec.container.mounts);
+        for mount in other.desired.spec.container.mounts.iter().filter(|mount| !matches!(mount.kind, MountKind::Tmpfs { .. })) {
             if mounts.iter().all(|own| own.target != mount.target) {
                 mounts.push(Mount { read_only: mount.read_only || mode == "ro", ..mount.clone() });
             }
@@ -127,11 +127,11 @@ async fn mount_volumes_from(plain: &StandaloneEngine, host: &HostConfig, wish: &
 
 /// Checks that bind mount sources exist. `-v` creates a missing directory; `--mount` only does so
 /// with `CreateMountpoint`.
-fn prepare_bind_sources(host: &HostConfig, wish: &StandaloneSpec) -> Result<(), ApiError> {
-    let given = wish.given["HostConfig"]["Mounts"].as_array().into_iter().flatten();
+fn prepare_bind_sources(host: &HostConfig, desired: &StandaloneSpec) -> Result<(), ApiError> {
+    let given = desired.given["HostConfig"]["Mounts"].as_array().into_iter().flatten();
     let told = given.filter(|mount| mount["BindOptions"]["CreateMountpoint"] == true).filter_map(|mount| mount["Source"].as_str());
     let made: Vec<&str> = host.binds.iter().filter_map(|bind| bind.split(':').next()).chain(told).collect();
-    for mount in &wish.spec.container.mounts {
+    for mount in &desired.spec.container.mounts {
         let MountKind::Bind { source } = &mount.kind else { continue };
         match (Path::new(source).exists() || cluster_runtime::is_docker_socket(source), made.contains(&source.as_str())) {
             (true, _) => {}

@@ -22,7 +22,7 @@ use config::Config;
 /// A parsed request. It does not include networks or `--volumes-from` mounts, because the caller
 /// must look those up by name.
 pub(super) struct CreateRequest {
-    pub(super) wish: StandaloneSpec,
+    pub(super) desired: StandaloneSpec,
     pub(super) host: HostConfig,
     pub(super) warnings: Vec<String>,
 }
@@ -32,7 +32,7 @@ pub(super) fn parse(body: &Value, name: &str, image: &Image) -> Result<CreateReq
     let given = go::field(body, "HostConfig");
     let (config, host) = (go::read::<Config>(body)?.merge_image(&image.config)?, go::read::<HostConfig>(given)?);
     let mut warnings = check_unsupported(given)?;
-    let mut wish = StandaloneSpec {
+    let mut desired = StandaloneSpec {
         name: name.trim_start_matches('/').to_owned(),
         image: config.image.clone(),
         image_id: image.id.clone(),
@@ -41,11 +41,11 @@ pub(super) fn parse(body: &Value, name: &str, image: &Image) -> Result<CreateReq
         input_once: config.stdin_once,
         ..StandaloneSpec::default()
     };
-    host.apply(&mut wish, &mut warnings)?;
-    mounts::add(&host, &mut wish, &mut warnings)?;
-    go::read::<Resources>(given)?.apply(&mut wish)?;
-    wish.given = json!({ "Config": config, "HostConfig": given });
-    Ok(CreateRequest { wish, host, warnings })
+    host.apply(&mut desired, &mut warnings)?;
+    mounts::add(&host, &mut desired, &mut warnings)?;
+    go::read::<Resources>(given)?.apply(&mut desired)?;
+    desired.given = json!({ "Config": config, "HostConfig": given });
+    Ok(CreateRequest { desired, host, warnings })
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     if asked.cmd.0.is_empty() {
         return Err(ApiError::bad_request("No exec command specified"));
     }
-    if asked.privileged && !container.wish.spec.container.isolation.privileged {
+    if asked.privileged && !container.desired.spec.container.isolation.privileged {
         return Err(ApiError::not_implemented("a privileged exec requires a privileged container; run the container with --privileged"));
     }
     let [rows, columns] = asked.console_size.unwrap_or_default();

@@ -17,8 +17,8 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
     let line = command_line(&container);
     let mut shown = json!({
-        "Id": container.id, "Name": format!("/{}", container.wish.name), "Created": go::time(container.created_ns),
-        "Path": line.first(), "Args": line.get(1..), "Image": container.wish.image_id, "State": state(&container.state),
+        "Id": container.id, "Name": format!("/{}", container.desired.name), "Created": go::time(container.created_ns),
+        "Path": line.first(), "Args": line.get(1..), "Image": container.desired.image_id, "State": state(&container.state),
         "RestartCount": container.state.restarts, "Driver": "overlay2", "GraphDriver": { "Name": "overlay2", "Data": {} }, "Platform": "linux",
         "ResolvConfPath": "", "HostnamePath": "", "HostsPath": "", "LogPath": "", "MountLabel": "", "ProcessLabel": "", "AppArmorProfile": "",
         "ExecIDs": engine.state::<Execs>().running_in(&container.id), "Mounts": mounts(plain, &container),
@@ -31,7 +31,7 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
 }
 
 pub(super) fn command_line(container: &Container) -> Vec<&str> {
-    let spec = &container.wish.spec.container;
+    let spec = &container.desired.spec.container;
     spec.command.iter().flatten().chain(&spec.args).map(String::as_str).collect()
 }
 
@@ -55,12 +55,12 @@ fn health(health: &Health) -> Value {
 /// Returns the `Config` section. Values from the original create request take precedence. A task's
 /// container has no such request, so its values come from its spec.
 fn config(container: &Container) -> Value {
-    let (spec, given) = (&container.wish.spec.container, &container.wish.given["Config"]);
+    let (spec, given) = (&container.desired.spec.container, &container.desired.given["Config"]);
     let words = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
     let own = json!({
         "Domainname": "", "User": spec.user.as_deref().unwrap_or_default(), "AttachStdin": false, "AttachStdout": false, "AttachStderr": false,
         "Tty": spec.tty, "OpenStdin": spec.interactive, "StdinOnce": false, "Env": spec.env, "Cmd": words(&spec.args),
-        "Entrypoint": words(spec.command.as_deref().unwrap_or_default()), "Image": container.wish.image, "Volumes": null,
+        "Entrypoint": words(spec.command.as_deref().unwrap_or_default()), "Image": container.desired.image, "Volumes": null,
         "WorkingDir": spec.dir.as_deref().unwrap_or_default(), "OnBuild": null, "Labels": spec.labels,
     });
     let mut config = go::overlaid(own, given);
@@ -69,21 +69,21 @@ fn config(container: &Container) -> Value {
 }
 
 fn host_config(container: &Container) -> Value {
-    let (wish, spec) = (&container.wish, &container.wish.spec.container);
+    let (desired, spec) = (&container.desired, &container.desired.spec.container);
     let usual = json!({
         "Binds": null, "PortBindings": {}, "AutoRemove": false, "VolumesFrom": null, "CapAdd": null, "CapDrop": null, "Dns": null, "DnsOptions": null,
         "DnsSearch": null, "ExtraHosts": null, "GroupAdd": null, "Links": null, "OomScoreAdj": 0, "PidMode": "", "UTSMode": "", "UsernsMode": "",
         "Privileged": spec.isolation.privileged, "PublishAllPorts": false, "ReadonlyRootfs": spec.read_only, "SecurityOpt": null, "CpuShares": 0,
-        "Memory": wish.spec.limits.memory, "NanoCpus": 0, "CpuPeriod": 0, "CpuQuota": 0, "CpusetCpus": "", "Devices": null, "MemoryReservation": 0,
+        "Memory": desired.spec.limits.memory, "NanoCpus": 0, "CpuPeriod": 0, "CpuQuota": 0, "CpusetCpus": "", "Devices": null, "MemoryReservation": 0,
         "PidsLimit": null, "Ulimits": null,
     });
-    let mut host = go::overlaid(usual, &wish.given["HostConfig"]);
+    let mut host = go::overlaid(usual, &desired.given["HostConfig"]);
     for (key, usual) in [("ShmSize", json!(64 << 20)), ("IpcMode", json!("private")), ("Runtime", json!("runc"))] {
         if !go::is_set(&host[key]) {
             host[key] = usual;
         }
     }
-    let (name, most) = match wish.restart {
+    let (name, most) = match desired.restart {
         RestartPolicy::No => ("no", 0),
         RestartPolicy::OnFailure(most) => ("on-failure", most),
         RestartPolicy::UnlessStopped => ("unless-stopped", 0),
@@ -93,13 +93,13 @@ fn host_config(container: &Container) -> Value {
         json!({ "Type": spec.logging.driver.as_str(), "Config": host["LogConfig"]["Config"].as_object().cloned().unwrap_or_default() });
     let own = json!({
         "NetworkMode": network_mode(container), "RestartPolicy": { "Name": name, "MaximumRetryCount": most }, "LogConfig": log,
-        "MemorySwap": wish.standalone.memory_and_swap,
+        "MemorySwap": desired.standalone.memory_and_swap,
     });
     go::overlaid(host, &own)
 }
 
 pub(super) fn network_mode(container: &Container) -> String {
-    match (&container.wish.spec.network, container.wish.given["HostConfig"]["NetworkMode"].as_str()) {
+    match (&container.desired.spec.network, container.desired.given["HostConfig"]["NetworkMode"].as_str()) {
         (NetworkMode::Service(other), _) => format!("container:{other}"),
         (NetworkMode::Host, _) => "host".to_owned(),
         (NetworkMode::None, _) => "none".to_owned(),
@@ -109,16 +109,16 @@ pub(super) fn network_mode(container: &Container) -> String {
 }
 
 pub(super) fn mounts(plain: &StandaloneEngine, container: &Container) -> Vec<Value> {
-    let shown = container.wish.spec.container.mounts.iter().filter_map(|mount| {
+    let shown = container.desired.spec.container.mounts.iter().filter_map(|mount| {
         let what = match &mount.kind {
             MountKind::Bind { source } => json!({ "Type": "bind", "Source": source, "Propagation": "rprivate" }),
             MountKind::Volume(volume) => {
                 json!({ "Type": "volume", "Name": volume.name, "Source": plain.volume_path(&volume.name).to_str(), "Driver": "local", "Propagation": "" })
             }
-            MountKind::Tmpfs { .. } if container.wish.given["HostConfig"]["Tmpfs"].get(&mount.target).is_some() => return None,
+            MountKind::Tmpfs { .. } if container.desired.given["HostConfig"]["Tmpfs"].get(&mount.target).is_some() => return None,
             MountKind::Tmpfs { .. } => json!({ "Type": "tmpfs", "Source": "", "Propagation": "" }),
         };
-        let mut binds = container.wish.given["HostConfig"]["Binds"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let mut binds = container.desired.given["HostConfig"]["Binds"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let mode = binds.find_map(|bind| bind.split_once(&format!(":{}:", mount.target))).map_or("", |(_, mode)| mode);
         Some(go::overlaid(what, &json!({ "Destination": mount.target, "Mode": mode, "RW": !mount.read_only })))
     });
@@ -129,7 +129,7 @@ pub(super) fn mounts(plain: &StandaloneEngine, container: &Container) -> Vec<Val
 /// that is not running.
 pub(super) fn ports(container: &Container) -> Vec<(String, Vec<&PublishedPort>)> {
     let key = |port: &PublishedPort| format!("{}/{}", port.target, port.protocol.as_str());
-    let exposed = container.wish.given["Config"]["ExposedPorts"].as_object().into_iter().flat_map(Map::keys).cloned();
+    let exposed = container.desired.given["Config"]["ExposedPorts"].as_object().into_iter().flat_map(Map::keys).cloned();
     let keys: std::collections::BTreeSet<String> = exposed.chain(container.state.ports.iter().map(key)).collect();
     let with = |inside: String| (container.state.ports.iter().filter(|port| key(port) == inside).collect(), inside);
     keys.into_iter().filter(|_| !container.state.addresses.is_empty()).map(with).map(|(open, inside)| (inside, open)).collect()

@@ -78,8 +78,8 @@ impl ContainerFilter {
     }
 
     fn matches(&self, plain: &StandaloneEngine, container: &Container) -> bool {
-        let (filters, wish, state) = (&self.filters, &container.wish, &container.state);
-        let is_named = |name: &Regex| name.is_match(&wish.name) || name.is_match(&format!("/{}", wish.name));
+        let (filters, desired, state) = (&self.filters, &container.desired, &container.state);
+        let is_named = |name: &Regex| name.is_match(&desired.name) || name.is_match(&format!("/{}", desired.name));
         let is_port = |wanted: &str, port: &str| port == wanted || port.strip_suffix("/tcp") == Some(wanted);
         let is_network = |wanted: &str| {
             endpoint::all(plain, container)
@@ -96,7 +96,8 @@ impl ContainerFilter {
             && filters.allows("health", |word| word == state.health.as_ref().map_or("none", |health| health.as_str()))
             && filters.allows("ancestor", |image| uses_image(plain, container, image))
             && filters.allows("network", is_network)
-            && filters.allows("volume", |name| container.uses(name) || wish.spec.container.mounts.iter().any(|mount| mount.target == name))
+            && filters
+                .allows("volume", |name| container.uses(name) || desired.spec.container.mounts.iter().any(|mount| mount.target == name))
             && filters.allows("expose", |port| ports(container).iter().any(|(inside, _)| is_port(port, inside)))
             && filters.allows("publish", |port| {
                 state.ports.iter().any(|open| is_port(port, &format!("{}/{}", open.published, open.protocol.as_str())))
@@ -105,8 +106,8 @@ impl ContainerFilter {
 }
 
 fn uses_image(plain: &StandaloneEngine, container: &Container, image: &str) -> bool {
-    let is_named = image.parse::<ImageRef>().is_ok_and(|named| container.wish.image.parse() == Ok(named));
-    is_named || plain.image(image).is_some_and(|image| image.id == container.wish.image_id)
+    let is_named = image.parse::<ImageRef>().is_ok_and(|named| container.desired.image.parse() == Ok(named));
+    is_named || plain.image(image).is_some_and(|image| image.id == container.desired.image_id)
 }
 
 /// Formats containers as list items.
@@ -123,7 +124,7 @@ fn item(plain: &StandaloneEngine, container: &Container) -> Value {
     let quoted = |word: &&str| if word.contains(' ') { format!("'{word}'") } else { (*word).to_owned() };
     let command: Vec<String> = command_line(container).iter().map(quoted).collect();
     json!({
-        "Id": container.id, "Names": [format!("/{}", container.wish.name)], "Image": container.wish.image, "ImageID": container.wish.image_id,
+        "Id": container.id, "Names": [format!("/{}", container.desired.name)], "Image": container.desired.image, "ImageID": container.desired.image_id,
         "Command": command.join(" "), "Created": container.created_ns / 1_000_000_000, "Ports": port_items(container), "Labels": container.labels(),
         "State": container.state.phase.as_str(), "Status": status(&container.state, now_ns()), "HostConfig": { "NetworkMode": network_mode(container) },
         "NetworkSettings": { "Networks": endpoint::all(plain, container) }, "Mounts": mounts(plain, container),
@@ -144,13 +145,13 @@ fn port_items(container: &Container) -> Vec<Value> {
 
 pub(super) async fn sizes(plain: &StandaloneEngine, container: &Container) -> Value {
     let (written, image) =
-        (writable_layer_size(plain, container).await, plain.image(&container.wish.image_id).map_or(0, |image| image.size));
+        (writable_layer_size(plain, container).await, plain.image(&container.desired.image_id).map_or(0, |image| image.size));
     json!({ "SizeRw": written, "SizeRootFs": written + image })
 }
 
 async fn writable_layer_size(plain: &StandaloneEngine, container: &Container) -> u64 {
-    let folder = plain.runtime().upper_dir(container.task);
-    tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&folder, Instant::now() + SIZE_SCAN_TIMEOUT).bytes)
+    let directory = plain.runtime().upper_dir(container.task);
+    tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&directory, Instant::now() + SIZE_SCAN_TIMEOUT).bytes)
         .await
         .unwrap_or_default()
 }

@@ -21,7 +21,7 @@ const MAX_BATCH_LINES: usize = 16;
 
 pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
-    let spec = &container.wish.spec.container;
+    let spec = &container.desired.spec.container;
     let wanted = AttachOptions { has_terminal: spec.tty, input: false, output: call.flag("stdout"), errors: call.flag("stderr") };
     if !wanted.output && !wanted.errors {
         return Err(ApiError::bad_request("Bad parameters: you must choose at least one stream"));

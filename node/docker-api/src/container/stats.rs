@@ -48,10 +48,10 @@ async fn read(plain: &StandaloneEngine, container: &Container) -> Reading {
 /// reported.
 fn sample(container: &Container, (at_ns, now): Reading, (before_ns, before): Reading, machine: HostResources) -> Value {
     let cpu = |counters: Counters| json!({ "cpu_usage": { "total_usage": counters.cpu_ns }, "system_cpu_usage": counters.at_ns.saturating_mul(machine.cpus), "online_cpus": machine.cpus });
-    let limit = Some(container.wish.spec.limits.memory).filter(|limit| *limit > 0).unwrap_or(machine.memory);
+    let limit = Some(container.desired.spec.limits.memory).filter(|limit| *limit > 0).unwrap_or(machine.memory);
     let disk = [("read", now.read), ("write", now.written)].map(|(op, value)| json!({ "major": 0, "minor": 0, "op": op, "value": value }));
     json!({
-        "id": container.id, "name": format!("/{}", container.wish.name), "read": go::time(at_ns), "preread": go::time(before_ns),
+        "id": container.id, "name": format!("/{}", container.desired.name), "read": go::time(at_ns), "preread": go::time(before_ns),
         "os_type": "linux", "cpu_stats": cpu(now), "precpu_stats": cpu(before), "pids_stats": { "current": now.processes },
         "memory_stats": { "usage": now.memory, "limit": if at_ns > 0 { limit } else { 0 }, "stats": {} },
         "networks": { "eth0": { "rx_bytes": now.received, "tx_bytes": now.sent } }, "blkio_stats": { "io_service_bytes_recursive": disk },

@@ -61,12 +61,12 @@ impl Progress {
     }
 }
 
-/// Runs a build in the daemon, with `folder` as the context. Dropping the future cancels the build.
-pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, progress: &Progress) -> Result<pb::Image, ApiError> {
+/// Runs a build in the daemon, with `directory` as the context. Dropping the future cancels the build.
+pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, directory: &Path, progress: &Progress) -> Result<pb::Image, ApiError> {
     let names = order.names.iter().map(|name| parse_reference(name)).collect::<Result<Vec<_>, _>>()?;
-    let mark = cluster_archive::directory_fingerprint(folder).map_err(ApiError::internal)?;
+    let mark = cluster_archive::directory_fingerprint(directory).map_err(ApiError::internal)?;
     // Clear `pull`, because `BuildDependencies::resolve` has already pulled the images.
-    let order = pb::BuildOrder { folder: folder.to_string_lossy().into_owned(), mark, pull: false, ..order };
+    let order = pb::BuildOrder { folder: directory.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);
     let mut said = engine.local()?.build_image(asked).await?.into_inner();
     while let Some(event) = said.message().await? {
@@ -84,13 +84,13 @@ pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, folder: &Path, p
 
 /// Reads a text file, such as a Dockerfile, from the build context. Returns `None` if it does not
 /// exist. Symlinks that point outside the context are rejected.
-pub(super) fn read_context_file(folder: &Path, name: &str) -> Result<Option<String>, ApiError> {
+pub(super) fn read_context_file(directory: &Path, name: &str) -> Result<Option<String>, ApiError> {
     let unread = |error: io::Error| ApiError::bad_request(format!("cannot read {name}: {error}"));
-    let path = match fs::canonicalize(folder.join(name.trim_start_matches('/'))) {
+    let path = match fs::canonicalize(directory.join(name.trim_start_matches('/'))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         path => path.map_err(unread)?,
     };
-    if !path.starts_with(fs::canonicalize(folder).map_err(unread)?) || !path.is_file() {
+    if !path.starts_with(fs::canonicalize(directory).map_err(unread)?) || !path.is_file() {
         return Err(ApiError::bad_request(format!("{name} is not a regular file within the build context")));
     }
     let mut bytes = Vec::new();
@@ -128,11 +128,11 @@ mod tests {
 
     #[test]
     fn no_dockerfile_is_read_outside_of_the_files() {
-        let (folder, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
-        fs::write(folder.path().join("real"), "FROM a").unwrap();
-        std::os::unix::fs::symlink("real", folder.path().join("near")).unwrap();
-        std::os::unix::fs::symlink(outside.path(), folder.path().join("far")).unwrap();
-        assert_eq!(["near", "none"].map(|name| read_context_file(folder.path(), name)), [Ok(Some("FROM a".to_owned())), Ok(None)]);
-        assert!(["far", "..", "."].iter().all(|name| read_context_file(folder.path(), name).is_err()));
+        let (directory, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        fs::write(directory.path().join("real"), "FROM a").unwrap();
+        std::os::unix::fs::symlink("real", directory.path().join("near")).unwrap();
+        std::os::unix::fs::symlink(outside.path(), directory.path().join("far")).unwrap();
+        assert_eq!(["near", "none"].map(|name| read_context_file(directory.path(), name)), [Ok(Some("FROM a".to_owned())), Ok(None)]);
+        assert!(["far", "..", "."].iter().all(|name| read_context_file(directory.path(), name).is_err()));
     }
 }

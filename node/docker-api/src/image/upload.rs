@@ -42,7 +42,7 @@ pub(super) async fn read_blocking<T: Send + 'static>(
 
 /// The unpacked files of a tar. They are deleted when this value is dropped.
 pub(super) struct UnpackedUpload {
-    folder: std::path::PathBuf,
+    directory: std::path::PathBuf,
     workshop: Option<TempDir>,
 }
 
@@ -50,22 +50,22 @@ impl UnpackedUpload {
     /// Creates an empty directory.
     pub(super) fn empty(engine: &Engine) -> Result<Self, ApiError> {
         let workshop = engine.image_store()?.build_dir().map_err(image_error)?;
-        let folder = workshop.path().join("files");
-        std::fs::create_dir(&folder).map_err(ApiError::internal)?;
-        Ok(Self { folder, workshop: Some(workshop) })
+        let directory = workshop.path().join("files");
+        std::fs::create_dir(&directory).map_err(ApiError::internal)?;
+        Ok(Self { directory, workshop: Some(workshop) })
     }
 
     /// Unpacks a tar, which may be compressed. No entry can escape the directory.
     pub(super) async fn from_tar(engine: &Engine, tar: ByteStream) -> Result<Self, ApiError> {
         let files = Self::empty(engine)?;
         read_blocking(tar, |tar| {
-            cluster_archive::unpack_into(cluster_image::uncompressed(tar)?, &files.folder, None, MAX_UNPACKED_BYTES).map(|()| files)
+            cluster_archive::unpack_into(cluster_image::uncompressed(tar)?, &files.directory, None, MAX_UNPACKED_BYTES).map(|()| files)
         })
         .await
     }
 
     pub(super) fn path(&self) -> &Path {
-        &self.folder
+        &self.directory
     }
 }
 

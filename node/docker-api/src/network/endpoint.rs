@@ -54,14 +54,14 @@ async fn resolve_cluster_network(engine: &Engine, reference: &str) -> Result<(Ne
 pub(crate) fn all(plain: &StandaloneEngine, container: &Container) -> Map<String, Value> {
     let built_in =
         |name: &str| vec![(name.to_owned(), to_json(container, NetworkId::from_bits(0), builtin_network::built_in(name).id(), None))];
-    let own = container.wish.endpoints.iter().map(|endpoint| {
+    let own = container.desired.endpoints.iter().map(|endpoint| {
         let network = plain.network(&endpoint.name).ok().filter(|network| network.key == endpoint.network);
         let of_cluster = || plain.cluster_network(endpoint.network).map(|view| (view.id.to_string(), Some(view.subnet)));
         let (id, subnet) = network.map(|network| (network.id(), network.subnet)).or_else(of_cluster).unwrap_or_default();
         (endpoint.name.clone(), go::overlaid(to_json(container, endpoint.network, id, subnet), &requested_settings(container, endpoint)))
     });
     let of_task = container.state.addresses.iter().filter_map(|has| plain.cluster_network(has.network));
-    let all = match container.wish.spec.network {
+    let all = match container.desired.spec.network {
         NetworkMode::Host => built_in("host"),
         NetworkMode::None => built_in("none"),
         NetworkMode::Service(_) => Vec::new(),
@@ -86,8 +86,9 @@ fn to_json(container: &Container, network: NetworkId, id: String, subnet: Option
 
 fn requested_settings(container: &Container, endpoint: &Endpoint) -> Value {
     let given = |words: &[String]| if words.is_empty() { Value::Null } else { json!(words) };
-    let mut names = vec![container.wish.name.as_str()];
-    names.extend(endpoint.aliases.iter().map(String::as_str).filter(|alias| *alias != container.wish.name).chain([container.short_id()]));
+    let mut names = vec![container.desired.name.as_str()];
+    names
+        .extend(endpoint.aliases.iter().map(String::as_str).filter(|alias| *alias != container.desired.name).chain([container.short_id()]));
     json!({
         "Aliases": given(&endpoint.aliases), "Links": given(&endpoint.links), "DNSNames": (endpoint.name != BRIDGE).then_some(names),
         "IPAMConfig": endpoint.fixed.map(|address| json!({ "IPv4Address": address })),

@@ -132,8 +132,7 @@ pub(super) async fn cluster_networks(engine: &Engine) -> Vec<Value> {
 fn to_json(network: &Network, containers: &[Arc<Container>]) -> Value {
     let member = |container: &Arc<Container>| {
         let address = format!("{}/{}", container.address(network.key)?, network.subnet?.prefix());
-        let shown =
-            json!({ "Name": container.wish.name, "EndpointID": container.id, "MacAddress": "", "IPv4Address": address, "IPv6Address": "" });
+        let shown = json!({ "Name": container.desired.name, "EndpointID": container.id, "MacAddress": "", "IPv4Address": address, "IPv6Address": "" });
         Some((container.id.clone(), shown))
     };
     let given = &network.given;

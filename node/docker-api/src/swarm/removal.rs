@@ -28,17 +28,15 @@ where
     retry_for(if is_used { Duration::ZERO } else { TASK_EXIT_TIMEOUT }, remove).await
 }
 
-/// Retries `remove` for up to `patience` while the object is in use.
-pub(super) async fn retry_for<T, F>(patience: Duration, remove: impl Fn() -> F) -> Result<(), ApiError>
+/// Retries `remove` for up to `timeout` while the object is in use.
+pub(super) async fn retry_for<T, F>(timeout: Duration, remove: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<T, Failure>>,
 {
     let begun = Instant::now();
     loop {
         match remove().await.map(drop) {
-            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < patience => {
-                sleep(RETRY_INTERVAL).await
-            }
+            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < timeout => sleep(RETRY_INTERVAL).await,
             removed => return Ok(removed?),
         }
     }

@@ -20,7 +20,7 @@ use crate::store::Disk;
 /// The members of an archive, by name.
 pub(super) struct Members {
     named: BTreeMap<String, Member>,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 enum Member {
@@ -40,7 +40,7 @@ pub(super) struct StagedFile {
 impl Members {
     /// Reads a whole archive.
     pub(super) fn read(reader: impl Read, disk: &Disk) -> Result<Self, ImageError> {
-        let mut members = Self { named: BTreeMap::new(), folder: disk.temp_dir()? };
+        let mut members = Self { named: BTreeMap::new(), directory: disk.temp_dir()? };
         let tape = LimitedReader::new(compression::open(reader).map_err(read_error)?, MAX_ARCHIVE_BYTES);
         let allowance = tape.header_limit();
         let mut archive = tar::Archive::new(tape);
@@ -66,14 +66,14 @@ impl Members {
         if matches!(kind, EntryType::Directory | EntryType::XGlobalHeader) {
             return io::copy(&mut entry, &mut io::sink()).map(drop).map_err(read_error);
         }
-        let (folder, own) = normalize_path("", &name).ok_or_else(|| invalid_member(&name, "has a path outside the archive"))?;
+        let (directory, own) = normalize_path("", &name).ok_or_else(|| invalid_member(&name, "has a path outside the archive"))?;
         let member = match kind {
             EntryType::Regular | EntryType::Continuous => {
-                Member::File(stage(&mut entry, &self.folder.path().join(count.to_string()), &name)?)
+                Member::File(stage(&mut entry, &self.directory.path().join(count.to_string()), &name)?)
             }
             EntryType::Symlink | EntryType::Link => {
                 let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
-                let base = if kind == EntryType::Link { "" } else { &folder };
+                let base = if kind == EntryType::Link { "" } else { &directory };
                 let (_, target) =
                     normalize_path(base, &target).ok_or_else(|| invalid_member(&name, "links to a path outside the archive"))?;
                 Member::Link(target)
@@ -168,8 +168,8 @@ fn normalize_path(base: &str, path: &str) -> Option<(String, String)> {
             part => parts.push(part),
         }
     }
-    let (_, folder) = parts.split_last()?;
-    Some((folder.join("/"), parts.join("/")))
+    let (_, directory) = parts.split_last()?;
+    Some((directory.join("/"), parts.join("/")))
 }
 
 fn invalid_member(name: &str, reason: &str) -> ImageError {

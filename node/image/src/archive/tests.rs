@@ -107,8 +107,8 @@ async fn evil_archives_are_refused_with_their_reason() {
         assert_eq!(store.list(), [], "{case}");
         let around: Vec<_> = std::fs::read_dir(outer.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(around, ["store"], "{case}");
-        for folder in ["layers", "tmp", "blobs/sha256"] {
-            assert_eq!(std::fs::read_dir(outer.path().join("store").join(folder)).unwrap().count(), 0, "{case}: {folder}");
+        for directory in ["layers", "tmp", "blobs/sha256"] {
+            assert_eq!(std::fs::read_dir(outer.path().join("store").join(directory)).unwrap().count(), 0, "{case}: {directory}");
         }
     }
 }

@@ -6,15 +6,15 @@ use super::*;
 
 #[test]
 fn the_tar_matches_the_digest_and_keeps_file_capabilities() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ping, capability) = (folder.path().join("ping"), [1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
+    let directory = tempfile::tempdir().unwrap();
+    let (ping, capability) = (directory.path().join("ping"), [1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0]);
     fs::write(&ping, "a program").unwrap();
     lsetxattr(&ping, CAPABILITY_XATTR, &capability, XattrFlags::empty()).unwrap();
-    fs::hard_link(&ping, folder.path().join("ping6")).unwrap();
-    fs::create_dir(folder.path().join("x".repeat(200))).unwrap();
-    let measure = measure(folder.path(), &[], None).unwrap();
+    fs::hard_link(&ping, directory.path().join("ping6")).unwrap();
+    fs::create_dir(directory.path().join("x".repeat(200))).unwrap();
+    let measure = measure(directory.path(), &[], None).unwrap();
     let mut packed = Vec::new();
-    write_tar(folder.path(), &[], &mut packed).unwrap();
+    write_tar(directory.path(), &[], &mut packed).unwrap();
     assert_eq!((Digest::sha256(&packed), packed.len() as u64), (measure.digest, measure.packed));
     assert_eq!(measure.size, 9);
     let mut archive = tar::Archive::new(packed.as_slice());
@@ -29,18 +29,18 @@ fn the_tar_matches_the_digest_and_keeps_file_capabilities() {
 
 #[test]
 fn a_file_copied_up_for_a_hard_link_is_removed_without_changing_its_directory() {
-    let (below, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    for layer in [&below, &folder] {
+    let (below, directory) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    for layer in [&below, &directory] {
         fs::create_dir(layer.path().join("bin")).unwrap();
         fs::write(layer.path().join("bin/true"), "a program").unwrap();
         set_time(&layer.path().join("bin/true"), 7).unwrap();
     }
-    fs::hard_link(folder.path().join("bin/true"), folder.path().join("run")).unwrap();
-    set_time(&folder.path().join("bin"), 8).unwrap();
+    fs::hard_link(directory.path().join("bin/true"), directory.path().join("run")).unwrap();
+    set_time(&directory.path().join("bin"), 8).unwrap();
     let below = [below.path().to_owned()];
-    let measure = measure(folder.path(), &below, None).unwrap();
-    assert!(!folder.path().join("bin/true").exists());
+    let measure = measure(directory.path(), &below, None).unwrap();
+    assert!(!directory.path().join("bin/true").exists());
     let mut packed = Vec::new();
-    write_tar(folder.path(), &below, &mut packed).unwrap();
+    write_tar(directory.path(), &below, &mut packed).unwrap();
     assert_eq!(Digest::sha256(&packed), measure.digest);
 }

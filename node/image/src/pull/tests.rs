@@ -341,8 +341,8 @@ async fn a_full_disk_is_reported_and_the_space_is_freed() {
     let error = store.pull(&server.image(":1"), None, |_| {}).await.unwrap_err();
     assert!(error.is_disk_full(), "{error}");
     assert_eq!(store.list(), []);
-    for folder in ["blobs/sha256", "layers", "tmp"] {
-        assert_eq!(std::fs::read_dir(disk.path().join("images").join(folder)).unwrap().count(), 0, "{folder}");
+    for directory in ["blobs/sha256", "layers", "tmp"] {
+        assert_eq!(std::fs::read_dir(disk.path().join("images").join(directory)).unwrap().count(), 0, "{directory}");
     }
 }
 

@@ -32,7 +32,7 @@ pub struct LocalBlob(BlobSource);
 #[derive(Debug)]
 enum BlobSource {
     Content(PathBuf),
-    Layer { folder: PathBuf, below: Vec<PathBuf> },
+    Layer { directory: PathBuf, below: Vec<PathBuf> },
 }
 
 impl LocalBlob {
@@ -43,7 +43,7 @@ impl LocalBlob {
     pub fn write(&self, mut into: impl Write) -> io::Result<()> {
         match &self.0 {
             BlobSource::Content(file) => io::copy(&mut std::fs::File::open(file)?, &mut into).map(drop),
-            BlobSource::Layer { folder, below } => layer::write_tar(folder, below, into),
+            BlobSource::Layer { directory, below } => layer::write_tar(directory, below, into),
         }
     }
 }
@@ -57,8 +57,8 @@ impl ImageStore {
     }
 
     /// Sets the callback that receives layer blobs. Only the first call has an effect.
-    pub fn set_layer_sink(&self, heir: LayerSink) {
-        let _ = self.inner.heir.set(heir);
+    pub fn set_layer_sink(&self, layer_sink: LayerSink) {
+        let _ = self.inner.layer_sink.set(layer_sink);
     }
 
     /// Returns the raw manifest of a local image.
@@ -79,7 +79,7 @@ impl ImageStore {
         let (id, layers) = {
             let state = self.inner.state();
             let record = state.index.find(reference)?;
-            let size = |layer: &LayerRef| state.index.layer(&layer.folder).map_or(0, |layer| layer.size);
+            let size = |layer: &LayerRef| state.index.layer(&layer.directory).map_or(0, |layer| layer.size);
             (record.id.clone(), record.layers.iter().map(size).collect())
         };
         Ok((self.inner.disk.get(&id, MAX_CONFIG_BYTES)?, layers))
@@ -118,9 +118,9 @@ impl ImageStore {
             return Some(LocalBlob(BlobSource::Content(self.inner.disk.blob(content))));
         }
         let place = record.layers.iter().position(|layer| layer.blob.as_str() == digest)?;
-        let folder = |at: usize| self.inner.disk.layer(&record.layers[at].folder);
-        let was_made_here = state.index.layer(&record.layers[place].folder)?.packed > 0;
-        was_made_here.then(|| LocalBlob(BlobSource::Layer { folder: folder(place), below: (0..place).map(folder).collect() }))
+        let directory = |at: usize| self.inner.disk.layer(&record.layers[at].directory);
+        let was_made_here = state.index.layer(&record.layers[place].directory)?.packed > 0;
+        was_made_here.then(|| LocalBlob(BlobSource::Layer { directory: directory(place), below: (0..place).map(directory).collect() }))
     }
 
     /// Returns the named images that were built or imported on this host rather than pulled.

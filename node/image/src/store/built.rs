@@ -99,8 +99,8 @@ impl ImageStore {
         let mut config: Value = serde_json::from_slice(&config).map_err(|error| refuse(error.to_string()))?;
         let digests: Vec<Digest> = Vec::deserialize(&config["rootfs"]["diff_ids"]).unwrap_or_default();
         let layer = |(digest, at): (Digest, &LayerRef)| {
-            let known = index.layer(&at.folder).copied().ok_or_else(|| refuse(format!("layer {} is missing", at.folder)))?;
-            Ok(Layer::of_image(digest, at.folder.clone(), known, self.inner.disk.layer(&at.folder)))
+            let known = index.layer(&at.directory).copied().ok_or_else(|| refuse(format!("layer {} is missing", at.directory)))?;
+            Ok(Layer::of_image(digest, at.directory.clone(), known, self.inner.disk.layer(&at.directory)))
         };
         let layers = digests.into_iter().zip(&record.layers).map(layer).collect::<Result<_, ImageError>>()?;
         Ok(BaseImage { settings: config["config"].take(), layers, created: record.created })
@@ -128,10 +128,10 @@ impl Inner {
             let reason = format!("the image would have more than {MAX_LAYERS} layers; combine RUN instructions");
             return Err(ImageError::Manifest { what: "configuration", reason });
         }
-        for Layer { digest, folder, record, .. } in &built.layers {
+        for Layer { digest, directory, record, .. } in &built.layers {
             has.diff_ids.push(digest.clone());
             has.layers.push(json!({ "mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": digest, "size": record.packed }));
-            has.uses.push(LayerRef { blob: digest.clone(), folder: folder.clone() });
+            has.uses.push(LayerRef { blob: digest.clone(), directory: directory.clone() });
         }
         self.write(built, has, &known)
     }
@@ -191,7 +191,7 @@ impl Inner {
             layers,
             fetched: false,
         };
-        let fresh: Vec<(Digest, LayerRecord)> = built.layers.iter().map(|layer| (layer.folder.clone(), layer.record)).collect();
+        let fresh: Vec<(Digest, LayerRecord)> = built.layers.iter().map(|layer| (layer.directory.clone(), layer.record)).collect();
         let mut index = known.clone();
         index.add(record, &built.names, &fresh);
         self.save(&index)?;

@@ -51,7 +51,8 @@ pub(super) struct BuildCache {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct CachedStep {
     digest: Digest,
-    folder: Digest,
+    #[serde(rename = "folder")]
+    directory: Digest,
     created: String,
     /// The value of the logical clock when the step was last used.
     used: u64,
@@ -61,7 +62,7 @@ struct CachedStep {
 #[derive(Debug, Clone)]
 pub struct Layer {
     pub(super) digest: Digest,
-    pub(super) folder: Digest,
+    pub(super) directory: Digest,
     pub(super) record: LayerRecord,
     created: String,
     path: PathBuf,
@@ -71,19 +72,19 @@ pub struct Layer {
 #[derive(Debug)]
 struct LayerGuard {
     store: ImageStore,
-    folder: Digest,
+    directory: Digest,
 }
 
 impl Drop for LayerGuard {
     fn drop(&mut self) {
-        release(&mut self.store.inner.state().cache.users, &self.folder);
+        release(&mut self.store.inner.state().cache.users, &self.directory);
     }
 }
 
 impl Layer {
     /// Creates a handle to a layer of an image on which the caller holds a lease.
-    pub(super) fn of_image(digest: Digest, folder: Digest, record: LayerRecord, path: PathBuf) -> Self {
-        Self { digest, folder, record, created: String::new(), path, _use: None }
+    pub(super) fn of_image(digest: Digest, directory: Digest, record: LayerRecord, path: PathBuf) -> Self {
+        Self { digest, directory, record, created: String::new(), path, _use: None }
     }
 
     /// Returns the digest of the uncompressed tar, `sha256:…`.
@@ -124,20 +125,20 @@ impl ImageStore {
         // chain ID.
         let stack = below.iter().map(|layer| &layer.digest).chain([&digest]);
         let whole = stack.fold(None, |below, layer| Some(chain_id(below.as_ref(), layer)));
-        let folder = whole.filter(|_| uses_lower).unwrap_or_else(|| digest.clone());
+        let directory = whole.filter(|_| uses_lower).unwrap_or_else(|| digest.clone());
         let record = LayerRecord { size, copied: 0, uses_lower, packed };
         let trash = self.inner.disk.temp_dir()?;
         let mut state = self.inner.state();
-        self.inner.install_layer(&state, &folder, written, &trash)?;
-        state.cache.layers.insert(folder.clone(), record);
-        Ok(self.acquire_layer(&mut state, digest, folder, record, created))
+        self.inner.install_layer(&state, &directory, written, &trash)?;
+        state.cache.layers.insert(directory.clone(), record);
+        Ok(self.acquire_layer(&mut state, digest, directory, record, created))
     }
 
-    fn acquire_layer(&self, state: &mut State, digest: Digest, folder: Digest, record: LayerRecord, created: String) -> Layer {
-        *state.cache.users.entry(folder.clone()).or_default() += 1;
-        let path = self.inner.disk.layer(&folder);
-        let using = LayerGuard { store: self.clone(), folder: folder.clone() };
-        Layer { digest, folder, record, created, path, _use: Some(Arc::new(using)) }
+    fn acquire_layer(&self, state: &mut State, digest: Digest, directory: Digest, record: LayerRecord, created: String) -> Layer {
+        *state.cache.users.entry(directory.clone()).or_default() += 1;
+        let path = self.inner.disk.layer(&directory);
+        let using = LayerGuard { store: self.clone(), directory: directory.clone() };
+        Layer { digest, directory, record, created, path, _use: Some(Arc::new(using)) }
     }
 
     /// Returns the cached layer of a step, if any.
@@ -149,22 +150,22 @@ impl ImageStore {
         let step = state.cache.steps.get_mut(&key)?;
         step.used = turn;
         let step = step.clone();
-        let record = state.cache.layers.get(&step.folder).copied().filter(|_| self.inner.disk.layer(&step.folder).is_dir());
+        let record = state.cache.layers.get(&step.directory).copied().filter(|_| self.inner.disk.layer(&step.directory).is_dir());
         let Some(record) = record else {
             // The layer's directory was deleted externally.
             state.cache.steps.remove(&key);
             state.cache.is_changed = true;
             return None;
         };
-        Some(self.acquire_layer(&mut state, step.digest, step.folder, record, step.created))
+        Some(self.acquire_layer(&mut state, step.digest, step.directory, record, step.created))
     }
 
     /// Adds a step's layer to the cache.
     pub fn cache_step(&self, key: &str, layer: &Layer) {
         let Ok(key) = Digest::parse_sha256(key) else { return };
         let mut state = self.inner.state();
-        let (used, Layer { digest, folder, created, .. }) = (state.cache.tick(), layer.clone());
-        state.cache.steps.insert(key, CachedStep { digest, folder, created, used });
+        let (used, Layer { digest, directory, created, .. }) = (state.cache.tick(), layer.clone());
+        state.cache.steps.insert(key, CachedStep { digest, directory, created, used });
         state.cache.is_changed = true;
     }
 
@@ -184,14 +185,14 @@ impl BuildCache {
         self.clock
     }
 
-    pub(super) fn layer(&self, folder: &Digest) -> Option<&LayerRecord> {
-        self.layers.get(folder)
+    pub(super) fn layer(&self, directory: &Digest) -> Option<&LayerRecord> {
+        self.layers.get(directory)
     }
 
     /// Returns each layer that belongs to no image, with its size and whether a build is using it.
     pub(super) fn cache_only_layers(&self, index: &Index) -> impl Iterator<Item = (&Digest, u64, bool)> {
-        let layers = self.layers.iter().filter(|(folder, _)| index.layer(folder).is_none());
-        layers.map(|(folder, layer)| (folder, layer.size, self.users.contains_key(folder)))
+        let layers = self.layers.iter().filter(|(directory, _)| index.layer(directory).is_none());
+        layers.map(|(directory, layer)| (directory, layer.size, self.users.contains_key(directory)))
     }
 
     /// Returns the total size of the layers that belong to no image.
@@ -212,17 +213,17 @@ impl BuildCache {
         let mut steps: Vec<(u64, Digest)> = self.steps.iter().map(|(key, step)| (step.used, key.clone())).collect();
         steps.sort_unstable();
         let mut sharing: BTreeMap<Digest, usize> = BTreeMap::new();
-        self.steps.values().for_each(|step| *sharing.entry(step.folder.clone()).or_default() += 1);
+        self.steps.values().for_each(|step| *sharing.entry(step.directory.clone()).or_default() += 1);
         let (mut given, mut free) = (0, 0);
         for (_, key) in steps {
             if given + free >= bytes {
                 break;
             }
-            let Some(CachedStep { folder, .. }) = self.steps.remove(&key) else { continue };
+            let Some(CachedStep { directory, .. }) = self.steps.remove(&key) else { continue };
             (given, self.is_changed) = (given + for_a_step, true);
-            release(&mut sharing, &folder);
-            if !sharing.contains_key(&folder) && !self.users.contains_key(&folder) {
-                let layer = self.layers.remove(&folder).filter(|_| index.layer(&folder).is_none());
+            release(&mut sharing, &directory);
+            if !sharing.contains_key(&directory) && !self.users.contains_key(&directory) {
+                let layer = self.layers.remove(&directory).filter(|_| index.layer(&directory).is_none());
                 free += layer.map_or(0, |layer| layer.size);
             }
         }
@@ -232,7 +233,7 @@ impl BuildCache {
     /// Removes the steps whose layers belong to no image, unless `stays` returns true for their
     /// creation time. Layers that builds are using are kept. Returns the number of bytes freed.
     pub(super) fn clear(&mut self, index: &Index, stays: impl Fn(&str) -> bool) -> u64 {
-        self.steps.retain(|_, step| index.layer(&step.folder).is_some() || stays(&step.created));
+        self.steps.retain(|_, step| index.layer(&step.directory).is_some() || stays(&step.created));
         self.is_changed = true;
         self.remove_unused_layers(index)
     }
@@ -240,10 +241,10 @@ impl BuildCache {
     /// Removes the layers that no cached step or running build uses. Returns the number of bytes
     /// freed, which excludes layers that an image still uses.
     fn remove_unused_layers(&mut self, index: &Index) -> u64 {
-        let known: BTreeSet<&Digest> = self.steps.values().map(|step| &step.folder).collect();
+        let known: BTreeSet<&Digest> = self.steps.values().map(|step| &step.directory).collect();
         let users = &self.users;
-        let gone = self.layers.extract_if(.., |folder, _| !known.contains(folder) && !users.contains_key(folder));
-        gone.filter(|(folder, _)| index.layer(folder).is_none()).map(|(_, layer)| layer.size).sum()
+        let gone = self.layers.extract_if(.., |directory, _| !known.contains(directory) && !users.contains_key(directory));
+        gone.filter(|(directory, _)| index.layer(directory).is_none()).map(|(_, layer)| layer.size).sum()
     }
 }
 
@@ -258,8 +259,8 @@ impl Inner {
     pub(super) fn load_cache(&self) {
         let read = std::fs::read(self.disk.cache()).ok().and_then(|bytes| serde_json::from_slice::<BuildCache>(&bytes).ok());
         let Some(mut cache) = read.filter(|cache| cache.version == VERSION) else { return };
-        cache.layers.retain(|folder, _| self.disk.layer(folder).is_dir());
-        cache.steps.retain(|_, step| cache.layers.contains_key(&step.folder));
+        cache.layers.retain(|directory, _| self.disk.layer(directory).is_dir());
+        cache.steps.retain(|_, step| cache.layers.contains_key(&step.directory));
         self.state().cache = cache;
     }
 
@@ -279,14 +280,14 @@ impl Inner {
     }
 
     /// Moves a layer's directory into the store, unless the layer is already present.
-    pub(super) fn install_layer(&self, state: &State, folder: &Digest, from: &Path, trash: &TempDir) -> Result<(), ImageError> {
-        if state.index.layer(folder).is_some() || state.cache.layer(folder).is_some() {
+    pub(super) fn install_layer(&self, state: &State, directory: &Digest, from: &Path, trash: &TempDir) -> Result<(), ImageError> {
+        if state.index.layer(directory).is_some() || state.cache.layer(directory).is_some() {
             return Ok(());
         }
-        let place = self.disk.layer(folder);
+        let place = self.disk.layer(directory);
         // Remove any unreferenced directory that an earlier failed attempt left behind.
         self.disk.discard(&place, trash)?;
-        std::fs::rename(from, &place).map_err(|error| ImageError::io(format!("failed to store layer {folder}"), error))?;
+        std::fs::rename(from, &place).map_err(|error| ImageError::io(format!("failed to store layer {directory}"), error))?;
         self.fresh.add(place);
         Ok(())
     }

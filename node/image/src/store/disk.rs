@@ -185,10 +185,10 @@ impl Disk {
 
     /// Lists the digests in a directory of the store. Entries with other names were not created by
     /// the store and are ignored.
-    pub(crate) fn entries(&self, folder: &str) -> Result<Vec<Digest>, ImageError> {
-        let failed = |error| ImageError::io(format!("failed to list {folder} in the image store"), error);
+    pub(crate) fn entries(&self, directory: &str) -> Result<Vec<Digest>, ImageError> {
+        let failed = |error| ImageError::io(format!("failed to list {directory} in the image store"), error);
         let mut found = Vec::new();
-        for entry in fs::read_dir(self.root.join(folder)).map_err(failed)? {
+        for entry in fs::read_dir(self.root.join(directory)).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name();
             found.extend(name.to_str().and_then(|hex| Digest::parse_sha256(&format!("sha256:{hex}")).ok()));
         }

@@ -18,8 +18,8 @@ impl ImageStore {
         let things = state.index.records().map(thing).collect();
         let is_used = |record: &&super::index::ImageRecord| state.holds.contains_key(&record.digest);
         let used: BTreeSet<_> =
-            state.index.records().filter(is_used).flat_map(|record| &record.layers).map(|layer| &layer.folder).collect();
-        let used: u64 = used.into_iter().filter_map(|folder| state.index.layer(folder)).map(|layer| layer.size).sum();
+            state.index.records().filter(is_used).flat_map(|record| &record.layers).map(|layer| &layer.directory).collect();
+        let used: u64 = used.into_iter().filter_map(|directory| state.index.layer(directory)).map(|layer| layer.size).sum();
         let size = state.index.bytes();
         DiskUsage { size, unused: size.saturating_sub(used), things }
     }
@@ -33,7 +33,7 @@ impl ImageStore {
         DiskUsage::from_items(
             cache
                 .cache_only_layers(index)
-                .map(|(folder, size, is_used)| DiskUsageItem { id: folder.to_string(), size, is_used, ..DiskUsageItem::default() })
+                .map(|(directory, size, is_used)| DiskUsageItem { id: directory.to_string(), size, is_used, ..DiskUsageItem::default() })
                 .collect(),
         )
     }

@@ -48,7 +48,8 @@ pub(crate) struct LayerRef {
     /// The digest of the original, possibly compressed blob. The blob itself is not kept.
     pub(crate) blob: Digest,
     /// The name of the directory that the layer was unpacked into.
-    pub(crate) folder: Digest,
+    #[serde(rename = "folder")]
+    pub(crate) directory: Digest,
 }
 
 /// An unpacked layer.
@@ -101,8 +102,8 @@ impl Index {
         self.images.values()
     }
 
-    pub(crate) fn layer(&self, folder: &Digest) -> Option<&LayerRecord> {
-        self.layers.get(folder)
+    pub(crate) fn layer(&self, directory: &Digest) -> Option<&LayerRecord> {
+        self.layers.get(directory)
     }
 
     /// Finds an image by digest, name, ID or unique ID prefix, in that order.
@@ -153,7 +154,7 @@ impl Index {
 
     /// Converts a record to the public [`Image`] type.
     pub(crate) fn image(&self, record: &ImageRecord, disk: &Disk) -> Image {
-        let size = record.layers.iter().filter_map(|layer| self.layers.get(&layer.folder)).map(|layer| layer.size).sum();
+        let size = record.layers.iter().filter_map(|layer| self.layers.get(&layer.directory)).map(|layer| layer.size).sum();
         Image {
             id: record.id.to_string(),
             names: self.names_of(&record.digest),
@@ -162,7 +163,7 @@ impl Index {
             created: record.created.clone(),
             size,
             config: record.config.clone(),
-            layers: stack(&record.layers).into_iter().map(|folder| disk.layer(folder)).collect(),
+            layers: stack(&record.layers).into_iter().map(|directory| disk.layer(directory)).collect(),
         }
     }
 
@@ -192,8 +193,8 @@ impl Index {
 
     /// Removes and returns the layers that no image uses.
     pub(crate) fn remove_unused_layers(&mut self) -> Vec<(Digest, LayerRecord)> {
-        let used: BTreeSet<_> = self.images.values().flat_map(|record| record.layers.iter().map(|layer| layer.folder.clone())).collect();
-        self.layers.extract_if(.., |folder, _| !used.contains(folder)).collect()
+        let used: BTreeSet<_> = self.images.values().flat_map(|record| record.layers.iter().map(|layer| layer.directory.clone())).collect();
+        self.layers.extract_if(.., |directory, _| !used.contains(directory)).collect()
     }
 
     /// Returns the total size of all layers in bytes.
@@ -208,8 +209,8 @@ impl Index {
     }
 
     /// Returns an image that contains this layer.
-    pub(crate) fn with_layer(&self, folder: &Digest) -> Option<&ImageRecord> {
-        self.images.values().find(|record| record.layers.iter().any(|layer| layer.folder == *folder))
+    pub(crate) fn with_layer(&self, directory: &Digest) -> Option<&ImageRecord> {
+        self.images.values().find(|record| record.layers.iter().any(|layer| layer.directory == *directory))
     }
 
     /// Returns whether an image has a tag. Digest references do not count.
@@ -222,7 +223,7 @@ impl Index {
 /// keeping only the uppermost occurrence gives the same result.
 fn stack(layers: &[LayerRef]) -> Vec<&Digest> {
     let mut seen = BTreeSet::new();
-    let mut stack: Vec<_> = layers.iter().rev().map(|layer| &layer.folder).filter(|folder| seen.insert(*folder)).collect();
+    let mut stack: Vec<_> = layers.iter().rev().map(|layer| &layer.directory).filter(|directory| seen.insert(*directory)).collect();
     stack.reverse();
     stack
 }

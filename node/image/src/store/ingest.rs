@@ -29,7 +29,7 @@ pub(crate) struct Candidate {
 
 /// A layer that has been unpacked but not yet moved into place.
 struct StagedLayer {
-    folder: Digest,
+    directory: Digest,
     record: LayerRecord,
     temp: tempfile::TempDir,
 }
@@ -63,8 +63,8 @@ impl Inner {
         let mut found = Vec::new();
         for diff_id in diff_ids {
             let chain = chain_id(below.as_ref(), diff_id);
-            let folder = reusable(&state.index, &chain, diff_id);
-            let holder = folder.and_then(|folder| Some(state.index.with_layer(&folder)?.digest.clone()));
+            let directory = reusable(&state.index, &chain, diff_id);
+            let holder = directory.and_then(|directory| Some(state.index.with_layer(&directory)?.digest.clone()));
             found.push(holder.map(|digest| self.lease(&mut state, digest)));
             below = Some(chain);
         }
@@ -91,19 +91,19 @@ impl Inner {
         let mut stack = LayerStack::default();
         for (layer, diff_id) in manifest.layers.iter().zip(&config.diff_ids) {
             let chain = chain_id(stack.chain.as_ref(), diff_id);
-            let already = stack.fresh.iter().map(|fresh| (&fresh.folder, &fresh.record)).find(|(folder, _)| *folder == diff_id);
-            let already = already.filter(|(_, record)| !record.uses_lower).map(|(folder, _)| folder.clone());
-            let folder = match already.or_else(|| reusable(known, &chain, diff_id)) {
-                Some(folder) => folder,
+            let already = stack.fresh.iter().map(|fresh| (&fresh.directory, &fresh.record)).find(|(directory, _)| *directory == diff_id);
+            let already = already.filter(|(_, record)| !record.uses_lower).map(|(directory, _)| directory.clone());
+            let directory = match already.or_else(|| reusable(known, &chain, diff_id)) {
+                Some(directory) => directory,
                 None => self.unpack(&layer.digest, diff_id, &chain, &mut stack)?,
             };
-            let fresh = stack.fresh.iter().find(|fresh| fresh.folder == folder);
-            if let Some(record) = fresh.map(|fresh| fresh.record).or_else(|| known.layer(&folder).copied()) {
+            let fresh = stack.fresh.iter().find(|fresh| fresh.directory == directory);
+            if let Some(record) = fresh.map(|fresh| fresh.record).or_else(|| known.layer(&directory).copied()) {
                 stack.brought = stack.brought.saturating_add(record.size.saturating_sub(record.copied));
                 stack.copied = stack.copied.saturating_add(record.copied);
             }
-            stack.paths.push(fresh.map_or_else(|| self.disk.layer(&folder), |fresh| fresh.temp.path().to_owned()));
-            stack.uses.push(LayerRef { blob: layer.digest.clone(), folder });
+            stack.paths.push(fresh.map_or_else(|| self.disk.layer(&directory), |fresh| fresh.temp.path().to_owned()));
+            stack.uses.push(LayerRef { blob: layer.digest.clone(), directory });
             stack.chain = Some(chain);
         }
         Ok(stack)
@@ -126,10 +126,10 @@ impl Inner {
         if !done.skipped.is_empty() {
             tracing::info!(layer = %blob, skipped = ?done.skipped, "skipped device nodes in a layer because containers get their own /dev");
         }
-        let folder = if done.uses_lower { chain } else { diff_id }.clone();
+        let directory = if done.uses_lower { chain } else { diff_id }.clone();
         let record = LayerRecord { size: done.size, copied: done.copied, uses_lower: done.uses_lower, packed: 0 };
-        stack.fresh.push(StagedLayer { folder: folder.clone(), record, temp });
-        Ok(folder)
+        stack.fresh.push(StagedLayer { directory: directory.clone(), record, temp });
+        Ok(directory)
     }
 
     /// Moves the layers into place, syncs them, and updates the index, first on disk and then in
@@ -141,8 +141,8 @@ impl Inner {
         let mut layers = Vec::new();
         let trash = self.disk.temp_dir()?;
         for fresh in stack.fresh {
-            self.install_layer(&self.state(), &fresh.folder, fresh.temp.path(), &trash)?;
-            layers.push((fresh.folder, fresh.record));
+            self.install_layer(&self.state(), &fresh.directory, fresh.temp.path(), &trash)?;
+            layers.push((fresh.directory, fresh.record));
         }
         let id = manifest.config.digest.clone();
         let index = candidate.index.clone();

@@ -105,7 +105,7 @@ pub(super) fn remove_images(state: &mut State, going: &[Digest]) -> Removed {
     let names = going.iter().flat_map(|digest| state.index.names_of(digest)).collect();
     going.iter().for_each(|digest| state.index.remove_image(digest));
     let gone = state.index.remove_unused_layers();
-    let freed = gone.iter().filter(|(folder, _)| state.cache.layer(folder).is_none()).map(|(_, layer)| layer.size).sum();
+    let freed = gone.iter().filter(|(directory, _)| state.cache.layer(directory).is_none()).map(|(_, layer)| layer.size).sum();
     Removed { names, digests: going.iter().map(Digest::to_string).collect(), freed }
 }
 
@@ -135,8 +135,8 @@ impl Inner {
 }
 
 fn images_with_missing_layers(inner: &Inner, state: &State) -> Vec<Digest> {
-    let whole = |folder: &Digest| state.index.layer(folder).is_some() && inner.disk.layer(folder).is_dir();
-    let records = state.index.records().filter(|record| !record.layers.iter().all(|layer| whole(&layer.folder)));
+    let whole = |directory: &Digest| state.index.layer(directory).is_some() && inner.disk.layer(directory).is_dir();
+    let records = state.index.records().filter(|record| !record.layers.iter().all(|layer| whole(&layer.directory)));
     records.map(|record| record.digest.clone()).collect()
 }
 
@@ -163,6 +163,6 @@ fn unused(inner: &Inner, state: &State) -> Result<Vec<PathBuf>, ImageError> {
         .disk
         .entries("layers")?
         .into_iter()
-        .filter(|folder| state.index.layer(folder).is_none() && state.cache.layer(folder).is_none());
-    Ok(blobs.chain(layers.map(|folder| inner.disk.layer(&folder))).collect())
+        .filter(|directory| state.index.layer(directory).is_none() && state.cache.layer(directory).is_none());
+    Ok(blobs.chain(layers.map(|directory| inner.disk.layer(&directory))).collect())
 }

@@ -98,11 +98,11 @@ impl Inner {
     /// Passes fetched content to this host's registry, so that no node has to fetch it again. This
     /// function blocks.
     fn share(&self, content: &[u8]) -> Result<(), ImageError> {
-        let Some(heir) = self.heir.get() else { return Ok(()) };
+        let Some(layer_sink) = self.layer_sink.get() else { return Ok(()) };
         let file = self.disk.temp_file()?;
         std::fs::write(file.path(), content)
             .map_err(|error| ImageError::io("failed to write a temporary file in the image store", error))?;
-        heir(Digest::sha256(content).as_str(), file.path());
+        layer_sink(Digest::sha256(content).as_str(), file.path());
         Ok(())
     }
 }

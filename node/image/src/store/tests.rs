@@ -19,8 +19,8 @@ async fn import(store: &ImageStore, name: &str, layers: &[Vec<u8>]) -> Image {
     store.import(Cursor::new(docker_archive(name, layers)), None).await.unwrap().remove(0)
 }
 
-fn count(store: &ImageStore, folder: &str) -> usize {
-    fs::read_dir(store.inner.disk.root().join(folder)).unwrap().count()
+fn count(store: &ImageStore, directory: &str) -> usize {
+    fs::read_dir(store.inner.disk.root().join(directory)).unwrap().count()
 }
 
 #[test]
@@ -72,8 +72,8 @@ async fn everything_is_there_after_a_restart_and_private() {
     drop(store);
     let store = ImageStore::open(&root).unwrap();
     assert_eq!(store.list(), [image]);
-    for folder in ["", "blobs", "layers", "tmp"] {
-        assert_eq!(fs::metadata(root.join(folder)).unwrap().permissions().mode() & 0o777, 0o700, "{folder}");
+    for directory in ["", "blobs", "layers", "tmp"] {
+        assert_eq!(fs::metadata(root.join(directory)).unwrap().permissions().mode() & 0o777, 0o700, "{directory}");
     }
 }
 

@@ -62,9 +62,9 @@ fn list_if_few(mut paths: Vec<PathBuf>) -> Option<Vec<PathBuf>> {
 
 /// Lists the files and subdirectories of a directory. Symlinks, FIFOs and the like are synced with
 /// their directory.
-fn children(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn children(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(folder)?.take(MAX_INDIVIDUAL_SYNCS + 1) {
+    for entry in fs::read_dir(directory)?.take(MAX_INDIVIDUAL_SYNCS + 1) {
         let entry = entry?;
         let kind = entry.file_type()?;
         paths.extend((kind.is_dir() || kind.is_file()).then(|| entry.path()));
@@ -86,15 +86,15 @@ mod tests {
 
     #[test]
     fn few_files_are_listed_and_many_are_not() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         fs::create_dir(path("d")).unwrap();
         std::os::unix::fs::symlink("/", path("link")).unwrap();
         fs::write(path("d/f"), "").unwrap();
-        assert_eq!(list_if_few(vec![folder.path().to_owned()]), Some(vec![folder.path().to_owned(), path("d"), path("d/f")]));
+        assert_eq!(list_if_few(vec![directory.path().to_owned()]), Some(vec![directory.path().to_owned(), path("d"), path("d/f")]));
         for number in 0..MAX_INDIVIDUAL_SYNCS {
             fs::write(path(&number.to_string()), "").unwrap();
         }
-        assert_eq!(list_if_few(vec![folder.path().to_owned()]), None);
+        assert_eq!(list_if_few(vec![directory.path().to_owned()]), None);
     }
 }

@@ -19,7 +19,7 @@ impl Unpacker {
     /// Opens a directory of this layer, if it exists.
     pub(super) fn existing_dir(&mut self, path: &Path, raw: &[u8]) -> Result<Option<Rc<OwnedFd>>, UnpackError> {
         match self.jail.open_dir(path) {
-            Ok(folder) => Ok(Some(folder)),
+            Ok(directory) => Ok(Some(directory)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) if is_not_a_directory(&error) => Ok(None),
             Err(error) => Err(disk_error(raw, error)),
@@ -29,7 +29,7 @@ impl Unpacker {
     /// Opens a directory of this layer, creating it and its parents if necessary.
     pub(super) fn ensure_dir(&mut self, path: &Path, raw: &[u8]) -> Result<Rc<OwnedFd>, UnpackError> {
         match self.jail.open_dir(path) {
-            Ok(folder) => return Ok(folder),
+            Ok(directory) => return Ok(directory),
             Err(error) if error.kind() == io::ErrorKind::NotFound || is_not_a_directory(&error) => {}
             Err(error) => return Err(disk_error(raw, error)),
         }
@@ -45,8 +45,8 @@ impl Unpacker {
     /// layer, its metadata is copied, so that its owner and mode do not change in the merged file
     /// system.
     fn create_implicit_dir(&mut self, parent: &Path, name: &OsStr, raw: &[u8]) -> Result<(), UnpackError> {
-        let folder = self.jail.open_dir(parent).map_err(|error| disk_error(raw, error))?;
-        let existing = jail::lstat(&*folder, name).map_err(|error| disk_error(raw, error))?;
+        let directory = self.jail.open_dir(parent).map_err(|error| disk_error(raw, error))?;
+        let existing = jail::lstat(&*directory, name).map_err(|error| disk_error(raw, error))?;
         let hides = match &existing {
             Some(stat) if jail::file_type(stat) == FileType::Directory => return Ok(()),
             Some(stat) if jail::is_whiteout(stat) => true,
@@ -59,17 +59,17 @@ impl Unpacker {
         let path = parent.join(name);
         let below = if hides { None } else { self.lower_dir_metadata(&path).map_err(|error| disk_error(raw, error))? };
         self.done.uses_lower |= !hides;
-        let dress = below.unwrap_or(FileMetadata { mode: 0o755, ..FileMetadata::default() });
+        let file_metadata = below.unwrap_or(FileMetadata { mode: 0o755, ..FileMetadata::default() });
         let place = || -> io::Result<()> {
-            remove(&folder, name, existing.as_ref())?;
-            let made = jail::create_dir(&*folder, name)?;
+            remove(&directory, name, existing.as_ref())?;
+            let made = jail::create_dir(&*directory, name)?;
             if hides {
                 jail::make_opaque(&made)?;
             }
-            jail::set_metadata(&made, &dress)
+            jail::set_metadata(&made, &file_metadata)
         };
         place().map_err(|error| disk_error(raw, error))?;
-        self.folder_times.push((path, dress.mtime));
+        self.directory_times.push((path, file_metadata.mtime));
         Ok(())
     }
 

@@ -34,7 +34,7 @@ pub(super) struct Unpacker {
     pub(super) jail: Jail,
     pub(super) lowers: LowerLayers,
     /// Directory timestamps, which are set at the end because creating entries changes them.
-    pub(super) folder_times: Vec<(PathBuf, i64)>,
+    pub(super) directory_times: Vec<(PathBuf, i64)>,
     room: UnpackBudget,
     pub(super) done: UnpackStats,
 }
@@ -94,7 +94,7 @@ impl Unpacker {
         let disk = |error| UnpackError::Disk(format!("failed to open layer directory {}", into.display()), error);
         let jail = Jail::open(into).map_err(disk)?;
         let lowers = LowerLayers::open(lowers).map_err(disk)?;
-        Ok(Self { jail, lowers, folder_times: Vec::new(), room, done: UnpackStats::default() })
+        Ok(Self { jail, lowers, directory_times: Vec::new(), room, done: UnpackStats::default() })
     }
 
     /// Extracts one entry.
@@ -106,8 +106,8 @@ impl Unpacker {
             EntryKind::Root => self.root(entry, extensions, &raw),
             EntryKind::AufsMetadata => Ok(()),
             EntryKind::Opaque(path) => {
-                let folder = self.ensure_dir(&path, &raw)?;
-                jail::make_opaque(&*folder).map_err(|error| disk_error(&raw, error))
+                let directory = self.ensure_dir(&path, &raw)?;
+                jail::make_opaque(&*directory).map_err(|error| disk_error(&raw, error))
             }
             EntryKind::Whiteout(name) => self.whiteout(&EntryContext { raw: &raw, name: &name, extensions }),
             EntryKind::Entry(name) => self.entry(entry, &EntryContext { raw: &raw, name: &name, extensions }),
@@ -116,7 +116,7 @@ impl Unpacker {
 
     /// Sets the directory timestamps, in reverse order of creation, and returns the statistics.
     pub(super) fn finish(mut self) -> Result<UnpackStats, UnpackError> {
-        for (path, mtime) in std::mem::take(&mut self.folder_times).iter().rev() {
+        for (path, mtime) in std::mem::take(&mut self.directory_times).iter().rev() {
             let set = |jail: &mut Jail| Ok(rustix::fs::futimens(&*jail.open_dir(path)?, &jail::times(*mtime))?);
             set(&mut self.jail).map_err(|error| disk_error(path.as_os_str().as_bytes(), error))?;
         }
@@ -130,18 +130,18 @@ impl Unpacker {
         if entry.header().entry_type() != EntryType::Directory {
             return Err(UnpackError::Invalid(format!("the root entry {} is not a directory", sanitize(raw))));
         }
-        let dress = metadata(entry.header(), extensions, raw)?;
+        let file_metadata = metadata(entry.header(), extensions, raw)?;
         let root = self.jail.open_dir(Path::new("")).map_err(|error| disk_error(raw, error))?;
-        self.folder_times.push((PathBuf::new(), dress.mtime));
-        jail::set_metadata(&*root, &dress).map_err(|error| disk_error(raw, error))
+        self.directory_times.push((PathBuf::new(), file_metadata.mtime));
+        jail::set_metadata(&*root, &file_metadata).map_err(|error| disk_error(raw, error))
     }
 
     fn entry<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
         // Archives older than ustar mark a directory only by a trailing slash.
-        let old_folder = entry.header().as_ustar().is_none() && entry.header().as_gnu().is_none() && at.raw.ends_with(b"/");
+        let old_directory = entry.header().as_ustar().is_none() && entry.header().as_gnu().is_none() && at.raw.ends_with(b"/");
         match entry.header().entry_type() {
             EntryType::Directory => self.create_dir(entry, at),
-            EntryType::Regular if old_folder => self.create_dir(entry, at),
+            EntryType::Regular if old_directory => self.create_dir(entry, at),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.create_file(entry, at),
             EntryType::Symlink => self.create_symlink(entry, at),
             EntryType::Link => self.create_hard_link(entry, at),
@@ -162,12 +162,12 @@ impl Unpacker {
     }
 
     fn create_dir<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let dress = metadata(entry.header(), at.extensions, at.raw)?;
+        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
         let parent = self.ensure_dir(&at.name.parent, at.raw)?;
         let place = || -> io::Result<()> {
             let existing = jail::lstat(&*parent, &at.name.last)?;
-            let is_folder = existing.as_ref().is_some_and(|stat| jail::file_type(stat) == FileType::Directory);
-            if !is_folder {
+            let is_directory = existing.as_ref().is_some_and(|stat| jail::file_type(stat) == FileType::Directory);
+            if !is_directory {
                 let hides = existing.as_ref().is_some_and(jail::is_whiteout);
                 remove(&parent, &at.name.last, existing.as_ref())?;
                 let made = jail::create_dir(&*parent, &at.name.last)?;
@@ -175,40 +175,40 @@ impl Unpacker {
                     jail::make_opaque(&made)?;
                 }
             }
-            let folder = jail::open_below(rustix::fd::AsFd::as_fd(&*parent), Path::new(&at.name.last))?;
-            jail::set_metadata(&folder, &dress)
+            let directory = jail::open_below(rustix::fd::AsFd::as_fd(&*parent), Path::new(&at.name.last))?;
+            jail::set_metadata(&directory, &file_metadata)
         };
         place().map_err(|error| disk_error(at.raw, error))?;
-        self.folder_times.push((at.name.parent.join(&at.name.last), dress.mtime));
+        self.directory_times.push((at.name.parent.join(&at.name.last), file_metadata.mtime));
         Ok(())
     }
 
     fn create_file<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let dress = metadata(entry.header(), at.extensions, at.raw)?;
+        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
         let size = entry.size();
         self.room.charge_apparent(size, at.raw)?;
         let parent = self.clear(at)?;
         let file = jail::create_file(&*parent, &at.name.last).map_err(|error| disk_error(at.raw, error))?;
         let written = copy(entry, &file, size, &mut self.room, at.raw)?;
         self.done.size = self.done.size.saturating_add(written);
-        jail::set_metadata(&file, &dress).map_err(|error| disk_error(at.raw, error))
+        jail::set_metadata(&file, &file_metadata).map_err(|error| disk_error(at.raw, error))
     }
 
     /// Creates a symlink. The target is stored unchanged, because it is only ever followed inside a
     /// container's root.
     fn create_symlink<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let dress = metadata(entry.header(), at.extensions, at.raw)?;
+        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
         let target = link_target(entry.header(), at.extensions, at.raw)?;
         let parent = self.clear(at)?;
-        symlink(&parent, &at.name.last, &target, &dress).map_err(|error| disk_error(at.raw, error))
+        symlink(&parent, &at.name.last, &target, &file_metadata).map_err(|error| disk_error(at.raw, error))
     }
 
     fn create_fifo<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let dress = metadata(entry.header(), at.extensions, at.raw)?;
+        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
         let parent = self.clear(at)?;
         let place = || -> io::Result<()> {
             rustix::fs::mknodat(&*parent, &at.name.last, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
-            jail::set_metadata_at(&*parent, &at.name.last, &dress, true)
+            jail::set_metadata_at(&*parent, &at.name.last, &file_metadata, true)
         };
         place().map_err(|error| disk_error(at.raw, error))
     }
@@ -224,21 +224,21 @@ impl Unpacker {
             return Err(hostile("it points to itself".to_owned()));
         }
         let parent = self.clear(at)?;
-        if let Some(folder) = self.existing_dir(&source.parent, &target)?
-            && let Some(stat) = jail::lstat(&*folder, &source.last).map_err(|error| disk_error(&target, error))?
+        if let Some(directory) = self.existing_dir(&source.parent, &target)?
+            && let Some(stat) = jail::lstat(&*directory, &source.last).map_err(|error| disk_error(&target, error))?
         {
             if !matches!(jail::file_type(&stat), FileType::RegularFile | FileType::Symlink | FileType::Fifo) {
                 return Err(hostile(format!("its target {} is not a file", sanitize(&target))));
             }
-            let link = rustix::fs::linkat(&*folder, &source.last, &*parent, &at.name.last, AtFlags::empty());
+            let link = rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty());
             return link.map_err(|error| disk_error(at.raw, error.into()));
         }
         let below = self.lowers.find(&path).map_err(|error| disk_error(&target, error))?;
         let found = below.ok_or_else(|| hostile(format!("its target {} is not in the image", sanitize(&target))))?;
         self.done.uses_lower = true;
         self.copy_up(&found, &source, &target)?;
-        let folder = self.ensure_dir(&source.parent, &target)?;
-        rustix::fs::linkat(&*folder, &source.last, &*parent, &at.name.last, AtFlags::empty())
+        let directory = self.ensure_dir(&source.parent, &target)?;
+        rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty())
             .map_err(|error| disk_error(at.raw, error.into()))
     }
 
@@ -295,9 +295,9 @@ impl Unpacker {
     }
 }
 
-fn symlink(parent: &OwnedFd, name: &OsStr, target: &[u8], dress: &FileMetadata) -> io::Result<()> {
+fn symlink(parent: &OwnedFd, name: &OsStr, target: &[u8], file_metadata: &FileMetadata) -> io::Result<()> {
     rustix::fs::symlinkat(target, parent, name)?;
-    jail::set_metadata_at(parent, name, dress, false)
+    jail::set_metadata_at(parent, name, file_metadata, false)
 }
 
 /// Removes a file, symlink or whiteout, if it exists.

@@ -48,14 +48,14 @@ impl Jail {
 
     /// Opens an existing directory. An empty path means the root.
     pub(super) fn open_dir(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
-        if let Some((known, folder)) = &self.last
+        if let Some((known, directory)) = &self.last
             && known == path
         {
-            return Ok(Rc::clone(folder));
+            return Ok(Rc::clone(directory));
         }
-        let folder = Rc::new(open_below(self.root.as_fd(), path)?);
-        self.last = Some((path.to_owned(), Rc::clone(&folder)));
-        Ok(folder)
+        let directory = Rc::new(open_below(self.root.as_fd(), path)?);
+        self.last = Some((path.to_owned(), Rc::clone(&directory)));
+        Ok(directory)
     }
 }
 
@@ -69,8 +69,8 @@ pub(super) fn open_below(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedF
 
 /// Returns the status of a directory entry without following symlinks, or `None` if it does not
 /// exist.
-pub(super) fn lstat(folder: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> {
-    match rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
+pub(super) fn lstat(directory: impl AsFd, name: &OsStr) -> io::Result<Option<Stat>> {
+    match rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) {
         Ok(stat) => Ok(Some(stat)),
         Err(Errno::NOENT) => Ok(None),
         Err(error) => Err(error.into()),
@@ -87,8 +87,8 @@ pub(super) fn is_whiteout(stat: &Stat) -> bool {
 }
 
 /// Creates an overlayfs whiteout.
-pub(super) fn make_whiteout(folder: impl AsFd, name: &OsStr) -> io::Result<()> {
-    Ok(rustix::fs::mknodat(folder, name, FileType::CharacterDevice, Mode::empty(), 0)?)
+pub(super) fn make_whiteout(directory: impl AsFd, name: &OsStr) -> io::Result<()> {
+    Ok(rustix::fs::mknodat(directory, name, FileType::CharacterDevice, Mode::empty(), 0)?)
 }
 
 /// Creates a directory and opens it.
@@ -104,14 +104,14 @@ pub(super) fn create_file(parent: impl AsFd, name: &OsStr) -> io::Result<std::fs
 }
 
 /// Marks a directory as opaque, which hides its content in lower layers.
-pub(super) fn make_opaque(folder: impl AsFd) -> io::Result<()> {
-    Ok(rustix::fs::fsetxattr(folder, OPAQUE_XATTR, b"y", XattrFlags::empty())?)
+pub(super) fn make_opaque(directory: impl AsFd) -> io::Result<()> {
+    Ok(rustix::fs::fsetxattr(directory, OPAQUE_XATTR, b"y", XattrFlags::empty())?)
 }
 
 /// Returns whether a directory is marked as opaque.
-pub(super) fn is_opaque(folder: impl AsFd) -> io::Result<bool> {
+pub(super) fn is_opaque(directory: impl AsFd) -> io::Result<bool> {
     let mut value = [0; 1];
-    match rustix::fs::fgetxattr(folder, OPAQUE_XATTR, &mut value) {
+    match rustix::fs::fgetxattr(directory, OPAQUE_XATTR, &mut value) {
         Ok(_) => Ok(value == *b"y"),
         Err(Errno::NODATA | Errno::NOTSUP | Errno::RANGE) => Ok(false),
         Err(error) => Err(error.into()),
@@ -120,26 +120,32 @@ pub(super) fn is_opaque(folder: impl AsFd) -> io::Result<bool> {
 
 /// Sets the metadata of an open file or directory. The owner is set first, because changing it
 /// clears setuid bits and capabilities.
-pub(super) fn set_metadata(target: impl AsFd, dress: &FileMetadata) -> io::Result<()> {
-    rustix::fs::fchown(&target, Some(Uid::from_raw(dress.uid)), Some(Gid::from_raw(dress.gid)))?;
-    rustix::fs::fchmod(&target, Mode::from_raw_mode(dress.mode))?;
-    for (name, value) in &dress.xattrs {
+pub(super) fn set_metadata(target: impl AsFd, file_metadata: &FileMetadata) -> io::Result<()> {
+    rustix::fs::fchown(&target, Some(Uid::from_raw(file_metadata.uid)), Some(Gid::from_raw(file_metadata.gid)))?;
+    rustix::fs::fchmod(&target, Mode::from_raw_mode(file_metadata.mode))?;
+    for (name, value) in &file_metadata.xattrs {
         match rustix::fs::fsetxattr(&target, name, value, XattrFlags::empty()) {
             // As in Docker, skip extended attributes if the file system does not support them.
             Ok(()) | Err(Errno::NOTSUP) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(rustix::fs::futimens(&target, &times(dress.mtime))?)
+    Ok(rustix::fs::futimens(&target, &times(file_metadata.mtime))?)
 }
 
 /// Sets the metadata of a symlink, which has no mode, or of a FIFO if `mode` is true.
-pub(super) fn set_metadata_at(folder: impl AsFd, name: &OsStr, dress: &FileMetadata, mode: bool) -> io::Result<()> {
-    rustix::fs::chownat(&folder, name, Some(Uid::from_raw(dress.uid)), Some(Gid::from_raw(dress.gid)), AtFlags::SYMLINK_NOFOLLOW)?;
+pub(super) fn set_metadata_at(directory: impl AsFd, name: &OsStr, file_metadata: &FileMetadata, mode: bool) -> io::Result<()> {
+    rustix::fs::chownat(
+        &directory,
+        name,
+        Some(Uid::from_raw(file_metadata.uid)),
+        Some(Gid::from_raw(file_metadata.gid)),
+        AtFlags::SYMLINK_NOFOLLOW,
+    )?;
     if mode {
-        rustix::fs::chmodat(&folder, name, Mode::from_raw_mode(dress.mode), AtFlags::empty())?;
+        rustix::fs::chmodat(&directory, name, Mode::from_raw_mode(file_metadata.mode), AtFlags::empty())?;
     }
-    Ok(rustix::fs::utimensat(&folder, name, &times(dress.mtime), AtFlags::SYMLINK_NOFOLLOW)?)
+    Ok(rustix::fs::utimensat(&directory, name, &times(file_metadata.mtime), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 /// Returns equal access and modification times, so that unpacking a layer is reproducible.

@@ -22,7 +22,7 @@ pub(super) struct LowerLayers {
 
 /// An entry in a lower layer.
 pub(super) struct LowerEntry {
-    folder: OwnedFd,
+    directory: OwnedFd,
     name: OsString,
     stat: Stat,
 }
@@ -56,25 +56,25 @@ impl LowerLayers {
 }
 
 fn walk(root: &OwnedFd, path: &Path) -> io::Result<Lookup> {
-    let mut folder = jail::open_below(root.as_fd(), Path::new(""))?;
-    let mut hides = jail::is_opaque(&folder)?;
+    let mut directory = jail::open_below(root.as_fd(), Path::new(""))?;
+    let mut hides = jail::is_opaque(&directory)?;
     let mut parts = path.components().peekable();
     while let Some(part) = parts.next() {
         let Component::Normal(name) = part else { return Ok(Lookup::Hidden) };
-        let Some(stat) = jail::lstat(&folder, name)? else {
+        let Some(stat) = jail::lstat(&directory, name)? else {
             return Ok(if hides { Lookup::Hidden } else { Lookup::Absent });
         };
         if jail::is_whiteout(&stat) {
             return Ok(Lookup::Hidden);
         }
         if parts.peek().is_none() {
-            return Ok(Lookup::Found(LowerEntry { folder, name: name.to_owned(), stat }));
+            return Ok(Lookup::Found(LowerEntry { directory, name: name.to_owned(), stat }));
         }
         if jail::file_type(&stat) != FileType::Directory {
             return Ok(Lookup::Hidden);
         }
-        folder = jail::open_below(folder.as_fd(), Path::new(name))?;
-        hides |= jail::is_opaque(&folder)?;
+        directory = jail::open_below(directory.as_fd(), Path::new(name))?;
+        hides |= jail::is_opaque(&directory)?;
     }
     Ok(Lookup::Hidden)
 }
@@ -93,12 +93,12 @@ impl LowerEntry {
     /// Opens a file or directory for reading.
     pub(super) fn open(&self) -> io::Result<std::fs::File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        Ok(rustix::fs::openat(&self.folder, &self.name, flags, Mode::empty())?.into())
+        Ok(rustix::fs::openat(&self.directory, &self.name, flags, Mode::empty())?.into())
     }
 
     /// Returns the target of a symlink.
     pub(super) fn read_link(&self) -> io::Result<Vec<u8>> {
-        Ok(rustix::fs::readlinkat(&self.folder, &self.name, Vec::new())?.into_bytes())
+        Ok(rustix::fs::readlinkat(&self.directory, &self.name, Vec::new())?.into_bytes())
     }
 
     /// Returns the entry's metadata. Extended attributes are included if `opened` is the open file

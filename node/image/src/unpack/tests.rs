@@ -156,8 +156,8 @@ fn a_whiteout_hides_lower_layers_only() {
     bench.unpack(tar).unwrap();
     assert!(bench.top("a/new").exists());
     assert_eq!(fs::read_to_string(bench.top("c")).unwrap(), "kept");
-    for folder in ["a", "b"] {
-        assert_eq!(xattr(&bench.top(folder), "trusted.overlay.opaque").as_deref(), Some(&b"y"[..]), "{folder}");
+    for directory in ["a", "b"] {
+        assert_eq!(xattr(&bench.top(directory), "trusted.overlay.opaque").as_deref(), Some(&b"y"[..]), "{directory}");
     }
 }
 
@@ -372,8 +372,8 @@ fn a_newline_in_an_attribute_is_data() {
 }
 
 /// Returns the total size of the files in a directory, counting hard links once.
-fn written(folder: &Path) -> u64 {
-    let files = fs::read_dir(folder).unwrap().map(|entry| fs::symlink_metadata(entry.unwrap().path()).unwrap());
+fn written(directory: &Path) -> u64 {
+    let files = fs::read_dir(directory).unwrap().map(|entry| fs::symlink_metadata(entry.unwrap().path()).unwrap());
     let files: std::collections::BTreeMap<_, _> = files.map(|file| (file.ino(), file.len())).collect();
     files.values().sum()
 }

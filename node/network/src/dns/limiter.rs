@@ -16,7 +16,7 @@ pub(super) struct Limiter {
 /// A permit for one operation. It is released when dropped.
 #[derive(Debug)]
 pub(super) struct LimiterPermit {
-    asker: Ipv4Addr,
+    requester: Ipv4Addr,
     taken: Arc<Mutex<BTreeMap<Ipv4Addr, usize>>>,
 }
 
@@ -27,23 +27,23 @@ impl Limiter {
     }
 
     /// Returns a permit, or `None` if the total or the container's limit is reached.
-    pub(super) fn try_acquire(&self, asker: Ipv4Addr) -> Option<LimiterPermit> {
+    pub(super) fn try_acquire(&self, requester: Ipv4Addr) -> Option<LimiterPermit> {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = taken.get(&asker).copied().unwrap_or(0);
+        let own = taken.get(&requester).copied().unwrap_or(0);
         if own >= self.most_each || taken.values().sum::<usize>() >= self.most {
             return None;
         }
-        taken.insert(asker, own + 1);
-        Some(LimiterPermit { asker, taken: Arc::clone(&self.taken) })
+        taken.insert(requester, own + 1);
+        Some(LimiterPermit { requester, taken: Arc::clone(&self.taken) })
     }
 }
 
 impl Drop for LimiterPermit {
     fn drop(&mut self) {
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        match taken.get_mut(&self.asker) {
+        match taken.get_mut(&self.requester) {
             Some(own) if *own > 1 => *own -= 1,
-            _ => drop(taken.remove(&self.asker)),
+            _ => drop(taken.remove(&self.requester)),
         }
     }
 }
@@ -55,13 +55,13 @@ mod tests {
     #[test]
     fn one_container_cannot_take_every_permit() {
         let limiter = Limiter::new(8);
-        let asker = |last| Ipv4Addr::new(10, 0, 0, last);
-        let greedy: Vec<LimiterPermit> = std::iter::from_fn(|| limiter.try_acquire(asker(1))).collect();
+        let requester = |last| Ipv4Addr::new(10, 0, 0, last);
+        let greedy: Vec<LimiterPermit> = std::iter::from_fn(|| limiter.try_acquire(requester(1))).collect();
         assert_eq!(greedy.len(), 2);
-        let others: Vec<LimiterPermit> = (2..20).filter_map(|last| limiter.try_acquire(asker(last))).collect();
+        let others: Vec<LimiterPermit> = (2..20).filter_map(|last| limiter.try_acquire(requester(last))).collect();
         assert_eq!(others.len(), 6);
         drop(greedy);
-        assert!(limiter.try_acquire(asker(1)).is_some());
+        assert!(limiter.try_acquire(requester(1)).is_some());
         drop(others);
         assert!(limiter.taken.lock().unwrap().is_empty());
     }

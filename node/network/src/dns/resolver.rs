@@ -53,15 +53,15 @@ impl Resolver {
 
     /// Decides how to handle a query. A library parses the untrusted bytes, so a panic is caught
     /// and drops only this query instead of stopping the server.
-    pub(super) fn evaluate(&self, asker: Ipv4Addr, query: &[u8]) -> QueryAction {
-        catch_unwind(AssertUnwindSafe(|| self.decide(asker, query))).unwrap_or_else(|_| {
-            tracing::error!(%asker, "the DNS server panicked while handling a query");
+    pub(super) fn evaluate(&self, requester: Ipv4Addr, query: &[u8]) -> QueryAction {
+        catch_unwind(AssertUnwindSafe(|| self.decide(requester, query))).unwrap_or_else(|_| {
+            tracing::error!(%requester, "the DNS server panicked while handling a query");
             QueryAction::Ignore
         })
     }
 
-    fn decide(&self, asker: Ipv4Addr, query: &[u8]) -> QueryAction {
-        let Some(client) = (self.lookup)(asker) else { return evaluate_query(query, None) };
+    fn decide(&self, requester: Ipv4Addr, query: &[u8]) -> QueryAction {
+        let Some(client) = (self.lookup)(requester) else { return evaluate_query(query, None) };
         let directory = self.directory(client.view);
         evaluate_query(query, Some(QueryContext { networks: &client.networks, directory: &directory }))
     }
@@ -82,8 +82,8 @@ impl Resolver {
     /// Forwards a query to the container's own upstream servers, or to the host's if it has none.
     /// Returns `None` if no server responds. `failure` is the prepared error response, which is
     /// used here only for the question that it contains.
-    pub(super) async fn forward(&self, asker: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
-        let own = (self.lookup)(asker).map(|client| client.servers).filter(|servers| !servers.is_empty());
+    pub(super) async fn forward(&self, requester: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
+        let own = (self.lookup)(requester).map(|client| client.servers).filter(|servers| !servers.is_empty());
         if let Some(servers) = own {
             return forward::forward(query, failure.question()?, &servers, transport).await;
         }

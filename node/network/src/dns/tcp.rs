@@ -24,11 +24,11 @@ pub(super) async fn serve(listener: TcpListener, resolver: Arc<Resolver>) {
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                let asker = client_address(from);
-                if let Some(place) = resolver.connections.try_acquire(asker) {
+                let requester = client_address(from);
+                if let Some(place) = resolver.connections.try_acquire(requester) {
                     let resolver = Arc::clone(&resolver);
                     connections.spawn(async move {
-                        serve_connection(stream, asker, &resolver).await;
+                        serve_connection(stream, requester, &resolver).await;
                         drop(place);
                     });
                 }
@@ -43,22 +43,22 @@ pub(super) async fn serve(listener: TcpListener, resolver: Arc<Resolver>) {
 }
 
 /// Serves queries one at a time until the connection closes, fails or times out.
-async fn serve_connection(mut stream: TcpStream, asker: Ipv4Addr, resolver: &Resolver) {
+async fn serve_connection(mut stream: TcpStream, requester: Ipv4Addr, resolver: &Resolver) {
     while let Ok(Ok(query)) = timeout(IDLE_TIMEOUT, frame::read(&mut stream)).await {
-        let Some(answer) = reply(&query, asker, resolver).await else { return };
+        let Some(answer) = reply(&query, requester, resolver).await else { return };
         if !matches!(timeout(IDLE_TIMEOUT, frame::write(&mut stream, &answer)).await, Ok(Ok(()))) {
             return;
         }
     }
 }
 
-async fn reply(query: &[u8], asker: Ipv4Addr, resolver: &Resolver) -> Option<Vec<u8>> {
-    let answer = match resolver.evaluate(asker, query) {
+async fn reply(query: &[u8], requester: Ipv4Addr, resolver: &Resolver) -> Option<Vec<u8>> {
+    let answer = match resolver.evaluate(requester, query) {
         QueryAction::Ignore => return None,
         QueryAction::Reply(reply) => reply.encode_tcp(),
         QueryAction::Forward(failure) => {
-            let _place = resolver.forwards.try_acquire(asker)?;
-            let answer = resolver.forward(asker, query, &failure, Transport::Tcp).await;
+            let _place = resolver.forwards.try_acquire(requester)?;
+            let answer = resolver.forward(requester, query, &failure, Transport::Tcp).await;
             answer.unwrap_or_else(|| failure.encode_tcp())
         }
     };

@@ -36,15 +36,15 @@ pub(super) async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
 }
 
 async fn handle_query(socket: &Arc<UdpSocket>, resolver: &Arc<Resolver>, forwards: &mut JoinSet<()>, query: &[u8], from: SocketAddr) {
-    let asker = client_address(from);
-    match resolver.evaluate(asker, query) {
+    let requester = client_address(from);
+    match resolver.evaluate(requester, query) {
         QueryAction::Ignore => {}
         QueryAction::Reply(reply) => send(socket, &reply.encode_udp(), from).await,
         QueryAction::Forward(failure) => {
-            let Some(place) = resolver.forwards.try_acquire(asker) else { return };
+            let Some(place) = resolver.forwards.try_acquire(requester) else { return };
             let (socket, resolver, query) = (Arc::clone(socket), Arc::clone(resolver), query.to_vec());
             forwards.spawn(async move {
-                let answer = resolver.forward(asker, &query, &failure, Transport::Udp).await;
+                let answer = resolver.forward(requester, &query, &failure, Transport::Udp).await;
                 send(&socket, &answer.unwrap_or_else(|| failure.encode_udp()), from).await;
                 drop(place);
             });

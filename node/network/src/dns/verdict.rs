@@ -35,15 +35,15 @@ pub enum QueryAction {
     Ignore,
 }
 
-/// Decides how to handle a message. `asker` is `None` if the sender is not a container.
+/// Decides how to handle a message. `requester` is `None` if the sender is not a container.
 #[must_use]
-pub fn evaluate_query(bytes: &[u8], asker: Option<QueryContext<'_>>) -> QueryAction {
+pub fn evaluate_query(bytes: &[u8], requester: Option<QueryContext<'_>>) -> QueryAction {
     let Ok(Header { metadata, counts }) = Header::from_bytes(bytes) else { return QueryAction::Ignore };
     if metadata.message_type == MessageType::Response {
         return QueryAction::Ignore;
     }
     let refusal = |code| QueryAction::Reply(Reply::for_header(&metadata, code));
-    let Some(asker) = asker else { return refusal(ResponseCode::Refused) };
+    let Some(requester) = requester else { return refusal(ResponseCode::Refused) };
     if metadata.op_code != OpCode::Query {
         return refusal(ResponseCode::NotImp);
     }
@@ -53,12 +53,12 @@ pub fn evaluate_query(bytes: &[u8], asker: Option<QueryContext<'_>>) -> QueryAct
         return refusal(ResponseCode::FormErr);
     }
     match Message::from_vec(bytes) {
-        Ok(query) => answer(&query, asker),
+        Ok(query) => answer(&query, requester),
         Err(_) => refusal(ResponseCode::FormErr),
     }
 }
 
-fn answer(query: &Message, asker: QueryContext<'_>) -> QueryAction {
+fn answer(query: &Message, requester: QueryContext<'_>) -> QueryAction {
     let say = |code| QueryAction::Reply(Reply::for_query(query, code));
     let [question] = query.queries.as_slice() else { return say(ResponseCode::FormErr) };
     if query.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
@@ -67,17 +67,17 @@ fn answer(query: &Message, asker: QueryContext<'_>) -> QueryAction {
     if question.query_class != DNSClass::IN || matches!(question.query_type, RecordType::AXFR | RecordType::IXFR) {
         return say(ResponseCode::Refused);
     }
-    let Some(name) = normalized_name(&question.name) else { return resolve_external(query, asker) };
+    let Some(name) = normalized_name(&question.name) else { return resolve_external(query, requester) };
     if let Some(address) = parse_reverse_name(&name) {
-        return match asker.directory.owner(address, asker.networks) {
+        return match requester.directory.owner(address, requester.networks) {
             AddressOwner::Name(host) => QueryAction::Reply(host_reply(query, question, host)),
             AddressOwner::Hidden => QueryAction::Reply(Reply::for_query(query, ResponseCode::NXDomain).authoritative()),
-            AddressOwner::Foreign => resolve_external(query, asker),
+            AddressOwner::Foreign => resolve_external(query, requester),
         };
     }
-    match asker.directory.addresses(&name, asker.networks) {
+    match requester.directory.addresses(&name, requester.networks) {
         Some(addresses) => QueryAction::Reply(address_reply(query, question, addresses)),
-        None => resolve_external(query, asker),
+        None => resolve_external(query, requester),
     }
 }
 
@@ -103,8 +103,8 @@ fn host_reply(query: &Message, question: &Query, host: &str) -> Reply {
 }
 
 /// Handles a query for a name outside the cluster.
-fn resolve_external(query: &Message, asker: QueryContext<'_>) -> QueryAction {
-    match asker.directory.external_access(asker.networks) {
+fn resolve_external(query: &Message, requester: QueryContext<'_>) -> QueryAction {
+    match requester.directory.external_access(requester.networks) {
         ExternalAccess::Open => QueryAction::Forward(Reply::for_query(query, ResponseCode::ServFail)),
         ExternalAccess::Closed => QueryAction::Reply(Reply::for_query(query, ResponseCode::NXDomain)),
         ExternalAccess::Unknown => QueryAction::Reply(Reply::for_query(query, ResponseCode::ServFail)),

@@ -45,13 +45,13 @@ impl HostNetwork {
             }
             match self.check_attachable(&state, addresses) {
                 Ok(subnets) => {
-                    let wish = Attachment {
+                    let desired = Attachment {
                         netns: PathBuf::new(),
                         addresses: addresses.to_vec(),
                         ports: ports.to_vec(),
                         name_servers: name_servers.to_vec(),
                     };
-                    let result = self.create_attachment(&mut state, task, wish, &subnets).await;
+                    let result = self.create_attachment(&mut state, task, desired, &subnets).await;
                     self.refill(&mut state);
                     return result;
                 }
@@ -88,7 +88,7 @@ impl HostNetwork {
         self.shared.ledger.save(task, &record)?;
         veth::delete(&self.shared.handle, &self.veth_name(old.index)).await;
         self.routes(&old).iter().for_each(|route| _ = state.fabric.entries.remove(route));
-        self.shared.askers.write().unwrap_or_else(PoisonError::into_inner).retain(|_, asker| asker.task != task);
+        self.shared.askers.write().unwrap_or_else(PoisonError::into_inner).retain(|_, requester| requester.task != task);
         self.register_dns_client(task, &record.attachment);
         state.attached.insert(task, record);
         self.recreate_veth(&mut state, task).await?;
@@ -138,7 +138,7 @@ impl HostNetwork {
             return Err(NetworkError::Closed);
         }
         for TaskAddress { address, .. } in addresses {
-            let owner = self.dns_client(*address).map(|asker| asker.task);
+            let owner = self.dns_client(*address).map(|requester| requester.task);
             if let Some(task) = owner.or_else(|| self.releasing_addresses().get(address).copied()) {
                 return Err(NetworkError::AddressTaken { address: *address, task });
             }
@@ -151,22 +151,22 @@ impl HostNetwork {
         addresses.iter().skip(1).map(subnet).collect()
     }
 
-    /// Creates the attachment that `wish` describes, filling in the namespace and the allocated
+    /// Creates the attachment that `desired` describes, filling in the namespace and the allocated
     /// host-mode port numbers.
     async fn create_attachment(
         &self,
         state: &mut State,
         task: TaskId,
-        wish: Attachment,
+        desired: Attachment,
         subnets: &[Subnet],
     ) -> Result<Attachment, NetworkError> {
-        let held = state.take_ports(&wish.ports)?;
+        let held = state.take_ports(&desired.ports)?;
         let prepared = match state.prepared.pop() {
             Some(prepared) => prepared,
             None => self.prepare(state).await?,
         };
         let index = prepared.index;
-        let attachment = Attachment { netns: self.netns(index), ports: held.iter().map(|held| held.port).collect(), ..wish };
+        let attachment = Attachment { netns: self.netns(index), ports: held.iter().map(|held| held.port).collect(), ..desired };
         let record = AttachmentRecord { index, attachment: attachment.clone() };
         self.register_dns_client(task, &attachment);
         state.attached.insert(task, record.clone());
@@ -227,7 +227,7 @@ impl HostNetwork {
             }
             self.destroy(state, record.index).await;
             let mut askers = self.shared.askers.write().unwrap_or_else(PoisonError::into_inner);
-            askers.retain(|_, asker| asker.task != task);
+            askers.retain(|_, requester| requester.task != task);
         }
         state.held.remove(&task).is_some()
     }
@@ -235,9 +235,9 @@ impl HostNetwork {
     pub(super) fn register_dns_client(&self, task: TaskId, attachment: &Attachment) {
         let Attachment { addresses, name_servers, .. } = attachment;
         let networks = addresses.iter().map(|has| has.network).collect();
-        let asker = DnsClient { task, networks, name_servers: name_servers.clone() };
+        let requester = DnsClient { task, networks, name_servers: name_servers.clone() };
         let mut askers = self.shared.askers.write().unwrap_or_else(PoisonError::into_inner);
-        askers.extend(addresses.iter().map(|has| (has.address, asker.clone())));
+        askers.extend(addresses.iter().map(|has| (has.address, requester.clone())));
     }
 
     /// Recreates a container's veth pair after it was deleted.

@@ -85,8 +85,8 @@ impl HostNetwork {
 
     /// Writes the rules in one transaction if they have changed.
     pub(super) async fn write_rules(&self, state: &mut State) -> Result<(), NetworkError> {
-        let basis = self.rule_inputs(state);
-        state.guard = match state.rules.update(basis) {
+        let inputs = self.rule_inputs(state);
+        state.guard = match state.rules.update(inputs) {
             RulesetChange::Whole => self.replace_table(state.rules.rules()).await?,
             RulesetChange::Steps(steps) if steps.is_empty() => return Ok(()),
             RulesetChange::Steps(steps) => match self.write_steps(steps, &state.guard).await {

@@ -32,10 +32,10 @@ impl Receiver {
 
     /// Waits until both kinds of probe are received or the timeout expires, and returns the
     /// received kinds.
-    pub(super) async fn wait_for_probes(&self, patience: Duration) -> ReceivedProbes {
+    pub(super) async fn wait_for_probes(&self, timeout: Duration) -> ReceivedProbes {
         let mut arrived = ReceivedProbes::default();
         // Probes that were received before the timeout still count.
-        drop(tokio::time::timeout(patience, self.listen(&mut arrived)).await);
+        drop(tokio::time::timeout(timeout, self.listen(&mut arrived)).await);
         arrived
     }
 

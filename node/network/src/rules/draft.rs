@@ -33,7 +33,7 @@ pub struct RuleInputs {
 /// A table that has been or is about to be written, with its inputs.
 #[derive(Debug, Default)]
 pub struct RulesetDraft {
-    basis: RuleInputs,
+    inputs: RuleInputs,
     rules: Ruleset,
     written: bool,
 }
@@ -63,19 +63,19 @@ impl RulesetDraft {
     /// Updates the table for new inputs and returns the change to apply, which is empty if the
     /// kernel is up to date. Until `mark_written` confirms a change, the next one replaces the
     /// whole table.
-    pub fn update(&mut self, basis: RuleInputs) -> RulesetChange {
+    pub fn update(&mut self, inputs: RuleInputs) -> RulesetChange {
         if !self.written {
-            self.rules = desired(&basis.as_borrowed());
-            self.basis = basis;
+            self.rules = desired(&inputs.as_borrowed());
+            self.inputs = inputs;
             return RulesetChange::Whole;
         }
-        let way = self.update_services(&basis).unwrap_or_else(|| {
-            let rules = desired(&basis.as_borrowed());
+        let way = self.update_services(&inputs).unwrap_or_else(|| {
+            let rules = desired(&inputs.as_borrowed());
             let way = change(&self.rules, &rules);
             self.rules = rules;
             way
         });
-        self.basis = basis;
+        self.inputs = inputs;
         self.written = way.is_empty();
         way
     }
@@ -99,24 +99,24 @@ impl RulesetDraft {
 
     /// Regenerates only the services that changed. Does nothing and returns `None` if anything else
     /// changed or a changed service conflicts with another.
-    fn update_services(&mut self, basis: &RuleInputs) -> Option<RulesetChange> {
-        let old = &self.basis;
+    fn update_services(&mut self, inputs: &RuleInputs) -> Option<RulesetChange> {
+        let old = &self.inputs;
         // If the base chains are empty, the host had no node number and therefore no nftables
         // table. There is then nothing to update incrementally, so the caller must generate the
         // whole table.
-        let same = old.tag == basis.tag && old.is_router == basis.is_router;
-        if self.rules.base.is_empty() || !same || old.forwards != basis.forwards || old.closed != basis.closed {
+        let same = old.tag == inputs.tag && old.is_router == inputs.is_router;
+        if self.rules.base.is_empty() || !same || old.forwards != inputs.forwards || old.closed != inputs.closed {
             return None;
         }
-        let (before, after) = changed_services(&old.view, &basis.view)?;
+        let (before, after) = changed_services(&old.view, &inputs.view)?;
         let touched: BTreeSet<Claim> = before.iter().chain(&after).flat_map(|service| claims(service)).collect();
-        let forwarded = basis.claims_of_forwards().any(|claim| touched.contains(&claim));
-        if forwarded || has_conflict(&old.view, &before, &touched) || has_conflict(&basis.view, &after, &touched) {
+        let forwarded = inputs.claims_of_forwards().any(|claim| touched.contains(&claim));
+        if forwarded || has_conflict(&old.view, &before, &touched) || has_conflict(&inputs.view, &after, &touched) {
             return None;
         }
-        let (mut before, mut after) = (service_rules(&old.as_borrowed(), before), service_rules(&basis.as_borrowed(), after));
-        old.attached.difference(&basis.attached).for_each(|gone| add_hairpin(&mut before, *gone));
-        basis.attached.difference(&old.attached).for_each(|come| add_hairpin(&mut after, *come));
+        let (mut before, mut after) = (service_rules(&old.as_borrowed(), before), service_rules(&inputs.as_borrowed(), after));
+        old.attached.difference(&inputs.attached).for_each(|gone| add_hairpin(&mut before, *gone));
+        inputs.attached.difference(&old.attached).for_each(|come| add_hairpin(&mut after, *come));
         let way = change(&before, &after);
         self.rules.replace(&before, after);
         Some(way)

@@ -31,7 +31,7 @@ const MAX_PEER_RESERVE_BYTES: u64 = 2 << 30;
 
 /// The directory of a blob store.
 pub(super) struct Disk {
-    folder: PathBuf,
+    directory: PathBuf,
     /// Held while leasing or deleting a blob, so that a blob is never leased as it is being
     /// deleted.
     door: Mutex<()>,
@@ -41,34 +41,34 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    pub(super) fn open(folder: PathBuf) -> io::Result<Self> {
+    pub(super) fn open(directory: PathBuf) -> io::Result<Self> {
         for emptied in ["arriving", "gone"] {
-            match fs::remove_dir_all(folder.join(emptied)) {
+            match fs::remove_dir_all(directory.join(emptied)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
         }
         for made in ["blobs/sha256", "blobs/sha512", "promises", "uploads", "arriving", "gone"] {
-            DirBuilder::new().recursive(true).mode(0o700).create(folder.join(made))?;
+            DirBuilder::new().recursive(true).mode(0o700).create(directory.join(made))?;
         }
-        Ok(Self { folder, door: Mutex::default(), next: AtomicU64::default(), was_full: AtomicBool::default() })
+        Ok(Self { directory, door: Mutex::default(), next: AtomicU64::default(), was_full: AtomicBool::default() })
     }
 
     pub(super) fn blob(&self, digest: &Digest) -> PathBuf {
-        self.folder.join("blobs").join(digest.algorithm().name()).join(digest.hex())
+        self.directory.join("blobs").join(digest.algorithm().name()).join(digest.hex())
     }
 
     pub(super) fn leases_dir(&self) -> PathBuf {
-        self.folder.join("promises")
+        self.directory.join("promises")
     }
 
     pub(super) fn uploads(&self) -> PathBuf {
-        self.folder.join("uploads")
+        self.directory.join("uploads")
     }
 
     /// Returns a new path for a download.
     pub(super) fn new_download_path(&self) -> PathBuf {
-        self.folder.join("arriving").join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
+        self.directory.join("arriving").join(self.next.fetch_add(1, Ordering::Relaxed).to_string())
     }
 
     pub(super) fn lock_leases(&self) -> MutexGuard<'_, ()> {
@@ -85,13 +85,13 @@ impl Disk {
             fs::rename(path, &blob)?;
             promise()?;
         }
-        File::open(blob.parent().unwrap_or(&self.folder))?.sync_all()
+        File::open(blob.parent().unwrap_or(&self.directory))?.sync_all()
     }
 
     /// Moves a blob out of the store and returns its new path, which the caller deletes later. The
     /// caller must hold the lease lock.
     pub(super) fn remove(&self, digest: &Digest) -> io::Result<PathBuf> {
-        let gone = self.folder.join("gone").join(self.next.fetch_add(1, Ordering::Relaxed).to_string());
+        let gone = self.directory.join("gone").join(self.next.fetch_add(1, Ordering::Relaxed).to_string());
         fs::rename(self.blob(digest), &gone)?;
         Ok(gone)
     }
@@ -100,7 +100,7 @@ impl Disk {
     pub(super) fn blobs(&self) -> io::Result<Vec<(Digest, u64)>> {
         let mut found = Vec::new();
         for algorithm in Algorithm::ALL {
-            for entry in fs::read_dir(self.folder.join("blobs").join(algorithm.name()))? {
+            for entry in fs::read_dir(self.directory.join("blobs").join(algorithm.name()))? {
                 let entry = entry?;
                 let digest = format!("{}:{}", algorithm.name(), entry.file_name().to_string_lossy()).parse();
                 if let (Ok(digest), Ok(metadata)) = (digest, entry.metadata()) {
@@ -126,7 +126,7 @@ impl Disk {
     /// Returns whether, after writing `bytes`, either 1/`part` of the disk or `enough` bytes would
     /// still be free.
     fn leaves_reserve(&self, bytes: u64, part: u64, enough: u64) -> io::Result<bool> {
-        let disk = rustix::fs::statvfs(&self.folder)?;
+        let disk = rustix::fs::statvfs(&self.directory)?;
         let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / part).min(enough);
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize) >= bytes.saturating_add(reserve))
     }

@@ -141,9 +141,9 @@ impl Uploads {
     /// Removes uploads that have been inactive for a day, or for a few minutes if the disk has been
     /// full.
     pub(super) fn remove_expired(&self, now: Timestamp) {
-        let patience = if self.disk.was_full() { IDLE_TIMEOUT } else { EXPIRY_TIMEOUT };
+        let timeout = if self.disk.was_full() { IDLE_TIMEOUT } else { EXPIRY_TIMEOUT };
         for (name, touched) in self.last_writes() {
-            if now.since(touched) > patience {
+            if now.since(touched) > timeout {
                 let _ = self.cancel(&name);
             }
         }
@@ -249,8 +249,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_disconnects_while_finishing_leaves_no_stale_upload() {
-        let folder = tempfile::tempdir().unwrap();
-        let uploads = Uploads::open(Arc::new(Disk::open(folder.path().to_owned()).unwrap())).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let uploads = Uploads::open(Arc::new(Disk::open(directory.path().to_owned()).unwrap())).unwrap();
         let digest = Digest::of(Algorithm::Sha256, b"right");
         for (content, polls) in (0..8).flat_map(|polls| [("right", polls), ("wrong", polls)]) {
             let name = uploads.begin("", Timestamp(0)).unwrap();

@@ -30,6 +30,6 @@ impl Registry {
             let why = format!("a manifest in {at} references {digest}; delete the manifest first");
             return Err(RegistryError::new(StatusCode::METHOD_NOT_ALLOWED, "UNSUPPORTED", why));
         }
-        Ok(self.depot.release(digest, &at.to_string())?)
+        Ok(self.blob_store.release(digest, &at.to_string())?)
     }
 }

@@ -47,7 +47,7 @@ impl Registry {
             Method::DELETE => {
                 let withdrawn = self.cluster.delete_manifest(&call.caller, at, wanted).await?;
                 if let ManifestRef::Digest(digest) = wanted {
-                    self.depot.release(digest, &at.to_string())?;
+                    self.blob_store.release(digest, &at.to_string())?;
                 }
                 withdrawn.then(|| StatusCode::ACCEPTED.into_response()).ok_or_else(missing)
             }
@@ -57,7 +57,7 @@ impl Registry {
 
     /// Opens the blob of a published manifest.
     pub(super) async fn open_manifest(&self, at: &Repository, manifest: &Manifest) -> Result<Blob, RegistryError> {
-        let here = self.depot.read(&manifest.digest).await?;
+        let here = self.blob_store.read(&manifest.digest).await?;
         let blob = if here.is_some() { here } else { self.open_blob(at, &manifest.digest).await? };
         let lost = || {
             let why = format!("manifest {} is not available on any reachable node", manifest.digest);
@@ -86,8 +86,8 @@ impl Registry {
         let invalid = |why| RegistryError::new(StatusCode::BAD_REQUEST, "MANIFEST_INVALID", format!("invalid manifest: {why}"));
         let read = manifest::parse(&bytes, digest.clone(), call.header(header::CONTENT_TYPE)).map_err(invalid)?;
         let (size, now) = (bytes.len() as u64, (self.clock)());
-        self.depot.receive(&digest, size, futures::stream::iter([Ok::<_, String>(bytes)]), now).await?;
-        self.depot.lease(&digest, &at.to_string(), now).await?;
+        self.blob_store.receive(&digest, size, futures::stream::iter([Ok::<_, String>(bytes)]), now).await?;
+        self.blob_store.lease(&digest, &at.to_string(), now).await?;
         Ok(read)
     }
 

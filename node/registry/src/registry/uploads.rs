@@ -26,10 +26,10 @@ impl Registry {
             }
         }
         let digest = call.get("digest").map(parse_digest).transpose()?;
-        let upload = self.depot.start_upload(call.caller.password(), (self.clock)())?;
+        let upload = self.blob_store.start_upload(call.caller.password(), (self.clock)())?;
         match digest {
             Some(digest) => {
-                let _nameless = CancelOnDrop { depot: &self.depot, upload: &upload };
+                let _nameless = CancelOnDrop { blob_store: &self.blob_store, upload: &upload };
                 self.finish(at, &upload, None, body, &digest).await
             }
             None => Ok(accepted(at, &upload, 0)),
@@ -42,14 +42,14 @@ impl Registry {
         let now = (self.clock)();
         let sources = match call.get("from") {
             Some(from) => vec![parse_name(from)?],
-            None => self.depot.leaseholders(digest, now),
+            None => self.blob_store.leaseholders(digest, now),
         };
         for name in sources {
             let source = Repository { mirrored: None, name };
             let may_read = self.cluster.authorize(&call.caller, Some(&source), Action::Pull).await.is_ok();
             // `open_blob` fetches the blob to this node. That is necessary because no manifest in
             // the target repository references the blob yet, so it could not be located later.
-            if may_read && self.open_blob(&source, digest).await?.is_some() && self.depot.lease(digest, &at.to_string(), now).await? {
+            if may_read && self.open_blob(&source, digest).await?.is_some() && self.blob_store.lease(digest, &at.to_string(), now).await? {
                 return Ok(true);
             }
         }
@@ -74,11 +74,11 @@ impl Registry {
                 self.finish(at, upload, chunk_offset(call)?, body, &parse_digest(digest)?).await
             }
             Method::GET | Method::HEAD => {
-                let length = self.depot.upload_offset(upload)?;
+                let length = self.blob_store.upload_offset(upload)?;
                 Ok((StatusCode::NO_CONTENT, progress_headers(at, upload, length)).into_response())
             }
             Method::DELETE => {
-                self.depot.cancel_upload(upload)?;
+                self.blob_store.cancel_upload(upload)?;
                 Ok(StatusCode::NO_CONTENT.into_response())
             }
             _ => Err(unsupported()),
@@ -86,7 +86,7 @@ impl Registry {
     }
 
     async fn append(&self, at: &Repository, upload: &str, offset: Option<u64>, body: Body) -> Result<u64, RegistryError> {
-        let added = self.depot.append(upload, offset, with_timeouts(body.into_data_stream())).await;
+        let added = self.blob_store.append(upload, offset, with_timeouts(body.into_data_stream())).await;
         added.map_err(|error| match error {
             BlobStoreError::Offset { at: length } => {
                 let headers = progress_headers(at, upload, length);
@@ -105,7 +105,7 @@ impl Registry {
         digest: &Digest,
     ) -> Result<Response, RegistryError> {
         self.append(at, upload, offset, body).await?;
-        self.depot.finish_upload(upload, digest, &at.to_string(), (self.clock)()).await?;
+        self.blob_store.finish_upload(upload, digest, &at.to_string(), (self.clock)()).await?;
         Ok(created(at, digest))
     }
 }
@@ -113,14 +113,14 @@ impl Registry {
 /// Cancels a single-request upload when dropped. The client never learns its ID, so it cannot be
 /// resumed.
 struct CancelOnDrop<'a> {
-    depot: &'a BlobStore,
+    blob_store: &'a BlobStore,
     upload: &'a str,
 }
 
 impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         // The upload no longer exists if it was completed.
-        let _ = self.depot.cancel_upload(self.upload);
+        let _ = self.blob_store.cancel_upload(self.upload);
     }
 }
 

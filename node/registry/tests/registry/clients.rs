@@ -137,5 +137,5 @@ async fn a_blob_reported_as_present_is_kept_until_its_manifest_is_pushed() {
     assert_eq!(manifest(&server, "app", &layer).await.status, 201, "the layer is leased");
     server.delete(&format!("/v2/app/manifests/{digest}")).await;
     server.advance_minutes(61).await;
-    assert_eq!(server.depot.list_blobs().await.unwrap(), [], "the blobs are neither referenced nor leased");
+    assert_eq!(server.blob_store.list_blobs().await.unwrap(), [], "the blobs are neither referenced nor leased");
 }

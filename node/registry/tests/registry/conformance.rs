@@ -125,7 +125,7 @@ async fn a_wrong_digest_is_rejected_in_every_upload_mode() {
             assert_eq!(server.head(&format!("/v2/team/app/blobs/{digest}")).await.status, 404);
         }
     }
-    assert!(server.depot.list_blobs().await.unwrap().is_empty());
+    assert!(server.blob_store.list_blobs().await.unwrap().is_empty());
 }
 
 #[tokio::test]

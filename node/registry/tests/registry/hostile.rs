@@ -101,19 +101,19 @@ async fn oversized_and_ambiguous_manifests_are_rejected() {
 
 #[tokio::test]
 async fn idle_uploads_are_evicted() {
-    let folder = tempfile::tempdir().unwrap();
-    let depot = BlobStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let blob_store = BlobStore::open(directory.path()).unwrap();
     let start = Timestamp::from_unix(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap());
     let minutes = |minutes: u64| start.plus(Duration::from_secs(60 * minutes));
-    let count = (0..10_000).take_while(|_| depot.start_upload("one", minutes(0)).is_ok()).count();
+    let count = (0..10_000).take_while(|_| blob_store.start_upload("one", minutes(0)).is_ok()).count();
     assert!((1000..10_000).contains(&count), "{count} uploads were started");
-    assert!(matches!(depot.start_upload("one", minutes(5)), Err(BlobStoreError::TooManyUploads)), "the uploads are not idle yet");
-    depot.start_upload("another", minutes(5)).expect("one client cannot use all upload slots");
-    let begun = depot.start_upload("one", minutes(20)).unwrap();
-    assert_eq!(depot.append(&begun, None, futures::stream::iter([Ok::<_, String>("bytes".into())])).await.unwrap(), 5);
-    depot.collect_garbage(|_| false, minutes(25 * 60)).unwrap();
-    assert!(matches!(depot.upload_offset(&begun), Err(BlobStoreError::UnknownUpload)), "the upload expires after a day");
-    assert_eq!(std::fs::read_dir(folder.path().join("uploads")).unwrap().count(), 0);
+    assert!(matches!(blob_store.start_upload("one", minutes(5)), Err(BlobStoreError::TooManyUploads)), "the uploads are not idle yet");
+    blob_store.start_upload("another", minutes(5)).expect("one client cannot use all upload slots");
+    let begun = blob_store.start_upload("one", minutes(20)).unwrap();
+    assert_eq!(blob_store.append(&begun, None, futures::stream::iter([Ok::<_, String>("bytes".into())])).await.unwrap(), 5);
+    blob_store.collect_garbage(|_| false, minutes(25 * 60)).unwrap();
+    assert!(matches!(blob_store.upload_offset(&begun), Err(BlobStoreError::UnknownUpload)), "the upload expires after a day");
+    assert_eq!(std::fs::read_dir(directory.path().join("uploads")).unwrap().count(), 0);
 }
 
 #[tokio::test]
@@ -144,10 +144,10 @@ impl Drop for SmallDisk {
 
 /// Starts a registry on a small file system.
 async fn small() -> (Server, SmallDisk) {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = SmallDisk(folder.path().to_owned());
-    rustix::mount::mount("tmpfs", folder.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=4m").unwrap();
-    (Server::with(MemoryCluster::default(), folder).await, disk)
+    let directory = tempfile::tempdir().unwrap();
+    let disk = SmallDisk(directory.path().to_owned());
+    rustix::mount::mount("tmpfs", directory.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=4m").unwrap();
+    (Server::with(MemoryCluster::default(), directory).await, disk)
 }
 
 #[tokio::test]
@@ -197,7 +197,7 @@ async fn what_is_on_a_disk_that_others_filled_can_be_read_and_deleted() {
     assert_eq!(server.send(Method::POST, &format!("/v2/app/blobs/uploads/?digest={more}"), &[], "more").await.status, 507);
     assert_eq!(server.delete(&format!("/v2/app/manifests/{digest}")).await.status, 202);
     server.advance_minutes(61).await;
-    assert_eq!(server.depot.list_blobs().await.unwrap(), []);
+    assert_eq!(server.blob_store.list_blobs().await.unwrap(), []);
     server.push("app", &layer[..1 << 19]).await;
 }
 

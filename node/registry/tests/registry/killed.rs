@@ -19,10 +19,11 @@ struct RegistryProcess {
 }
 
 impl RegistryProcess {
-    async fn start(folder: &Path) -> Self {
+    async fn start(directory: &Path) -> Self {
         let tests = std::env::current_exe().unwrap();
         let program = tests.ancestors().nth(2).unwrap().join("examples/alone");
-        let mut process = Command::new(program).arg("127.0.0.1:0").arg(folder).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let mut process =
+            Command::new(program).arg("127.0.0.1:0").arg(directory).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let address = BufReader::new(process.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
         Self { process, url: format!("http://{address}") }
     }
@@ -53,10 +54,10 @@ async fn push(client: &Client, url: &str, seeds: impl Iterator<Item = u32>) -> V
 
 #[tokio::test]
 async fn what_was_acknowledged_survives_a_kill() {
-    let (folder, client) = (tempfile::tempdir().unwrap(), Client::new());
+    let (directory, client) = (tempfile::tempdir().unwrap(), Client::new());
     let mut all = Vec::new();
     for round in 0..6_u32 {
-        let alone = RegistryProcess::start(folder.path()).await;
+        let alone = RegistryProcess::start(directory.path()).await;
         let begun = client.post(format!("{}/v2/app/blobs/uploads/", alone.url)).send().await.unwrap();
         let upload = begun.headers()[LOCATION].to_str().unwrap().to_owned();
         assert_eq!(client.patch(format!("{}{upload}", alone.url)).body("half").send().await.unwrap().status(), 202);
@@ -68,14 +69,14 @@ async fn what_was_acknowledged_survives_a_kill() {
         };
         all.extend(tokio::join!(join_all(pushers), killed).0.concat());
 
-        let again = RegistryProcess::start(folder.path()).await;
+        let again = RegistryProcess::start(directory.path()).await;
         let known = client.get(format!("{}{upload}", again.url)).send().await.unwrap();
         assert_eq!((known.status().as_u16(), known.headers()[RANGE].to_str().unwrap()), (204, "0-3"));
         let path = format!("{}{upload}?digest={}", again.url, Digest::of(Algorithm::Sha256, b"half and half"));
         assert_eq!(client.put(path).body(" and half").send().await.unwrap().status(), 201);
         again.kill().await;
     }
-    let last = RegistryProcess::start(folder.path()).await;
+    let last = RegistryProcess::start(directory.path()).await;
     for seed in &all {
         let bytes = content(*seed);
         let path = format!("{}/v2/app/blobs/{}", last.url, Digest::of(Algorithm::Sha256, &bytes));

@@ -20,21 +20,21 @@ const NOW: Timestamp = Timestamp(1_000_000_000_000);
 
 /// A blob store with a download whose chunks the test supplies.
 struct PendingDownload {
-    depot: Arc<BlobStore>,
+    blob_store: Arc<BlobStore>,
     pieces: mpsc::Sender<Result<Bytes, String>>,
     received: tokio::task::JoinHandle<Result<(), BlobStoreError>>,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl PendingDownload {
     async fn begin(digest: &Digest, size: u64) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let (depot, digest) = (Arc::new(BlobStore::open(folder.path()).unwrap()), digest.clone());
-        let (pieces, received) = receive(&depot, &digest, size);
-        while depot.read(&digest).await.unwrap().is_none() {
+        let directory = tempfile::tempdir().unwrap();
+        let (blob_store, digest) = (Arc::new(BlobStore::open(directory.path()).unwrap()), digest.clone());
+        let (pieces, received) = receive(&blob_store, &digest, size);
+        while blob_store.read(&digest).await.unwrap().is_none() {
             tokio::task::yield_now().await;
         }
-        Self { depot, pieces, received, _folder: folder }
+        Self { blob_store, pieces, received, _directory: directory }
     }
 
     async fn send(&self, piece: &'static str) {
@@ -44,13 +44,12 @@ impl PendingDownload {
 
 type Received = (mpsc::Sender<Result<Bytes, String>>, tokio::task::JoinHandle<Result<(), BlobStoreError>>);
 
-fn receive(depot: &Arc<BlobStore>, digest: &Digest, size: u64) -> Received {
+fn receive(blob_store: &Arc<BlobStore>, digest: &Digest, size: u64) -> Received {
     let (pieces, mut stream) = mpsc::channel(1);
-    let (depot, digest) = (Arc::clone(depot), digest.clone());
-    let received =
-        tokio::spawn(
-            async move { depot.receive(&digest, size, futures::stream::poll_fn(move |context| stream.poll_recv(context)), NOW).await },
-        );
+    let (blob_store, digest) = (Arc::clone(blob_store), digest.clone());
+    let received = tokio::spawn(async move {
+        blob_store.receive(&digest, size, futures::stream::poll_fn(move |context| stream.poll_recv(context)), NOW).await
+    });
     (pieces, received)
 }
 
@@ -58,7 +57,7 @@ fn receive(depot: &Arc<BlobStore>, digest: &Digest, size: u64) -> Received {
 async fn a_download_is_readable_immediately_except_for_its_last_byte() {
     let digest = Digest::of(Algorithm::Sha256, b"one two three");
     let arriving = PendingDownload::begin(&digest, 13).await;
-    let blob = arriving.depot.read(&digest).await.unwrap().unwrap();
+    let blob = arriving.blob_store.read(&digest).await.unwrap().unwrap();
     let mut reader = std::pin::pin!(blob.read(0..13));
     arriving.send("one ").await;
     assert_eq!(reader.next().await.unwrap().unwrap(), "one ");
@@ -69,14 +68,14 @@ async fn a_download_is_readable_immediately_except_for_its_last_byte() {
     assert_eq!(reader.next().await.unwrap().unwrap(), "e");
     assert!(reader.next().await.is_none());
     arriving.received.await.unwrap().unwrap();
-    assert_eq!(arriving.depot.list_blobs().await.unwrap(), [(digest, 13)]);
+    assert_eq!(arriving.blob_store.list_blobs().await.unwrap(), [(digest, 13)]);
 }
 
 #[tokio::test]
 async fn a_corrupt_download_is_never_read_completely() {
     let digest = Digest::of(Algorithm::Sha256, b"right");
     let arriving = PendingDownload::begin(&digest, 5).await;
-    let blob = arriving.depot.read(&digest).await.unwrap().unwrap();
+    let blob = arriving.blob_store.read(&digest).await.unwrap().unwrap();
     let reader = tokio::spawn(blob.read(0..5).map_ok(|piece| piece.len()).collect::<Vec<_>>());
     arriving.send("wrong").await;
     drop(arriving.pieces);
@@ -84,33 +83,33 @@ async fn a_corrupt_download_is_never_read_completely() {
     assert!(matches!(read.last().unwrap(), Err(BlobStoreError::Mismatch { .. })), "{read:?}");
     assert!(read.iter().flatten().sum::<usize>() < 5, "{read:?}");
     assert!(matches!(arriving.received.await.unwrap(), Err(BlobStoreError::Mismatch { .. })));
-    assert!(arriving.depot.read(&digest).await.unwrap().is_none());
+    assert!(arriving.blob_store.read(&digest).await.unwrap().is_none());
 }
 
 #[tokio::test]
 async fn a_waiting_download_takes_over_when_the_first_fails() {
     let digest = Digest::of(Algorithm::Sha256, b"all of it");
     let arriving = PendingDownload::begin(&digest, 9).await;
-    let (second, received) = receive(&arriving.depot, &digest, 9);
+    let (second, received) = receive(&arriving.blob_store, &digest, 9);
     arriving.send("all").await;
     arriving.pieces.send(Err("the node died".to_owned())).await.unwrap();
     assert!(matches!(arriving.received.await.unwrap(), Err(BlobStoreError::Source(_))));
     second.send(Ok("all of it".into())).await.unwrap();
     drop(second);
     received.await.unwrap().unwrap();
-    assert!(arriving.depot.read(&digest).await.unwrap().is_some());
+    assert!(arriving.blob_store.read(&digest).await.unwrap().is_some());
 }
 
 #[tokio::test]
 async fn content_has_the_size_that_was_promised() {
     let digest = Digest::of(Algorithm::Sha256, b"bomb");
-    let folder = tempfile::tempdir().unwrap();
-    let depot = BlobStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let blob_store = BlobStore::open(directory.path()).unwrap();
     for size in [3, 5] {
-        let received = depot.receive(&digest, size, futures::stream::iter([Ok::<_, String>("bomb".into())]), NOW).await;
+        let received = blob_store.receive(&digest, size, futures::stream::iter([Ok::<_, String>("bomb".into())]), NOW).await;
         assert!(matches!(received, Err(BlobStoreError::Size { found: 4, .. })), "{received:?}");
     }
-    assert_eq!(std::fs::read_dir(folder.path().join("arriving")).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(directory.path().join("arriving")).unwrap().count(), 0);
 }
 
 #[tokio::test]
@@ -124,14 +123,14 @@ async fn nodes_hold_read_and_write_content_of_each_other() {
     assert_eq!(client::lease(&client, &one.url, &digest, Some(&team("other"))).await, missing);
     let rest: Vec<Bytes> = client::read(&client, &source(&one.url, true), &digest, 3).await.unwrap().try_collect().await.unwrap();
     assert_eq!(rest.concat(), b"tent");
-    let blob = one.depot.read(&digest).await.unwrap().unwrap();
+    let blob = one.blob_store.read(&digest).await.unwrap().unwrap();
     client::write(&client, &other.url, &digest, blob).await.unwrap();
-    assert_eq!(other.depot.list_blobs().await.unwrap(), [(digest.clone(), 7)]);
+    assert_eq!(other.blob_store.list_blobs().await.unwrap(), [(digest.clone(), 7)]);
     assert_eq!(other.get(&format!("/v2/team/app/blobs/{digest}")).await.status, 404, "no repository has it there");
     other.advance_minutes(59).await;
-    assert_eq!(other.depot.list_blobs().await.unwrap().len(), 1, "the blob is leased until its manifest arrives");
+    assert_eq!(other.blob_store.list_blobs().await.unwrap().len(), 1, "the blob is leased until its manifest arrives");
     other.advance_minutes(2).await;
-    assert_eq!(other.depot.list_blobs().await.unwrap(), []);
+    assert_eq!(other.blob_store.list_blobs().await.unwrap(), []);
 }
 
 fn source(peer: &str, follow: bool) -> Source {
@@ -155,12 +154,12 @@ async fn dying(begins: &'static str, length: usize) -> String {
 async fn a_node_serves_a_download_in_progress() {
     let (one, two, client) = (Server::start().await, Server::start().await, Client::new());
     let digest = Digest::of(Algorithm::Sha256, b"one two");
-    let (pieces, received) = receive(&one.depot, &digest, 7);
+    let (pieces, received) = receive(&one.blob_store, &digest, 7);
     pieces.send(Ok("one ".into())).await.unwrap();
     let not_yet = client::read(&client, &source(&one.url, false), &digest, 0).await.map(drop);
     assert_eq!(not_yet, Err(PeerError::Missing(one.url.clone())));
     let stream = client::read_any(client, [source(&one.url, true)], digest.clone(), 7);
-    let second = tokio::spawn(async move { two.depot.receive(&digest, 7, stream, NOW).await });
+    let second = tokio::spawn(async move { two.blob_store.receive(&digest, 7, stream, NOW).await });
     pieces.send(Ok("two".into())).await.unwrap();
     drop(pieces);
     received.await.unwrap().unwrap();
@@ -175,8 +174,8 @@ async fn a_read_goes_on_at_another_node() {
     let dying_one = dying("in the", 13).await;
     let sources = [source(&two.url, false), source(&dying_one, true), source("http://127.0.0.1:1", true), source(&one.url, false)];
     let stream = client::read_any(client.clone(), sources, digest.clone(), 13);
-    two.depot.receive(&digest, 13, stream, NOW).await.unwrap();
-    assert_eq!(two.depot.list_blobs().await.unwrap(), [(digest.clone(), 13)]);
+    two.blob_store.receive(&digest, 13, stream, NOW).await.unwrap();
+    assert_eq!(two.blob_store.list_blobs().await.unwrap(), [(digest.clone(), 13)]);
     let nobody = client::read_any(client, [source(&dying("in", 13).await, true)], digest, 13).try_collect::<Vec<_>>().await;
     assert!(matches!(nobody, Err(PeerError::Unreachable { .. })), "{nobody:?}");
 }

@@ -132,21 +132,21 @@ async fn garbage_collection_does_not_affect_clients() {
             }
         }
         server.advance_minutes(61).await;
-        assert_eq!(server.depot.list_blobs().await.unwrap(), [], "no blob is referenced any more");
+        assert_eq!(server.blob_store.list_blobs().await.unwrap(), [], "no blob is referenced any more");
     }
 }
 
 #[tokio::test]
 async fn concurrent_garbage_collections_do_not_conflict() {
-    let folder = tempfile::tempdir().unwrap();
-    let depot = BlobStore::open(folder.path()).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let blob_store = BlobStore::open(directory.path()).unwrap();
     for seed in 0..100_u32 {
         let bytes = seed.to_le_bytes().to_vec();
         let digest = Digest::of(Algorithm::Sha256, &bytes);
-        depot.receive(&digest, 4, futures::stream::iter([Ok::<_, String>(bytes.into())]), Timestamp(0)).await.unwrap();
+        blob_store.receive(&digest, 4, futures::stream::iter([Ok::<_, String>(bytes.into())]), Timestamp(0)).await.unwrap();
     }
     let later = Timestamp(0).plus(LEASE_DURATION * 2);
-    let collect = || depot.collect_garbage(|_| false, later).unwrap().blobs;
+    let collect = || blob_store.collect_garbage(|_| false, later).unwrap().blobs;
     let (one, other) = std::thread::scope(|scope| {
         let one = scope.spawn(collect);
         (collect(), one.join().unwrap())

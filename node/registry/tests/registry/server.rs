@@ -24,13 +24,13 @@ pub(crate) const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 pub(crate) struct Server {
     /// `http://127.0.0.1:PORT`
     pub(crate) url: String,
-    pub(crate) depot: Arc<BlobStore>,
+    pub(crate) blob_store: Arc<BlobStore>,
     pub(crate) cluster: Arc<MemoryCluster>,
     pub(crate) client: Client,
     /// The offset of the registry's clock in milliseconds.
     ahead: Arc<AtomicU64>,
     served: AbortHandle,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 /// A fully buffered response.
@@ -46,30 +46,30 @@ impl Server {
         Self::with(MemoryCluster::default(), tempfile::tempdir().unwrap()).await
     }
 
-    pub(crate) async fn with(cluster: MemoryCluster, folder: TempDir) -> Self {
+    pub(crate) async fn with(cluster: MemoryCluster, directory: TempDir) -> Self {
         let ahead = Arc::<AtomicU64>::default();
-        let (depot, cluster) = (Arc::new(BlobStore::open(folder.path()).unwrap()), Arc::new(cluster));
+        let (blob_store, cluster) = (Arc::new(BlobStore::open(directory.path()).unwrap()), Arc::new(cluster));
         let lead = Arc::clone(&ahead);
         let clock: Clock =
             Arc::new(move || Timestamp(Timestamp::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + lead.load(Ordering::Relaxed)));
-        let registry = Arc::new(Registry::new(Arc::clone(&depot), cluster.clone(), Arc::clone(&clock)));
+        let registry = Arc::new(Registry::new(Arc::clone(&blob_store), cluster.clone(), Arc::clone(&clock)));
         let routes = registry.routes(Scheme::HTTP).merge(peers::routes(
-            Arc::clone(&depot),
+            Arc::clone(&blob_store),
             Box::new(|_, _| Box::pin(async { Err("there is no external registry".to_owned()) })),
             clock,
         ));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let served = tokio::spawn(listener::serve(listener, move |stream| ready(Ok((stream, routes.clone()))))).abort_handle();
-        Self { url, depot, cluster, client: Client::new(), ahead, served, _folder: folder }
+        Self { url, blob_store, cluster, client: Client::new(), ahead, served, _directory: directory }
     }
 
     /// Advances the clock and runs garbage collection.
     pub(crate) async fn advance_minutes(&self, minutes: u64) {
         let ahead = self.ahead.fetch_add(minutes * 60_000, Ordering::Relaxed) + minutes * 60_000;
         let now = Timestamp(Timestamp::from_unix(SystemTime::UNIX_EPOCH.elapsed().unwrap()).0 + ahead);
-        let (depot, cluster) = (Arc::clone(&self.depot), Arc::clone(&self.cluster));
-        tokio::task::spawn_blocking(move || depot.collect_garbage(|digest| cluster.needs(digest), now)).await.unwrap().unwrap();
+        let (blob_store, cluster) = (Arc::clone(&self.blob_store), Arc::clone(&self.cluster));
+        tokio::task::spawn_blocking(move || blob_store.collect_garbage(|digest| cluster.needs(digest), now)).await.unwrap().unwrap();
     }
 
     /// Sends a request to a path, such as the `Location` of an earlier response.

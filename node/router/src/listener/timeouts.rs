@@ -73,7 +73,7 @@ pub(super) enum IdleReason {
 
 /// A guard for a request whose headers have been received.
 pub(crate) struct ActiveRequest {
-    patience: Arc<ActivityTracker>,
+    activity: Arc<ActivityTracker>,
     is_untaken: bool,
     pub(super) had_length: bool,
     pub(super) place: Option<ConnectionPermit>,
@@ -84,7 +84,7 @@ pub(super) struct TrackedStream {
     pub(super) stream: Box<dyn ClientStream>,
     /// Bytes that were already read from the stream and must be returned first.
     pub(super) unread: Bytes,
-    pub(super) patience: Arc<ActivityTracker>,
+    pub(super) activity: Arc<ActivityTracker>,
     pub(super) place: ConnectionPermit,
 }
 
@@ -102,7 +102,7 @@ impl ActivityTracker {
         (state.open, state.had_body) = (state.open + 1, has_body);
         self.record_progress(&mut state);
         ActiveRequest {
-            patience: Arc::clone(self),
+            activity: Arc::clone(self),
             is_untaken: false,
             place: None,
             had_length: state.head.take().is_some_and(|head| head.has_length),
@@ -209,18 +209,18 @@ impl ActiveRequest {
     /// Records that the response body was polled, and whether it had data.
     pub(crate) fn record_body_poll(&mut self, has_some: bool) {
         if has_some || self.is_untaken {
-            let mut state = self.patience.state.lock();
+            let mut state = self.activity.state.lock();
             state.untaken = state.untaken + usize::from(has_some) - usize::from(std::mem::replace(&mut self.is_untaken, has_some));
-            self.patience.record_progress(&mut state);
+            self.activity.record_progress(&mut state);
         }
     }
 }
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let mut state = self.patience.state.lock();
+        let mut state = self.activity.state.lock();
         (state.open, state.untaken) = (state.open - 1, state.untaken - usize::from(self.is_untaken));
-        self.patience.record_progress(&mut state);
+        self.activity.record_progress(&mut state);
         state.ended.take().into_iter().for_each(Waker::wake);
     }
 }
@@ -254,19 +254,19 @@ impl AsyncRead for TrackedStream {
             0 => ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?,
             count => buffer.put_slice(&self.unread.split_to(count)),
         }
-        self.patience.record_read(&buffer.filled()[before..], context.waker()).map(Ok)
+        self.activity.record_read(&buffer.filled()[before..], context.waker()).map(Ok)
     }
 }
 
 impl AsyncWrite for TrackedStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.patience.record_write(polled)
+        self.activity.record_write(polled)
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
-        self.patience.record_write(polled)
+        self.activity.record_write(polled)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -275,11 +275,11 @@ impl AsyncWrite for TrackedStream {
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_flush(context);
-        self.patience.record_write(polled)
+        self.activity.record_write(polled)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_shutdown(context);
-        self.patience.record_write(polled)
+        self.activity.record_write(polled)
     }
 }

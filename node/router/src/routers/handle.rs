@@ -45,14 +45,14 @@ pub(super) struct RouterHandle {
 impl RouterHandle {
     /// Starts a router. It receives its control socket as standard input, and an empty working
     /// directory to use as its root.
-    pub(super) fn start(folder: &Path) -> io::Result<Self> {
-        let (empty, unnamed) = (folder.join("empty"), folder.join("next"));
+    pub(super) fn start(directory: &Path) -> io::Result<Self> {
+        let (empty, unnamed) = (directory.join("empty"), directory.join("next"));
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&empty)?;
         let _ = fs::remove_file(&unnamed);
         let mut command = Command::new(CURRENT_EXE);
         command.arg0("cluster").args([process::SUBCOMMAND, &binary_id()?]).env_clear().current_dir(empty);
         let child = command.stdin(OwnedFd::from(UnixListener::bind(&unnamed)?)).stdout(Stdio::null()).spawn()?;
-        let socket = folder.join(child.id().to_string());
+        let socket = directory.join(child.id().to_string());
         fs::rename(unnamed, &socket)?;
         tracing::info!(pid = child.id(), "starting a router");
         Ok(Self { socket, ..Self::default() })

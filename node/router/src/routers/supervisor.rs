@@ -24,7 +24,7 @@ const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(120);
 
 /// Manages the router processes and listening sockets of this host.
 pub(super) struct RouterSupervisor {
-    folder: PathBuf,
+    directory: PathBuf,
     wake: Arc<Notify>,
     /// The routers. The active one is last.
     members: Vec<RouterHandle>,
@@ -38,13 +38,13 @@ pub(super) struct RouterSupervisor {
 }
 
 impl RouterSupervisor {
-    pub(super) async fn discover(folder: PathBuf, wake: Arc<Notify>) -> Self {
+    pub(super) async fn discover(directory: PathBuf, wake: Arc<Notify>) -> Self {
         let (mut members, mut ports) = (Vec::new(), BTreeMap::new());
-        for entry in std::fs::read_dir(&folder).into_iter().flatten().flatten() {
+        for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
             members.extend(RouterHandle::adopt(entry.path(), &mut ports, &wake).await);
         }
         members.sort_by_key(|member| (member.accepts(), member.is_fresh()));
-        Self { folder, wake, members, ports, view: None, is_current: false, wanted: BTreeSet::new() }
+        Self { directory, wake, members, ports, view: None, is_current: false, wanted: BTreeSet::new() }
     }
 
     pub(super) fn set_view(&mut self, view: &ViewItems) {
@@ -117,7 +117,7 @@ impl RouterSupervisor {
         let stays = self.members.last().is_some_and(|last| last.accepts() && (last.is_fresh() || certificates.is_none()));
         self.ports.retain(|scheme, _| stays || certificates.is_some() || *scheme == Scheme::Http);
         if !stays && !self.ports.is_empty() {
-            let mut next = RouterHandle::start(&self.folder)?;
+            let mut next = RouterHandle::start(&self.directory)?;
             next.sync(view, certificates).await.inspect_err(|error| next.kill(error))?;
             next.watch(&self.wake);
             self.members.push(next);

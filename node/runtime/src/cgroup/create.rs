@@ -26,13 +26,14 @@ impl Layout {
         }
         self.directories(group).iter().try_for_each(fs::create_dir_all)?;
         let rules = spec::device_rules(record);
-        if let Some(folder) = self.unified(group) {
-            enable_controllers(&folder, &if scope::contains(group) { scope::directory() } else { ROOT.into() });
-            devices::attach_filter(&folder, &rules)?;
+        if let Some(directory) = self.unified(group) {
+            enable_controllers(&directory, &if scope::contains(group) { scope::directory() } else { ROOT.into() });
+            devices::attach_filter(&directory, &rules)?;
         } else {
-            self.directory("cpuset", group).map_or(Ok(()), |folder| init_cpuset(&folder))?;
-            let folder = self.directory("devices", group).ok_or_else(|| io::Error::other("this host has no devices cgroup controller"))?;
-            write_device_rules(&folder, &rules)?;
+            self.directory("cpuset", group).map_or(Ok(()), |directory| init_cpuset(&directory))?;
+            let directory =
+                self.directory("devices", group).ok_or_else(|| io::Error::other("this host has no devices cgroup controller"))?;
+            write_device_rules(&directory, &rules)?;
         }
         self.set_initial_limits(group, &record.config.spec.limits, &record.config.standalone.clone().unwrap_or_default())
     }
@@ -46,15 +47,15 @@ impl Layout {
     }
 }
 
-fn controllers(folder: &Path) -> Vec<String> {
-    fs::read_to_string(folder.join("cgroup.controllers")).unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+fn controllers(directory: &Path) -> Vec<String> {
+    fs::read_to_string(directory.join("cgroup.controllers")).unwrap_or_default().split_whitespace().map(str::to_owned).collect()
 }
 
 /// Enables the missing controllers in every ancestor of the cgroup, up to `top`. Errors are ignored
 /// here; a limit that needs a missing controller fails later.
-fn enable_controllers(folder: &Path, top: &Path) {
-    let has = controllers(folder);
-    let above: Vec<&Path> = folder.ancestors().skip(1).take_while(|above| above.starts_with(top)).collect();
+fn enable_controllers(directory: &Path, top: &Path) {
+    let has = controllers(directory);
+    let above: Vec<&Path> = directory.ancestors().skip(1).take_while(|above| above.starts_with(top)).collect();
     for name in controllers(top).iter().filter(|name| V2_CONTROLLERS.contains(&name.as_str()) && !has.contains(name)) {
         for above in above.iter().rev() {
             let _ = fs::write(above.join("cgroup.subtree_control"), format!("+{name}"));
@@ -64,25 +65,25 @@ fn enable_controllers(folder: &Path, top: &Path) {
 
 /// Copies the parent's CPUs and memory nodes, without which a v1 cpuset rejects processes. Later
 /// child cgroups inherit them automatically.
-fn init_cpuset(folder: &Path) -> io::Result<()> {
-    let Some(parent) = folder.parent() else { return Ok(()) };
-    if !fs::read_to_string(folder.join("cpuset.mems"))?.trim().is_empty() {
+fn init_cpuset(directory: &Path) -> io::Result<()> {
+    let Some(parent) = directory.parent() else { return Ok(()) };
+    if !fs::read_to_string(directory.join("cpuset.mems"))?.trim().is_empty() {
         return Ok(());
     }
     init_cpuset(parent)?;
     for file in ["cpuset.cpus", "cpuset.mems"] {
-        fs::write(folder.join(file), fs::read(parent.join(file))?)?;
+        fs::write(directory.join(file), fs::read(parent.join(file))?)?;
     }
-    fs::write(folder.join("cgroup.clone_children"), "1")
+    fs::write(directory.join("cgroup.clone_children"), "1")
 }
 
 /// Writes the v1 device rules. A new cgroup inherits its parent's access, so nothing is written
 /// unless a rule denies access.
-fn write_device_rules(folder: &Path, rules: &[Rule]) -> io::Result<()> {
+fn write_device_rules(directory: &Path, rules: &[Rule]) -> io::Result<()> {
     if rules.iter().all(|rule| rule.allow) {
         return Ok(());
     }
-    let open = |file: &str| File::options().write(true).open(folder.join(file));
+    let open = |file: &str| File::options().write(true).open(directory.join(file));
     let files = [open("devices.deny")?, open("devices.allow")?];
     rules.iter().try_for_each(|rule| (&files[usize::from(rule.allow)]).write_all(rule.to_string().as_bytes()))
 }

@@ -21,7 +21,7 @@ const KILL_INTERVAL_MS: u8 = 10;
 
 /// The cgroup of one exec process or probe.
 pub(crate) struct ExecCgroup {
-    folder: PathBuf,
+    directory: PathBuf,
     entrance: CgroupJoiner,
 }
 
@@ -33,8 +33,8 @@ impl Layout {
     /// Fails if the container's cgroup does not exist because the container has exited.
     pub(crate) fn probe_group(&self, container: &str) -> io::Result<ExecCgroup> {
         let own = self.own_hierarchy().join(container.trim_start_matches('/'));
-        for earlier in child_groups(&own).into_iter().filter(|folder| is_probe_group(folder)) {
-            ExecCgroup { folder: earlier, entrance: CgroupJoiner::default() }.kill_and_remove();
+        for earlier in child_groups(&own).into_iter().filter(|directory| is_probe_group(directory)) {
+            ExecCgroup { directory: earlier, entrance: CgroupJoiner::default() }.kill_and_remove();
         }
         self.create_child_group(container, PROBE_PREFIX)
     }
@@ -49,13 +49,13 @@ impl Layout {
 
     fn create_child_group(&self, container: &str, prefix: &str) -> io::Result<ExecCgroup> {
         let own = self.own_hierarchy().join(container.trim_start_matches('/'));
-        let folder = own.join(format!("{prefix}{}", std::process::id()));
+        let directory = own.join(format!("{prefix}{}", std::process::id()));
         // An earlier supervisor with the same PID may have left the cgroup behind.
-        if !folder.is_dir() {
-            fs::create_dir(&folder)?;
+        if !directory.is_dir() {
+            fs::create_dir(&directory)?;
         }
         let others = self.directories(container).into_iter().filter(|other| *other != own);
-        Ok(ExecCgroup { entrance: self.joiner([folder.clone()].into_iter().chain(others))?, folder })
+        Ok(ExecCgroup { entrance: self.joiner([directory.clone()].into_iter().chain(others))?, directory })
     }
 
     fn own_hierarchy(&self) -> PathBuf {
@@ -80,20 +80,20 @@ impl ExecCgroup {
 
     /// Kills all processes in the cgroup.
     pub(crate) fn kill(&self) {
-        kill_at_once(&self.folder);
+        kill_at_once(&self.directory);
     }
 
     /// Removes the cgroup if it is empty. Otherwise it is removed with the container.
     pub(crate) fn remove_if_empty(self) {
-        let _ = fs::remove_dir(&self.folder);
+        let _ = fs::remove_dir(&self.directory);
     }
 
     /// Kills all processes and removes the cgroup. Returns false if a process does not exit; the
     /// cgroup is then removed with the container.
     pub(crate) fn kill_and_remove(self) -> bool {
-        let cleared = kill_until_empty(&self.folder);
+        let cleared = kill_until_empty(&self.directory);
         for _ in 0..KILL_ATTEMPTS {
-            match fs::remove_dir(&self.folder) {
+            match fs::remove_dir(&self.directory) {
                 Err(error) if cleared && error.raw_os_error() == Some(libc::EBUSY) => pause(),
                 Ok(()) | Err(_) => break,
             }
@@ -102,17 +102,17 @@ impl ExecCgroup {
     }
 }
 
-fn is_probe_group(folder: &Path) -> bool {
-    folder.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(PROBE_PREFIX))
+fn is_probe_group(directory: &Path) -> bool {
+    directory.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(PROBE_PREFIX))
 }
 
 /// Kills processes until the cgroup is empty. Returns false on timeout.
-fn kill_until_empty(folder: &Path) -> bool {
+fn kill_until_empty(directory: &Path) -> bool {
     for _ in 0..KILL_ATTEMPTS {
-        if fs::read_to_string(folder.join("cgroup.procs")).unwrap_or_default().is_empty() {
+        if fs::read_to_string(directory.join("cgroup.procs")).unwrap_or_default().is_empty() {
             return true;
         }
-        kill_at_once(folder);
+        kill_at_once(directory);
         pause();
     }
     false
@@ -125,14 +125,14 @@ fn pause() {
 
 /// Kills all processes atomically with `cgroup.kill` (v2, Linux 5.14). Otherwise freezes them
 /// during the kill, so that none can escape by forking.
-fn kill_at_once(folder: &Path) {
-    if fs::write(folder.join("cgroup.kill"), "1").is_ok() {
+fn kill_at_once(directory: &Path) {
+    if fs::write(directory.join("cgroup.kill"), "1").is_ok() {
         return;
     }
-    let freezer = folder.join("freezer.state");
+    let freezer = directory.join("freezer.state");
     let set = |state: &str| freezer.exists() && fs::write(&freezer, state).is_ok();
     let frozen = set("FROZEN");
-    kill_tree(folder);
+    kill_tree(directory);
     if frozen {
         set("THAWED");
     }

@@ -9,15 +9,15 @@ use super::Layout;
 /// The freezer of one cgroup.
 #[derive(Debug, Clone)]
 pub(crate) struct Freezer {
-    folder: PathBuf,
+    directory: PathBuf,
     is_unified: bool,
 }
 
 impl Layout {
     /// Returns the cgroup's freezer, or `None` if the host has no freezer controller.
     pub(crate) fn freezer(&self, group: &str) -> Option<Freezer> {
-        let folder = self.directory("freezer", group)?;
-        Some(Freezer { folder, is_unified: *self == Self::Unified })
+        let directory = self.directory("freezer", group)?;
+        Some(Freezer { directory, is_unified: *self == Self::Unified })
     }
 }
 
@@ -30,15 +30,15 @@ impl Freezer {
             (false, true) => ("freezer.state", "FROZEN"),
             (false, false) => ("freezer.state", "THAWED"),
         };
-        fs::write(self.folder.join(file), word)
+        fs::write(self.directory.join(file), word)
     }
 
     /// Returns whether all processes are frozen. A process that is waiting for disk I/O freezes
     /// slightly later.
     pub(crate) fn is_frozen(&self) -> io::Result<bool> {
         if self.is_unified {
-            return Ok(fs::read_to_string(self.folder.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"));
+            return Ok(fs::read_to_string(self.directory.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"));
         }
-        Ok(fs::read_to_string(self.folder.join("freezer.state"))?.trim() == "FROZEN")
+        Ok(fs::read_to_string(self.directory.join("freezer.state"))?.trim() == "FROZEN")
     }
 }

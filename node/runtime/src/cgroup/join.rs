@@ -13,11 +13,15 @@ pub(crate) struct CgroupJoiner(Vec<File>);
 
 impl Layout {
     /// Opens the files needed to join the given cgroup directories, one per hierarchy.
-    pub(crate) fn joiner(&self, folders: impl IntoIterator<Item = PathBuf>) -> io::Result<CgroupJoiner> {
+    pub(crate) fn joiner(&self, directories: impl IntoIterator<Item = PathBuf>) -> io::Result<CgroupJoiner> {
         // To move a process, the kernel blocks all forks and synchronizes with every CPU, which
         // takes 6 to 23 ms. On v1, a thread that moves itself through `tasks` avoids that cost.
         let file = if *self == Self::Unified { "cgroup.procs" } else { "tasks" };
-        folders.into_iter().map(|folder| File::options().write(true).open(folder.join(file))).collect::<io::Result<_>>().map(CgroupJoiner)
+        directories
+            .into_iter()
+            .map(|directory| File::options().write(true).open(directory.join(file)))
+            .collect::<io::Result<_>>()
+            .map(CgroupJoiner)
     }
 }
 

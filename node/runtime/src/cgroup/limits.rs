@@ -30,7 +30,7 @@ impl Layout {
     }
 
     fn write(&self, group: &str, (file, value): &(&str, String)) -> io::Result<()> {
-        let path = self.directory(file.split('.').next().unwrap_or_default(), group).map(|folder| folder.join(file));
+        let path = self.directory(file.split('.').next().unwrap_or_default(), group).map(|directory| directory.join(file));
         match path.filter(|path| path.exists()) {
             Some(path) => fs::write(path, value).map_err(|error| io::Error::new(error.kind(), format!("{file}: {error}"))),
             // Swap accounting may be disabled on this host.

@@ -43,7 +43,7 @@ async fn abandon(shared: &Shared, task: TaskId) {
     let Ok(Some(started)) = record::load::<StartRecord>(&shared.container_dir(task).state()) else { return };
     tracing::warn!(%task, "removing a container whose record is unreadable");
     started.init.signal(libc::SIGKILL);
-    if timeout(KILL_TIMEOUT, watch::wait_for_process_exit(started.keeper)).await.is_err() {
+    if timeout(KILL_TIMEOUT, watch::wait_for_process_exit(started.monitor)).await.is_err() {
         tracing::warn!(%task, "the container did not exit after SIGKILL");
     }
 }
@@ -59,16 +59,16 @@ fn container_ids(dir: &Path) -> io::Result<Vec<TaskId>> {
 
 /// Recovers the container in a directory. Returns `None` if the directory is unusable.
 async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Container>> {
-    let folder = shared.container_dir(task);
-    let record = record::load::<Record>(&folder.container()).ok()??;
+    let directory = shared.container_dir(task);
+    let record = record::load::<Record>(&directory.container()).ok()??;
     let same_boot = record.boot == shared.boot;
-    if same_boot && !folder.state().exists() {
-        start::wait_for_pending_start(&folder).await;
+    if same_boot && !directory.state().exists() {
+        start::wait_for_pending_start(&directory).await;
     }
-    let started = record::load::<StartRecord>(&folder.state()).unwrap_or_default();
-    let exit = record::load::<ExitRecord>(&folder.exit()).unwrap_or_default();
+    let started = record::load::<StartRecord>(&directory.state()).unwrap_or_default();
+    let exit = record::load::<ExitRecord>(&directory.exit()).unwrap_or_default();
     let hold = shared.config.images.hold(&record.image_id);
-    let container = Arc::new(Container::prepared(folder, record, hold));
+    let container = Arc::new(Container::prepared(directory, record, hold));
     match (started, exit) {
         (_, Some(exit)) => {
             watch::start_log_forwarding(&container);
@@ -81,7 +81,7 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
                 at: watch::now_ms(),
                 error: Some(format!("the host was restarted: {UNKNOWN_EXIT_REASON}")),
             };
-            if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
+            if let Err(error) = record::save(&container.directory.exit(), &exit, true) {
                 tracing::warn!(%error, %task, "failed to record the container's exit");
             }
             release::exited(shared, &container, &exit).await;
@@ -127,8 +127,8 @@ async fn remove_orphaned_cgroups(shared: &Shared, parent: &str) {
 /// Returns the children of a cgroup across all hierarchies.
 fn groups(shared: &Shared, parent: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for folder in shared.layout.directories(parent) {
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    for directory in shared.layout.directories(parent) {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let groups = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         names.extend(groups.map(|entry| format!("{parent}/{}", entry.file_name().to_string_lossy())));
     }

@@ -19,7 +19,7 @@ use crate::{RuntimeError, signal};
 pub(super) fn attach(shared: &Shared, task: TaskId) -> Result<Execution, RuntimeError> {
     let (container, _) = (shared.find(task)?, running(shared, task)?);
     let streams = Streams::pipes().map_err(failed("create pipes for the client"))?;
-    call_monitor(&container.folder, TerminalSize::default(), &streams.theirs).map_err(|error| attach_error(&error))?;
+    call_monitor(&container.directory, TerminalSize::default(), &streams.theirs).map_err(|error| attach_error(&error))?;
     Ok(execution(container, streams))
 }
 
@@ -30,7 +30,7 @@ pub(super) fn execution(container: Arc<Container>, Streams { input, output, erro
     let input = if reads { input } else { Box::new(tokio::io::sink()) };
     let ended = Arc::clone(&container);
     let control = move |control| match control {
-        Control::Size(size) => drop(call_monitor(&container.folder, size, &[])),
+        Control::Size(size) => drop(call_monitor(&container.directory, size, &[])),
         Control::Signal(name) => {
             if let (Some(number), Some(started)) = (signal::number(&name), container.started()) {
                 started.init.signal(number);

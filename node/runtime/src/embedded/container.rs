@@ -10,7 +10,7 @@ use crate::record::{ContainerDir, ExitRecord, Record, StartRecord};
 
 /// A container that was prepared by this agent or a previous one.
 pub(super) struct Container {
-    pub(super) folder: ContainerDir,
+    pub(super) directory: ContainerDir,
     pub(super) record: Record,
     /// The current status. Tasks that wait for the exit subscribe to this channel.
     observed: watch::Sender<ObservedContainer>,
@@ -30,7 +30,7 @@ struct RunState {
 
 impl Container {
     /// Creates a container in the `Prepared` phase.
-    pub(super) fn prepared(folder: ContainerDir, record: Record, image: Option<ImageLease>) -> Self {
+    pub(super) fn prepared(directory: ContainerDir, record: Record, image: Option<ImageLease>) -> Self {
         let container = ContainerStatus {
             address: record.address.clone(),
             ports: record.ports.iter().map(|port| PortBinding { port: *port }).collect(),
@@ -39,7 +39,7 @@ impl Container {
         let checks = Arc::new(record.checks.clone());
         let observed = ObservedContainer { phase: ContainerPhase::Prepared, container, checks, ..ObservedContainer::default() };
         let life = Mutex::new(RunState { image, ..RunState::default() });
-        Self { folder, record, observed: watch::channel(observed).0, life, probing: Arc::default() }
+        Self { directory, record, observed: watch::channel(observed).0, life, probing: Arc::default() }
     }
 
     pub(super) fn observed(&self) -> ObservedContainer {

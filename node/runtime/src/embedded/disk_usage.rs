@@ -26,7 +26,7 @@ impl EmbeddedRuntime {
         let volumes = self.shared.config.volumes_dir.clone();
         let count = move || {
             let until = Instant::now() + MEASURE_TIMEOUT;
-            let sized = |(folder, thing): (PathBuf, DiskUsageItem)| DiskUsageItem { size: disk::size(&folder, until).bytes, ..thing };
+            let sized = |(directory, thing): (PathBuf, DiskUsageItem)| DiskUsageItem { size: disk::size(&directory, until).bytes, ..thing };
             let mut found = Vec::new();
             for entry in fs::read_dir(&volumes)? {
                 let entry = entry?;
@@ -57,7 +57,8 @@ impl EmbeddedRuntime {
             if is_used {
                 volumes.extend(config.spec.container.volumes().map(|volume| volume.name.clone()));
             }
-            found.push((container.folder.0.clone(), DiskUsageItem { id: task.to_string(), name: config.name.clone(), is_used, size: 0 }));
+            found
+                .push((container.directory.0.clone(), DiskUsageItem { id: task.to_string(), name: config.name.clone(), is_used, size: 0 }));
         }
         (found, volumes)
     }

@@ -13,7 +13,7 @@ use crate::record::{ContainerDir, Record};
 
 /// Writes the three files to the container's directory. `host` is the host's address as seen from
 /// the container.
-pub(super) fn write(folder: &ContainerDir, record: &Record, host: Option<Ipv4Addr>) -> io::Result<()> {
+pub(super) fn write(directory: &ContainerDir, record: &Record, host: Option<Ipv4Addr>) -> io::Result<()> {
     let spec = &record.config.spec.container;
     let (base, names, host) = match &record.config.spec.network {
         NetworkMode::Host => (
@@ -26,9 +26,9 @@ pub(super) fn write(folder: &ContainerDir, record: &Record, host: Option<Ipv4Add
         }
         NetworkMode::None => (LOCAL_HOSTS.to_owned(), external_resolv_conf(spec, &read_host_resolv_conf()), None),
     };
-    std::fs::write(folder.hosts(), hosts(base, &record.config, &record.hostname, host))?;
-    std::fs::write(folder.hostname(), format!("{}\n", record.hostname))?;
-    std::fs::write(folder.resolv_conf(), names)
+    std::fs::write(directory.hosts(), hosts(base, &record.config, &record.hostname, host))?;
+    std::fs::write(directory.hostname(), format!("{}\n", record.hostname))?;
+    std::fs::write(directory.resolv_conf(), names)
 }
 
 /// The default entries of `/etc/hosts`, the same as Docker's.

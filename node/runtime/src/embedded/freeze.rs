@@ -64,7 +64,7 @@ impl EmbeddedRuntime {
         if !runs && !container.is_standalone() {
             return Err(RuntimeError::Failed("the container is not running".to_owned()));
         }
-        let written = container.folder.upper();
+        let written = container.directory.upper();
         if goes_on || !runs {
             crate::record::private_dir(&written).map_err(failed("read the container's files"))?;
             return Ok(FrozenContainer { written, freezer: None, _no_check: None });

@@ -57,7 +57,7 @@ fn own_data(container: &Container, target: &str) -> Option<PathBuf> {
     let mounts = spec::wanted_mounts(&container.record);
     let mut volumes = mounts.iter().filter(|mount| matches!(mount.kind, MountKind::Volume(_)));
     let place = volumes.position(|mount| Path::new(&mount.target) == Path::new(target))?;
-    Some(container.folder.own_volumes().join(place.to_string()).join("data")).filter(|data| data.is_dir())
+    Some(container.directory.own_volumes().join(place.to_string()).join("data")).filter(|data| data.is_dir())
 }
 
 /// Moves `data` into a volume's directory atomically, even across a power loss.

@@ -112,13 +112,13 @@ fn name_servers(config: &ContainerConfig) -> Vec<IpAddr> {
 }
 
 pub(super) fn write_directory(shared: &Shared, record: &Record) -> std::io::Result<()> {
-    let folder = shared.container_dir(record.config.task);
-    private_dir(&folder.0)?;
+    let directory = shared.container_dir(record.config.task);
+    private_dir(&directory.0)?;
     let host = shared.config.network.as_ref().and_then(HostNetwork::host_address);
-    etc_files::write(&folder, record, host)?;
+    etc_files::write(&directory, record, host)?;
     // Write the record last, so that recovery can recognize a directory without a record as
     // incomplete.
-    record::save(&folder.container(), record, record.config.is_durable())
+    record::save(&directory.container(), record, record.config.is_durable())
 }
 
 /// Returns the cgroup name: the sanitized container name and the task's short ID.

@@ -17,7 +17,7 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
     if container.phase() != ContainerPhase::Running {
         return Ok(ProbeOutcome::NotRun("the container is not running".to_owned()));
     }
-    let request = Request { verb: ShimOperation::Probe(check), dir: container.folder.0.clone() };
+    let request = Request { verb: ShimOperation::Probe(check), dir: container.directory.0.clone() };
     Ok(match shared.spawner.call(&request, &[]).await.map_err(failed("contact the shim"))? {
         Some(Reply::Probed(outcome)) => outcome,
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => ProbeOutcome::NotRun(reason),

@@ -58,7 +58,7 @@ fn unregister(shared: &Shared, task: TaskId) {
 /// Kills the container if it is running, and waits for its monitor to exit.
 pub(super) async fn kill_and_wait(shared: &Shared, container: &Container) -> Result<(), RuntimeError> {
     let Some(started) = container.started() else {
-        start::wait_for_pending_start(&container.folder).await;
+        start::wait_for_pending_start(&container.directory).await;
         return Ok(());
     };
     if container.phase() == ContainerPhase::Running {
@@ -68,7 +68,7 @@ pub(super) async fn kill_and_wait(shared: &Shared, container: &Container) -> Res
             return Err(RuntimeError::Failed("the container did not exit after SIGKILL; its files are kept until it does".to_owned()));
         }
     }
-    timeout(KILL_TIMEOUT, watch::wait_for_process_exit(started.keeper))
+    timeout(KILL_TIMEOUT, watch::wait_for_process_exit(started.monitor))
         .await
         .map_err(failed("wait for the container monitor"))?
         .map_err(failed("watch the container monitor"))

@@ -48,7 +48,7 @@ async fn stop_one(shared: &Arc<Shared>, container: &Container) {
 /// finished its work even if it exits with 0. The error makes the task count as failed after the
 /// reboot, so that it is restarted.
 fn record_reason(container: &Container) -> std::io::Result<()> {
-    let path = container.folder.exit();
+    let path = container.directory.exit();
     match record::load::<ExitRecord>(&path)?.filter(|_| !container.is_standalone()) {
         Some(exit) => {
             let error = Some(format!("stopped because the host shut down (exit code {})", exit.code));

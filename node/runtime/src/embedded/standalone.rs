@@ -30,7 +30,7 @@ impl EmbeddedRuntime {
         remove::kill_and_wait(&self.shared, &old).await?;
         remove::detach(&self.shared, config.task).await?;
         let (record, hold) = prepare::acquire_resources(&self.shared, config).await?;
-        if let Err(error) = clear_run_state(&old.folder).and_then(|()| prepare::write_directory(&self.shared, &record)) {
+        if let Err(error) = clear_run_state(&old.directory).and_then(|()| prepare::write_directory(&self.shared, &record)) {
             remove::detach(&self.shared, config.task).await?;
             return Err(failed("write the container's directory")(error));
         }
@@ -108,7 +108,7 @@ impl EmbeddedRuntime {
     /// Fails if the overlay cannot be mounted.
     pub fn files(&self, task: TaskId) -> Result<OwnedFd, RuntimeError> {
         let container = self.shared.find(task)?;
-        let written = Some(container.folder.upper()).filter(|upper| upper.exists());
+        let written = Some(container.directory.upper()).filter(|upper| upper.exists());
         let layers: Vec<_> = container.record.layers.iter().cloned().chain(written).collect();
         overlay::readable(&layers).map_err(failed("read the container's files"))
     }
@@ -128,8 +128,8 @@ impl EmbeddedRuntime {
 
 /// Removes the state and exit files. The state file is removed first, because after a crash a state
 /// file without an exit file would mean that the container is running.
-fn clear_run_state(folder: &ContainerDir) -> io::Result<()> {
-    [folder.state(), folder.exit()].into_iter().try_for_each(|file| match fs::remove_file(file) {
+fn clear_run_state(directory: &ContainerDir) -> io::Result<()> {
+    [directory.state(), directory.exit()].into_iter().try_for_each(|file| match fs::remove_file(file) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
     })

@@ -50,7 +50,7 @@ pub(super) async fn launch(
     if crate::cgroup::scope::contains(&container.record.cgroup) {
         shared.spawner.join_scope().await.map_err(failed("start the systemd scope for containers"))?;
     }
-    let request = Request { verb, dir: container.folder.0.clone() };
+    let request = Request { verb, dir: container.directory.0.clone() };
     let reply = shared.spawner.call(&request, given).await.map_err(failed("contact the shim"))?;
     match reply {
         Some(Reply::Started(started)) => {
@@ -81,11 +81,11 @@ const PENDING_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until no start is in progress in a container's directory. The monitor holds a lock there
 /// during the start.
-pub(super) async fn wait_for_pending_start(folder: &ContainerDir) {
-    let Ok(file) = std::fs::File::open(folder.lock()) else { return };
+pub(super) async fn wait_for_pending_start(directory: &ContainerDir) {
+    let Ok(file) = std::fs::File::open(directory.lock()) else { return };
     let locked = tokio::task::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
     if timeout(PENDING_START_TIMEOUT, locked).await.is_err() {
-        tracing::warn!(folder = %folder.0.display(), "a container start is still in progress");
+        tracing::warn!(directory = %directory.0.display(), "a container start is still in progress");
     }
 }
 
@@ -93,7 +93,7 @@ pub(super) async fn wait_for_pending_start(folder: &ContainerDir) {
 /// monitor records its exit code.
 async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, reason: &str) {
     container.set_start_error(reason);
-    match record::load::<StartRecord>(&container.folder.state()) {
+    match record::load::<StartRecord>(&container.directory.state()) {
         Ok(Some(started)) => {
             container.set_running(&started);
             watch::spawn(shared, container);
@@ -101,7 +101,7 @@ async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, 
         Ok(None) | Err(_) => {
             let exit =
                 ExitRecord { code: crate::shim::START_FAILED_EXIT_CODE, oom: false, at: watch::now_ms(), error: Some(reason.to_owned()) };
-            if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
+            if let Err(error) = record::save(&container.directory.exit(), &exit, true) {
                 tracing::warn!(%error, task = %container.record.config.task, "failed to record a failed start");
             }
             release::exited(shared, container, &exit).await;

@@ -89,8 +89,8 @@ impl Streams {
 /// Opens the master side of a new terminal. The container may have replaced `ptmx`, so its device
 /// number is verified first.
 fn open_pty_master(init: ProcessId) -> io::Result<OwnedFd> {
-    let folder = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let root = rustix::fs::openat(CWD, format!("/proc/{}/root", init.pid), folder, Mode::empty())?;
+    let directory = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let root = rustix::fs::openat(CWD, format!("/proc/{}/root", init.pid), directory, Mode::empty())?;
     if !init.is_alive() {
         return Err(io::Error::other("the container has exited"));
     }

@@ -86,11 +86,11 @@ pub(super) fn remove_leftovers(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn delete_in_background(folders: Vec<PathBuf>) {
+fn delete_in_background(directories: Vec<PathBuf>) {
     drop(tokio::task::spawn_blocking(move || {
-        for folder in folders {
-            if let Err(error) = fs::remove_dir_all(&folder) {
-                tracing::warn!(%error, folder = %folder.display(), "failed to delete the data of a removed volume");
+        for directory in directories {
+            if let Err(error) = fs::remove_dir_all(&directory) {
+                tracing::warn!(%error, directory = %directory.display(), "failed to delete the data of a removed volume");
             }
         }
     }));

@@ -16,7 +16,7 @@ use crate::shim::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
 
 /// Starts forwarding the container's output if its log driver requires it.
 pub(super) fn start_log_forwarding(container: &Container) {
-    let (record, folder) = (&container.record, &container.folder);
+    let (record, directory) = (&container.record, &container.directory);
     let logging = &record.config.spec.container.logging;
     if !logging.driver.forwards() {
         return;
@@ -29,7 +29,7 @@ pub(super) fn start_log_forwarding(container: &Container) {
         host: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         attributes: attributes::of(logging, &record.config.spec.container, &record.image.env),
     };
-    let sending = LogForwarder { dir: folder.0.clone(), end_mark: folder.exit(), logging: logging.clone(), source };
+    let sending = LogForwarder { dir: directory.0.clone(), end_mark: directory.exit(), logging: logging.clone(), source };
     tokio::spawn(sending.run());
 }
 
@@ -40,11 +40,11 @@ pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     let (shared, container) = (Arc::downgrade(shared), container.clone());
     tokio::spawn(async move {
         while let Some(started) = container.started() {
-            if let Err(error) = wait_for_process_exit(started.keeper).await {
+            if let Err(error) = wait_for_process_exit(started.monitor).await {
                 tracing::warn!(%error, task = %container.record.config.task, "cannot watch the container monitor");
             }
             let Some(shared) = shared.upgrade() else { return };
-            let exit = match record::load::<ExitRecord>(&container.folder.exit()) {
+            let exit = match record::load::<ExitRecord>(&container.directory.exit()) {
                 Ok(Some(exit)) => exit,
                 Ok(None) | Err(_) if started.init.is_alive() => match adopt(&shared, &container).await {
                     Some(again) => {
@@ -71,7 +71,7 @@ pub(super) async fn wait_for_process_exit(process: ProcessId) -> io::Result<()> 
 
 /// Starts a new monitor for a container whose monitor was killed.
 async fn adopt(shared: &Shared, container: &Container) -> Option<StartRecord> {
-    let request = Request { verb: ShimOperation::Adopt, dir: container.folder.0.clone() };
+    let request = Request { verb: ShimOperation::Adopt, dir: container.directory.0.clone() };
     tracing::warn!(task = %container.record.config.task, "the container monitor has exited; starting a new one");
     match shared.spawner.call(&request, &[]).await {
         Ok(Some(Reply::Started(started))) => Some(started),
@@ -86,7 +86,7 @@ fn record_unknown_exit(shared: &Shared, container: &Container, started: &StartRe
     shared.layout.kill(&container.record.cgroup);
     let oom = shared.layout.oom_kills(&container.record.cgroup) > 0;
     let exit = ExitRecord { code: UNKNOWN_EXIT_CODE, oom, at: now_ms(), error: Some(UNKNOWN_EXIT_REASON.to_owned()) };
-    if let Err(error) = record::save(&container.folder.exit(), &exit, true) {
+    if let Err(error) = record::save(&container.directory.exit(), &exit, true) {
         tracing::warn!(%error, task = %container.record.config.task, "failed to record the container's exit");
     }
     exit

@@ -12,14 +12,14 @@ use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Errno;
 use tokio::sync::watch;
 
-static WATCHED: Mutex<Watched> = Mutex::new(Watched { inotify: None, folders: BTreeMap::new() });
+static WATCHED: Mutex<Watched> = Mutex::new(Watched { inotify: None, directories: BTreeMap::new() });
 
 struct Watched {
     /// Created for the first follower.
     inotify: Option<Arc<OwnedFd>>,
     /// The notification channel and follower count of each watched directory, keyed by inotify
     /// watch descriptor. All followers of a directory share one watch descriptor.
-    folders: BTreeMap<i32, (watch::Sender<()>, usize)>,
+    directories: BTreeMap<i32, (watch::Sender<()>, usize)>,
 }
 
 /// A subscription to the changes in one directory.
@@ -29,13 +29,13 @@ pub(super) struct DirWatch {
 }
 
 impl DirWatch {
-    pub(super) fn of(folder: &Path) -> io::Result<Self> {
+    pub(super) fn of(directory: &Path) -> io::Result<Self> {
         let mut watched = watched();
         let inotify = watched.inotify.clone().map_or_else(start_inotify_thread, Ok)?;
         watched.inotify = Some(Arc::clone(&inotify));
         let events = WatchFlags::MODIFY | WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::DELETE | WatchFlags::DELETE_SELF;
-        let number = inotify::add_watch(&inotify, folder, events)?;
-        let (tell, followers) = watched.folders.entry(number).or_default();
+        let number = inotify::add_watch(&inotify, directory, events)?;
+        let (tell, followers) = watched.directories.entry(number).or_default();
         *followers += 1;
         Ok(Self { number, told: tell.subscribe() })
     }
@@ -50,11 +50,11 @@ impl DirWatch {
 
 impl Drop for DirWatch {
     fn drop(&mut self) {
-        let Watched { inotify: Some(inotify), folders } = &mut *watched() else { return };
-        let Some((_, followers)) = folders.get_mut(&self.number) else { return };
+        let Watched { inotify: Some(inotify), directories } = &mut *watched() else { return };
+        let Some((_, followers)) = directories.get_mut(&self.number) else { return };
         *followers -= 1;
         if *followers == 0 {
-            folders.remove(&self.number);
+            directories.remove(&self.number);
             // This fails harmlessly if the directory was deleted, which removes the watch.
             let _ = inotify::remove_watch(inotify, self.number);
         }
@@ -77,8 +77,8 @@ fn dispatch_events(inotify: &OwnedFd) {
     let mut events = inotify::Reader::new(inotify, &mut buffer);
     loop {
         match events.next() {
-            Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => watched().folders.values().for_each(wake),
-            Ok(event) => watched().folders.get(&event.wd()).into_iter().for_each(wake),
+            Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => watched().directories.values().for_each(wake),
+            Ok(event) => watched().directories.get(&event.wd()).into_iter().for_each(wake),
             Err(Errno::INTR) => {}
             Err(error) => return tracing::error!(%error, "failed to read inotify events; logs can no longer be followed"),
         }

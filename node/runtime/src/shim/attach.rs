@@ -55,8 +55,8 @@ struct AttachedClient {
 
 impl AttachedClients {
     /// Opens the attach socket. Requests are queued until the monitor handles them.
-    pub(super) fn new(folder: &ContainerDir) -> Self {
-        Self { door: listen(folder).ok(), input: None, waiting: Vec::new(), callers: Vec::new() }
+    pub(super) fn new(directory: &ContainerDir) -> Self {
+        Self { door: listen(directory).ok(), input: None, waiting: Vec::new(), callers: Vec::new() }
     }
 
     /// Adds the client that was attached at the start.
@@ -222,32 +222,32 @@ fn is_gone(output: BorrowedFd<'_>) -> bool {
 }
 
 /// Binds the monitor's attach socket.
-fn listen(folder: &ContainerDir) -> io::Result<OwnedFd> {
+fn listen(directory: &ContainerDir) -> io::Result<OwnedFd> {
     // Remove the socket of a previous monitor, if any.
-    let _ = fs::remove_file(folder.attach_socket());
-    let parent = File::open(&folder.0)?;
+    let _ = fs::remove_file(directory.attach_socket());
+    let parent = File::open(&directory.0)?;
     let door = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
-    bind(door.as_raw_fd(), &address(&parent, folder)?)?;
+    bind(door.as_raw_fd(), &address(&parent, directory)?)?;
     Ok(door)
 }
 
 /// Sends a terminal size from the agent to a container's monitor. If `streams` is not empty, it
 /// also attaches a client.
 pub(crate) fn send_attach_request(
-    folder: &ContainerDir,
+    directory: &ContainerDir,
     TerminalSize { rows, columns }: TerminalSize,
     streams: &[OwnedFd],
 ) -> io::Result<()> {
-    let parent = File::open(&folder.0)?;
+    let parent = File::open(&directory.0)?;
     let door = socket(AddressFamily::Unix, SockType::Datagram, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
-    connect(door.as_raw_fd(), &address(&parent, folder)?)?;
+    connect(door.as_raw_fd(), &address(&parent, directory)?)?;
     let packet = [rows.to_le_bytes(), columns.to_le_bytes()].concat();
     send_packet(door.as_fd(), &packet, &streams.iter().map(AsFd::as_fd).collect::<Vec<_>>())
 }
 
 /// Returns the socket's address. Socket paths are limited in length, so the directory is referenced
 /// by its descriptor.
-fn address(parent: &File, folder: &ContainerDir) -> io::Result<UnixAddr> {
-    let name = folder.attach_socket().file_name().map(Path::new).map(Path::to_owned).unwrap_or_default();
+fn address(parent: &File, directory: &ContainerDir) -> io::Result<UnixAddr> {
+    let name = directory.attach_socket().file_name().map(Path::new).map(Path::to_owned).unwrap_or_default();
     Ok(UnixAddr::new(&Path::new("/proc/self/fd").join(parent.as_raw_fd().to_string()).join(name))?)
 }

@@ -15,8 +15,8 @@ use crate::record::ContainerDir;
 use cluster_archive::CopyOperation;
 
 /// Runs a copy and sends the reply, like [`super::exec::run`].
-pub(super) fn run(folder: &ContainerDir, copy: &CopyOperation, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
-    let begun = spawn_copy(folder, copy, &streams);
+pub(super) fn run(directory: &ContainerDir, copy: &CopyOperation, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
+    let begun = spawn_copy(directory, copy, &streams);
     drop(streams);
     send_result(begun.and_then(|execution| execution.supervise(&reply)), &reply);
     0
@@ -24,15 +24,15 @@ pub(super) fn run(folder: &ContainerDir, copy: &CopyOperation, streams: Vec<Owne
 
 /// Like [`run`], but for a stopped container, whose root is mounted just for this copy. The copy
 /// stops when its streams are closed.
-pub(super) fn run_offline(folder: &ContainerDir, copy: &CopyOperation, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
-    let child = fork::child(|| report_exit_code(enter_and_copy(|| offline_root::enter(folder), copy, &streams), &streams));
+pub(super) fn run_offline(directory: &ContainerDir, copy: &CopyOperation, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
+    let child = fork::child(|| report_exit_code(enter_and_copy(|| offline_root::enter(directory), copy, &streams), &streams));
     drop(streams);
     send_result(child.and_then(|child| ExecChild { child, group: None, spares: false }.supervise(&reply)), &reply);
     0
 }
 
-fn spawn_copy(folder: &ContainerDir, copy: &CopyOperation, streams: &[OwnedFd]) -> io::Result<ExecChild> {
-    let house = TargetContainer::find(folder)?.ok_or_else(|| io::Error::other("the container has exited"))?;
+fn spawn_copy(directory: &ContainerDir, copy: &CopyOperation, streams: &[OwnedFd]) -> io::Result<ExecChild> {
+    let house = TargetContainer::find(directory)?.ok_or_else(|| io::Error::other("the container has exited"))?;
     let group = house.record.layout.exec_group(&house.record.cgroup)?;
     nix::sys::prctl::set_dumpable(false)?;
     let enter = || group.join().and_then(|()| Ok(setns(&house.process, CloneFlags::CLONE_NEWNS)?));

@@ -21,8 +21,8 @@ use crate::record::ContainerDir;
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the command and sends the reply. Returns the supervisor's own exit code.
-pub(super) fn run(folder: &ContainerDir, exec: &Exec, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
-    let begun = ExecChild::spawn(folder, exec, &streams);
+pub(super) fn run(directory: &ContainerDir, exec: &Exec, streams: Vec<OwnedFd>, reply: OwnedFd) -> i32 {
+    let begun = ExecChild::spawn(directory, exec, &streams);
     // Close the supervisor's copies of the streams, so that the client sees end-of-file once the
     // command and its descendants have closed theirs.
     drop(streams);
@@ -53,9 +53,9 @@ pub(super) struct ExecChild {
 
 impl ExecChild {
     /// Starts the command and waits until its program has been executed.
-    fn spawn(folder: &ContainerDir, exec: &Exec, streams: &[OwnedFd]) -> io::Result<Self> {
+    fn spawn(directory: &ContainerDir, exec: &Exec, streams: &[OwnedFd]) -> io::Result<Self> {
         let [input, output, errors] = streams else { return Err(io::Error::other("the request does not include the standard streams")) };
-        let mut house = TargetContainer::find(folder)?.ok_or_else(|| io::Error::other("the container has exited"))?;
+        let mut house = TargetContainer::find(directory)?.ok_or_else(|| io::Error::other("the container has exited"))?;
         nix::sys::prctl::set_name(c"cluster-exec")?;
         house.record.config.spec = Arc::new(spec_with_overrides(&house.record.config.spec, exec));
         let credentials = house.credentials(&exec.command)?;

@@ -38,17 +38,17 @@ pub(super) struct TargetContainer {
 
 impl TargetContainer {
     /// Loads the container from its directory. Returns `None` if it has exited.
-    pub(super) fn find(folder: &ContainerDir) -> io::Result<Option<Self>> {
+    pub(super) fn find(directory: &ContainerDir) -> io::Result<Option<Self>> {
         let unknown = || io::Error::other("the container's state files are missing");
-        let record: Record = record::load(&folder.container())?.ok_or_else(unknown)?;
-        let started: StartRecord = record::load(&folder.state())?.ok_or_else(unknown)?;
+        let record: Record = record::load(&directory.container())?.ok_or_else(unknown)?;
+        let started: StartRecord = record::load(&directory.state())?.ok_or_else(unknown)?;
         Ok(started.init.open().map(|process| Self { record, init: started.init, process }))
     }
 
     /// Returns the container's process settings with `args` as the command.
     pub(super) fn credentials(&self, args: &[String]) -> io::Result<Process> {
-        let folder = format!("/proc/{}/root", self.init.pid);
-        let root = rustix::fs::open(folder, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let directory = format!("/proc/{}/root", self.init.pid);
+        let root = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         let process = spec::process(&self.record, &root::accounts(root.as_fd())).map_err(io::Error::other)?;
         Ok(Process { args: args.to_vec(), ..process })
     }

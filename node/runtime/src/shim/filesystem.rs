@@ -36,7 +36,7 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     void.enter(root).map_err(failed("enter the container's root file system"))?;
     attach(root, &spec.dev, &dev, Path::new(&spec.dev.target))?;
     fill_dev(root, &dev, &spec.devices)?;
-    spec.system.iter().zip(&system).try_for_each(|(wish, made)| attach(root, wish, made, Path::new(&wish.target)))?;
+    spec.system.iter().zip(&system).try_for_each(|(desired, made)| attach(root, desired, made, Path::new(&desired.target)))?;
     if resolve_path::open(root, Path::new("proc/kcore")).is_ok() {
         symlinkat("/proc/kcore", &dev, "core").map_err(failed("create the symlinks in the container's /dev"))?;
     }
@@ -48,8 +48,8 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     spec.sysctls.iter().try_for_each(|(name, value)| set_sysctl(root, name, value))?;
     let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open the container's /dev/null"))?;
     protect_paths(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
-    for (wish, made) in spec.mounts.iter().zip(&asked) {
-        attach(root, wish, made, &resolve_path::resolve_mount_target(root, &wish.target).map_err(LaunchError::Rejected)?)?;
+    for (desired, made) in spec.mounts.iter().zip(&asked) {
+        attach(root, desired, made, &resolve_path::resolve_mount_target(root, &desired.target).map_err(LaunchError::Rejected)?)?;
     }
     if spec.is_read_only {
         mount::make_read_only(root).map_err(failed("make the container's root file system read-only"))?;
@@ -61,30 +61,30 @@ fn create_mounts(wishes: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {
     wishes.iter().map(create_mount).collect()
 }
 
-fn create_mount(wish: &Mount) -> Result<OwnedFd, LaunchError> {
-    mount::create(wish).map_err(|error| match (&wish.source, error.kind()) {
+fn create_mount(desired: &Mount) -> Result<OwnedFd, LaunchError> {
+    mount::create(desired).map_err(|error| match (&desired.source, error.kind()) {
         (MountSource::Tree(source), io::ErrorKind::NotFound) => {
             LaunchError::Rejected(format!("invalid mount: the bind source path does not exist: {}", source.display()))
         }
-        _ => mount_error(wish, &error),
+        _ => mount_error(desired, &error),
     })
 }
 
-fn attach(root: BorrowedFd<'_>, wish: &Mount, made: &OwnedFd, place: &Path) -> Result<(), LaunchError> {
+fn attach(root: BorrowedFd<'_>, desired: &Mount, made: &OwnedFd, place: &Path) -> Result<(), LaunchError> {
     let attach = || {
-        let is_folder = resolve_path::is_directory(made)?;
-        let place = resolve_path::ensure(root, place, is_folder)?;
-        match (is_folder, resolve_path::is_directory(&place)?) {
+        let is_directory = resolve_path::is_directory(made)?;
+        let place = resolve_path::ensure(root, place, is_directory)?;
+        match (is_directory, resolve_path::is_directory(&place)?) {
             (true, false) => Err(io::Error::other("a directory cannot be mounted on a file")),
             (false, true) => Err(io::Error::other("a file cannot be mounted on a directory")),
             _ => mount::attach(made, place),
         }
     };
-    attach().map_err(|error| mount_error(wish, &error))
+    attach().map_err(|error| mount_error(desired, &error))
 }
 
-fn mount_error(wish: &Mount, error: &io::Error) -> LaunchError {
-    LaunchError::Failed(format!("cannot mount {}: {error}", wish.target))
+fn mount_error(desired: &Mount, error: &io::Error) -> LaunchError {
+    LaunchError::Failed(format!("cannot mount {}: {error}", desired.target))
 }
 
 fn fill_dev(root: BorrowedFd<'_>, dev: &OwnedFd, devices: &[Device]) -> Result<(), LaunchError> {

@@ -18,20 +18,20 @@ use crate::spec::Process;
 /// The exit code when the container could not be set up, as in Docker.
 pub(crate) const START_FAILED_EXIT_CODE: i32 = 128;
 
-/// Runs the command. Start errors are reported on the monitor's socket `keeper`. If the container
+/// Runs the command. Start errors are reported on the monitor's socket `monitor`. If the container
 /// has a terminal, its master side is sent through `console`.
-pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
+pub(super) fn run(process: &Process, as_init: bool, monitor: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
     let terminal = match console.map(|console| stdio::create_terminal(console, process.uid)).transpose() {
         Ok(terminal) => terminal,
-        Err(error) => return report(keeper, format!("cannot create the container's terminal: {error}"), START_FAILED_EXIT_CODE),
+        Err(error) => return report(monitor, format!("cannot create the container's terminal: {error}"), START_FAILED_EXIT_CODE),
     };
     // Close descriptors before following any user-supplied path, because each host descriptor is an
     // escape route through `/proc` (CVE-2024-21626).
-    let kept: Vec<_> = std::iter::once(keeper).chain(&terminal).map(|kept| kept.as_fd()).collect();
+    let kept: Vec<_> = std::iter::once(monitor).chain(&terminal).map(|kept| kept.as_fd()).collect();
     if let Err(error) = fork::close_all_except(&kept).and_then(|()| credentials::apply(process)) {
-        return report(keeper, format!("cannot set the user and privileges of the container's process: {error}"), START_FAILED_EXIT_CODE);
+        return report(monitor, format!("cannot set the user and privileges of the container's process: {error}"), START_FAILED_EXIT_CODE);
     }
-    let execute = || execute(process, terminal.as_ref(), keeper);
+    let execute = || execute(process, terminal.as_ref(), monitor);
     if !as_init {
         return execute();
     }
@@ -40,25 +40,25 @@ pub(super) fn run(process: &Process, as_init: bool, keeper: &OwnedFd, console: O
     let all = SigSet::all();
     match all.thread_block().map_err(Into::into).and_then(|()| fork::vfork_for_exec(execute)) {
         Ok(program) => supervise(program, all),
-        Err(error) => report(keeper, format!("cannot fork: {error}"), START_FAILED_EXIT_CODE),
+        Err(error) => report(monitor, format!("cannot fork: {error}"), START_FAILED_EXIT_CODE),
     }
 }
 
 /// Executes the command. Returns an exit code only on failure.
-fn execute(process: &Process, terminal: Option<&OwnedFd>, keeper: &OwnedFd) -> i32 {
+fn execute(process: &Process, terminal: Option<&OwnedFd>, monitor: &OwnedFd) -> i32 {
     if let Some(Err(error)) = terminal.map(stdio::enter_terminal) {
-        return report(keeper, format!("cannot set the container's controlling terminal: {error}"), START_FAILED_EXIT_CODE);
+        return report(monitor, format!("cannot set the container's controlling terminal: {error}"), START_FAILED_EXIT_CODE);
     }
     // Reset signal state: Rust ignores SIGPIPE, the monitor blocks SIGCHLD, and the init blocks all
     // signals.
     fork::default_signals();
     let _ = SigSet::empty().thread_set_mask();
     let failure = program::execute(&process.args, &process.env);
-    report(keeper, failure.reason, failure.code)
+    report(monitor, failure.reason, failure.code)
 }
 
-fn report(keeper: &OwnedFd, reason: String, code: i32) -> i32 {
-    LaunchError::Rejected(reason).report(keeper);
+fn report(monitor: &OwnedFd, reason: String, code: i32) -> i32 {
+    LaunchError::Rejected(reason).report(monitor);
     code
 }
 

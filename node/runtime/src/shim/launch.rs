@@ -55,9 +55,9 @@ impl From<LaunchError> for Reply {
 
 impl LaunchError {
     /// Sends the error to the monitor, if it is still running.
-    pub(super) fn report(&self, keeper: &OwnedFd) {
+    pub(super) fn report(&self, monitor: &OwnedFd) {
         let packet = format!("{}{self}", if matches!(self, Self::Rejected(_)) { 'R' } else { 'F' });
-        let _ = message::send_packet(keeper.as_fd(), packet.as_bytes(), &[]);
+        let _ = message::send_packet(monitor.as_fd(), packet.as_bytes(), &[]);
     }
 }
 
@@ -68,7 +68,7 @@ pub(super) fn failed<E: std::fmt::Display>(what: &'static str) -> impl FnOnce(E)
 
 /// The inputs for launching a container.
 pub(super) struct Launch<'a> {
-    pub(super) folder: &'a ContainerDir,
+    pub(super) directory: &'a ContainerDir,
     pub(super) record: &'a Record,
     pub(super) void: &'a EmptyMountNamespace,
     /// The size of each secret and config, and the file that holds their contents.
@@ -118,12 +118,12 @@ impl Launch<'_> {
         // launcher joins the cgroup later.
         let group = layout.unified(cgroup).filter(|_| !staging::is_needed(self.record)).map(File::open);
         let group = group.transpose().map_err(failed("open the container's cgroup"))?;
-        let (socket, keeper) = message::pair().map_err(failed("create a socket pair"))?;
+        let (socket, monitor) = message::pair().map_err(failed("create a socket pair"))?;
         match fork::fork_into(self.namespaces(), group.as_ref()).map_err(failed("create the container's init process"))? {
             Some(pid) => Ok(Launcher { pid, socket }),
             None => {
                 drop(socket);
-                fork::run_and_exit(|| self.run(group.is_some(), &keeper))
+                fork::run_and_exit(|| self.run(group.is_some(), &monitor))
             }
         }
     }
@@ -141,20 +141,20 @@ impl Launch<'_> {
     }
 
     /// The launcher's main function. Returns the container's exit code.
-    fn run(mut self, is_in_group: bool, keeper: &OwnedFd) -> i32 {
+    fn run(mut self, is_in_group: bool, monitor: &OwnedFd) -> i32 {
         let process = match self.set_up_container(is_in_group) {
             Ok(process) => process,
             Err(error) => {
-                error.report(keeper);
+                error.report(monitor);
                 return init::START_FAILED_EXIT_CODE;
             }
         };
-        let answer = message::send_packet(keeper.as_fd(), PROCEED, &[]).and_then(|()| message::receive_packet(keeper.as_fd(), &mut [0]));
+        let answer = message::send_packet(monitor.as_fd(), PROCEED, &[]).and_then(|()| message::receive_packet(monitor.as_fd(), &mut [0]));
         if !matches!(answer, Ok((1, _))) {
             return init::START_FAILED_EXIT_CODE;
         }
         // `init::run` closes all descriptors, so exit without dropping their owners.
-        fork::exit_now(init::run(&process, self.record.config.spec.container.init, keeper, self.streams.console.as_ref()))
+        fork::exit_now(init::run(&process, self.record.config.spec.container.init, monitor, self.streams.console.as_ref()))
     }
 
     fn set_up_container(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
@@ -185,11 +185,11 @@ impl Launch<'_> {
     fn prepare_root(&mut self) -> Result<(OwnedFd, Spec), LaunchError> {
         let is_staged = staging::is_needed(self.record);
         if is_staged {
-            staging::enter(self.folder).map_err(failed("mount the staging tmpfs"))?;
+            staging::enter(self.directory).map_err(failed("mount the staging tmpfs"))?;
         }
-        let root = root::create(self.folder, self.record, is_staged).map_err(failed("mount the root file system"))?;
+        let root = root::create(self.directory, self.record, is_staged).map_err(failed("mount the root file system"))?;
         resolve_path::check_system_dirs(root.as_fd()).map_err(LaunchError::Rejected)?;
-        let mut spec = spec::build(self.record, self.folder, &root::accounts(root.as_fd()))?;
+        let mut spec = spec::build(self.record, self.directory, &root::accounts(root.as_fd()))?;
         spec.process.set_env(self.stage_files(root.as_fd())?);
         let dir = &spec.process.dir;
         resolve_path::ensure_dir(root.as_fd(), dir)
@@ -202,10 +202,10 @@ impl Launch<'_> {
     fn stage_files(&mut self, root: BorrowedFd<'_>) -> Result<Vec<String>, LaunchError> {
         let ((sizes, file), wanted) = (std::mem::take(&mut self.values), &self.record.config.spec.container.values);
         let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
-        versioned_files::unpack(&self.folder.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
-        volumes::stage(self.folder, self.record, root, &contents)?;
+        versioned_files::unpack(&self.directory.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
+        volumes::stage(self.directory, self.record, root, &contents)?;
         if self.record.docker_socket.is_some() {
-            std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.folder.socket_link())
+            std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.directory.socket_link())
                 .map_err(failed("create the symlink to the Docker socket"))?;
         }
         contents.variables().map_err(failed("read the secrets for the container's environment"))

@@ -45,13 +45,13 @@ pub(super) enum StartPayload {
 
 /// Starts the container in a directory and monitors it until it exits. Returns the monitor's own
 /// exit code.
-pub(super) fn start(folder: &ContainerDir, void: &EmptyMountNamespace, given: StartPayload, reply: OwnedFd) -> i32 {
+pub(super) fn start(directory: &ContainerDir, void: &EmptyMountNamespace, given: StartPayload, reply: OwnedFd) -> i32 {
     let prepared = || {
-        let lock = lock(folder)?;
-        if folder.state().exists() {
+        let lock = lock(directory)?;
+        if directory.state().exists() {
             return Err(io::Error::other("it has already been started"));
         }
-        let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("container.json is missing"))?;
+        let record: Record = record::load(&directory.container())?.ok_or_else(|| io::Error::other("container.json is missing"))?;
         Ok((lock, stdio::connect(&record.config.spec.container)?, record, child_signals()?))
     };
     let (lock, (mut ours, mut streams, terminal), record, children) = match prepared() {
@@ -61,7 +61,7 @@ pub(super) fn start(folder: &ContainerDir, void: &EmptyMountNamespace, given: St
             return 1;
         }
     };
-    let mut attached = AttachedClients::new(folder);
+    let mut attached = AttachedClients::new(directory);
     let values = match given {
         StartPayload::Files(sizes, contents) => (sizes, contents),
         StartPayload::Client(mut callers, once) => {
@@ -76,7 +76,7 @@ pub(super) fn start(folder: &ContainerDir, void: &EmptyMountNamespace, given: St
             Default::default()
         }
     };
-    let (init, answer) = launch(Launch { folder, record: &record, void, values, streams });
+    let (init, answer) = launch(Launch { directory, record: &record, void, values, streams });
     message::reply(&reply, &answer);
     drop((lock, reply));
     let Some(init) = init else { return 1 };
@@ -84,18 +84,18 @@ pub(super) fn start(folder: &ContainerDir, void: &EmptyMountNamespace, given: St
         Some(comes) => ours.with_terminal(&comes),
         None => ours,
     };
-    let mut keeper = Monitor::new(folder, &record, ours, attached);
-    keeper.log = open_log(folder, &record);
-    keeper.watch_child(init, &children);
+    let mut monitor = Monitor::new(directory, &record, ours, attached);
+    monitor.log = open_log(directory, &record);
+    monitor.watch_child(init, &children);
     0
 }
 
 /// Launches the container. Returns its PID 1, if one was created, and the reply for the agent. If
 /// setup fails, the process and the cgroup are cleaned up.
 fn launch(launch: Launch<'_>) -> (Option<Pid>, Reply) {
-    let (folder, record) = (launch.folder, launch.record);
+    let (directory, record) = (launch.directory, launch.record);
     let made = launch.spawn().and_then(|launcher| {
-        launcher.wait_until_ready().and_then(|()| write_start_record(folder, launcher.pid)).map(|started| (launcher, started))
+        launcher.wait_until_ready().and_then(|()| write_start_record(directory, launcher.pid)).map(|started| (launcher, started))
     });
     match made {
         Ok((launcher, started)) => (Some(launcher.pid), launcher.run().map_or_else(Reply::from, |()| Reply::Started(started))),
@@ -108,50 +108,51 @@ fn launch(launch: Launch<'_>) -> (Option<Pid>, Reply) {
 }
 
 /// Writes `state.json`, after which the container counts as started.
-fn write_start_record(folder: &ContainerDir, init: Pid) -> Result<StartRecord, LaunchError> {
+fn write_start_record(directory: &ContainerDir, init: Pid) -> Result<StartRecord, LaunchError> {
     let identify = |pid: Pid| ProcessId::of(pid.as_raw()).map_err(failed("find the container's process"));
-    let started = StartRecord { keeper: identify(Pid::this())?, init: identify(init)?, at: now_ns() / 1_000_000 };
-    record::save(&folder.state(), &started, false).map_err(failed("write the container's state"))?;
+    let started = StartRecord { monitor: identify(Pid::this())?, init: identify(init)?, at: now_ns() / 1_000_000 };
+    record::save(&directory.state(), &started, false).map_err(failed("write the container's state"))?;
     Ok(started)
 }
 
 /// Takes the lock that marks a start as in progress.
-fn lock(folder: &ContainerDir) -> io::Result<File> {
-    let file = File::open(folder.lock())?;
+fn lock(directory: &ContainerDir) -> io::Result<File> {
+    let file = File::open(directory.lock())?;
     rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive)?;
     Ok(file)
 }
 
 /// Adopts a container whose monitor was killed. Logging resumes and the exit is detected, but the
 /// exit code is unavailable.
-pub(super) fn adopt(folder: &ContainerDir, reply: OwnedFd) -> i32 {
-    let loaded = record::load::<Record>(&folder.container()).and_then(|record| Ok((record, record::load::<StartRecord>(&folder.state())?)));
+pub(super) fn adopt(directory: &ContainerDir, reply: OwnedFd) -> i32 {
+    let loaded =
+        record::load::<Record>(&directory.container()).and_then(|record| Ok((record, record::load::<StartRecord>(&directory.state())?)));
     let Ok((Some(record), Some(started))) = loaded else {
         message::reply(&reply, &Reply::Failed("the container's state files are missing".to_owned()));
         return 1;
     };
-    let Ok(keeper_id) = ProcessId::of(std::process::id().cast_signed()) else { return 1 };
-    let started = StartRecord { keeper: keeper_id, ..started };
+    let Ok(monitor_id) = ProcessId::of(std::process::id().cast_signed()) else { return 1 };
+    let started = StartRecord { monitor: monitor_id, ..started };
     // Open the attach socket first, because clients may connect as soon as the state file names
     // this monitor.
-    let attached = AttachedClients::new(folder);
-    if let Err(error) = record::save(&folder.state(), &started, false) {
+    let attached = AttachedClients::new(directory);
+    if let Err(error) = record::save(&directory.state(), &started, false) {
         message::reply(&reply, &Reply::Failed(format!("cannot write the container's state: {error}")));
         return 1;
     }
     let ours = MonitorStdio::recover(started.init, &record.config.spec.container);
-    let mut keeper = Monitor::new(folder, &record, ours, attached);
+    let mut monitor = Monitor::new(directory, &record, ours, attached);
     message::reply(&reply, &Reply::Started(started.clone()));
     drop(reply);
-    keeper.log = open_log(folder, &record);
-    keeper.watch_adopted(started.init);
+    monitor.log = open_log(directory, &record);
+    monitor.watch_adopted(started.init);
     0
 }
 
 /// Opens the container's log, unless logging is disabled.
-fn open_log(folder: &ContainerDir, record: &Record) -> Option<LogWriter> {
+fn open_log(directory: &ContainerDir, record: &Record) -> Option<LogWriter> {
     let is_kept = record.config.spec.container.logging.driver != LogDriver::None;
-    is_kept.then(|| LogWriter::open(&folder.0, record.log).ok()).flatten()
+    is_kept.then(|| LogWriter::open(&directory.0, record.log).ok()).flatten()
 }
 
 fn child_signals() -> io::Result<SignalFd> {
@@ -162,7 +163,7 @@ fn child_signals() -> io::Result<SignalFd> {
 }
 
 struct Monitor<'a> {
-    folder: &'a ContainerDir,
+    directory: &'a ContainerDir,
     record: &'a Record,
     ours: MonitorStdio,
     log: Option<LogWriter>,
@@ -170,9 +171,9 @@ struct Monitor<'a> {
 }
 
 impl<'a> Monitor<'a> {
-    fn new(folder: &'a ContainerDir, record: &'a Record, mut ours: MonitorStdio, mut attached: AttachedClients) -> Self {
+    fn new(directory: &'a ContainerDir, record: &'a Record, mut ours: MonitorStdio, mut attached: AttachedClients) -> Self {
         attached.input = ours.input.take();
-        Self { folder, record, ours, log: None, attached }
+        Self { directory, record, ours, log: None, attached }
     }
 
     /// Monitors a container that is this process's child until it exits.
@@ -251,7 +252,7 @@ impl<'a> Monitor<'a> {
         remove_cgroup(self.record);
         let exit = ExitRecord { code, oom, at: now_ns() / 1_000_000, error };
         // If this fails, for example on a full disk, the agent reports an unknown exit.
-        let _ = record::save(&self.folder.exit(), &exit, self.record.config.is_durable());
+        let _ = record::save(&self.directory.exit(), &exit, self.record.config.is_durable());
         self.attached.flush_in_background();
     }
 

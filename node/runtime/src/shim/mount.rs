@@ -84,12 +84,12 @@ fn restrict(mount: &OwnedFd, flags: MountAttrFlags) -> io::Result<()> {
 /// propagate mounts in both directions.
 fn set_attributes(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
     let times = if flags.contains(MountAttrFlags::MOUNT_ATTR_STRICTATIME) { libc::MOUNT_ATTR__ATIME } else { 0 };
-    let wish = libc::mount_attr { attr_set: flags.bits().into(), attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 };
+    let desired = libc::mount_attr { attr_set: flags.bits().into(), attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 };
     let (mount, how) = (mount.as_fd().as_raw_fd(), libc::AT_EMPTY_PATH | how);
     // SAFETY: the path and the attributes outlive the call, and the size passed matches the
     // attributes.
     #[expect(unsafe_code, reason = "no dependency wraps mount_setattr(2)")]
-    let result = unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, &raw const wish, size_of_val(&wish)) };
+    let result = unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, &raw const desired, size_of_val(&desired)) };
     match (result, io::Error::last_os_error()) {
         (0, _) => Ok(()),
         (_, error) if error.raw_os_error() == Some(libc::ENOSYS) => Err(io::Error::other("containers need Linux 5.12 or later")),

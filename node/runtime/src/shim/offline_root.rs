@@ -16,12 +16,12 @@ use crate::spec;
 
 /// Mounts the file system and makes it the root of the calling process. The mounts disappear when
 /// the process exits.
-pub(super) fn enter(folder: &ContainerDir) -> io::Result<()> {
-    let record: Record = record::load(&folder.container())?.ok_or_else(|| io::Error::other("the container has been removed"))?;
-    staging::enter(folder)?;
-    let root = root::mount_in_staging(folder, &record)?;
-    volumes::stage(folder, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
-    let mut volumes = (0..).map(|place| folder.volume(place));
+pub(super) fn enter(directory: &ContainerDir) -> io::Result<()> {
+    let record: Record = record::load(&directory.container())?.ok_or_else(|| io::Error::other("the container has been removed"))?;
+    staging::enter(directory)?;
+    let root = root::mount_in_staging(directory, &record)?;
+    volumes::stage(directory, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
+    let mut volumes = (0..).map(|place| directory.volume(place));
     for mount in spec::wanted_mounts(&record) {
         let source = match &mount.kind {
             MountKind::Bind { source } => Some(PathBuf::from(source)),
@@ -31,7 +31,7 @@ pub(super) fn enter(folder: &ContainerDir) -> io::Result<()> {
         source.map_or(Ok(()), |source| bind(root.as_fd(), &source, &mount))?;
     }
     if record.config.spec.container.read_only {
-        mount_remount(folder.root(), MountFlags::BIND | MountFlags::RDONLY, "")?;
+        mount_remount(directory.root(), MountFlags::BIND | MountFlags::RDONLY, "")?;
     }
     rustix::process::fchdir(&root)?;
     Ok(rustix::process::chroot(".")?)

@@ -25,14 +25,14 @@ use crate::record::ContainerDir;
 const CONTAINER_EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs the check and sends the reply. Returns the prober's own exit code.
-pub(super) fn run(folder: &ContainerDir, check: CheckKind, reply: &OwnedFd) -> i32 {
-    let outcome = probe(folder, check).unwrap_or_else(|error| ProbeOutcome::NotRun(format!("cannot run the probe: {error}")));
+pub(super) fn run(directory: &ContainerDir, check: CheckKind, reply: &OwnedFd) -> i32 {
+    let outcome = probe(directory, check).unwrap_or_else(|error| ProbeOutcome::NotRun(format!("cannot run the probe: {error}")));
     message::reply(reply, &message::Reply::Probed(outcome));
     0
 }
 
-fn probe(folder: &ContainerDir, check: CheckKind) -> io::Result<ProbeOutcome> {
-    let Some(house) = TargetContainer::find(folder)? else { return Ok(container_exited()) };
+fn probe(directory: &ContainerDir, check: CheckKind) -> io::Result<ProbeOutcome> {
+    let Some(house) = TargetContainer::find(directory)? else { return Ok(container_exited()) };
     let how = house.record.checks.get(check).ok_or_else(|| io::Error::other("the container has no such check"))?;
     nix::sys::prctl::set_name(c"cluster-probe")?;
     let credentials = house.credentials(&how.command)?;

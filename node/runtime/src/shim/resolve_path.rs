@@ -48,13 +48,13 @@ pub(super) fn open(root: BorrowedFd<'_>, place: &Path) -> Result<OwnedFd, Errno>
 }
 
 /// Opens a resolved path, creating it and its parents if necessary.
-pub(super) fn ensure(root: BorrowedFd<'_>, place: &Path, is_folder: bool) -> io::Result<OwnedFd> {
+pub(super) fn ensure(root: BorrowedFd<'_>, place: &Path, is_directory: bool) -> io::Result<OwnedFd> {
     match open(root, place) {
         Err(Errno::NOENT) => {}
         other => return Ok(other?),
     }
     let (parent, name) = parent(root, place)?;
-    let made = match is_folder {
+    let made = match is_directory {
         true => mkdirat(parent.as_fd(), name, Mode::from_raw_mode(0o755)),
         false => mknodat(parent.as_fd(), name, FileType::RegularFile, Mode::from_raw_mode(0o644), 0),
     };
@@ -73,8 +73,8 @@ pub(super) fn parent<'a>(root: BorrowedFd<'_>, place: &'a Path) -> io::Result<(O
 
 /// Resolves a path and creates a directory there if it does not exist.
 pub(super) fn ensure_dir(root: BorrowedFd<'_>, path: &str) -> io::Result<()> {
-    let folder = ensure(root, &resolve_in_root(root, Path::new(path))?, true)?;
-    if is_directory(&folder)? { Ok(()) } else { Err(Errno::NOTDIR.into()) }
+    let directory = ensure(root, &resolve_in_root(root, Path::new(path))?, true)?;
+    if is_directory(&directory)? { Ok(()) } else { Err(Errno::NOTDIR.into()) }
 }
 
 /// Returns whether a descriptor refers to a directory.

@@ -24,56 +24,56 @@ const MAX_ACCOUNT_FILE_BYTES: u64 = 1 << 20;
 const MAX_OPEN_ATTEMPTS: usize = 100;
 
 /// Creates the container's root as a detached mount.
-pub(super) fn create(folder: &ContainerDir, record: &Record, is_staged: bool) -> io::Result<OwnedFd> {
-    if let Some(root) = overlay(folder, record)?.try_detached()? {
+pub(super) fn create(directory: &ContainerDir, record: &Record, is_staged: bool) -> io::Result<OwnedFd> {
+    if let Some(root) = overlay(directory, record)?.try_detached()? {
         return Ok(root);
     }
     // The `mount(2)` fallback needs a mount point, so it uses the staging directory.
     if !is_staged {
-        staging::enter(folder)?;
+        staging::enter(directory)?;
     }
-    mount::clone_mount(mount_in_staging(folder, record)?)
+    mount::clone_mount(mount_in_staging(directory, record)?)
 }
 
 /// Mounts the container's root in the staging directory.
-pub(super) fn mount_in_staging(folder: &ContainerDir, record: &Record) -> io::Result<OwnedFd> {
-    private_dir(&folder.root())?;
-    overlay(folder, record)?.mount_at(&folder.root())?;
-    Ok(rustix::fs::open(folder.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
+pub(super) fn mount_in_staging(directory: &ContainerDir, record: &Record) -> io::Result<OwnedFd> {
+    private_dir(&directory.root())?;
+    overlay(directory, record)?.mount_at(&directory.root())?;
+    Ok(rustix::fs::open(directory.root(), OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
 }
 
-fn overlay(folder: &ContainerDir, record: &Record) -> io::Result<Overlay> {
-    let upper = Upper { dir: folder.upper(), work: folder.work(), is_volatile: !record.config.is_durable() };
-    Ok(Overlay { lower: prepare(folder, record)?, upper: Some(upper) })
+fn overlay(directory: &ContainerDir, record: &Record) -> io::Result<Overlay> {
+    let upper = Upper { dir: directory.upper(), work: directory.work(), is_volatile: !record.config.is_durable() };
+    Ok(Overlay { lower: prepare(directory, record)?, upper: Some(upper) })
 }
 
 /// Creates the overlay's directories and returns its lower layers, topmost first.
-fn prepare(folder: &ContainerDir, record: &Record) -> io::Result<Vec<PathBuf>> {
+fn prepare(directory: &ContainerDir, record: &Record) -> io::Result<Vec<PathBuf>> {
     // An earlier volatile mount may have left a marker in the work directory, which would make the
     // kernel refuse the mount.
-    let _ = record.config.standalone.as_ref().map(|_| std::fs::remove_dir_all(folder.work()));
-    private_dir(&folder.upper())?;
-    private_dir(&folder.work())?;
+    let _ = record.config.standalone.as_ref().map(|_| std::fs::remove_dir_all(directory.work()));
+    private_dir(&directory.upper())?;
+    private_dir(&directory.work())?;
     // The upper directory's mode becomes the mode of `/` in the container.
-    rustix::fs::chmod(folder.upper(), Mode::from_raw_mode(0o755))?;
+    rustix::fs::chmod(directory.upper(), Mode::from_raw_mode(0o755))?;
     if record.config.standalone.is_some() {
         // Create `/.dockerenv`. Errors are ignored, because after the first start the file already
         // exists or the container has replaced it.
-        let _ = File::create_new(folder.upper().join(DOCKERENV_PATH.trim_start_matches('/')));
+        let _ = File::create_new(directory.upper().join(DOCKERENV_PATH.trim_start_matches('/')));
     }
-    let floor = folder.base_layer();
+    let floor = directory.base_layer();
     if !floor.is_dir() {
-        return lower_dirs(folder, &record.layers);
+        return lower_dirs(directory, &record.layers);
     }
     Ok(record.layers.iter().rev().cloned().chain([floor]).collect())
 }
 
 /// Returns the layers topmost first, or one empty directory if there are none.
-pub(super) fn lower_dirs(folder: &ContainerDir, layers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
+pub(super) fn lower_dirs(directory: &ContainerDir, layers: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     if !layers.is_empty() {
         return Ok(layers.iter().rev().cloned().collect());
     }
-    let empty = folder.0.join("empty");
+    let empty = directory.0.join("empty");
     private_dir(&empty)?;
     Ok(vec![empty])
 }

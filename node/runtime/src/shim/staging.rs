@@ -19,10 +19,10 @@ pub(super) fn is_needed(record: &Record) -> bool {
 
 /// Enters a new mount namespace and mounts the staging tmpfs. Both disappear when the calling
 /// process leaves the namespace or exits.
-pub(super) fn enter(folder: &ContainerDir) -> io::Result<()> {
+pub(super) fn enter(directory: &ContainerDir) -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     // Mounts made here must not propagate to the host.
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM)?;
-    private_dir(&folder.staging())?;
-    Ok(mount("tmpfs", folder.staging(), "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700,size=4m")?)
+    private_dir(&directory.staging())?;
+    Ok(mount("tmpfs", directory.staging(), "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700,size=4m")?)
 }

@@ -27,19 +27,19 @@ use crate::spec;
 use cluster_archive as archive;
 
 /// Mounts each volume in the staging directory under its index.
-pub(super) fn stage(folder: &ContainerDir, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {
+pub(super) fn stage(directory: &ContainerDir, record: &Record, root: BorrowedFd<'_>, contents: &Contents<'_>) -> Result<(), LaunchError> {
     let mounts = spec::wanted_mounts(record);
     for (place, (mount, volume)) in mounts.iter().filter_map(as_volume).enumerate() {
         let failed = |error: io::Error| LaunchError::Failed(format!("volume {}: {error}", name(volume, mount)));
-        let at = folder.volume(place);
+        let at = directory.volume(place);
         if let Some(tree) = record.trees.get(&mount.target).filter(|_| volume.name.is_empty()) {
-            tree::mount(folder, tree, place, &at).map_err(failed)?;
+            tree::mount(directory, tree, place, &at).map_err(failed)?;
             continue;
         }
         private_dir(&at).map_err(failed)?;
         if volume.options.is_empty() {
             let keeps =
-                if volume.name.is_empty() { folder.own_volumes().join(place.to_string()) } else { named_volume_dir(record, volume)? };
+                if volume.name.is_empty() { directory.own_volumes().join(place.to_string()) } else { named_volume_dir(record, volume)? };
             let data = ensure_data_dir(&keeps, root, mount, volume, contents.initial_volume_archive(&mount.target)).map_err(failed)?;
             mount_bind(data, &at).map_err(|error| failed(error.into()))?;
         } else {

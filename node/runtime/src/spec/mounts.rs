@@ -133,19 +133,19 @@ fn cgroup_mounts(record: &Record) -> Vec<Mount> {
 }
 
 /// Returns the generated files in `/etc` and the requested mounts, in mount order.
-pub(super) fn container_mounts(record: &Record, folder: &ContainerDir) -> Result<Vec<Mount>, SpecError> {
+pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Result<Vec<Mount>, SpecError> {
     let spec = &record.config.spec.container;
     let executable = record.config.standalone.as_ref().map_or(&[][..], |more| &more.executable);
     let mut all = Vec::new();
     for (target, source) in
-        [("/etc/resolv.conf", folder.resolv_conf()), ("/etc/hostname", folder.hostname()), ("/etc/hosts", folder.hosts())]
+        [("/etc/resolv.conf", directory.resolv_conf()), ("/etc/hostname", directory.hostname()), ("/etc/hosts", directory.hosts())]
     {
         // A user's mount at the same target replaces the generated file.
         if !spec.mounts.iter().any(|mount| mount.target == target) {
             all.push(Mount::of(target, MountSource::Path(source), access(spec.read_only)));
         }
     }
-    let mut volumes = (0..).map(|place| folder.volume(place));
+    let mut volumes = (0..).map(|place| directory.volume(place));
     for mount in &requested_mounts(record) {
         all.push(user_mount(mount, &mut volumes, executable.contains(&mount.target))?);
     }
@@ -153,7 +153,7 @@ pub(super) fn container_mounts(record: &Record, folder: &ContainerDir) -> Result
     for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
         all.push(Mount::of(
             &value.target,
-            MountSource::Path(folder.staged_files().join(place.to_string())),
+            MountSource::Path(directory.staged_files().join(place.to_string())),
             READ_ONLY | NO_SETUID | NO_DEVICES,
         ));
     }
@@ -161,7 +161,7 @@ pub(super) fn container_mounts(record: &Record, folder: &ContainerDir) -> Result
     // Bind-mount the symlink to the Docker socket instead of creating it at the target, because the
     // target may be read-only or in a shared volume.
     let sockets = docker_socket::targets(spec).filter(|_| record.docker_socket.is_some());
-    all.extend(sockets.map(|target| Mount::of(target, MountSource::Link(folder.socket_link()), READ_ONLY)));
+    all.extend(sockets.map(|target| Mount::of(target, MountSource::Link(directory.socket_link()), READ_ONLY)));
     Ok(all)
 }
 

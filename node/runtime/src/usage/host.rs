@@ -34,8 +34,8 @@ pub(super) fn read(layout: &Layout, links: &InterfaceCounters, texts: &mut ReadB
 }
 
 /// Returns the used and total bytes of the file system that contains a directory.
-pub(super) fn disk_space(folder: &Path) -> (u64, u64) {
-    statvfs(folder).map(|disk| ((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_blocks * disk.f_frsize)).unwrap_or_default()
+pub(super) fn disk_space(directory: &Path) -> (u64, u64) {
+    statvfs(directory).map(|disk| ((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_blocks * disk.f_frsize)).unwrap_or_default()
 }
 
 /// Parses the bytes received and sent per interface from `/proc/net/dev`.

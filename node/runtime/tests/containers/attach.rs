@@ -74,10 +74,10 @@ async fn a_terminal_is_shared_and_outlives_the_agent_and_the_monitor() {
     again.send_input("again\n").await;
     again.expect_output("<again>").await;
 
-    let keeper = host.monitor_pid(web);
-    kill(Pid::from_raw(keeper), Signal::SIGKILL).unwrap();
+    let monitor = host.monitor_pid(web);
+    kill(Pid::from_raw(monitor), Signal::SIGKILL).unwrap();
     let replaced = async {
-        while host.monitor_pid(web) == keeper {
+        while host.monitor_pid(web) == monitor {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

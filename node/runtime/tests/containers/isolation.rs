@@ -279,13 +279,13 @@ async fn a_mount_target_swapped_during_the_start_cannot_cover_proc() {
     use rustix::fs::{CWD, RenameFlags, renameat_with};
     let host = Host::new().await;
     let (shared, source) = (host.dir.path().join("shared"), mirrored_dir(&host, "source"));
-    let (folder, link) = (shared.join("sub"), shared.join("link"));
-    std::fs::create_dir_all(folder.join("kernel")).unwrap();
+    let (directory, link) = (shared.join("sub"), shared.join("link"));
+    std::fs::create_dir_all(directory.join("kernel")).unwrap();
     std::os::unix::fs::symlink("/proc/sys", &link).unwrap();
     let (_goes_on, ended) = std::sync::mpsc::channel::<()>();
     std::thread::spawn(move || {
         while ended.try_recv() == Err(std::sync::mpsc::TryRecvError::Empty) {
-            let _ = renameat_with(CWD, &folder, CWD, &link, RenameFlags::EXCHANGE);
+            let _ = renameat_with(CWD, &directory, CWD, &link, RenameFlags::EXCHANGE);
         }
     });
     let bind = |source: &std::path::Path, target: &str| Mount {

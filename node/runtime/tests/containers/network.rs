@@ -109,7 +109,7 @@ async fn an_address_is_free_once_the_end_is_told() {
     assert_eq!(host.wait_for_exit(broken).await.phase, ContainerPhase::Exited);
     assert_eq!(network.dns_client([10, 196, 0, 5].into()), None);
     let second = host.start("exec sleep 1000", attached).await;
-    assert_eq!(network.dns_client([10, 196, 0, 5].into()).map(|asker| asker.task), Some(second));
+    assert_eq!(network.dns_client([10, 196, 0, 5].into()).map(|requester| requester.task), Some(second));
     assert_eq!(host.output(first).await, "first\n");
     // The container exits while the agent is down.
     host.agent = None;
@@ -126,12 +126,12 @@ async fn an_address_is_free_once_the_end_is_told() {
 
 /// Kills a container and waits until its monitor has recorded the exit.
 async fn kill(host: &Host, task: TaskId) {
-    let folder = host.config.data_dir.join("containers").join(task.to_string());
-    let state: serde_json::Value = serde_json::from_slice(&std::fs::read(folder.join("state.json")).unwrap()).unwrap();
+    let directory = host.config.data_dir.join("containers").join(task.to_string());
+    let state: serde_json::Value = serde_json::from_slice(&std::fs::read(directory.join("state.json")).unwrap()).unwrap();
     let init = i32::try_from(state["init"]["pid"].as_i64().unwrap()).unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(init), nix::sys::signal::SIGKILL).unwrap();
     let written = async {
-        while !folder.join("exit.json").exists() {
+        while !directory.join("exit.json").exists() {
             tokio::task::yield_now().await;
         }
     };

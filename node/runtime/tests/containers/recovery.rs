@@ -96,12 +96,12 @@ async fn a_dead_monitor_is_replaced_and_no_line_is_lost() {
     let task = host.start(COUNTS, |_| {}).await;
     let pid = host.runtime().observe(task).await.unwrap().container.pid;
     host.wait_for_line(task, "3").await;
-    let keeper = host.monitor_pid(task);
-    kill(keeper);
+    let monitor = host.monitor_pid(task);
+    kill(monitor);
     let mut follow = host.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();
     let more = async { while follow.next().await.unwrap().unwrap().text != b"60" {} };
     timeout(WAIT_TIMEOUT, more).await.expect("the container stopped writing");
-    assert_ne!(host.monitor_pid(task), keeper);
+    assert_ne!(host.monitor_pid(task), monitor);
     assert_eq!(host.runtime().observe(task).await.unwrap().container.pid, pid);
     host.runtime().stop(task).await.unwrap();
     let ended = host.wait_for_exit(task).await;
@@ -119,9 +119,9 @@ async fn monitor_and_container_killed_while_no_agent_runs_is_an_unknown_exit() {
     let mut host = Host::new().await;
     let task = host.start("exec sleep 1000", |_| {}).await;
     let observed = host.runtime().observe(task).await.unwrap();
-    let keeper = host.monitor_pid(task);
+    let monitor = host.monitor_pid(task);
     host.agent = None;
-    kill(keeper);
+    kill(monitor);
     kill(i32::try_from(observed.container.pid.unwrap()).unwrap());
     host.restart().await;
     assert_eq!(host.wait_for_exit(task).await.container.exit_code, Some(255));
@@ -157,13 +157,13 @@ async fn a_monitor_killed_at_any_moment_of_a_start_leaves_no_orphans() {
         let is_started = AtomicBool::new(false);
         let killer = || {
             let mut keepers = std::iter::repeat_with(|| children(spawner).into_iter().find(is_new));
-            let keeper = keepers.find(|keeper| keeper.is_some() || is_started.load(Ordering::Relaxed)).flatten();
+            let monitor = keepers.find(|monitor| monitor.is_some() || is_started.load(Ordering::Relaxed)).flatten();
             #[expect(
                 clippy::disallowed_methods,
                 reason = "runs on its own thread, and the delay is below the resolution of tokio's timers"
             )]
             std::thread::sleep(delay);
-            keeper.filter(|keeper| is_new(keeper) && !is_started.load(Ordering::Relaxed)).map(kill).is_some()
+            monitor.filter(|monitor| is_new(monitor) && !is_started.load(Ordering::Relaxed)).map(kill).is_some()
         };
         let (was_in_time, started) = std::thread::scope(|scope| {
             let killer = scope.spawn(killer);

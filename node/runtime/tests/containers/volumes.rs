@@ -68,18 +68,18 @@ async fn a_new_volume_has_what_the_image_has_there_and_keeps_what_is_written() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_volume_begins_with_the_files_that_come_with_the_task() {
     let host = Host::new().await;
-    let folder = host.dir.path().join("folder");
-    fs::create_dir_all(folder.join("empty/deep")).unwrap();
-    fs::write(folder.join("nothing"), "").unwrap();
-    fs::write(folder.join("run"), "first").unwrap();
-    symlink("run", folder.join("link")).unwrap();
-    chown(folder.join("run"), Some(7), Some(8)).unwrap();
-    chown(&folder, Some(7), Some(8)).unwrap();
-    fs::set_permissions(folder.join("run"), fs::Permissions::from_mode(0o750)).unwrap();
-    fs::set_permissions(&folder, fs::Permissions::from_mode(0o711)).unwrap();
+    let directory = host.dir.path().join("folder");
+    fs::create_dir_all(directory.join("empty/deep")).unwrap();
+    fs::write(directory.join("nothing"), "").unwrap();
+    fs::write(directory.join("run"), "first").unwrap();
+    symlink("run", directory.join("link")).unwrap();
+    chown(directory.join("run"), Some(7), Some(8)).unwrap();
+    chown(&directory, Some(7), Some(8)).unwrap();
+    fs::set_permissions(directory.join("run"), fs::Permissions::from_mode(0o750)).unwrap();
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o711)).unwrap();
     let pieces = |is_plain| {
         let mut tar = Vec::new();
-        pack_directory(&folder, is_plain, &mut tar).unwrap();
+        pack_directory(&directory, is_plain, &mut tar).unwrap();
         let (one, other) = tar.split_at(700);
         [b"a file".to_vec(), one.to_vec(), other.to_vec()].map(Payload::from)
     };
@@ -93,7 +93,7 @@ async fn a_new_volume_begins_with_the_files_that_come_with_the_task() {
     let look = "cat /file; echo; cd /data; stat -c '%n %a %u %g' . empty/deep nothing run; cat link; echo +more >>run";
     let text = host.run_with(&pieces(false), look, with("db")).await;
     assert_eq!(text, "a file\n. 711 7 8\nempty/deep 755 0 0\nnothing 644 0 0\nrun 750 7 8\nfirst\n");
-    fs::write(folder.join("run"), "other").unwrap();
+    fs::write(directory.join("run"), "other").unwrap();
     assert_eq!(host.run_with(&pieces(false), "cat /data/run", with("db")).await, "first+more\n");
     // An unnamed volume belongs to the task. A reproducible tar has no owners, and its files get
     // the current time.

@@ -16,23 +16,25 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the name is in use, the image does not exist, or an I/O error occurs.
-    pub async fn create(&self, mut wish: StandaloneSpec) -> Result<Arc<Container>, StandaloneError> {
+    pub async fn create(&self, mut desired: StandaloneSpec) -> Result<Arc<Container>, StandaloneError> {
         let task = TaskId::from_bits(rand::random());
         let id = container_id(task);
-        if wish.name.is_empty() {
-            wish.name = format!("container_{}", &id[..8]);
+        if desired.name.is_empty() {
+            desired.name = format!("container_{}", &id[..8]);
         }
-        if wish.spec.network != NetworkMode::Host && !wish.spec.container.isolation.shares_namespace(cluster_types::HostNamespace::Uts) {
-            wish.spec.container.hostname.get_or_insert_with(|| id[..12].to_owned());
+        if desired.spec.network != NetworkMode::Host
+            && !desired.spec.container.isolation.shares_namespace(cluster_types::HostNamespace::Uts)
+        {
+            desired.spec.container.hostname.get_or_insert_with(|| id[..12].to_owned());
         }
         let image = self
             .config
             .images
-            .lease(&wish.spec.container.image)
-            .map_err(|_| StandaloneError::Missing(format!("No such image: {}", wish.image)))?;
-        self.index().reserve_name(&wish.name, &id)?;
-        let name = wish.name.clone();
-        let entry = Entry::new(Container { task, id, created_ns: now_ns(), wish, state: State::default(), is_task: false }, Some(image));
+            .lease(&desired.spec.container.image)
+            .map_err(|_| StandaloneError::Missing(format!("No such image: {}", desired.image)))?;
+        self.index().reserve_name(&desired.name, &id)?;
+        let name = desired.name.clone();
+        let entry = Entry::new(Container { task, id, created_ns: now_ns(), desired, state: State::default(), is_task: false }, Some(image));
         let turn = entry.lock_operations().await;
         if let Err(error) = self.initialize(&entry).await {
             self.index().names.remove(&name);
@@ -58,12 +60,12 @@ impl StandaloneEngine {
     pub async fn rename(&self, container: &Container, name: &str) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;
-        let old = entry.current().wish.name.clone();
+        let old = entry.current().desired.name.clone();
         if old == name {
             return Err(StandaloneError::Invalid("Renaming a container with the same name as its current name".to_owned()));
         }
         self.index().reserve_name(name, &container.id)?;
-        let outcome = self.update_spec(&entry, |wish| name.clone_into(&mut wish.name)).await;
+        let outcome = self.update_spec(&entry, |desired| name.clone_into(&mut desired.name)).await;
         self.index().names.remove(if outcome.is_ok() { old.as_str() } else { name });
         self.emit(&*outcome?, "rename", &[("oldName", format!("/{old}"))]);
         self.sync_data_path().await
@@ -82,13 +84,13 @@ impl StandaloneEngine {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;
         let old = entry.current();
-        let mut wish = old.wish.clone();
-        change(&mut wish).map_err(StandaloneError::Invalid)?;
+        let mut desired = old.desired.clone();
+        change(&mut desired).map_err(StandaloneError::Invalid)?;
         if old.state.phase.has_process() {
-            let limit = |wish: &StandaloneSpec| self.runtime().update_limits(old.task, &wish.spec.limits, &wish.standalone);
-            limit(&wish).inspect_err(|_| drop(limit(&old.wish)))?;
+            let limit = |desired: &StandaloneSpec| self.runtime().update_limits(old.task, &desired.spec.limits, &desired.standalone);
+            limit(&desired).inspect_err(|_| drop(limit(&old.desired)))?;
         }
-        self.emit(&*self.update_spec(&entry, |old| *old = wish).await?, "update", &[]);
+        self.emit(&*self.update_spec(&entry, |old| *old = desired).await?, "update", &[]);
         Ok(())
     }
 
@@ -99,8 +101,8 @@ impl StandaloneEngine {
         change: impl FnOnce(&mut StandaloneSpec),
     ) -> Result<Arc<Container>, StandaloneError> {
         let old = entry.current();
-        let new = entry.change(|now| change(&mut now.wish));
-        self.save(entry).await.inspect_err(|_| drop(entry.change(|now| now.wish = old.wish.clone())))?;
+        let new = entry.change(|now| change(&mut now.desired));
+        self.save(entry).await.inspect_err(|_| drop(entry.change(|now| now.desired = old.desired.clone())))?;
         Ok(new)
     }
 }

@@ -115,22 +115,25 @@ impl StandaloneEngine {
 
     fn prune_released(&self) -> Result<(), StandaloneError> {
         let lent: BTreeSet<u64> = self.leased_networks().iter().flat_map(|network| &network.lent).map(|(loan, _)| *loan).collect();
-        let mut book = self.index();
-        book.ending.difference(&lent).try_for_each(|loan| self.endings.remove(&loan.to_string()))?;
-        book.ending.retain(|loan| lent.contains(loan));
+        let mut index = self.index();
+        index.ending.difference(&lent).try_for_each(|loan| self.endings.remove(&loan.to_string()))?;
+        index.ending.retain(|loan| lent.contains(loan));
         Ok(())
     }
 
     /// Returns the leases that are unused and not already being released. A lease counts as used if
     /// a container that is waiting to restart is attached to its network.
     fn unused_leases(&self) -> Vec<u64> {
-        let (networks, book) = (self.leased_networks(), self.index());
+        let (networks, index) = (self.leased_networks(), self.index());
         let needs = |container: &Container, network: &NetworkView, block: Subnet| {
-            let is_due = container.state.phase == Phase::Restarting && container.wish.endpoints.iter().any(|its| its.network == network.id);
+            let is_due =
+                container.state.phase == Phase::Restarting && container.desired.endpoints.iter().any(|its| its.network == network.id);
             is_due || container.address(network.id).is_some_and(|address| block.contains(address))
         };
-        let all = networks.iter().flat_map(|network| book.usable_blocks(network).map(move |(loan, block)| (network, loan, block)));
-        all.filter(|(network, _, block)| !book.all().any(|container| needs(&container, network, *block))).map(|(_, loan, _)| loan).collect()
+        let all = networks.iter().flat_map(|network| index.usable_blocks(network).map(move |(loan, block)| (network, loan, block)));
+        all.filter(|(network, _, block)| !index.all().any(|container| needs(&container, network, *block)))
+            .map(|(_, loan, _)| loan)
+            .collect()
     }
 
     /// Replaces container addresses whose block is no longer leased to this host, for example after
@@ -142,7 +145,7 @@ impl StandaloneEngine {
                 continue;
             }
             if let Err(error) = self.replace_lost(&entry).await {
-                tracing::warn!(%error, container = entry.current().wish.name, "a container has an address that is no longer leased to this host");
+                tracing::warn!(%error, container = entry.current().desired.name, "a container has an address that is no longer leased to this host");
             }
         }
     }
@@ -151,12 +154,12 @@ impl StandaloneEngine {
     async fn replace_lost(&self, entry: &Entry) -> Result<(), StandaloneError> {
         let _turn = entry.lock_operations().await?;
         let now = entry.current();
-        let (lost, mut endpoints) = (self.unleased_addresses(&now), now.wish.endpoints.clone());
+        let (lost, mut endpoints) = (self.unleased_addresses(&now), now.desired.endpoints.clone());
         if lost.is_empty() {
             return Ok(());
         }
         let Err(error) = self.set_endpoints(entry, endpoints.clone()).await else { return Ok(()) };
-        tracing::warn!(%error, container = now.wish.name, "disconnecting a container from a cluster network");
+        tracing::warn!(%error, container = now.desired.name, "disconnecting a container from a cluster network");
         endpoints.retain(|endpoint| lost.iter().all(|has| has.network != endpoint.network));
         self.set_endpoints(entry, endpoints).await
     }

@@ -85,8 +85,8 @@ impl StandaloneEngine {
             return Err(StandaloneError::Forbidden(format!("{BRIDGE} is a pre-defined network and cannot be removed")));
         }
         {
-            let mut book = self.index();
-            if book.all().any(|container| container.address(network.key).is_some()) {
+            let mut index = self.index();
+            if index.all().any(|container| container.address(network.key).is_some()) {
                 return Err(StandaloneError::Forbidden(format!(
                     "error while removing network: network {} id {} has active endpoints",
                     network.name,
@@ -94,9 +94,9 @@ impl StandaloneEngine {
                 )));
             }
             self.networks.remove(&network.id())?;
-            book.networks.remove(&network.key);
-            book.used.remove(&network.key);
-            book.last.remove(&network.key);
+            index.networks.remove(&network.key);
+            index.used.remove(&network.key);
+            index.last.remove(&network.key);
         }
         self.emit_network_event(network, "destroy");
         self.sync_data_path().await
@@ -111,7 +111,7 @@ impl StandaloneEngine {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;
         let now = entry.current();
-        if now.wish.spec.network != NetworkMode::Default {
+        if now.desired.spec.network != NetworkMode::Default {
             return Err(StandaloneError::Invalid(
                 "container sharing network namespace with another container or host cannot be connected to any other network".to_owned(),
             ));
@@ -119,10 +119,10 @@ impl StandaloneEngine {
         if now.address(endpoint.network).is_some() {
             return Err(StandaloneError::Forbidden(format!(
                 "endpoint with name {} already exists in network {}",
-                now.wish.name, endpoint.name
+                now.desired.name, endpoint.name
             )));
         }
-        let others = now.wish.endpoints.iter().filter(|other| other.name != endpoint.name).cloned();
+        let others = now.desired.endpoints.iter().filter(|other| other.name != endpoint.name).cloned();
         self.set_endpoints(&entry, others.chain([endpoint.clone()]).collect()).await?;
         let joined = entry.current().state.addresses.iter().map(|has| has.network).find(|network| now.address(*network).is_none());
         joined.into_iter().for_each(|network| self.emit_endpoint_event(network, "connect", &now));
@@ -137,10 +137,10 @@ impl StandaloneEngine {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;
         let now = entry.current();
-        let Some(left) = now.wish.endpoints.iter().find(|endpoint| endpoint.name == name) else {
+        let Some(left) = now.desired.endpoints.iter().find(|endpoint| endpoint.name == name) else {
             return Err(StandaloneError::Forbidden(format!("container {} is not connected to network {name}", now.id)));
         };
-        self.set_endpoints(&entry, now.wish.endpoints.iter().filter(|endpoint| endpoint.name != name).cloned().collect()).await?;
+        self.set_endpoints(&entry, now.desired.endpoints.iter().filter(|endpoint| endpoint.name != name).cloned().collect()).await?;
         now.state.phase.has_process().then(|| self.emit_endpoint_event(left.network, "disconnect", &now));
         Ok(())
     }
@@ -148,7 +148,7 @@ impl StandaloneEngine {
     /// Replaces a container's endpoints. The change is rolled back if a step fails.
     pub(super) async fn set_endpoints(&self, entry: &Entry, endpoints: Vec<Endpoint>) -> Result<(), StandaloneError> {
         let old = entry.current();
-        entry.change(|now| now.wish.endpoints = endpoints);
+        entry.change(|now| now.desired.endpoints = endpoints);
         let outcome = async {
             if old.state.phase.has_process() {
                 let now = self.allocate_addresses(entry).await?;
@@ -157,7 +157,7 @@ impl StandaloneEngine {
             self.save(entry).await
         };
         let Err(error) = outcome.await else { return Ok(()) };
-        entry.change(|now| (now.wish.endpoints, now.state.addresses) = (old.wish.endpoints.clone(), old.state.addresses.clone()));
+        entry.change(|now| (now.desired.endpoints, now.state.addresses) = (old.desired.endpoints.clone(), old.state.addresses.clone()));
         self.sync_data_path_best_effort().await;
         if old.state.phase.has_process() {
             drop(self.config.network.readdress(old.task, &old.state.addresses).await);
@@ -170,7 +170,7 @@ impl StandaloneEngine {
         let of_cluster = self.config.network.cluster_subnets().await;
         let before = entry.current();
         let foreign: Vec<&Endpoint> =
-            before.wish.endpoints.iter().filter(|its| self.index().local_network(&before, its).is_none()).collect();
+            before.desired.endpoints.iter().filter(|its| self.index().local_network(&before, its).is_none()).collect();
         // Host-local networks must not wait for a manager, so take the lock only for cluster
         // networks.
         let lending = if foreign.is_empty() { None } else { Some(self.lending.lock().await) };
@@ -187,9 +187,9 @@ impl StandaloneEngine {
     pub(super) async fn sync_data_path(&self) -> Result<(), StandaloneError> {
         let _one = self.networking.lock().await;
         let items = {
-            let book = self.index();
-            let running: Vec<_> = book.all().filter(|container| !container.state.addresses.is_empty()).collect();
-            view::items(book.used.iter().filter_map(|key| book.networks.get(key)), &running)
+            let index = self.index();
+            let running: Vec<_> = index.all().filter(|container| !container.state.addresses.is_empty()).collect();
+            view::items(index.used.iter().filter_map(|key| index.networks.get(key)), &running)
         };
         Ok(self.config.network.apply_local(items).await?)
     }
@@ -210,7 +210,7 @@ impl StandaloneEngine {
     fn emit_endpoint_event(&self, network: NetworkId, action: &str, container: &Container) {
         let own = self.index().networks.get(&network).map(|own| (own.id(), BRIDGE));
         let (id, kind) = own.unwrap_or_else(|| (network.to_string(), "overlay"));
-        let name = container.wish.endpoints.iter().find(|its| its.network == network).map(|its| its.name.clone());
+        let name = container.desired.endpoints.iter().find(|its| its.network == network).map(|its| its.name.clone());
         let name = name.or_else(|| Some(self.cluster_network(network)?.name)).unwrap_or_default();
         self.journal.emit("network", action, &id, attributes(&[("name", &name), ("type", kind), ("container", &container.id)]));
     }
@@ -243,7 +243,7 @@ impl Index {
         borrowed: &[NetworkView],
     ) -> Result<Arc<Container>, StandaloneError> {
         let (now, mut given, mut endpoints) = (entry.current(), Vec::new(), Vec::<Endpoint>::new());
-        for endpoint in &now.wish.endpoints {
+        for endpoint in &now.desired.endpoints {
             let (network, name, is_internal, address) = match self.local_network(&now, endpoint) {
                 Some(own) => (own.key, &own.name, own.is_internal, self.local_address(own, &now, endpoint, of_cluster)?),
                 None => {
@@ -262,7 +262,7 @@ impl Index {
         let addresses: Vec<TaskAddress> = given.into_iter().map(|(_, has)| has).collect();
         self.used.extend(addresses.iter().map(|has| has.network));
         self.last.extend(addresses.iter().map(|has| (has.network, has.address)));
-        Ok(entry.change(|now| (now.wish.endpoints, now.state.addresses) = (endpoints, addresses)))
+        Ok(entry.change(|now| (now.desired.endpoints, now.state.addresses) = (endpoints, addresses)))
     }
 
     fn local_address(

@@ -20,7 +20,7 @@ impl StandaloneEngine {
         let shelf = |name: &str| JsonStore::open(config.dir.join(name));
         let (containers, networks, volumes) = (shelf("containers")?, shelf("networks")?, shelf("volumes")?);
         let endings = shelf("endings")?;
-        let book = Mutex::new(Index {
+        let index = Mutex::new(Index {
             ending: endings.load()?.into_iter().collect(),
             networks: networks.load::<Network>()?.into_iter().map(|network| (network.key, network)).collect(),
             volumes: volumes.load::<Volume>()?.into_iter().map(|volume| (volume.name.clone(), volume)).collect(),
@@ -32,7 +32,7 @@ impl StandaloneEngine {
             networks,
             volumes,
             endings,
-            book,
+            index,
             lender: Default::default(),
             lending: Default::default(),
             journal: Default::default(),
@@ -62,11 +62,11 @@ impl StandaloneEngine {
         if !container.state.phase.has_process() {
             container.state.addresses.clear();
         }
-        let image = self.config.images.lease(&container.wish.spec.container.image).ok();
-        let mut book = self.index();
-        book.used.extend(container.state.addresses.iter().map(|has| has.network));
-        book.names.insert(container.wish.name.clone(), container.id.clone());
-        book.containers.insert(container.id.clone(), Entry::new(container, image));
+        let image = self.config.images.lease(&container.desired.spec.container.image).ok();
+        let mut index = self.index();
+        index.used.extend(container.state.addresses.iter().map(|has| has.network));
+        index.names.insert(container.desired.name.clone(), container.id.clone());
+        index.containers.insert(container.id.clone(), Entry::new(container, image));
     }
 
     /// Removes orphaned containers, creates the default network and updates the data path. Errors
@@ -97,13 +97,13 @@ impl StandaloneEngine {
                 return self.supervise(entry).await;
             }
             Phase::Restarting => return self.restart_after_delay(entry).await,
-            Phase::Exited if now.wish.restart == RestartPolicy::Always => self.start(&now).await.map(drop),
-            Phase::Exited if now.wish.auto_remove => self.remove(&now, true, true).await,
-            Phase::Removing | Phase::Removed => self.remove(&now, true, now.wish.auto_remove).await,
+            Phase::Exited if now.desired.restart == RestartPolicy::Always => self.start(&now).await.map(drop),
+            Phase::Exited if now.desired.auto_remove => self.remove(&now, true, true).await,
+            Phase::Removing | Phase::Removed => self.remove(&now, true, now.desired.auto_remove).await,
             Phase::Created | Phase::Exited => Ok(()),
         };
         if let Err(error) = outcome {
-            tracing::warn!(%error, container = now.wish.name, "failed to resume a container after the daemon restarted");
+            tracing::warn!(%error, container = now.desired.name, "failed to resume a container after the daemon restarted");
         }
     }
 }

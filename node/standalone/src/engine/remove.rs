@@ -29,14 +29,14 @@ impl StandaloneEngine {
             Phase::Restarting => "restarting: stop the container before removing or force remove",
             Phase::Created | Phase::Exited | Phase::Removing | Phase::Removed => return self.remove_locked(&entry, volumes).await,
         };
-        Err(StandaloneError::Conflict(format!("cannot remove container \"/{}\": container is {advice}", container.wish.name)))
+        Err(StandaloneError::Conflict(format!("cannot remove container \"/{}\": container is {advice}", container.desired.name)))
     }
 
     /// Removes all standalone containers but keeps their volumes.
     pub async fn remove_all(&self) {
         for container in self.containers() {
             if let Err(error) = self.remove(&container, true, false).await {
-                tracing::warn!(%error, container = container.wish.name, "failed to remove a container");
+                tracing::warn!(%error, container = container.desired.name, "failed to remove a container");
             }
         }
     }
@@ -47,7 +47,7 @@ impl StandaloneEngine {
         entry.change(|now| now.state.phase = Phase::Removing);
         self.discard(entry, volumes).await.inspect_err(|_| drop(entry.change(|now| now.state.phase = phase)))?;
         let now = entry.current();
-        self.index().names.remove(&now.wish.name);
+        self.index().names.remove(&now.desired.name);
         self.emit(&now, "destroy", &[]);
         entry.mark_removed();
         Ok(())
@@ -60,7 +60,7 @@ impl StandaloneEngine {
         self.containers.remove(&now.task.to_string())?;
         self.runtime().remove(now.task).await?;
         self.index().containers.remove(&now.id);
-        for volume in now.wish.anonymous.iter().filter(|_| volumes) {
+        for volume in now.desired.anonymous.iter().filter(|_| volumes) {
             // Ignore errors, because a volume that another container uses cannot be removed.
             drop(self.remove_volume(volume).await);
         }

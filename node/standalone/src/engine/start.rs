@@ -30,7 +30,7 @@ impl StandaloneEngine {
         }
         entry.change(|now| now.state = State { is_stopped: false, restarts: 0, delay: Default::default(), ..now.state.clone() });
         let outcome = self.launch(&entry).await;
-        if outcome.is_err() && entry.current().wish.auto_remove {
+        if outcome.is_err() && entry.current().desired.auto_remove {
             self.remove_locked(&entry, true).await?;
         }
         outcome.map(|()| true)
@@ -55,14 +55,14 @@ impl StandaloneEngine {
     async fn run(&self, entry: &Entry) -> Result<(), StandaloneError> {
         let beside = self.network_parent(&entry.current()).await?;
         let now = self.allocate_addresses(entry).await?;
-        now.wish.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
+        now.desired.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
         self.runtime().prepare_again(&now.config(beside)).await?;
         // Read the clock before starting the container. Clients request the logs since the start
         // time, and a later timestamp could make them miss the first line.
         let started_ns = now_ns();
         let mut callers = entry.take_pending_clients();
         match callers.next() {
-            Some(first) => drop(first.send(self.runtime().start_attached(now.task, now.wish.input_once).await?)),
+            Some(first) => drop(first.send(self.runtime().start_attached(now.task, now.desired.input_once).await?)),
             None => self.runtime().start(now.task, &[]).await?,
         }
         for caller in callers {
@@ -76,7 +76,7 @@ impl StandaloneEngine {
 
     /// Returns the container whose network namespace this one shares.
     async fn network_parent(&self, container: &Container) -> Result<Option<TaskId>, StandaloneError> {
-        let Some(reference) = container.wish.spec.sidecar_of() else { return Ok(None) };
+        let Some(reference) = container.desired.spec.sidecar_of() else { return Ok(None) };
         let other = self.find(reference).await?;
         match other.state.phase.has_process() {
             true => Ok(Some(other.task)),
@@ -120,26 +120,32 @@ impl State {
 impl Container {
     /// Returns the runtime configuration for starting the container.
     fn config(&self, beside: Option<TaskId>) -> ContainerConfig {
-        let is_cut_off = self.wish.spec.network == NetworkMode::Default && self.state.addresses.is_empty();
-        let network = if is_cut_off { NetworkMode::None } else { self.wish.spec.network.clone() };
-        let spec = Arc::new(TaskSpec { network, ..self.wish.spec.clone() });
-        ContainerConfig { spec, ports: self.wish.ports.clone(), addresses: self.state.addresses.clone(), beside, ..self.stopped_config() }
+        let is_cut_off = self.desired.spec.network == NetworkMode::Default && self.state.addresses.is_empty();
+        let network = if is_cut_off { NetworkMode::None } else { self.desired.spec.network.clone() };
+        let spec = Arc::new(TaskSpec { network, ..self.desired.spec.clone() });
+        ContainerConfig {
+            spec,
+            ports: self.desired.ports.clone(),
+            addresses: self.state.addresses.clone(),
+            beside,
+            ..self.stopped_config()
+        }
     }
 
     /// Returns the runtime configuration for a stopped container, which uses no network or devices.
     pub(super) fn stopped_config(&self) -> ContainerConfig {
-        let mut spec = TaskSpec { network: NetworkMode::None, ..self.wish.spec.clone() };
+        let mut spec = TaskSpec { network: NetworkMode::None, ..self.desired.spec.clone() };
         spec.container.isolation = Default::default();
         ContainerConfig {
             task: self.task,
             service: ServiceId::from_bits(0),
-            name: self.wish.name.clone(),
+            name: self.desired.name.clone(),
             spec: Arc::new(spec),
             ports: Vec::new(),
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
-            standalone: Some(self.wish.standalone.clone()),
+            standalone: Some(self.desired.standalone.clone()),
         }
     }
 }

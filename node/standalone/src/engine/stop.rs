@@ -33,7 +33,7 @@ impl StandaloneEngine {
         let Some(before) = self.send_signal(container, how.signal.unwrap_or_else(|| stop_signal(container)), true).await? else {
             return Ok(false);
         };
-        if timeout(how.grace.unwrap_or(container.wish.spec.container.stop_grace), self.wait_for_exit(&before)).await.is_err() {
+        if timeout(how.grace.unwrap_or(container.desired.spec.container.stop_grace), self.wait_for_exit(&before)).await.is_err() {
             self.kill_and_wait(&before).await?;
         }
         self.emit(container, "stop", &[]);
@@ -142,7 +142,7 @@ impl StandaloneEngine {
 }
 
 fn stop_signal(container: &Container) -> i32 {
-    container.wish.spec.container.stop_signal.as_deref().and_then(EmbeddedRuntime::signal_number).unwrap_or(SIGTERM)
+    container.desired.spec.container.stop_signal.as_deref().and_then(EmbeddedRuntime::signal_number).unwrap_or(SIGTERM)
 }
 
 fn stuck(container: &Container) -> StandaloneError {

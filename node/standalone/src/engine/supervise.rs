@@ -40,10 +40,10 @@ impl StandaloneEngine {
         });
         self.emit_exit_events(&before, &now);
         self.sync_data_path_best_effort().await;
-        if !now.wish.auto_remove || turn.comes_back {
+        if !now.desired.auto_remove || turn.comes_back {
             self.save_best_effort(entry).await;
         } else if let Err(error) = self.remove_locked(entry, true).await {
-            tracing::warn!(%error, container = now.wish.name, "failed to remove an exited container");
+            tracing::warn!(%error, container = now.desired.name, "failed to remove an exited container");
         }
         now.state.phase
     }
@@ -131,7 +131,7 @@ impl Container {
     /// its restart policy.
     fn apply_restart_policy(&mut self) {
         let state = &mut self.state;
-        match self.wish.restart.delay(state) {
+        match self.desired.restart.delay(state) {
             Some(delay) => (state.phase, state.delay, state.restarts) = (Phase::Restarting, delay, state.restarts + 1),
             None => state.phase = Phase::Exited,
         }

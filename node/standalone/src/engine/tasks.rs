@@ -34,7 +34,7 @@ fn task_container(record: Record, observed: &ObservedContainer) -> Container {
         }
     };
     let (name, image) = (format!("{}.{task}", record.config.name), record.config.spec.container.image.clone());
-    let wish = StandaloneSpec {
+    let desired = StandaloneSpec {
         spec: spec(&record, &name),
         name,
         image,
@@ -42,7 +42,7 @@ fn task_container(record: Record, observed: &ObservedContainer) -> Container {
         ports: record.config.ports,
         ..StandaloneSpec::default()
     };
-    Container { task, id: container_id(task), created_ns: at_ns, wish, state, is_task: true }
+    Container { task, id: container_id(task), created_ns: at_ns, desired, state, is_task: true }
 }
 
 /// Returns the task's spec with the image's defaults and Swarm's labels applied.

@@ -18,8 +18,8 @@ impl StandaloneEngine {
     /// Returns all volumes, sorted by name.
     #[must_use]
     pub fn volumes(&self) -> Vec<Volume> {
-        let folders = std::fs::read_dir(self.runtime().volumes_dir()).into_iter().flatten().flatten();
-        let mut names: Vec<String> = folders.filter_map(|folder| folder.file_name().into_string().ok()).collect();
+        let directories = std::fs::read_dir(self.runtime().volumes_dir()).into_iter().flatten().flatten();
+        let mut names: Vec<String> = directories.filter_map(|directory| directory.file_name().into_string().ok()).collect();
         names.extend(self.index().volumes.keys().cloned());
         names.sort();
         names.dedup();
@@ -102,16 +102,16 @@ impl StandaloneEngine {
     /// volumes from removal.
     pub(super) async fn acquire_volumes(&self, entry: &Arc<Entry>) -> Result<Arc<Container>, StandaloneError> {
         let _one = self.storing.lock().await;
-        let mut mounts = entry.current().wish.spec.container.mounts.clone();
+        let mut mounts = entry.current().desired.spec.container.mounts.clone();
         for mount in &mut mounts {
             let MountKind::Volume(wanted) = &mut mount.kind else { continue };
             let volume =
                 Volume { name: wanted.name.clone(), labels: wanted.labels.clone(), options: wanted.options.clone(), ..Volume::default() };
             let volume = self.add_volume(if wanted.name.is_empty() { volume.anonymous() } else { volume }).await?;
-            entry.change(|now| now.wish.anonymous.extend(wanted.name.is_empty().then(|| volume.name.clone())));
+            entry.change(|now| now.desired.anonymous.extend(wanted.name.is_empty().then(|| volume.name.clone())));
             (wanted.name, wanted.options) = (volume.name, volume.options);
         }
-        let now = entry.change(|now| now.wish.spec.container.mounts = mounts);
+        let now = entry.change(|now| now.desired.spec.container.mounts = mounts);
         self.index().containers.insert(now.id.clone(), Arc::clone(entry));
         Ok(now)
     }

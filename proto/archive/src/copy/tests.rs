@@ -9,21 +9,21 @@ use super::*;
 /// Copies `from` to `to`, both below `root`. As in Docker, a trailing `/.` copies only the
 /// contents.
 fn copy(root: &Path, from: &str, to: &str) -> io::Result<()> {
-    let (from, contents) = from.strip_suffix("/.").map_or((from, false), |folder| (folder, true));
+    let (from, contents) = from.strip_suffix("/.").map_or((from, false), |directory| (directory, true));
     let (from, mut tar) = (root.join(from), Vec::new());
-    let is_folder = fs::metadata(&from)?.is_dir();
+    let is_directory = fs::metadata(&from)?.is_dir();
     let name = PathBuf::from(from.file_name().unwrap());
-    pack(&from, if is_folder { Path::new(".") } else { &name }, false, &mut tar)?;
+    pack(&from, if is_directory { Path::new(".") } else { &name }, false, &mut tar)?;
     unpack(tar.as_slice(), &PathBuf::from(format!("{}/{to}", root.display())), &CopySource { name, contents })
 }
 
 fn files(root: &Path, below: &str) -> Vec<String> {
     let mut found = Vec::new();
-    let mut folders = vec![root.join(below)];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    let mut directories = vec![root.join(below)];
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             if entry.file_type().unwrap().is_dir() {
-                folders.push(entry.path());
+                directories.push(entry.path());
             } else {
                 found.push(entry.path().strip_prefix(root.join(below)).unwrap().display().to_string());
             }
@@ -49,7 +49,7 @@ fn destinations_follow_docker_cp_rules() {
     ] {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
-        ["there", "folder/b"].iter().for_each(|folder| fs::create_dir_all(root.join(folder)).unwrap());
+        ["there", "folder/b"].iter().for_each(|directory| fs::create_dir_all(root.join(directory)).unwrap());
         ["file", "other", "folder/a", "folder/b/c"].iter().for_each(|file| fs::write(root.join(file), file).unwrap());
         match (copy(root, from, to), outcome) {
             (Ok(()), Ok((below, names))) => {

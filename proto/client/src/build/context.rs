@@ -18,41 +18,41 @@ use crate::Failure;
 const CHUNK_BYTES: usize = 512 << 10;
 
 /// Adds the Dockerfile, the ignore patterns and the location of the context to a build request.
-pub(super) fn complete_request(order: pb::BuildOrder, folder: &Path, dockerfile: &Path) -> Result<pb::BuildOrder, Failure> {
+pub(super) fn complete_request(order: pb::BuildOrder, directory: &Path, dockerfile: &Path) -> Result<pb::BuildOrder, Failure> {
     let text = |path: &Path| fs::read_to_string(path).map_err(|error| super::unreadable_dockerfile(path, &error));
-    let ignored = read_dockerignore(folder, dockerfile)?;
+    let ignored = read_dockerignore(directory, dockerfile)?;
     let dockerfile = if order.dockerfile.is_empty() { text(dockerfile)? } else { order.dockerfile };
-    let whole = fs::canonicalize(folder).map_err(|error| Failure::usage(format!("cannot read {}: {error}", folder.display())))?;
+    let whole = fs::canonicalize(directory).map_err(|error| Failure::usage(format!("cannot read {}: {error}", directory.display())))?;
     let mark = archive::directory_fingerprint(&whole).unwrap_or_default();
     // A path that is not valid UTF-8 cannot be sent, so the files are uploaded instead.
-    let folder = whole.to_str().unwrap_or_default().to_owned();
-    Ok(pb::BuildOrder { dockerfile, ignored, folder, mark, compares: true, ..order })
+    let directory = whole.to_str().unwrap_or_default().to_owned();
+    Ok(pb::BuildOrder { dockerfile, ignored, folder: directory, mark, compares: true, ..order })
 }
 
 /// Uploads the context. If `kept` lists the files that the daemon has cached, only changed files
 /// are sent.
-pub(super) fn send(folder: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc::Sender<pb::BuildImageRequest>) -> Result<(), Failure> {
+pub(super) fn send(directory: &Path, ignored: &str, kept: Option<&[u8]>, to: &mpsc::Sender<pb::BuildImageRequest>) -> Result<(), Failure> {
     let mut files = Vec::new();
-    let sent = collect_files(folder, Path::new(""), &IgnorePatterns::parse(ignored), &mut files).and_then(|()| {
+    let sent = collect_files(directory, Path::new(""), &IgnorePatterns::parse(ignored), &mut files).and_then(|()| {
         if let Some(kept) = kept {
             skip_unchanged(&mut files, &Listing::read(kept), to)?;
         }
-        pack(folder, &files, to)
+        pack(directory, &files, to)
     });
     match sent {
         // A broken pipe means that the daemon stopped reading. Its response contains the reason, so
         // we report no error here.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        sent => sent.map_err(|error| Failure::usage(format!("cannot upload the build context {}: {error}", folder.display()))),
+        sent => sent.map_err(|error| Failure::usage(format!("cannot upload the build context {}: {error}", directory.display()))),
     }
 }
 
 /// Reads the ignore patterns. `<Dockerfile>.dockerignore` takes precedence over the context's
 /// `.dockerignore`.
-fn read_dockerignore(folder: &Path, dockerfile: &Path) -> Result<String, Failure> {
+fn read_dockerignore(directory: &Path, dockerfile: &Path) -> Result<String, Failure> {
     let mut own = dockerfile.as_os_str().to_owned();
     own.push(".dockerignore");
-    for path in [PathBuf::from(own), folder.join(".dockerignore")] {
+    for path in [PathBuf::from(own), directory.join(".dockerignore")] {
         match fs::read_to_string(&path) {
             Ok(text) => return Ok(text),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -63,20 +63,20 @@ fn read_dockerignore(folder: &Path, dockerfile: &Path) -> Result<String, Failure
 }
 
 /// Collects the files of the context recursively, listing each directory before its contents.
-fn collect_files(folder: &Path, path: &Path, ignored: &IgnorePatterns, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
-    let mut names = fs::read_dir(folder.join(path))?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+fn collect_files(directory: &Path, path: &Path, ignored: &IgnorePatterns, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
+    let mut names = fs::read_dir(directory.join(path))?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort_unstable();
     for name in names {
         let path = path.join(name);
         let text = path.to_string_lossy();
-        let what = fs::symlink_metadata(folder.join(&path))?;
-        let (is_left_out, is_folder) = (ignored.is_ignored(&text), what.is_dir());
-        let is_searched = is_folder && (!is_left_out || ignored.may_include_below(&text));
-        if !is_left_out && (is_folder || what.is_file() || what.is_symlink()) {
+        let what = fs::symlink_metadata(directory.join(&path))?;
+        let (is_left_out, is_directory) = (ignored.is_ignored(&text), what.is_dir());
+        let is_searched = is_directory && (!is_left_out || ignored.may_include_below(&text));
+        if !is_left_out && (is_directory || what.is_file() || what.is_symlink()) {
             files.push((path.clone(), what));
         }
         if is_searched {
-            collect_files(folder, &path, ignored, files)?;
+            collect_files(directory, &path, ignored, files)?;
         }
     }
     Ok(())
@@ -94,13 +94,13 @@ fn skip_unchanged(files: &mut Vec<(PathBuf, Metadata)>, kept: &Listing, to: &mps
     Ok(())
 }
 
-fn pack(folder: &Path, files: &[(PathBuf, Metadata)], to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
+fn pack(directory: &Path, files: &[(PathBuf, Metadata)], to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
     let mut tar = Builder::new(ChunkWriter { piece: Vec::with_capacity(CHUNK_BYTES), to });
     tar.follow_symlinks(false);
-    tar.append_dir(".", folder)?;
+    tar.append_dir(".", directory)?;
     for (path, _) in files {
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-        tar.append_path_with_name(folder.join(path), path).map_err(named)?;
+        tar.append_path_with_name(directory.join(path), path).map_err(named)?;
     }
     tar.into_inner()?.flush()
 }

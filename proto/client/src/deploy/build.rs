@@ -56,7 +56,7 @@ fn build_input(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<
     if let Some(platform) = build.platforms.first().filter(|_| build.platforms.iter().all(|platform| fits(platform).is_err())) {
         fits(platform)?;
     }
-    let folder = Path::new(&build.context).to_owned();
+    let directory = Path::new(&build.context).to_owned();
     let order = pb::BuildOrder {
         dockerfile: build.dockerfile_inline.clone(),
         names: [name.to_owned()].into_iter().chain(build.tags.clone()).collect(),
@@ -68,5 +68,5 @@ fn build_input(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<
         secrets: secrets.into_iter().collect(),
         ..pb::BuildOrder::default()
     };
-    Ok(BuildInput { file: folder.join(&build.dockerfile), folder, order })
+    Ok(BuildInput { file: directory.join(&build.dockerfile), directory, order })
 }

@@ -31,12 +31,12 @@ impl Resolver<'_> {
                 continue;
             }
             let Some(first) = files.first() else { continue };
-            let folder = include.get("project_directory").and_then(Node::text).map_or_else(|| parent(first), ToOwned::to_owned);
-            let beside = Some(scope.base.with_dir(folder.clone()).absolute(".env")).filter(|file| self.disk.exists(file));
+            let directory = include.get("project_directory").and_then(Node::text).map_or_else(|| parent(first), ToOwned::to_owned);
+            let beside = Some(scope.base.with_dir(directory.clone()).absolute(".env")).filter(|file| self.disk.exists(file));
             let env_files = if include.get("env_file").is_some() { texts("env_file") } else { beside.into_iter().collect() };
             let asked = Some(include.location());
             let variables = with_env_files(&scope.variables, &env_files, asked.as_ref(), self.disk, self.report);
-            let inner = Scope { base: scope.base.with_dir(folder), variables, asked, chain };
+            let inner = Scope { base: scope.base.with_dir(directory), variables, asked, chain };
             if let Some(mut included) = self.load_merged(&files, &inner) {
                 SECTIONS.iter().for_each(|section| self.import(file, &mut included, section));
             }

@@ -19,7 +19,7 @@ impl Resolver<'_> {
                 self.report.error(Diagnostic::new(format!("invalid project name \"{name}\"")).help(help));
                 return None;
             }
-            None => normalize(written.as_deref().unwrap_or_else(|| file_name(&setting.base.folder))),
+            None => normalize(written.as_deref().unwrap_or_else(|| file_name(&setting.base.directory))),
         };
         if name.is_empty() {
             self.report.error(Diagnostic::new("the project has no name").help("set one with -p".to_owned()));

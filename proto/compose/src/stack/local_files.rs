@@ -23,7 +23,7 @@ pub(super) struct ConvertedMounts {
 
 impl Converter<'_> {
     pub(super) fn upload_bind_mount(&mut self, path: &str, key: &str, mount: &model::Mount, taken: &mut ConvertedMounts) {
-        let name = relative(&self.loaded.folder, &mount.source);
+        let name = relative(&self.loaded.directory, &mount.source);
         match self.luggage.read_entry(&mount.source) {
             Ok(LocalEntry::File(data, runs)) => self.upload_file(path, &format!("{key}_{name}"), mount, (data, runs), taken),
             Ok(LocalEntry::Directory) => self.upload_directory(path, &name, mount, true, taken),
@@ -45,7 +45,7 @@ impl Converter<'_> {
     }
 
     fn upload_file(&mut self, path: &str, name: &str, mount: &model::Mount, (data, runs): (Vec<u8>, bool), taken: &mut ConvertedMounts) {
-        let source = relative(&self.loaded.folder, &mount.source);
+        let source = relative(&self.loaded.directory, &mount.source);
         self.note(path, format!("{source} is uploaded to the cluster as a config and mounted read-only"));
         self.check_size(path, FileKind::Config, data.len());
         taken.bytes += data.len();

@@ -15,9 +15,9 @@ fn found(files: &[(&str, &str)], change: impl FnOnce(&mut LoadRequest)) -> Resul
 #[test]
 fn files_are_looked_for_here_and_above() {
     let all = [("compose.yml", WEB), ("docker-compose.override.yaml", WEB), ("docker-compose.yml", "no: file")];
-    let loaded = found(&all, |request| request.folder = "/project/a/b".to_owned()).unwrap();
+    let loaded = found(&all, |request| request.directory = "/project/a/b".to_owned()).unwrap();
     assert_eq!(loaded.files, ["/project/compose.yml", "/project/docker-compose.override.yaml"]);
-    assert_eq!((loaded.folder.as_str(), loaded.project.name.as_str()), ("/project", "project"));
+    assert_eq!((loaded.directory.as_str(), loaded.project.name.as_str()), ("/project", "project"));
     assert!(loaded.warnings.iter().any(|warning| warning.what.contains("several Compose files")));
 }
 
@@ -26,7 +26,7 @@ fn a_variable_may_name_the_files() {
     let files = [("a/x.yaml", WEB), ("a/y.yaml", WEB), ("a/compose.override.yaml", "no: file"), (".env", "COMPOSE_FILE=a/x.yaml:a/y.yaml")];
     let loaded = found(&files, |_| ()).unwrap();
     assert_eq!(loaded.files, ["/project/a/x.yaml", "/project/a/y.yaml"]);
-    assert_eq!(loaded.folder, "/project/a");
+    assert_eq!(loaded.directory, "/project/a");
 }
 
 #[test]

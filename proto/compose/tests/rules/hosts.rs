@@ -12,8 +12,8 @@ impl LocalFiles for Nothing {
         Ok(LocalEntry::Missing)
     }
 
-    fn tar_directory(&self, folder: &str, _: bool) -> Result<Vec<u8>, String> {
-        Err(format!("there is no {folder}"))
+    fn tar_directory(&self, directory: &str, _: bool) -> Result<Vec<u8>, String> {
+        Err(format!("there is no {directory}"))
     }
 }
 

@@ -19,8 +19,8 @@ impl LocalFiles for Host {
         })
     }
 
-    fn tar_directory(&self, folder: &str, is_plain: bool) -> Result<Vec<u8>, String> {
-        let size = if folder.ends_with("large.d") { MAX_UPLOAD_BYTES / 4 } else { 10 };
+    fn tar_directory(&self, directory: &str, is_plain: bool) -> Result<Vec<u8>, String> {
+        let size = if directory.ends_with("large.d") { MAX_UPLOAD_BYTES / 4 } else { 10 };
         Ok(vec![u8::from(is_plain); size])
     }
 }

@@ -175,8 +175,8 @@ fn request_over_tcp(connection: &mut Option<OpenConnection>, address: SocketAddr
         *connection = Some(OpenConnection { reader: BufReader::new(stream), container: String::new() });
     }
     let reader = &mut connection.as_mut().expect("the connection was just opened").reader;
-    let wish = if keep { "keep-alive" } else { "close" };
-    reader.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: web\r\nConnection: {wish}\r\n\r\n").as_bytes())?;
+    let desired = if keep { "keep-alive" } else { "close" };
+    reader.get_mut().write_all(format!("GET / HTTP/1.1\r\nHost: web\r\nConnection: {desired}\r\n\r\n").as_bytes())?;
     let (mut length, mut close, mut line) = (None, !keep, String::new());
     loop {
         line.clear();

@@ -73,9 +73,9 @@ fn a_remote_client_has_access_until_its_certificate_is_revoked() {
     lab.start_with("m1", &["--docker-addr", "0.0.0.0:2376"]);
     lab.start("w1");
     lab.form(&["m1"], &["w1"]);
-    let (m1, folder) = (lab.ip("m1"), lab.directory().display());
+    let (m1, directory) = (lab.ip("m1"), lab.directory().display());
     let on = |host: &str, command: &str| {
-        lab.shell(host, &format!("export DOCKER_CONFIG={folder}/{host}/docker NO_PROXY='*'; cd {folder}; {command}"))
+        lab.shell(host, &format!("export DOCKER_CONFIG={directory}/{host}/docker NO_PROXY='*'; cd {directory}; {command}"))
     };
     let must = |host: &str, command: &str| {
         let answer = on(host, command);
@@ -104,7 +104,7 @@ fn a_remote_client_has_access_until_its_certificate_is_revoked() {
     assert_eq!(ping("--cert tls/docker/cert.pem --key tls/docker/key.pem"), "OK");
 
     // Revoking a certificate closes its open streams.
-    let events = format!("NO_PROXY='*' DOCKER_CONFIG={folder}/laptop/docker docker --context admin events >{folder}/events 2>&1");
+    let events = format!("NO_PROXY='*' DOCKER_CONFIG={directory}/laptop/docker docker --context admin events >{directory}/events 2>&1");
     let mut follower = lab.spawn_program("laptop", "sh", &["-c", &events]);
     lab.until("the client receives events", || {
         must("m1", "docker --context here volume create >/dev/null; cat events").contains("volume").then_some(())

@@ -25,15 +25,16 @@ CMD ["/srv/run.sh"]
 #[test]
 fn an_image_is_built_and_a_service_runs_it() {
     let lab = Lab::cluster(&["m1"], &[]);
-    let folder = lab.directory().join("app");
-    let write =
-        |name: &str, text: &str| assert!(fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(name), text)).is_ok(), "{name}");
+    let directory = lab.directory().join("app");
+    let write = |name: &str, text: &str| {
+        assert!(fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join(name), text)).is_ok(), "{name}")
+    };
     write("Dockerfile", DOCKERFILE);
     write("run.sh", "#!/bin/sh\ncat /made/link\necho \"$WHO\"; ls /srv\nexec sleep 1000\n");
     write("notes.txt", "1");
     write("notes.secret", "2");
     write(".dockerignore", "*.secret\n");
-    let build = |words: &str| lab.shell("m1", &format!("cd {} && {} image build {words}", folder.display(), binary().display()));
+    let build = |words: &str| lab.shell("m1", &format!("cd {} && {} image build {words}", directory.display(), binary().display()));
     let built = build("-t app:1 --build-arg GREETING=moin .");
     assert!(built.code == 0 && built.out.starts_with("sha256:") && built.err.contains("[made 3/3] RUN <<EOF"), "{built:?}");
 
@@ -54,11 +55,13 @@ fn an_image_is_built_and_a_service_runs_it() {
 #[test]
 fn an_image_that_one_host_has_built_runs_on_all_and_outlives_that_host() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1"]);
-    let folder = lab.directory().join("app");
+    let directory = lab.directory().join("app");
     assert!(
-        fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("Dockerfile"), "FROM web\nRUN echo here >/www/page\n")).is_ok()
+        fs::create_dir_all(&directory)
+            .and_then(|()| fs::write(directory.join("Dockerfile"), "FROM web\nRUN echo here >/www/page\n"))
+            .is_ok()
     );
-    let built = lab.shell("m3", &format!("{} image build -t app {}", binary().display(), folder.display()));
+    let built = lab.shell("m3", &format!("{} image build -t app {}", binary().display(), directory.display()));
     assert_eq!(built.code, 0, "{built:?}");
     lab.power_off("m3");
     lab.run_ok("m1", &["service", "create", "--name", "app", "--mode", "global", "app"]);
@@ -71,15 +74,18 @@ fn an_image_that_one_host_has_built_runs_on_all_and_outlives_that_host() {
 #[test]
 fn a_build_supports_each_progress_format_and_context_source() {
     let lab = Lab::cluster(&["m1"], &[]);
-    let folder = lab.directory().join("app");
+    let directory = lab.directory().join("app");
     let text = "FROM web\nCOPY . /app\nRUN ls -A /app >/list; date +%N >/now\n";
-    let made = fs::create_dir_all(folder.join("sub"))
-        .and_then(|()| fs::write(folder.join("Dockerfile"), text))
-        .and_then(|()| fs::write(folder.join("sub/secret"), "1"))
-        .and_then(|()| fs::write(folder.join(".dockerignore"), "**/secret\n.dockerignore"));
+    let made = fs::create_dir_all(directory.join("sub"))
+        .and_then(|()| fs::write(directory.join("Dockerfile"), text))
+        .and_then(|()| fs::write(directory.join("sub/secret"), "1"))
+        .and_then(|()| fs::write(directory.join(".dockerignore"), "**/secret\n.dockerignore"));
     assert!(made.is_ok(), "{made:?}");
     let ask = |command: &str| {
-        lab.shell("m1", &format!("cd {} && {}", folder.display(), command.replace("build", &format!("{} image build", binary().display()))))
+        lab.shell(
+            "m1",
+            &format!("cd {} && {}", directory.display(), command.replace("build", &format!("{} image build", binary().display()))),
+        )
     };
     let must = |command: &str| {
         let answer = ask(command);
@@ -173,11 +179,13 @@ fn a_build_ends_with_its_daemon() {
 #[test]
 fn an_image_survives_the_loss_of_hosts_that_store_it() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1", "w2"]);
-    let folder = lab.directory().join("app");
+    let directory = lab.directory().join("app");
     assert!(
-        fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("Dockerfile"), "FROM web\nRUN echo here >/www/page\n")).is_ok()
+        fs::create_dir_all(&directory)
+            .and_then(|()| fs::write(directory.join("Dockerfile"), "FROM web\nRUN echo here >/www/page\n"))
+            .is_ok()
     );
-    let built = lab.shell("m1", &format!("{} image build -t app {}", binary().display(), folder.display()));
+    let built = lab.shell("m1", &format!("{} image build -t app {}", binary().display(), directory.display()));
     assert_eq!(built.code, 0, "{built:?}");
     let images = lab.list("m1", &["image", "ls", "--filter", "reference=app"]);
     let manifest = images[0]["Digest"].as_str().unwrap_or_default().trim_start_matches("sha256:").to_owned();
@@ -204,12 +212,12 @@ fn an_image_survives_the_loss_of_hosts_that_store_it() {
 fn an_update_prefetches_its_image_on_the_remaining_hosts() {
     let hosts = ["m1", "w1", "w2", "w3"];
     let lab = Lab::cluster(&hosts[..1], &hosts[1..]);
-    let folder = lab.directory().join("app");
+    let directory = lab.directory().join("app");
     let build = |release: &str| {
         let text = format!("FROM web\nRUN echo {release} >/www/page\n");
-        assert!(fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("Dockerfile"), text)).is_ok());
+        assert!(fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join("Dockerfile"), text)).is_ok());
         let image = format!("app:{release}");
-        let built = lab.shell("m1", &format!("{} image build -t {image} {}", binary().display(), folder.display()));
+        let built = lab.shell("m1", &format!("{} image build -t {image} {}", binary().display(), directory.display()));
         assert_eq!(built.code, 0, "{built:?}");
         let images = lab.list("m1", &["image", "ls", "--filter", &format!("reference={image}")]);
         images[0]["Digest"].as_str().unwrap().to_owned()

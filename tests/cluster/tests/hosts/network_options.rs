@@ -180,10 +180,14 @@ fn services_change_their_networks(lab: &Lab) {
     let before = addresses(lab, &probe, "roamer").pop_first().unwrap();
     assert!(addresses(lab, &user, "roamer").is_empty());
     lab.run_ok("m1", &["service", "update", "--network-add", "name=back,alias=guest", "roamer"]);
-    for (asker, name) in [(&probe, "roamer"), (&user, "roamer"), (&user, "guest")] {
-        let found = addresses(lab, asker, name);
-        assert_eq!(found.len(), 1, "{name} in {asker:?}");
-        assert_eq!(response_count(&load_within(lab, asker, &format!("{}:80", found.first().unwrap()), 4, "new")), 4, "{name} in {asker:?}");
+    for (requester, name) in [(&probe, "roamer"), (&user, "roamer"), (&user, "guest")] {
+        let found = addresses(lab, requester, name);
+        assert_eq!(found.len(), 1, "{name} in {requester:?}");
+        assert_eq!(
+            response_count(&load_within(lab, requester, &format!("{}:80", found.first().unwrap()), 4, "new")),
+            4,
+            "{name} in {requester:?}"
+        );
     }
     assert_eq!(addresses(lab, &probe, "roamer").pop_first(), Some(before.clone()), "it keeps its address in the existing network");
     lab.run_ok("m1", &["service", "update", "--network-rm", "default", "roamer"]);

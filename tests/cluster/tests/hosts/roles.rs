@@ -31,8 +31,8 @@ fn roles_end_as_asked_however_fast_they_change() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let mut chance = SeededRng::with_printed_seed("pauses between changes of roles");
     for cycle in 0..CYCLES {
-        for wish in ["promote", "demote"] {
-            lab.run_ok("m1", &["node", wish, "w1"]);
+        for desired in ["promote", "demote"] {
+            lab.run_ok("m1", &["node", desired, "w1"]);
             #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
             std::thread::sleep(Duration::from_millis(chance.below(700).try_into().unwrap()));
         }

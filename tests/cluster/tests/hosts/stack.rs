@@ -35,18 +35,18 @@ volumes: {data: }
 /// A project directory in which the test runs commands.
 struct Shop<'a> {
     lab: &'a Lab,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Shop<'_> {
     fn write(&self, name: &str, text: &str) {
-        let path = self.folder.join(name);
+        let path = self.directory.join(name);
         let made = fs::create_dir_all(path.parent().unwrap_or(&path)).and_then(|()| fs::write(&path, text));
         assert!(made.is_ok(), "{name}: {made:?}");
     }
 
     fn try_run(&self, words: &str) -> CommandOutput {
-        self.lab.shell("m1", &format!("cd {} && {} {words} </dev/null", self.folder.display(), binary().display()))
+        self.lab.shell("m1", &format!("cd {} && {} {words} </dev/null", self.directory.display(), binary().display()))
     }
 
     fn run_ok(&self, words: &str) -> CommandOutput {
@@ -65,7 +65,7 @@ impl Shop<'_> {
 #[test]
 fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    let shop = Shop { lab: &lab, folder: lab.directory().join("shop") };
+    let shop = Shop { lab: &lab, directory: lab.directory().join("shop") };
     shop.write("compose.yaml", FILE);
     shop.write("conf/motd", "first\n");
     shop.write("pw", "hunter2");
@@ -151,7 +151,7 @@ secrets: {token: {file: ./token}}
 #[test]
 fn a_deploy_builds_and_runs_the_images_of_a_stack() {
     let lab = Lab::cluster(&["m1"], &[]);
-    let shop = Shop { lab: &lab, folder: lab.directory().join("made") };
+    let shop = Shop { lab: &lab, directory: lab.directory().join("made") };
     shop.write("compose.yaml", BUILT);
     shop.write(
         "app/Dockerfile",
@@ -198,7 +198,7 @@ networks: {back: {ipam: {config: [{subnet: 10.99.0.0/24}]}}}
 #[test]
 fn a_container_shares_the_network_of_another_and_follows_it() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
-    let shop = Shop { lab: &lab, folder: lab.directory().join("net") };
+    let shop = Shop { lab: &lab, directory: lab.directory().join("net") };
     shop.write("compose.yaml", TUNNEL);
     shop.run_ok("deploy");
     let inside = |task: &str, script: &str| lab.run_ok("m1", &["exec", task, "sh", "-c", script]).out;

@@ -81,14 +81,14 @@ fn every_replica_finds_its_data_again() {
     assert_replicas_have_their_data(&lab, 3, 2);
 
     // A volume is deleted only on request, and only if it is unused.
-    let folder = |lab: &Lab, host: &str| lab.shell(host, "ls /var/lib/cluster/volumes").out;
+    let directory = |lab: &Lab, host: &str| lab.shell(host, "ls /var/lib/cluster/volumes").out;
     lab.run_ok("m1", &["service", "scale", "db=0"]);
     lab.until("nothing runs", || {
         lab.list("m1", &["service", "ps", "db"]).iter().all(|task| task["DesiredState"] != "Running").then_some(())
     });
     assert!(lab.run_ok("m1", &["volume", "prune", "--yes"]).err.contains("is in use or belongs to a service"));
     lab.until("it is removed", || (lab.try_run("m1", &["volume", "rm", &volume]).code == 0).then_some(()));
-    lab.until("nothing is left of it", || folder(&lab, "w2").is_empty().then_some(()));
+    lab.until("nothing is left of it", || directory(&lab, "w2").is_empty().then_some(()));
     lab.run_ok("m1", &["service", "rm", "db"]);
     let asked = lab.try_run("m1", &["volume", "prune"]);
     assert!(asked.code != 0 && asked.err.contains("--yes"), "{asked:?}");
@@ -96,7 +96,7 @@ fn every_replica_finds_its_data_again() {
         let pruned = lab.try_run("m1", &["volume", "prune", "--yes"]);
         (pruned.code == 0 && volume_nodes(&lab).is_empty()).then_some(())
     });
-    assert_eq!(folder(&lab, "m1") + &folder(&lab, "w1"), "");
+    assert_eq!(directory(&lab, "m1") + &directory(&lab, "w1"), "");
 }
 
 /// Moves a volume off the drained host `w2`, then kills each participant in the middle of another

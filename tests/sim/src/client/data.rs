@@ -101,9 +101,9 @@ pub(super) fn random_operation(view: &View, chance: &mut SeededRng) -> Operation
         return Operation::Image(image(chance));
     }
     if chance.percent(40)
-        && let Some(wish) = random_move(view, chance)
+        && let Some(desired) = random_move(view, chance)
     {
-        return wish;
+        return desired;
     }
     if chance.percent(15) {
         let names: Vec<&str> = view.named_of(NamedKind::Volume, "").map(|named| named.name.as_str()).collect();

@@ -185,7 +185,7 @@ impl fmt::Display for Operation {
             Self::Image(deed) => write!(f, "images: {deed:?}"),
             Self::RemoveVolume(name, only_forget) => write!(f, "remove volume {name}, only from the state: {only_forget}"),
             Self::MoveVolumes(names, node) => write!(f, "move {} to node {}", names.join(" and "), node.short()),
-            Self::Deploy(wish) => write!(f, "deploy {}: {}", wish.name, super::stack::describe(wish)),
+            Self::Deploy(desired) => write!(f, "deploy {}: {}", desired.name, super::stack::describe(desired)),
             Self::Join(node, description) => write!(f, "join {} as {}", node.short(), description.hostname),
         }
     }

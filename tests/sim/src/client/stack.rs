@@ -69,8 +69,8 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
 }
 
 /// Formats the services with their releases.
-pub(super) fn describe(wish: &StackWish) -> String {
+pub(super) fn describe(desired: &StackWish) -> String {
     let release = |service: &StackService| service.spec.labels.get(RELEASE_LABEL).cloned().unwrap_or_default();
-    let services: Vec<String> = wish.services.iter().map(|service| format!("{}:{}", service.spec.name, release(service))).collect();
-    format!("{}{}", services.join(" "), if wish.keeps_others { " and others" } else { "" })
+    let services: Vec<String> = desired.services.iter().map(|service| format!("{}:{}", service.spec.name, release(service))).collect();
+    format!("{}{}", services.join(" "), if desired.keeps_others { " and others" } else { "" })
 }

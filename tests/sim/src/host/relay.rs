@@ -112,7 +112,7 @@ impl Host {
     }
 
     fn finish_import(&mut self, name: &str, data: u64, context: &mut Context) -> Result<(), String> {
-        if !context.weather.is_fair && context.chance.percent(8) {
+        if !context.conditions.is_fair && context.chance.percent(8) {
             context.fired(Class::DiskFull);
             return Err("there is no space left".to_owned());
         }

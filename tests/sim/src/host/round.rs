@@ -124,7 +124,7 @@ impl Host {
 
     /// Performs an action in the runtime.
     pub(crate) fn effect(&mut self, task: TaskId, action: Action, life: u64, context: &mut Context) {
-        let all_good = context.weather.is_fair;
+        let all_good = context.conditions.is_fair;
         let now = self.wall.now(context.now);
         let is_asked = self.life == life && self.agent.is_some();
         if !is_asked && context.chance.percent(50) {
@@ -195,7 +195,7 @@ impl Host {
         context.log(&format!("host {}: container {} ends with {code}", self.index, task.short()));
         // The notification is occasionally lost. The agent's periodic inspection then detects the
         // exit.
-        if context.weather.is_fair || !context.chance.percent(1) {
+        if context.conditions.is_fair || !context.chance.percent(1) {
             context.after_random(0..=3, Event::ContainerChanged { host: self.index, life: self.life, task });
         }
     }

@@ -17,8 +17,8 @@ pub(super) struct Stacks(BTreeMap<RequestId, StackSpec>);
 
 impl Stacks {
     /// Records that a leader proposed a deployment.
-    pub(super) fn proposed(&mut self, request: RequestId, wish: &StackSpec) {
-        self.0.insert(request, wish.clone());
+    pub(super) fn proposed(&mut self, request: RequestId, desired: &StackSpec) {
+        self.0.insert(request, desired.clone());
     }
 
     pub(super) fn follow(&mut self, entry: &Entry, applied: &Applied, view: &View, events: &Events) -> CheckResult {
@@ -27,29 +27,29 @@ impl Stacks {
             return changed.map_or(Ok(()), |key| Err(format!("a rejected request changed {key}")));
         }
         match self.0.remove(&entry.request) {
-            Some(wish) if !applied.events.is_empty() => check_deployed(&wish, view),
+            Some(desired) if !applied.events.is_empty() => check_deployed(&desired, view),
             Some(_) | None => Ok(()),
         }
     }
 }
 
-fn check_deployed(wish: &StackSpec, view: &View) -> CheckResult {
-    for wanted in &wish.services {
+fn check_deployed(desired: &StackSpec, view: &View) -> CheckResult {
+    for wanted in &desired.services {
         let (name, release) = (&wanted.spec.name, wanted.spec.labels.get(RELEASE_LABEL));
         let found = view.service_by_name(name).and_then(|service| service.spec.labels.get(RELEASE_LABEL));
         if found != release {
-            return Err(format!("stack {} was deployed with {name} at release {release:?}, but has {found:?}", wish.name));
+            return Err(format!("stack {} was deployed with {name} at release {release:?}, but has {found:?}", desired.name));
         }
     }
-    for name in wish.networks.iter().map(|network| &network.name) {
+    for name in desired.networks.iter().map(|network| &network.name) {
         if view.network_by_name(name).is_none_or(|network| obsolete_in(&network.spec.labels).is_some()) {
-            return Err(format!("stack {} was deployed with network {name}, which is missing or about to be pruned", wish.name));
+            return Err(format!("stack {} was deployed with network {name}, which is missing or about to be pruned", desired.name));
         }
     }
-    let is_wanted = |name: &str| wish.services.iter().any(|wanted| wanted.spec.name == name);
-    let mut services = view.services().filter(|service| !wish.keeps_others && belongs_to(service, &wish.name));
+    let is_wanted = |name: &str| desired.services.iter().any(|wanted| wanted.spec.name == name);
+    let mut services = view.services().filter(|service| !desired.keeps_others && belongs_to(service, &desired.name));
     match services.find(|service| !is_wanted(&service.spec.name)) {
-        Some(other) => Err(format!("stack {} was deployed without {}, which still exists", wish.name, other.spec.name)),
+        Some(other) => Err(format!("stack {} was deployed without {}, which still exists", desired.name, other.spec.name)),
         None => Ok(()),
     }
 }

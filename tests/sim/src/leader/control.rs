@@ -34,7 +34,7 @@ impl Manager {
         if !self.has_quorum_contact(context.now) {
             return send_reply(origin, Reply::NotLeading(None), context);
         }
-        match &request.wish {
+        match &request.desired {
             Operation::Deploy(_) => return self.queue_deploy(origin, request, context),
             Operation::MoveVolumes(names, to) => return self.begin_move(origin, (names, *to), context),
             Operation::RemoveVolume(name, only_forget) => return self.remove_volume(origin, request, (name, *only_forget), context),
@@ -67,7 +67,7 @@ fn author() -> Author {
 /// Returns the changes that implement a request in the given state, or the reason to reject it.
 fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>, String> {
     let made = IdStream::new(0, request.key.bits());
-    match &request.wish {
+    match &request.desired {
         Operation::Create(spec) => {
             let id = made.clone().next_id();
             let spec = versioned_file::resolved(view, spec)?;

@@ -75,9 +75,9 @@ impl ScriptedCluster {
 
     /// Returns the summary lines that have changed since the last call.
     pub(super) fn changed_lines(&mut self) -> Vec<String> {
-        let picture = Summary::of(&self.view());
-        let news = picture.since(&self.told).cloned().collect();
-        self.told = picture;
+        let usage_sample = Summary::of(&self.view());
+        let news = usage_sample.since(&self.told).cloned().collect();
+        self.told = usage_sample;
         news
     }
 

@@ -10,7 +10,7 @@ use super::scripted_cluster::ScriptedCluster;
 
 /// A planned stack, and the index of the state that the plan was based on.
 pub(super) struct Planned {
-    wish: StackSpec,
+    desired: StackSpec,
     seen: Version,
 }
 
@@ -25,17 +25,17 @@ fn desired_stack(name: &str, images: &Options) -> StackSpec {
     StackSpec { name: name.to_owned(), services: images.iter().map(service).collect(), ..StackSpec::default() }
 }
 
-fn decide(stage: &ScriptedCluster, wish: &StackSpec) -> Result<Plan, String> {
+fn decide(stage: &ScriptedCluster, desired: &StackSpec) -> Result<Plan, String> {
     let view = stage.view();
-    let plan = stack::plan(&view, wish, &Author::default(), u128::from(view.index().0));
+    let plan = stack::plan(&view, desired, &Author::default(), u128::from(view.index().0));
     plan.map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))
 }
 
 /// Saves a plan for `apply`, and returns its steps.
 pub(super) fn plan(stage: &mut ScriptedCluster, name: &str, images: &Options) -> Result<Vec<String>, String> {
-    let (wish, seen) = (desired_stack(name, images), stage.view().index());
-    let plan = decide(stage, &wish)?;
-    stage.planned = Some(Planned { wish, seen });
+    let (desired, seen) = (desired_stack(name, images), stage.view().index());
+    let plan = decide(stage, &desired)?;
+    stage.planned = Some(Planned { desired, seen });
     let word = |deed: &StepAction| match deed {
         StepAction::Create => "create",
         StepAction::Update(_) => "update",
@@ -50,14 +50,14 @@ pub(super) fn deploy(stage: &mut ScriptedCluster, name: &str, images: &Options) 
 
 /// Deploys the last plan, unless the stack has changed since it was made.
 pub(super) fn apply(stage: &mut ScriptedCluster) -> Result<(), String> {
-    let Planned { wish, seen } = stage.planned.take().ok_or("nothing is planned")?;
-    match stack::changed_since(&stage.view(), &wish.name, seen).as_slice() {
-        [] => plan_and_propose(stage, &wish),
+    let Planned { desired, seen } = stage.planned.take().ok_or("nothing is planned")?;
+    match stack::changed_since(&stage.view(), &desired.name, seen).as_slice() {
+        [] => plan_and_propose(stage, &desired),
         changed => Err(format!("somebody else has changed {} since the plan was made", changed.join(", "))),
     }
 }
 
-fn plan_and_propose(stage: &mut ScriptedCluster, wish: &StackSpec) -> Result<(), String> {
-    let plan = decide(stage, wish)?;
+fn plan_and_propose(stage: &mut ScriptedCluster, desired: &StackSpec) -> Result<(), String> {
+    let plan = decide(stage, desired)?;
     stage.propose(plan.changes, EntryMode::Atomic)
 }

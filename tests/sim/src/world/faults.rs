@@ -10,7 +10,7 @@ const HOUR_MS: u64 = 3_600_000;
 impl World {
     /// Injects a random fault and schedules the next.
     pub(super) fn inject_fault(&mut self) {
-        if self.context.weather.is_fair {
+        if self.context.conditions.is_fair {
             return;
         }
         let millis = if self.context.chance.percent(30) { 20..=400 } else { 400..=12_000 };
@@ -60,7 +60,7 @@ impl World {
         let around = self.context.chance.index(self.hosts.len());
         let storm = NetworkFault { class, around: Some(around).filter(|_| self.context.chance.percent(60)) };
         self.context.log(&format!("{}: around {:?}", class.word(), storm.around));
-        self.context.weather.storms.insert(storm);
+        self.context.conditions.storms.insert(storm);
         self.schedule_repair(8_000, Repair::Clear(storm));
     }
 
@@ -180,12 +180,12 @@ impl World {
 
     /// Ends a fault.
     pub(super) fn end_fault(&mut self, ending: Repair) {
-        if self.context.weather.is_fair {
+        if self.context.conditions.is_fair {
             return;
         }
         match ending {
             Repair::RestoreLinks(ways) => ways.into_iter().for_each(|(from, to)| self.context.links.restore(from, to)),
-            Repair::Clear(storm) => drop(self.context.weather.storms.remove(&storm)),
+            Repair::Clear(storm) => drop(self.context.conditions.storms.remove(&storm)),
             Repair::Disk(manager) => self.managers[manager].sync_millis = 1,
             Repair::Agent(host) => self.hosts[host].slowness = 0,
             Repair::Registry(host) => self.hosts[host].runtime.has_no_images = false,
@@ -195,8 +195,8 @@ impl World {
     /// Ends all faults and stops injecting new ones.
     pub(super) fn end_all_faults(&mut self) {
         self.context.log("the faults end");
-        self.context.weather.is_fair = true;
-        self.context.weather.storms.clear();
+        self.context.conditions.is_fair = true;
+        self.context.conditions.storms.clear();
         self.context.links.restore_all();
         self.managers.iter_mut().for_each(|manager| (manager.sync_millis, manager.stalls_until) = (1, 0));
         for host in &mut self.hosts {

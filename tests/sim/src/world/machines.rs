@@ -84,10 +84,10 @@ impl World {
         machine.description = description(host, machine.boot);
         self.context.watch.joined(host);
         self.context.fired(Class::Rejoin);
-        let wish = Operation::Join(machine.node, Box::new(machine.description.clone()));
+        let desired = Operation::Join(machine.node, Box::new(machine.description.clone()));
         self.context.log(&format!("host {host} joins anew"));
         let life = machine.life;
-        self.clients[client].submit(wish, &mut self.context);
+        self.clients[client].submit(desired, &mut self.context);
         self.context.after_random(500..=3_000, Event::AgentStart { host, life, boots: false });
     }
 }

@@ -58,7 +58,7 @@ impl World {
             links: Links::default(),
             errands: Relays::default(),
             trace,
-            weather: NetworkConditions::default(),
+            conditions: NetworkConditions::default(),
             watch,
             fired: Fired::default(),
         };

@@ -31,9 +31,9 @@ pub(super) struct Context<'a> {
 
 /// Returns the directory of the current user's Docker contexts.
 pub(super) fn contexts_dir() -> Result<PathBuf, Failure> {
-    let folder = env_var("DOCKER_CONFIG").or_else(|| env_var("HOME").map(|home| format!("{home}/.docker")));
+    let directory = env_var("DOCKER_CONFIG").or_else(|| env_var("HOME").map(|home| format!("{home}/.docker")));
     let missing = || Failure::usage("cannot locate the Docker contexts: neither $DOCKER_CONFIG nor $HOME is set");
-    folder.map(|folder| Path::new(&folder).join("contexts")).ok_or_else(missing)
+    directory.map(|directory| Path::new(&directory).join("contexts")).ok_or_else(missing)
 }
 
 /// Validates a context name by Docker's rules.

@@ -21,17 +21,17 @@ pub(super) fn read_context() -> Result<TempDir, Failure> {
 }
 
 fn unpack(mut input: impl Read) -> io::Result<TempDir> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let begin = peek(&mut input)?;
     let whole = io::Cursor::new(begin.clone()).chain(input);
     if begin.starts_with(&[0x1f, 0x8b]) {
-        extract_tar(GzDecoder::new(whole), &folder)?;
+        extract_tar(GzDecoder::new(whole), &directory)?;
     } else if begin.get(TAR_MAGIC_RANGE) == Some(b"ustar") {
-        extract_tar(whole, &folder)?;
+        extract_tar(whole, &directory)?;
     } else {
-        io::copy(&mut { whole }, &mut std::fs::File::create(folder.path().join("Dockerfile"))?)?;
+        io::copy(&mut { whole }, &mut std::fs::File::create(directory.path().join("Dockerfile"))?)?;
     }
-    Ok(folder)
+    Ok(directory)
 }
 
 fn peek(input: &mut impl Read) -> io::Result<Vec<u8>> {

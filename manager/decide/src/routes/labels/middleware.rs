@@ -39,8 +39,8 @@ impl LabelReader<'_> {
     /// over a cluster-wide one.
     pub(super) fn middleware(&mut self, name: &str, chain: &mut Vec<Middleware>, met: &mut Vec<String>) -> Result<(), String> {
         let front = format!("http.middlewares.{}", without_provider(name).to_lowercase());
-        let mut sheets = [self.sheet].into_iter().chain(self.siblings).filter(|_| !name.ends_with("@file"));
-        let Some(sheet) = sheets.find(|sheet| !sheet.names(&front).is_empty()) else {
+        let mut sheets = [self.label_set].into_iter().chain(self.siblings).filter(|_| !name.ends_with("@file"));
+        let Some(label_set) = sheets.find(|label_set| !label_set.names(&front).is_empty()) else {
             chain.push(Middleware::Use(without_provider(name).to_owned()));
             return Ok(());
         };
@@ -49,13 +49,13 @@ impl LabelReader<'_> {
             return Err(format!("middleware {} is a chain that contains itself or more than {MAX_CHAIN_LENGTH} middlewares", met[0]));
         }
         let within = |why: String| format!("middleware {name}: {why}");
-        for kind in sheet.names(&front) {
-            let part = MiddlewareLabels { sheet, front: format!("{front}.{kind}") };
-            if sheet.flag(&part.front) == Some(false) {
+        for kind in label_set.names(&front) {
+            let part = MiddlewareLabels { label_set, front: format!("{front}.{kind}") };
+            if label_set.flag(&part.front) == Some(false) {
                 continue;
             }
             if kind == "chain" {
-                sheet.list(&part.key("middlewares")).iter().try_for_each(|inner| self.middleware(inner, chain, met))?;
+                label_set.list(&part.key("middlewares")).iter().try_for_each(|inner| self.middleware(inner, chain, met))?;
                 continue;
             }
             for (key, value) in part.options(&kind, self).map_err(within)? {
@@ -69,21 +69,24 @@ impl LabelReader<'_> {
     /// define.
     fn service_address(&self, name: &str) -> String {
         let key = format!("http.services.{}.loadbalancer.server.port", without_provider(name).to_lowercase());
-        let found = [self.sheet].into_iter().chain(self.siblings).find_map(|sheet| Some(format!("{}:{}", sheet.service, sheet.get(&key)?)));
+        let found = [self.label_set]
+            .into_iter()
+            .chain(self.siblings)
+            .find_map(|label_set| Some(format!("{}:{}", label_set.service, label_set.get(&key)?)));
         found.unwrap_or_else(|| without_provider(name).to_owned())
     }
 }
 
 /// The labels of one middleware.
 struct MiddlewareLabels<'a> {
-    sheet: &'a LabelSet,
+    label_set: &'a LabelSet,
     front: String,
 }
 
 impl MiddlewareLabels<'_> {
     fn options(&self, kind: &str, reader: &LabelReader<'_>) -> Result<Options, String> {
         if let Some((option, fix)) =
-            UNSUPPORTED_SECURITY_OPTIONS.iter().find(|(option, _)| !self.sheet.unread(&self.key(option)).is_empty())
+            UNSUPPORTED_SECURITY_OPTIONS.iter().find(|(option, _)| !self.label_set.unread(&self.key(option)).is_empty())
         {
             return Err(format!("{option} is not supported: {fix}"));
         }
@@ -122,13 +125,13 @@ impl MiddlewareLabels<'_> {
     fn headers(&self) -> Options {
         let mut options = Options::from_iter(self.is_enabled("sslredirect").then(|| ("to-https", "permanent".to_owned())));
         for (option, key) in [("customrequestheaders.", "request-header"), ("customresponseheaders.", "response-header")] {
-            options.extend(self.sheet.with_prefix(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
+            options.extend(self.label_set.with_prefix(&self.key(option)).iter().map(|(name, value)| (key, format!("{name}: {value}"))));
         }
         // Later entries of `HEADERS` must override earlier ones, so that a custom value beats a
         // fixed value. We add them in reverse, because a response passes through the last
         // middleware first.
         for (option, name, fixed) in HEADERS.into_iter().rev() {
-            let value = if fixed.is_some() { fixed.filter(|_| self.is_enabled(option)) } else { self.sheet.get(&self.key(option)) };
+            let value = if fixed.is_some() { fixed.filter(|_| self.is_enabled(option)) } else { self.label_set.get(&self.key(option)) };
             options.extend(value.map(|value| ("response-header", format!("{name}: {value}"))));
         }
         if self.is_enabled("stsseconds") {
@@ -144,14 +147,14 @@ impl MiddlewareLabels<'_> {
     }
 
     fn text(&self, option: &str) -> &str {
-        self.sheet.get(&self.key(option)).unwrap_or_default()
+        self.label_set.get(&self.key(option)).unwrap_or_default()
     }
 
     fn joined_list(&self, option: &str) -> String {
-        self.sheet.list(&self.key(option)).join(" ")
+        self.label_set.list(&self.key(option)).join(" ")
     }
 
     fn is_enabled(&self, option: &str) -> bool {
-        self.sheet.flag(&self.key(option)).unwrap_or_default()
+        self.label_set.flag(&self.key(option)).unwrap_or_default()
     }
 }

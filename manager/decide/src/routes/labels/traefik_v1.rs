@@ -5,14 +5,15 @@ use crate::validate::Problem;
 
 /// Returns an error if a service has only v1 rules. If it has both versions, the newer labels are
 /// used.
-pub(super) fn check(sheet: &LabelSet, service: &str) -> Option<Problem> {
-    let keys = sheet.unread("");
-    let key = keys.iter().find(|key| key.ends_with(".frontend.rule")).filter(|_| sheet.names("http.routers").is_empty())?;
+pub(super) fn check(label_set: &LabelSet, service: &str) -> Option<Problem> {
+    let keys = label_set.unread("");
+    let key = keys.iter().find(|key| key.ends_with(".frontend.rule")).filter(|_| label_set.names("http.routers").is_empty())?;
     let segment = key.strip_prefix("traefik.")?.strip_suffix("frontend.rule")?;
-    let rule = convert_rule(sheet.get(&format!("{segment}frontend.rule"))?);
-    let port =
-        sheet.get(&format!("{segment}port")).map(|port| format!(" and traefik.http.services.{service}.loadbalancer.server.port={port}"));
-    let others = Some(sheet.unread("").join(", ")).filter(|others| !others.is_empty());
+    let rule = convert_rule(label_set.get(&format!("{segment}frontend.rule"))?);
+    let port = label_set
+        .get(&format!("{segment}port"))
+        .map(|port| format!(" and traefik.http.services.{service}.loadbalancer.server.port={port}"));
+    let others = Some(label_set.unread("").join(", ")).filter(|others| !others.is_empty());
     let others = others.map(|others| format!("; these labels must be converted too: {others}")).unwrap_or_default();
     let reason = format!("is a Traefik v1 label: use traefik.http.routers.{service}.rule={rule}{}{others}", port.unwrap_or_default());
     Some(Problem { field: format!("labels[{key}]"), reason })

@@ -31,7 +31,7 @@ struct Shape {
     gpus: u64,
     levels: bool,
     binpack: bool,
-    wish: usize,
+    desired: usize,
     only_amd64: bool,
     port: bool,
 }
@@ -40,12 +40,12 @@ const WISHES: [&str; 4] = ["service==s1", "service!=s2:9", "node.labels.zone==z1
 
 fn shape() -> impl Strategy<Value = Shape> {
     let flags = (any::<bool>(), any::<bool>(), prop::bool::weighted(0.2), prop::bool::weighted(0.3));
-    (0_u64..5, 0_u64..3, flags, 0..WISHES.len()).prop_map(|(replicas, gpus, (levels, binpack, only_amd64, port), wish)| Shape {
+    (0_u64..5, 0_u64..3, flags, 0..WISHES.len()).prop_map(|(replicas, gpus, (levels, binpack, only_amd64, port), desired)| Shape {
         replicas,
         gpus,
         levels,
         binpack,
-        wish,
+        desired,
         only_amd64,
         port,
     })
@@ -78,7 +78,7 @@ fn write(spec: &mut ServiceSpec, shape: &Shape) {
     spec.ports = shape.port.then(|| host_port(80)).into_iter().collect();
     spec.task.placement = Placement {
         preferences: shape.levels.then(|| "node.labels.zone".to_owned()).into_iter().collect(),
-        affinities: vec![WISHES[shape.wish].parse().unwrap()],
+        affinities: vec![WISHES[shape.desired].parse().unwrap()],
         ranking: if shape.binpack { Ranking::Binpack } else { Ranking::Spread },
         platforms: shape.only_amd64.then(|| Platform { os: "linux".to_owned(), arch: "amd64".to_owned() }).into_iter().collect(),
         ..Placement::default()

@@ -33,9 +33,9 @@ fn describe(bed: &mut Testbed, node: u128, format: FormatVersion) {
 }
 
 /// Deploys and lets the cluster settle. Returns the warnings and the number of changes.
-fn deploy(bed: &mut Testbed, mut wish: StackSpec) -> (Vec<String>, usize) {
-    let warnings = wish.name_volumes(&bed.view());
-    let changes = plan(&bed.view(), &wish, &Author::default(), u128::from(bed.view().index().0)).unwrap().changes;
+fn deploy(bed: &mut Testbed, mut desired: StackSpec) -> (Vec<String>, usize) {
+    let warnings = desired.name_volumes(&bed.view());
+    let changes = plan(&bed.view(), &desired, &Author::default(), u128::from(bed.view().index().0)).unwrap().changes;
     let count = changes.len();
     bed.apply(changes);
     bed.settle();

@@ -45,7 +45,7 @@ impl FakePath {
 }
 
 async fn agent_over(lab: &Lab, path: &Arc<FakePath>) -> Agent {
-    let config = AgentConfig { data_path: Arc::clone(path) as Arc<dyn DataPath>, ..config(lab.folder.path(), &[&lab.manager]) };
+    let config = AgentConfig { data_path: Arc::clone(path) as Arc<dyn DataPath>, ..config(lab.directory.path(), &[&lab.manager]) };
     Agent::start(config, Arc::clone(&lab.runtime) as Arc<dyn Runtime>).await.unwrap()
 }
 

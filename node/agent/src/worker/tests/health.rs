@@ -51,10 +51,10 @@ impl Running {
 
 #[tokio::test]
 async fn a_task_is_running_once_it_is_healthy_and_failed_once_it_is_not() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     runtime.set_probe(task(1), CheckKind::Health, FakeProbe::Hangs);
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full([alive(1, DesiredState::Running)])).await;
     let starting = worker.reported(1, "starting", |status| status.health.is_some()).await;
     assert_eq!((starting.state, starting.health.unwrap().ready), (TaskState::Starting, false));
@@ -75,10 +75,10 @@ async fn a_task_is_running_once_it_is_healthy_and_failed_once_it_is_not() {
 
 #[tokio::test]
 async fn readiness_turns_and_stops_nothing() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     runtime.set_probe(task(1), CheckKind::Readiness, FakeProbe::Fails("warming up".to_owned()));
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full([checked(1, DesiredState::Running, |spec| spec.readiness = Some(check()))])).await;
     let cold = worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     assert!(!cold.is_serving());
@@ -94,9 +94,9 @@ async fn readiness_turns_and_stops_nothing() {
 
 #[tokio::test]
 async fn slow_checks_hold_nobody_up() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     let slow = |number| {
         let forever = HealthSpec { timeout: Some(Duration::from_secs(10_000)), ..check() };
         checked(number, DesiredState::Running, |spec| spec.health = forever)
@@ -119,14 +119,14 @@ async fn slow_checks_hold_nobody_up() {
 
 #[tokio::test]
 async fn a_restarted_agent_resumes_probing() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full([alive(1, DesiredState::Running)])).await;
     worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     worker.end().await;
     let before = runtime.probe_counts(task(1)).0;
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     let found = worker.reported(1, "anything", |_| true).await;
     assert!(found.is_serving(), "{found:?}");
     eventually("probing resumes", || runtime.probe_counts(task(1)).0 > before + 1).await;
@@ -138,9 +138,9 @@ async fn a_restarted_agent_resumes_probing() {
 
 #[tokio::test]
 async fn a_stopped_container_is_not_probed() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     worker.send(full([alive(1, DesiredState::Running)])).await;
     worker.reported(1, "running", |status| status.state == TaskState::Running).await;
     worker.send(full([alive(1, DesiredState::Shutdown)])).await;
@@ -153,9 +153,9 @@ async fn a_stopped_container_is_not_probed() {
 
 #[tokio::test]
 async fn a_failed_task_shows_its_last_lines_and_a_stopped_one_does_not() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let worker = Running::start(folder.path(), &runtime).await;
+    let worker = Running::start(directory.path(), &runtime).await;
     let talking = |number, desired| {
         checked(number, desired, |spec| {
             spec.image = "fake/talk".to_owned();

@@ -142,11 +142,11 @@ pub(in crate::container) fn check_unsupported(given: &Value) -> Result<Vec<Strin
 }
 
 impl HostConfig {
-    pub(super) fn apply(&self, wish: &mut StandaloneSpec, warnings: &mut Vec<String>) -> Result<(), ApiError> {
+    pub(super) fn apply(&self, desired: &mut StandaloneSpec, warnings: &mut Vec<String>) -> Result<(), ApiError> {
         self.validate()?;
-        (wish.auto_remove, wish.standalone.is_lasting) = (self.auto_remove, !self.auto_remove);
-        (wish.standalone.shm_size, wish.standalone.oom_score) = (self.shm_size, self.oom_score_adj);
-        let spec = &mut wish.spec.container;
+        (desired.auto_remove, desired.standalone.is_lasting) = (self.auto_remove, !self.auto_remove);
+        (desired.standalone.shm_size, desired.standalone.oom_score) = (self.shm_size, self.oom_score_adj);
+        let spec = &mut desired.spec.container;
         (spec.init, spec.read_only, spec.sysctls) = (self.init, self.readonly_rootfs, self.sysctls.clone());
         (spec.cap_add, spec.cap_drop, spec.groups) = (self.cap_add.clone(), self.cap_drop.clone(), self.group_add.clone());
         (spec.dns, spec.dns_search, spec.dns_options) = (self.dns.clone(), self.dns_search.clone(), self.dns_options.clone());

@@ -53,7 +53,7 @@ struct Driver {
 }
 
 /// Adds the mounts from `Binds`, `Mounts` and `Tmpfs`.
-pub(super) fn add(host: &HostConfig, wish: &mut StandaloneSpec, warnings: &mut Vec<String>) -> Result<(), ApiError> {
+pub(super) fn add(host: &HostConfig, desired: &mut StandaloneSpec, warnings: &mut Vec<String>) -> Result<(), ApiError> {
     let modes = host.binds.iter().filter_map(|text| text.split(':').nth(2)).flat_map(|modes| modes.split(','));
     let following =
         modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| SLAVE_MODES.contains(mode));
@@ -62,35 +62,35 @@ pub(super) fn add(host: &HostConfig, wish: &mut StandaloneSpec, warnings: &mut V
             .map(|mode| format!("{mode} propagation was ignored: the container does not see mounts that the host adds after it starts.")),
     );
     for text in &host.binds {
-        add_mount(wish, bind(text)?, false)?;
+        add_mount(desired, bind(text)?, false)?;
     }
     for given in &host.mounts {
-        add_mount(wish, given.mount()?, given.tmpfs_options.options.iter().any(|option| option == &["exec"]))?;
+        add_mount(desired, given.mount()?, given.tmpfs_options.options.iter().any(|option| option == &["exec"]))?;
     }
     for (target, options) in &host.tmpfs {
-        add_mount(wish, tmpfs(target, options)?, options.split(',').any(|option| option == "exec"))?;
+        add_mount(desired, tmpfs(target, options)?, options.split(',').any(|option| option == "exec"))?;
     }
     Ok(())
 }
 
 /// Adds anonymous volumes for the paths in the request's or image's `Volumes` that have no other
 /// mount.
-pub(in crate::container) fn add_anonymous(wish: &mut StandaloneSpec) -> Result<(), ApiError> {
+pub(in crate::container) fn add_anonymous(desired: &mut StandaloneSpec) -> Result<(), ApiError> {
     let targets: Vec<String> =
-        wish.given["Config"]["Volumes"].as_object().into_iter().flatten().map(|(target, _)| target.clone()).collect();
+        desired.given["Config"]["Volumes"].as_object().into_iter().flatten().map(|(target, _)| target.clone()).collect();
     for target in targets {
-        if !has_mount_at(wish, &target) {
-            add_mount(wish, Mount { kind: MountKind::Volume(VolumeMount::default()), target, read_only: false }, false)?;
+        if !has_mount_at(desired, &target) {
+            add_mount(desired, Mount { kind: MountKind::Volume(VolumeMount::default()), target, read_only: false }, false)?;
         }
     }
     Ok(())
 }
 
-fn has_mount_at(wish: &StandaloneSpec, target: &str) -> bool {
-    wish.spec.container.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(target))
+fn has_mount_at(desired: &StandaloneSpec, target: &str) -> bool {
+    desired.spec.container.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(target))
 }
 
-fn add_mount(wish: &mut StandaloneSpec, mount: Mount, is_executable: bool) -> Result<(), ApiError> {
+fn add_mount(desired: &mut StandaloneSpec, mount: Mount, is_executable: bool) -> Result<(), ApiError> {
     let target = mount.target.trim_end_matches('/').to_owned();
     if !target.starts_with('/') || target.split('/').any(|part| part == "..") {
         return Err(ApiError::bad_request(format!(
@@ -98,11 +98,11 @@ fn add_mount(wish: &mut StandaloneSpec, mount: Mount, is_executable: bool) -> Re
             mount.target
         )));
     }
-    if has_mount_at(wish, &target) {
+    if has_mount_at(desired, &target) {
         return Err(ApiError::bad_request(format!("Duplicate mount point: {target}")));
     }
-    wish.standalone.executable.extend(is_executable.then(|| target.clone()));
-    wish.spec.container.mounts.push(Mount { target, ..mount });
+    desired.standalone.executable.extend(is_executable.then(|| target.clone()));
+    desired.spec.container.mounts.push(Mount { target, ..mount });
     Ok(())
 }
 

@@ -36,9 +36,9 @@ struct RestartPolicyRequest {
 }
 
 impl Resources {
-    pub(in crate::container) fn apply(&self, wish: &mut StandaloneSpec) -> Result<(), ApiError> {
+    pub(in crate::container) fn apply(&self, desired: &mut StandaloneSpec) -> Result<(), ApiError> {
         let set = |old: &mut u64, new: u64| *old = if new > 0 { new } else { *old };
-        let (limits, more) = (&mut wish.spec.limits, &mut wish.standalone);
+        let (limits, more) = (&mut desired.spec.limits, &mut desired.standalone);
         set(&mut limits.memory, self.memory);
         set(&mut limits.pids, u64::try_from(self.pids_limit).unwrap_or(MAX_PIDS));
         set(&mut more.memory_reservation, self.memory_reservation);
@@ -60,18 +60,18 @@ impl Resources {
             // Docker's default is as much swap as memory.
             more.memory_and_swap = more.memory_and_swap.max(i64::try_from(self.memory.saturating_mul(2)).unwrap_or(i64::MAX));
         }
-        wish.restart = self.restart_policy.read()?.unwrap_or(wish.restart);
-        validate(wish)
+        desired.restart = self.restart_policy.read()?.unwrap_or(desired.restart);
+        validate(desired)
     }
 }
 
-fn validate(wish: &StandaloneSpec) -> Result<(), ApiError> {
-    let (memory, both) = (wish.spec.limits.memory, u64::try_from(wish.standalone.memory_and_swap).unwrap_or_default());
+fn validate(desired: &StandaloneSpec) -> Result<(), ApiError> {
+    let (memory, both) = (desired.spec.limits.memory, u64::try_from(desired.standalone.memory_and_swap).unwrap_or_default());
     let troubles = [
         (memory > 0 && memory < MIN_MEMORY_BYTES, "Minimum memory limit allowed is 6MB"),
         (both > 0 && both < memory, "Minimum memoryswap limit should be larger than memory limit, see usage"),
         (both > 0 && memory == 0, "You should always set the Memory limit when using Memoryswap limit, see usage"),
-        (wish.auto_remove && wish.restart != RestartPolicy::No, "can't create 'AutoRemove' container with restart policy"),
+        (desired.auto_remove && desired.restart != RestartPolicy::No, "can't create 'AutoRemove' container with restart policy"),
     ];
     troubles.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, trouble)| Err(ApiError::bad_request(trouble)))
 }

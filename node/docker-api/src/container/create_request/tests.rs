@@ -26,7 +26,7 @@ fn an_entrypoint_of_ones_own_drops_the_images_arguments() {
         (json!({ "Entrypoint": ["sh"] }), "sh"),
         (json!({ "Entrypoint": [""], "Cmd": ["ls", "-l"] }), "ls -l"),
     ] {
-        let spec = parse_request(body).unwrap().wish.spec.container;
+        let spec = parse_request(body).unwrap().desired.spec.container;
         assert_eq!([spec.command.unwrap(), spec.args].concat().join(" "), line);
     }
     assert_eq!(parse_request(json!({ "Entrypoint": [""] })).err().unwrap().message, "no command specified");
@@ -38,26 +38,27 @@ fn the_stored_request_round_trips() {
         "Binds": ["data:/data:ro", "/etc:/host/"], "Tmpfs": { "/run": "exec,size=1m" }, "Memory": 8 << 20, "PublishAllPorts": true,
         "PortBindings": { "53/udp": [{ "HostIp": "127.0.0.1", "HostPort": "5353" }] }, "RestartPolicy": { "Name": "on-failure", "MaximumRetryCount": 3 },
     });
-    let wish =
-        parse_request(json!({ "Env": ["B=3"], "Healthcheck": { "Test": ["CMD", "x"], "Retries": 0 }, "HostConfig": host })).unwrap().wish;
+    let desired = parse_request(json!({ "Env": ["B=3"], "Healthcheck": { "Test": ["CMD", "x"], "Retries": 0 }, "HostConfig": host }))
+        .unwrap()
+        .desired;
     assert_eq!(
-        (wish.spec.container.env.join(" ").as_str(), wish.restart, wish.standalone.memory_and_swap),
+        (desired.spec.container.env.join(" ").as_str(), desired.restart, desired.standalone.memory_and_swap),
         ("B=3 A=1", RestartPolicy::OnFailure(3), 16 << 20)
     );
-    assert_eq!(wish.ports.iter().map(|port| (port.target, port.published)).collect::<Vec<_>>(), [(53, 5353), (80, 0)]);
+    assert_eq!(desired.ports.iter().map(|port| (port.target, port.published)).collect::<Vec<_>>(), [(53, 5353), (80, 0)]);
     assert_eq!(
-        (&wish.spec.container.mounts[2].kind, &wish.standalone.executable[0][..]),
+        (&desired.spec.container.mounts[2].kind, &desired.standalone.executable[0][..]),
         (&MountKind::Tmpfs { size: Some(1 << 20), mode: None }, "/run")
     );
-    let again = go::overlaid(wish.given["Config"].clone(), &json!({ "HostConfig": wish.given["HostConfig"] }));
-    assert_eq!(parse_request(again).unwrap().wish, wish);
+    let again = go::overlaid(desired.given["Config"].clone(), &json!({ "HostConfig": desired.given["HostConfig"] }));
+    assert_eq!(parse_request(again).unwrap().desired, desired);
 }
 
 #[test]
 fn field_names_are_case_insensitive_but_labels_are_not() {
     let host = json!({ "portBindings": { "80/tcp": [{ "HostIP": "127.0.0.1" }] } });
-    let wish = parse_request(json!({ "labels": { "image": "A" }, "hostConfig": host })).unwrap().wish;
-    assert_eq!((wish.ports[0].address, wish.spec.container.labels["image"].as_str()), (Some([127, 0, 0, 1].into()), "A"));
+    let desired = parse_request(json!({ "labels": { "image": "A" }, "hostConfig": host })).unwrap().desired;
+    assert_eq!((desired.ports[0].address, desired.spec.container.labels["image"].as_str()), (Some([127, 0, 0, 1].into()), "A"));
     assert!(parse_request(json!({ "hostconfig": { "runtime": "runsc" } })).is_err());
 }
 

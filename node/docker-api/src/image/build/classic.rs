@@ -114,18 +114,18 @@ fn string_map<T: FromIterator<(String, String)>>(call: &Call, key: &str) -> Resu
 
 /// Reads the Dockerfile. Clients always send the Dockerfile and `.dockerignore`, even if
 /// `.dockerignore` excludes them. Either file is deleted from the context here if it is excluded.
-fn dockerfile(folder: &Path, name: &str) -> Result<String, ApiError> {
-    let usual = if folder.join("Dockerfile").exists() || !folder.join("dockerfile").exists() { "Dockerfile" } else { "dockerfile" };
+fn dockerfile(directory: &Path, name: &str) -> Result<String, ApiError> {
+    let usual = if directory.join("Dockerfile").exists() || !directory.join("dockerfile").exists() { "Dockerfile" } else { "dockerfile" };
     let name = if ["", "Dockerfile"].contains(&name) { usual.to_owned() } else { normalize_path(name) };
     let recipe =
-        read_context_file(folder, &name)?.ok_or_else(|| ApiError::bad_request(format!("Cannot locate specified Dockerfile: {name}")))?;
-    let ignored = IgnorePatterns::parse(&read_context_file(folder, ".dockerignore")?.unwrap_or_default());
+        read_context_file(directory, &name)?.ok_or_else(|| ApiError::bad_request(format!("Cannot locate specified Dockerfile: {name}")))?;
+    let ignored = IgnorePatterns::parse(&read_context_file(directory, ".dockerignore")?.unwrap_or_default());
     for name in [name.as_str(), ".dockerignore"].into_iter().filter(|name| ignored.is_ignored(name)) {
         // Delete the file only if its parent directory is inside the context. A symlink in the path
         // could lead out of the context, to a second symlink that points back in.
-        let above = folder.join(name).parent().and_then(|above| above.canonicalize().ok());
-        if above.zip(folder.canonicalize().ok()).is_some_and(|(above, folder)| above.starts_with(folder)) {
-            std::fs::remove_file(folder.join(name)).map_err(ApiError::internal)?;
+        let above = directory.join(name).parent().and_then(|above| above.canonicalize().ok());
+        if above.zip(directory.canonicalize().ok()).is_some_and(|(above, directory)| above.starts_with(directory)) {
+            std::fs::remove_file(directory.join(name)).map_err(ApiError::internal)?;
         }
     }
     Ok(recipe)

@@ -68,7 +68,7 @@ impl BuildDependencies {
         let (mut needs, mut scenes) = (Self::default(), BTreeMap::<usize, StageState>::new());
         for (place, base) in stages {
             recipe.check_platform(place, &options).map_err(parse_error)?;
-            let mut scene = match base {
+            let mut stage_state = match base {
                 Base::Scratch => StageState::new(&recipe, &options, None).map_err(parse_error)?,
                 Base::Image(name) => {
                     StageState::new(&recipe, &options, Some(needs.ensure_image(&supply, &name).await?)).map_err(parse_error)?
@@ -77,13 +77,13 @@ impl BuildDependencies {
                     scenes.get(&other).ok_or_else(|| ApiError::bad_request("a build stage cannot be based on a later stage"))?.next_stage()
                 }
             };
-            for instruction in scene.triggers().map_err(parse_error)?.iter().chain(&recipe.stages[place].instructions) {
-                let others = needs.record_step(&scene.evaluate(instruction).map_err(parse_error)?.step);
+            for instruction in stage_state.triggers().map_err(parse_error)?.iter().chain(&recipe.stages[place].instructions) {
+                let others = needs.record_step(&stage_state.evaluate(instruction).map_err(parse_error)?.step);
                 for name in others.iter().filter(|name| recipe.source_stage(name, place).is_none()) {
                     needs.ensure_image(&supply, name).await?;
                 }
             }
-            scenes.insert(place, scene);
+            scenes.insert(place, stage_state);
         }
         Ok(needs)
     }
@@ -164,9 +164,9 @@ mod tests {
         let text = "FROM scratch\nARG D=src\nCOPY ./$D/ /a/../*.txt /to/\nCOPY --from=other x /\nADD https://a.example/f /\n\
             RUN --mount=type=secret,target=/run/key --mount=source=lock,target=/l true";
         let plan = BuildPlan::new(&pb::BuildOrder { dockerfile: text.to_owned(), ..Default::default() }).unwrap();
-        let (mut scene, mut needs) = (StageState::new(&plan.recipe, &plan.options, None).unwrap(), BuildDependencies::default());
+        let (mut stage_state, mut needs) = (StageState::new(&plan.recipe, &plan.options, None).unwrap(), BuildDependencies::default());
         let others: Vec<String> =
-            plan.recipe.stages[0].instructions.iter().flat_map(|one| needs.record_step(&scene.evaluate(one).unwrap().step)).collect();
+            plan.recipe.stages[0].instructions.iter().flat_map(|one| needs.record_step(&stage_state.evaluate(one).unwrap().step)).collect();
         assert_eq!(Vec::from_iter(needs.paths), ["*.txt", "lock", "src"]);
         assert_eq!((Vec::from_iter(needs.secrets), others), (vec!["key".to_owned()], vec!["other".to_owned()]));
     }

@@ -140,8 +140,8 @@ async fn build_image(
     for id in &needs.secrets {
         built.secrets.extend(session.secret(id).await?.map(|secret| (id.clone(), secret)));
     }
-    let (folder, _kept) = progress.step("load build context", source.files(&needs, ignored)).await?;
-    let image = build::run(engine, built, &folder, progress).await?;
+    let (directory, _kept) = progress.step("load build context", source.files(&needs, ignored)).await?;
+    let image = build::run(engine, built, &directory, progress).await?;
     let names: String = order.built.names.iter().map(|name| format!(", naming to {name}")).collect();
     progress.step(&format!("writing image {}{names}", image.id), async { Ok(pb::Image { names: order.built.names, ..image }) }).await
 }

@@ -72,7 +72,7 @@ impl BuildOptions {
         match key.split_once(':').unwrap_or((key, "")) {
             ("build-arg", name) => drop(self.built.arguments.insert(name.to_owned(), value)),
             ("label", name) => drop(self.built.labels.insert(name.to_owned(), value)),
-            ("local-sessionid", folder) => drop(self.sessions.insert(folder.to_owned(), value)),
+            ("local-sessionid", directory) => drop(self.sessions.insert(directory.to_owned(), value)),
             ("filename", "") => self.file = value,
             ("context", "") => self.upload = Some(value),
             ("target", "") => self.built.target = value,

@@ -43,15 +43,15 @@ impl<'a> ContextSource<'a> {
 
     /// Returns the session that serves a client directory. A directory that several builds share is
     /// served by a separate session instead of the build's own.
-    async fn session_for(&self, folder: &str) -> Result<Session, ApiError> {
-        match self.order.sessions.get(folder) {
+    async fn session_for(&self, directory: &str) -> Result<Session, ApiError> {
+        match self.order.sessions.get(directory) {
             Some(id) => self.engine.state::<Sessions>().find(id).await,
             None => Ok(self.session.clone()),
         }
     }
 
-    async fn fetch(&self, folder: &'static str, paths: Vec<String>) -> Result<UnpackedUpload, ApiError> {
-        FileSelection { folder, paths, left_out: Vec::new() }.fetch(self.engine, &self.session_for(folder).await?).await
+    async fn fetch(&self, directory: &'static str, paths: Vec<String>) -> Result<UnpackedUpload, ApiError> {
+        FileSelection { directory, paths, left_out: Vec::new() }.fetch(self.engine, &self.session_for(directory).await?).await
     }
 
     /// Returns the Dockerfile and its Dockerfile-specific `.dockerignore`, if any.
@@ -87,6 +87,6 @@ impl<'a> ContextSource<'a> {
         if holder.key.is_empty() {
             return wanted.fetch(self.engine, &holder).await.map(kept);
         }
-        wanted.fetch_incremental(self.engine, &holder).await.map(|(folder, sent)| (folder, Box::new(sent) as Box<dyn Send>))
+        wanted.fetch_incremental(self.engine, &holder).await.map(|(directory, sent)| (directory, Box::new(sent) as Box<dyn Send>))
     }
 }

@@ -48,7 +48,7 @@ const TAR_BLOCK_BYTES: u64 = 512;
 /// The files to request from a client.
 pub(super) struct FileSelection {
     /// The client's name for the directory.
-    pub(super) folder: &'static str,
+    pub(super) directory: &'static str,
     /// The paths and patterns to include, along with the targets of any symlinks among them. Empty
     /// means all files.
     pub(super) paths: Vec<String>,
@@ -63,7 +63,7 @@ impl FileSelection {
             |line: &str| line.strip_prefix('!').map_or_else(|| normalize_path(line), |rest| format!("!{}", normalize_path(rest.trim())));
         let left_out = lines.map(pattern).filter(|pattern| ![".", "!."].contains(&pattern.as_str())).collect();
         let is_all = paths.iter().any(|path| path == "." || path.contains("**"));
-        Self { folder: "context", paths: paths.iter().filter(|_| !is_all).cloned().collect(), left_out }
+        Self { directory: "context", paths: paths.iter().filter(|_| !is_all).cloned().collect(), left_out }
     }
 
     /// Fetches all selected files for a single build.
@@ -85,7 +85,7 @@ impl FileSelection {
 
     fn metadata(&self) -> Result<MetadataMap, ApiError> {
         let mut metadata = MetadataMap::new();
-        metadata.insert("dir-name", self.folder.parse().map_err(ApiError::bad_request)?);
+        metadata.insert("dir-name", self.directory.parse().map_err(ApiError::bad_request)?);
         for (key, flag, texts) in
             [("followpaths", "followpaths-encoded", &self.paths), ("exclude-patterns", "exclude-patterns-encoded", &self.left_out)]
         {

@@ -27,7 +27,7 @@ async fn server(upstreams: Upstreams) -> DnsServer {
 async fn server_for(own: Vec<SocketAddr>, upstreams: Upstreams) -> DnsServer {
     let items = Arc::new(view());
     let client = move |networks: &[NetworkId]| ClientInfo { networks: networks.to_vec(), view: Arc::clone(&items), servers: own.clone() };
-    let lookup = move |asker| match asker {
+    let lookup = move |requester| match requester {
         UNKNOWN_CLIENT => None,
         INTERNAL_CLIENT => Some(client(&[VAULT])),
         _ => Some(client(&[FRONT, BACK])),
@@ -244,8 +244,8 @@ fn the_address_is_put_on_the_loopback_interface_for_the_host_only() {
             let items = Arc::new(view());
             for _ in 0..2 {
                 let items = Arc::clone(&items);
-                let lookup = move |asker| {
-                    (asker == RESOLVER).then(|| ClientInfo { networks: vec![FRONT], view: Arc::clone(&items), servers: Vec::new() })
+                let lookup = move |requester| {
+                    (requester == RESOLVER).then(|| ClientInfo { networks: vec![FRONT], view: Arc::clone(&items), servers: Vec::new() })
                 };
                 let server = DnsServer::serve(RESOLVER, 0, lookup, Upstreams::fixed(Vec::new())).await.unwrap();
                 let answer = ask_from(RESOLVER, server.address(), &query("web", RecordType::A, 1)).await;

@@ -215,8 +215,8 @@ fn more_addresses_than_a_message_can_have_are_cut_on_a_stream_too() {
     let huge = service(7, "huge", EndpointMode::Dnsrr, vec![part(FRONT, "huge", "10.200.16.0", 6000, None, &[])]);
     let mut items = view();
     items.insert(huge.key(), Arc::new(huge));
-    let asker = QueryContext { networks: &[FRONT], directory: &Directory::of(&items) };
-    let QueryAction::Reply(reply) = evaluate_query(&query("huge", RecordType::A, 7).to_vec().unwrap(), Some(asker)) else {
+    let requester = QueryContext { networks: &[FRONT], directory: &Directory::of(&items) };
+    let QueryAction::Reply(reply) = evaluate_query(&query("huge", RecordType::A, 7).to_vec().unwrap(), Some(requester)) else {
         panic!("no reply")
     };
     let read = Message::from_vec(&reply.encode_tcp()).unwrap();

@@ -86,13 +86,13 @@ fn no_container_sends_the_overlays_own_packets() {
     let server = forger.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 80)).unwrap());
     friend.within(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 4789)).unwrap().send_to(b"?", (underlay(1), 8080)).unwrap());
     server.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    let (_, asker) = server.recv_from(&mut [0; 8]).unwrap();
-    assert_eq!(asker, overlay.into());
+    let (_, requester) = server.recv_from(&mut [0; 8]).unwrap();
+    assert_eq!(requester, overlay.into());
     let network = lab.host(2).network.clone();
     lab.host(2).machine.run(async move { network.detach(TaskId::from_bits(12)).await.unwrap() });
     until("the friend's conntrack entry is deleted", || {
         !lab.host(2).machine.place.sh("cat /proc/net/nf_conntrack").contains("sport=4789 dport=8080")
     });
-    assert!(!receives_datagram(&victim, || drop(server.send_to(&packet, asker))), "a container sent the packet as a reply");
+    assert!(!receives_datagram(&victim, || drop(server.send_to(&packet, requester))), "a container sent the packet as a reply");
     lab.close();
 }

@@ -38,8 +38,8 @@ impl KernelPair {
     /// Loads the first table and then moves to each following one with a batch.
     fn follow(&self, wishes: impl IntoIterator<Item = RuleInputs>) {
         let mut draft = RulesetDraft::default();
-        for (number, basis) in wishes.into_iter().enumerate() {
-            match draft.update(basis) {
+        for (number, inputs) in wishes.into_iter().enumerate() {
+            match draft.update(inputs) {
                 RulesetChange::Whole if number == 0 => load(&self.changed, draft.rules().document()),
                 RulesetChange::Whole => panic!("input {number} needs a full rewrite"),
                 RulesetChange::Steps(steps) => {
@@ -125,7 +125,7 @@ fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<RuleInputs>>) {
 
 #[test]
 fn any_inputs() {
-    check_all(12, proptest::collection::vec(strategies::basis(), 6));
+    check_all(12, proptest::collection::vec(strategies::inputs(), 6));
 }
 
 #[test]
@@ -172,8 +172,8 @@ fn any_ranges_side_by_side() {
         let part = move |last, prefix| Subnet::containing(Ipv4Addr::new(10, 1, third, last), prefix).unwrap();
         proptest::sample::select(vec![vec![], vec![part(0, 24)], vec![part(0, 25)], vec![part(128, 25)], vec![part(0, 25), part(128, 25)]])
     };
-    let basis = [0, 1, 2, 3].map(quarter).prop_map(|parts| networks(&parts.concat()));
-    check_all(6, proptest::collection::vec(basis, 10));
+    let inputs = [0, 1, 2, 3].map(quarter).prop_map(|parts| networks(&parts.concat()));
+    check_all(6, proptest::collection::vec(inputs, 10));
 }
 
 #[test]

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use super::*;
 use crate::rules::tests::{model, strategies};
 
-fn written(basis: &RuleInputs) -> RulesetDraft {
+fn written(inputs: &RuleInputs) -> RulesetDraft {
     let mut draft = RulesetDraft::default();
-    assert_eq!(draft.update(basis.clone()), RulesetChange::Whole);
+    assert_eq!(draft.update(inputs.clone()), RulesetChange::Whole);
     draft.mark_written();
     draft
 }
@@ -25,7 +25,7 @@ fn check(old: &RuleInputs, new: &RuleInputs) -> Result<(), TestCaseError> {
 
 proptest! {
     #[test]
-    fn any_update_matches_the_whole_table(old in strategies::basis(), new in strategies::basis()) {
+    fn any_update_matches_the_whole_table(old in strategies::inputs(), new in strategies::inputs()) {
         check(&old, &new)?;
     }
 
@@ -72,14 +72,14 @@ fn many() -> RuleInputs {
 }
 
 /// Changes one endpoint of a service, and its VIP if `vip` is set.
-fn with_another_endpoint(basis: &RuleInputs, number: u8, vip: Option<Ipv4Addr>) -> RuleInputs {
-    let mut view = ViewItems::clone(&basis.view);
+fn with_another_endpoint(inputs: &RuleInputs, number: u8, vip: Option<Ipv4Addr>) -> RuleInputs {
+    let mut view = ViewItems::clone(&inputs.view);
     let key = cluster_types::ViewKey::Service(ServiceId::from_bits(u128::from(number)));
     let mut changed = service(&view[&key]).unwrap().clone();
     changed.networks[0].endpoints[0].address = Ipv4Addr::new(10, 196, 200, 1);
     changed.networks[0].vip = vip.or(changed.networks[0].vip);
     view.insert(key, Arc::new(ViewItem::Service(changed)));
-    RuleInputs { view: Arc::new(view), ..basis.clone() }
+    RuleInputs { view: Arc::new(view), ..inputs.clone() }
 }
 
 #[test]

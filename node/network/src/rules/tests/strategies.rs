@@ -84,7 +84,7 @@ fn with(mut view: ViewItems, services: Vec<ServiceView>) -> Arc<ViewItems> {
 }
 
 /// Generates the inputs of a host's table.
-pub(in crate::rules) fn basis() -> impl Strategy<Value = RuleInputs> {
+pub(in crate::rules) fn inputs() -> impl Strategy<Value = RuleInputs> {
     let at = proptest::option::of(Just(Ipv4Addr::LOCALHOST));
     let forward = (protocol(), 8003_u16..8006, at, address()).prop_map(|(protocol, published, at, address)| PortForward {
         protocol,
@@ -109,7 +109,7 @@ pub(in crate::rules) fn basis() -> impl Strategy<Value = RuleInputs> {
 
 /// Generates two inputs that differ only in services and containers.
 pub(in crate::rules) fn similar_inputs() -> impl Strategy<Value = (RuleInputs, RuleInputs)> {
-    (basis(), vec(service(0), 0..2), any::<[bool; 4]>(), attached()).prop_map(|(old, first, kept, attached)| {
+    (inputs(), vec(service(0), 0..2), any::<[bool; 4]>(), attached()).prop_map(|(old, first, kept, attached)| {
         let mut view = ViewItems::clone(&old.view);
         let mut keep = kept.into_iter();
         view.retain(|_, item| !matches!(**item, ViewItem::Service(_)) || keep.next().unwrap_or(true));
@@ -120,7 +120,7 @@ pub(in crate::rules) fn similar_inputs() -> impl Strategy<Value = (RuleInputs, R
 
 /// Generates a table.
 pub(super) fn rules() -> impl Strategy<Value = Ruleset> {
-    basis().prop_map(|basis| desired(&basis.as_borrowed()))
+    inputs().prop_map(|inputs| desired(&inputs.as_borrowed()))
 }
 
 /// Returns the view of a host without services.

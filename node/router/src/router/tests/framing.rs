@@ -133,19 +133,19 @@ async fn only_a_trusted_load_balancer_sets_the_client_address() {
 async fn bytes_flow_freely_only_after_a_replica_has_agreed() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("").await;
-    let wish = |protocol| format!("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: {protocol}\n\n");
-    let mut client = bed.client(&(wish("echo") + GET)).await;
+    let desired = |protocol| format!("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: {protocol}\n\n");
+    let mut client = bed.client(&(desired("echo") + GET)).await;
     let mut replica = RawConnection::accept(&listener).await;
     assert_eq!(header(&replica.receive().await, "upgrade"), Some("echo"));
     replica.respond("200 OK", "no").await;
     assert!(client.receive().await.ends_with("no") && client.message().await.is_none() && replica.is_silent().await);
 
-    let mut client = bed.client(&wish("h2c")).await;
+    let mut client = bed.client(&desired("h2c")).await;
     assert_eq!(header(&replica.receive().await, "upgrade"), None);
     replica.send("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: h2c\n\n").await;
     assert_eq!(status(&client.receive().await), 502);
 
-    let mut client = bed.client(&(wish("echo") + "early\n")).await;
+    let mut client = bed.client(&(desired("echo") + "early\n")).await;
     let mut replica = RawConnection::accept(&listener).await;
     replica.receive().await;
     assert!(replica.is_silent().await);

@@ -15,15 +15,15 @@ use crate::shim::root;
 
 /// Mounts the subtree at `at`. Writes go to a separate upper directory, which is removed with the
 /// container.
-pub(super) fn mount(folder: &ContainerDir, tree: &LayerSubtree, place: usize, at: &Path) -> io::Result<()> {
-    let (keeps, whole) = (folder.own_volumes().join(place.to_string()), folder.staging().join("trees").join(place.to_string()));
+pub(super) fn mount(directory: &ContainerDir, tree: &LayerSubtree, place: usize, at: &Path) -> io::Result<()> {
+    let (keeps, whole) = (directory.own_volumes().join(place.to_string()), directory.staging().join("trees").join(place.to_string()));
     let (upper, work) = (keeps.join("upper"), keeps.join("work"));
     for dir in [&upper, &work, &whole] {
         private_dir(dir)?;
     }
     rustix::fs::chmod(&upper, Mode::from_raw_mode(0o755))?;
     let upper = Upper { dir: upper, work, is_volatile: true };
-    Overlay { lower: root::lower_dirs(folder, &tree.layers)?, upper: Some(upper) }.mount_at(&whole)?;
+    Overlay { lower: root::lower_dirs(directory, &tree.layers)?, upper: Some(upper) }.mount_at(&whole)?;
     let files = rustix::fs::open(&whole, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let path = if tree.source.trim_matches('/').is_empty() { "." } else { tree.source.trim_matches('/') };
     let source = root::open_in(files.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC)?;

@@ -38,11 +38,11 @@ impl Manager {
 
     /// Plans and proposes a queued deployment.
     pub(in crate::leader) fn deploy(&mut self, origin: Origin, request: &Request, context: &mut Context) {
-        let Operation::Deploy(wish) = &request.wish else { return };
-        match changes(&self.state.view(), wish, request.key) {
+        let Operation::Deploy(desired) = &request.desired else { return };
+        match changes(&self.state.view(), desired, request.key) {
             Err(reason) => send_reply(origin, Reply::Refused(reason), context),
             Ok(changes) => {
-                context.watch.deploys(request.key, wish);
+                context.watch.deploys(request.key, desired);
                 let index = self.submit(origin, request.key, changes, context);
                 self.note_deploy(index);
             }
@@ -56,14 +56,14 @@ impl Manager {
     }
 }
 
-fn changes(view: &View, wish: &StackWish, key: RequestId) -> Result<Vec<Change>, String> {
+fn changes(view: &View, desired: &StackWish, key: RequestId) -> Result<Vec<Change>, String> {
     if view.request(key).is_some() {
         return Ok(Vec::new());
     }
     let service = |service: &StackService| Ok(StackService { spec: versioned_file::resolved(view, &service.spec)?, ..service.clone() });
-    let services = wish.services.iter().map(service).collect::<Result<_, String>>()?;
-    let mut wish = StackWish { services, ..wish.clone() };
-    wish.name_volumes(view);
-    let plan = stack::plan(view, &wish, &super::author(), key.bits());
+    let services = desired.services.iter().map(service).collect::<Result<_, String>>()?;
+    let mut desired = StackWish { services, ..desired.clone() };
+    desired.name_volumes(view);
+    let plan = stack::plan(view, &desired, &super::author(), key.bits());
     plan.map(|plan| plan.changes).map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))
 }
