@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_is_kept_found_used_and_removed() {
+    fn a_context_can_be_created_read_selected_and_removed() {
         let (_home, contexts) = store();
         assert_eq!((contexts.names().unwrap(), contexts.current().unwrap()), (vec!["default".to_owned()], None));
         contexts.create("prod", &context()).unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_may_read_or_change_is_refused() {
+    fn context_files_accessible_to_other_users_are_rejected() {
         let (_home, contexts) = store();
         contexts.create("prod", &context()).unwrap();
         contexts.set_current("prod").unwrap();

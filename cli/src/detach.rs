@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_written_as_docker_has_them() {
+    fn detach_keys_use_docker_syntax() {
         let keys = |text: &str| text.parse::<DetachKeys>().map(|keys| keys.0);
         assert_eq!(keys("ctrl-p,ctrl-q"), Ok(vec![16, 17]));
         assert_eq!(keys("ctrl-],a,ctrl-@"), Ok(vec![29, b'a', 0]));
@@ -71,7 +71,7 @@ mod tests {
         /// However the input is chunked, the first occurrence of the sequence ends it, and
         /// everything before that is forwarded.
         #[test]
-        fn the_keys_are_found_wherever_they_are(typed in "[ab]{0,12}", keys in "[ab]{1,3}", cut in 1_usize..5) {
+        fn the_detach_sequence_is_detected_at_any_offset_and_across_chunks(typed in "[ab]{0,12}", keys in "[ab]{1,3}", cut in 1_usize..5) {
             let (mut watch, mut passed, mut found) = (DetachScanner::new(DetachKeys(keys.clone().into_bytes())), Vec::new(), false);
             for piece in typed.as_bytes().chunks(cut) {
                 let (more, all) = watch.feed(piece);

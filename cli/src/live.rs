@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_gets_what_it_has_room_for() {
+    fn output_is_truncated_to_the_terminal_size() {
         let warnings = ["w1 is not connected".to_owned()];
         assert_eq!(fit_to_terminal("NAME\nweb\napi\n", &warnings, 80, 5), ["NAME", "web", "api", "warning: w1 is not connected"]);
         assert_eq!(fit_to_terminal("NAME\nweb\napi\n", &[], 3, 3), ["NAM", "… 2"], "web and api do not fit");

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flag_counts_before_the_environment_and_a_host_before_a_context() {
+    fn flags_override_the_environment_and_the_host_variable_overrides_the_context() {
         let environment = |set: &'static [(&str, &str)]| {
             move |name: &str| set.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };

@@ -105,7 +105,7 @@ mod tests {
 
     /// Requires root and `nft`. Fails if any connection fails.
     #[test]
-    fn a_small_host_is_measured() {
+    fn the_data_path_benchmark_runs_on_a_small_configuration() {
         let figures = measure(BenchConfig { services: 20, endpoints: 3, connections: 16 }).unwrap();
         let changes = usize::from(CHANGES_PER_KIND);
         assert_eq!((figures.endpoint.len(), figures.port.len()), (changes, changes));

@@ -73,14 +73,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn percentiles_are_of_the_sorted_times() {
+    fn percentiles_are_computed_from_sorted_durations() {
         let mut times: Vec<Duration> = (1..=100).rev().map(Duration::from_millis).collect();
         assert_eq!(percentiles(&mut times), (51.0, 100.0));
         assert_eq!(percentiles(&mut []), (0.0, 0.0));
     }
 
     #[test]
-    fn work_costs_cpu_time() {
+    fn the_meter_measures_cpu_time_and_elapsed_time() {
         let meter = Meter::start();
         let mut sum = 0_u64;
         while meter.read().cpu_seconds < 0.02 {

@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_colon_makes_a_container_unless_it_is_in_a_path() {
+    fn a_colon_marks_a_container_reference_except_in_an_explicit_local_path() {
         let there = |reference: &str, path: &str| Ok(CopyLocation::Container { reference: reference.to_owned(), path: path.to_owned() });
         assert_eq!(parse_location("web:/etc/hosts"), there("web", "/etc/hosts"));
         assert_eq!(parse_location("web.2:logs/."), there("web.2", "logs/."));

@@ -149,7 +149,7 @@ mod tests {
 
     /// The defaults in the help text must match the daemon's.
     #[test]
-    fn the_defaults_in_the_help_are_those_of_the_pool() {
+    fn the_defaults_in_the_help_match_the_default_network_pool() {
         let mut command = crate::arguments::Arguments::command();
         let help = command.find_subcommand_mut("init").map(|init| init.render_help().to_string()).unwrap_or_default();
         let NetworkPool { pool, network_prefix, data_port } = NetworkPool::for_new_cluster();

@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn registries_have_many_names() {
+    fn registry_addresses_are_normalized_to_a_host() {
         for (text, expected) in [
             ("docker.io", "docker.io"),
             ("https://index.docker.io/v1/", "docker.io"),

@@ -86,7 +86,7 @@ mod tests {
     use super::parse_ports;
 
     #[test]
-    fn a_port_is_the_same_here_unless_another_is_named() {
+    fn the_local_port_defaults_to_the_remote_port() {
         assert_eq!((parse_ports("80"), parse_ports("8080:80"), parse_ports("0:80")), (Ok((80, 80)), Ok((8080, 80)), Ok((0, 80))));
         for wrong in ["", "x", "80:", ":80", "80:0", "0", "70000", "1:2:3"] {
             assert!(parse_ports(wrong).is_err(), "{wrong}");

@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checklist_says_what_is_kept_lost_and_given_up() {
+    fn the_recovery_summary_lists_kept_state_lost_changes_and_demoted_managers() {
         let given_up = |hostname: &str, answers| pb::GivenUpManager { hostname: hostname.into(), address: "10.0.0.2:4740".into(), answers };
         let plan = pb::RecoverResponse {
             cluster_name: "lab".into(),

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ages_are_in_dockers_words() {
+    fn ages_are_formatted_like_docker() {
         for (seconds, expected) in [
             (0, "Less than a second"),
             (1, "1 second"),

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_warns_where_one_more_loss_counts_and_of_even_numbers() {
+    fn warns_about_even_manager_counts_and_a_quorum_that_is_at_risk_or_lost() {
         let says = |total, present| warning(total, present).unwrap_or_default();
         for (total, present) in [(1, 1), (3, 3), (5, 5), (5, 4)] {
             assert_eq!(warning(total, present), None, "{total} {present}");

@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_plain_field_is_refused_with_what_is_there() {
+    fn unknown_fields_and_unsupported_template_syntax_are_rejected() {
         assert_eq!(print("{{.Nmae}}").unwrap_err(), "unknown field .Nmae; use one of: Name, Replicas, Spec");
         for wrong in ["{{range .Spec}}{{end}}", "{{len .Name}}", "{{.Name", "{{}}", "wide"] {
             assert!(parse_format(wrong).is_err(), "{wrong}");

@@ -235,7 +235,7 @@ fn networks_are_listed() {
 }
 
 #[test]
-fn inspect_of_a_network_has_dockers_keys_and_who_uses_it() {
+fn network_inspect_has_docker_keys_and_lists_its_services_and_peers() {
     insta::assert_snapshot!(OutputFormat::Table.print(&[network("back").inspect(&nodes())]), @r#"
     [
       {
@@ -292,7 +292,7 @@ fn inspect_of_a_network_has_dockers_keys_and_who_uses_it() {
 }
 
 #[test]
-fn a_task_shows_the_ports_of_its_host_and_its_addresses() {
+fn a_task_shows_its_host_mode_ports_and_its_addresses() {
     let mut view = task(1, 1, TaskState::Running, None);
     let port = |published, mode| PublishedPort { target: 80, published, protocol: Protocol::Tcp, mode, address: None };
     view.ports = vec![port(8080, PublishMode::Ingress), port(8081, PublishMode::Host)];
@@ -303,7 +303,7 @@ fn a_task_shows_the_ports_of_its_host_and_its_addresses() {
 }
 
 #[test]
-fn what_a_service_and_a_node_did_not_get_is_shown() {
+fn inspect_shows_network_errors_and_conflicts_of_services_and_nodes() {
     let mut view = service("web", ServiceMode::Global, 2);
     let spec = Arc::make_mut(&mut view.service.spec);
     spec.endpoint.affinity = EndpointAffinity::ClientIp;
@@ -338,7 +338,7 @@ fn tasks_are_listed_with_their_history() {
 }
 
 #[test]
-fn a_list_fits_its_terminal_where_a_long_error_gives_way() {
+fn long_errors_are_truncated_to_fit_the_table_to_the_terminal() {
     let mut tasks = tasks();
     let width = |text: &str| text.lines().map(|line| line.chars().count()).max().unwrap_or_default();
     assert!(width(&flags(OutputFormat::Table, false).text(&tasks, None)) > 120);
@@ -350,7 +350,7 @@ fn a_list_fits_its_terminal_where_a_long_error_gives_way() {
 }
 
 #[test]
-fn nodes_are_described_for_people() {
+fn a_node_is_pretty_printed() {
     let view = node(2, "n2", true, NodeState::Ready);
     insta::assert_snapshot!(super::pretty::node(&view, NOW), @"
     name         n2
@@ -387,7 +387,7 @@ fn images_are_listed_by_name() {
 
 /// A cluster image and its local copy share one row, however the copy got to this host.
 #[test]
-fn images_of_the_cluster_are_listed_with_those_of_this_host() {
+fn cluster_images_and_local_images_are_merged_into_one_list() {
     let digest = |digit: &str| format!("sha256:{}", digit.repeat(64));
     let image = |names: &[&str], digit| pb::Image {
         id: digest("9"),
@@ -418,7 +418,7 @@ fn images_of_the_cluster_are_listed_with_those_of_this_host() {
 }
 
 #[test]
-fn inspect_has_the_shape_that_docker_users_know() {
+fn node_inspect_matches_the_docker_format() {
     insta::assert_snapshot!(OutputFormat::Table.print(&[nodes()[0].inspect()]), @r#"
     [
       {
@@ -481,7 +481,7 @@ fn inspect_of_a_task_has_dockers_keys() {
 }
 
 #[test]
-fn errors_say_what_why_and_what_next() {
+fn errors_show_the_message_causes_and_fixes() {
     let fields = vec![FieldError::new("name", "`Web` is not a DNS label"), FieldError::new("ports[0]", "ingress is not there yet")];
     let all = [
         ApiError::invalid(fields).into(),
@@ -516,7 +516,7 @@ fn errors_say_what_why_and_what_next() {
 }
 
 #[test]
-fn init_says_what_comes_next() {
+fn the_init_summary_shows_the_next_steps() {
     let made = pb::InitResponse {
         cluster_name: "amber-fox".into(),
         node_id: "x".into(),
@@ -537,7 +537,7 @@ fn init_says_what_comes_next() {
 }
 
 #[test]
-fn status_is_for_the_host_and_its_cluster() {
+fn status_shows_the_host_and_its_cluster() {
     let alone = pb::StatusResponse { hostname: "n1".into(), version: "0.1.0".into(), runtime: "embedded".into(), ..Default::default() };
     insta::assert_snapshot!(status::status_text(&alone, None, NOW), @"
     daemon       0.1.0, runtime embedded

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_login_shell_is_given_is_one_word_on_one_line() {
+    fn the_bootstrap_command_has_one_quoted_argument_on_one_line() {
         let shell = bootstrap_command();
         assert_eq!((shell.matches('\'').count(), shell.lines().count()), (2, 1), "{shell}");
     }

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_have_comments_and_flags_win() {
+    fn env_files_allow_comments_and_flags_override_them() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("env");
         std::fs::write(&path, "# comment\n\nA=1\n  B=two words\nA=3\nNOT_SET_ANYWHERE_4711\n").unwrap();

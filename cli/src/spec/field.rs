@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_are_called_by_their_flags() {
+    fn spec_field_paths_map_to_flag_names() {
         for (field, said) in [
             ("spec.task.limits.nano_cpus", "--limit-cpu"),
             ("spec.task.reservation.memory", "--reserve-memory"),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flags_are_there() {
+    fn every_mapped_flag_exists() {
         let mut root = crate::arguments::Arguments::command();
         root.build();
         let of = |noun: &str| root.find_subcommand(noun).and_then(|noun| noun.find_subcommand("create")).unwrap();

@@ -67,7 +67,7 @@ const EVERY_FLAG: &str = "--name=web|--replicas=3|--replicas-max-per-node=2|-p|m
     --on-node-lost|replace=5m|--endpoint-mode|dnsrr|--endpoint-affinity|client-ip|shop/web:1|echo|-n|--name|x";
 
 #[test]
-fn every_flag_has_its_field() {
+fn every_flag_sets_its_spec_field() {
     let spec = create(&EVERY_FLAG.split('|').collect::<Vec<_>>()).unwrap();
     let container = serde_json::to_string(&spec.task.container).unwrap();
     insta::assert_snapshot!(container, @r#"{"image":"shop/web:1","command":["sh","-c"],"args":["echo","-n","--name","x"],"env":["A=1"],"dir":"/srv","user":"1000:1000","groups":["adm"],"hostname":"h","labels":{"c":"d"},"mounts":[{"kind":{"bind":{"source":"/a"}},"target":"/b","read_only":true}],"hosts":["db:10.0.0.9"],"dns":["10.0.0.2"],"init":false,"read_only":true,"no_new_privileges":true,"cap_add":["NET_ADMIN"],"cap_drop":["CHOWN"],"ulimits":[{"name":"nofile","soft":10,"hard":20}],"sysctls":{"net.core.somaxconn":"9"},"stop_signal":"SIGINT","stop_grace":{"secs":90,"nanos":0},"health":{"test":{"cmd-shell":"curl -f localhost"},"interval":{"secs":10,"nanos":0},"timeout":{"secs":2,"nanos":0},"retries":5,"start_period":{"secs":60,"nanos":0},"start_interval":{"secs":1,"nanos":0}},"readiness":{"test":{"cmd-shell":"test -f /ready"},"interval":{"secs":3,"nanos":0},"timeout":{"secs":1,"nanos":0},"retries":2,"start_period":null,"start_interval":null}}"#);
@@ -77,7 +77,7 @@ fn every_flag_has_its_field() {
 }
 
 #[test]
-fn defaults_are_dockers() {
+fn defaults_match_docker() {
     let spec = create(&["localhost:5000/shop/Web_1:2"]).unwrap();
     assert_eq!((spec.name.as_str(), spec.mode), ("web1-x7k2", ServiceMode::Replicated { replicas: 1 }));
     assert!(spec.task.container.init && !spec.task.container.read_only);
@@ -90,7 +90,7 @@ fn defaults_are_dockers() {
 }
 
 #[test]
-fn what_is_not_there_yet_is_refused_by_name() {
+fn unsupported_options_are_rejected_by_name() {
     for line in [&["--gpus", "all", "a"][..], &["--network", "name=back,driver-opt=a=b", "a"], &["--mount", "volume-subpath=a,dst=/v", "a"]]
     {
         let error = create(line).unwrap_err();
@@ -100,7 +100,7 @@ fn what_is_not_there_yet_is_refused_by_name() {
 }
 
 #[test]
-fn what_a_container_has_of_its_host_is_given_changed_and_taken_away() {
+fn host_access_and_logging_options_can_be_set_changed_and_removed() {
     let line = "--privileged --pid=host --ipc host --security-opt seccomp=unconfined --security-opt label=disable --device /dev/snd \
                 --device=/dev/sda:/dev/disk:r --device=v.com/gpu=0 --device-cgroup-rule a --log-driver=syslog --log-opt tag=x --dns-search=a.b a";
     let made = create(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
@@ -119,7 +119,7 @@ fn what_a_container_has_of_its_host_is_given_changed_and_taken_away() {
 }
 
 #[test]
-fn the_number_of_a_job_is_how_many_complete_and_unless_said_how_many_run_at_once() {
+fn job_replicas_set_total_completions_and_the_default_concurrency() {
     let mode = |line: &[&str]| create(line).map(|spec| spec.mode);
     let job = |max_concurrent, total| Ok(ServiceMode::ReplicatedJob { max_concurrent, total });
     assert_eq!(mode(&["--mode=replicated-job", "a"]), job(1, 1));
@@ -132,7 +132,7 @@ fn the_number_of_a_job_is_how_many_complete_and_unless_said_how_many_run_at_once
 }
 
 #[test]
-fn a_schedule_has_a_time_zone_and_is_for_jobs() {
+fn a_schedule_has_a_time_zone_and_requires_a_job_mode() {
     let made = create(&["--name=j", "--mode=global-job", "--schedule", "0 3 * * *", "--overlap=replace", "a"]).unwrap();
     let schedule = made.schedule.clone().unwrap();
     assert_eq!((schedule.cron.as_str(), schedule.time_zone.as_str(), schedule.overlap), ("0 3 * * *", "UTC", OverlapPolicy::Replace));
@@ -144,7 +144,7 @@ fn a_schedule_has_a_time_zone_and_is_for_jobs() {
 }
 
 #[test]
-fn checks_are_set_kept_and_taken_away() {
+fn health_and_readiness_checks_can_be_set_updated_and_removed() {
     let with = update(&old(), &["--health-cmd", "true", "--health-retries=4"]).unwrap();
     let health = &with.task.container.health;
     assert_eq!((&health.test, health.retries), (&HealthTest::CmdShell("true".into()), Some(4)));
@@ -161,7 +161,7 @@ fn checks_are_set_kept_and_taken_away() {
 }
 
 #[test]
-fn placement_is_added_to_and_taken_from() {
+fn placement_options_can_be_added_and_removed() {
     let made = create(&[
         "--name=web",
         "--placement-pref=spread=node.labels.zone",
@@ -206,7 +206,7 @@ fn placement_is_added_to_and_taken_from() {
 }
 
 #[test]
-fn an_update_has_no_canaries_unless_it_asks() {
+fn an_update_has_no_canaries_unless_requested() {
     let with = update(&old(), &["--canary=2", "--image=a:2"]).unwrap();
     assert_eq!((with.update.canary, with.rollback.canary), (2, 0));
     assert_eq!(update(&with, &["--image=a:3"]).unwrap().update.canary, 0);
@@ -219,7 +219,7 @@ fn an_update_has_no_canaries_unless_it_asks() {
 }
 
 #[test]
-fn mounts_are_bound_in_memory_or_volumes() {
+fn tmpfs_and_volume_mounts_are_parsed_and_invalid_mounts_are_rejected() {
     let tmpfs = mount::mount("type=tmpfs,target=/t,tmpfs-size=64m,tmpfs-mode=1770").unwrap();
     assert_eq!(tmpfs.kind, MountKind::Tmpfs { size: Some(64 << 20), mode: Some(0o1770) });
     let given = r#"source=data-{{.Task.Slot}},target=/data,volume-nocopy,volume-label=a=b,volume-opt=type=nfs,"volume-opt=o=addr=nas,rw""#;
@@ -245,7 +245,7 @@ fn attached(network: NetworkId, aliases: &[&str]) -> NetworkAttachment {
 }
 
 #[test]
-fn networks_have_two_forms_and_those_of_others_stand_alone() {
+fn networks_have_short_and_long_syntax_and_special_modes_are_exclusive() {
     let made = |line: &[&str]| create(&[line, &["a"]].concat()).map(|spec| (spec.task.network, spec.task.networks));
     assert_eq!(made(&[]), Ok((NetworkMode::Default, vec![])));
     assert_eq!(made(&["--network=default"]), Ok((NetworkMode::Default, vec![attached(DEFAULT_NETWORK, &[])])));
@@ -273,7 +273,7 @@ fn networks_have_two_forms_and_those_of_others_stand_alone() {
 }
 
 #[test]
-fn an_update_adds_and_takes_networks() {
+fn an_update_adds_and_removes_networks() {
     let plain = create(&["a"]).unwrap();
     let of = |spec: &ServiceSpec, line: &[&str]| update(spec, line).map(|spec| (spec.task.network, spec.task.networks));
     // Adding a network keeps the existing ones, including the default network.
@@ -294,7 +294,7 @@ fn an_update_adds_and_takes_networks() {
 }
 
 #[test]
-fn names_without_one_address_have_no_port_on_every_node() {
+fn dnsrr_endpoint_mode_rejects_ingress_ports() {
     let made = create(&["--endpoint-affinity=client-ip", "-p=8080:80", "a"]).unwrap();
     assert_eq!((made.endpoint.mode, made.endpoint.affinity), (EndpointMode::Vip, EndpointAffinity::ClientIp));
     assert!(create(&["--endpoint-mode=dnsrr", "-p=8080:80", "a"]).unwrap_err().contains("in ingress mode"));
@@ -322,7 +322,7 @@ fn old() -> ServiceSpec {
 }
 
 #[test]
-fn an_update_changes_what_it_names_and_nothing_else() {
+fn an_update_changes_only_the_specified_fields() {
     let same = update(&old(), &[]).unwrap();
     assert_eq!(same, old());
     let new = update(
@@ -363,7 +363,7 @@ fn an_update_changes_what_it_names_and_nothing_else() {
 }
 
 #[test]
-fn what_is_not_there_cannot_be_taken_away() {
+fn removing_a_missing_entry_fails_and_lists_the_current_values() {
     for (flag, missing, has) in [
         ("--publish-rm", "81", "*:8080->80/tcp"),
         ("--publish-rm", "8081:80", "*:8080->80/tcp"),
@@ -397,7 +397,7 @@ fn what_is_not_there_cannot_be_taken_away() {
 }
 
 #[test]
-fn a_text_is_taken_back_by_an_empty_one_and_a_global_service_has_no_number() {
+fn an_empty_value_clears_a_field_and_a_global_service_rejects_replicas() {
     let with = update(&old(), &["--entrypoint=sh", "--user=me", "--restart-delay=10m"]).unwrap();
     assert_eq!(
         (with.task.container.command.as_deref(), with.task.restart.max_delay),

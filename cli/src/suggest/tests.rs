@@ -81,7 +81,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
 ];
 
 #[test]
-fn a_proposed_line_has_all_that_was_typed_and_is_taken_by_the_parser() {
+fn a_suggested_command_keeps_the_typed_arguments_and_parses() {
     for (typed, meant) in SUGGESTIONS {
         let (what, proposed) = error_and_suggestion(typed);
         assert_eq!(proposed.as_deref(), Some(format!("cluster {meant}").as_str()), "{typed}: {what}");
@@ -91,7 +91,7 @@ fn a_proposed_line_has_all_that_was_typed_and_is_taken_by_the_parser() {
 }
 
 #[test]
-fn what_docker_has_and_cluster_has_not_is_said_in_a_sentence() {
+fn unsupported_docker_commands_get_an_explanation_and_no_suggestion() {
     for (typed, why) in UNSUPPORTED {
         let (what, proposed) = error_and_suggestion(typed);
         assert!(what.contains(why), "{typed}: {what}");

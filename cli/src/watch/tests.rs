@@ -57,7 +57,7 @@ fn the_report_of_the_managers_decides_the_outcome() {
 }
 
 #[test]
-fn replicas_that_ran_and_crashed_once_get_another_chance() {
+fn a_single_crash_of_every_replica_does_not_fail_the_wait() {
     let all = |state| [1, 2, 3].map(|slot| task(u128::from(slot), slot, state, None));
     let mut follow = Watcher::new(3, None);
     follow.observe(0, &all(TaskState::Running));
@@ -66,7 +66,7 @@ fn replicas_that_ran_and_crashed_once_get_another_chance() {
 
 /// A change may fix a service that was already failing.
 #[test]
-fn failures_of_the_spec_before_do_not_count() {
+fn failures_of_the_previous_spec_do_not_count() {
     let older = |id| task(id, 1, TaskState::Rejected, None);
     let floor = Version(older(1).task.spec_version.0 + 1);
     let mut follow = Watcher::new(1, Some(floor));
@@ -77,7 +77,7 @@ fn failures_of_the_spec_before_do_not_count() {
 }
 
 #[test]
-fn a_service_that_starts_has_a_line_for_each_change() {
+fn a_starting_service_prints_a_line_for_each_change() {
     let mut follow = Watcher::new(2, None);
     follow.observe(0, &[]);
     follow.observe(0, &[task(1, 1, TaskState::Assigned, None), task(2, 2, TaskState::Pending, None)]);
@@ -99,7 +99,7 @@ fn a_service_that_starts_has_a_line_for_each_change() {
 }
 
 #[test]
-fn a_surplus_task_is_not_the_goal() {
+fn the_wait_continues_until_surplus_tasks_stop() {
     let mut follow = Watcher::new(1, None);
     let both = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)];
     assert_eq!(follow.observe(0, &both).verdict, WaitOutcome::InProgress);
@@ -113,7 +113,7 @@ fn a_surplus_task_is_not_the_goal() {
 }
 
 #[test]
-fn what_was_not_got_is_warned_of_once_and_not_waited_for() {
+fn a_port_conflict_warns_once_and_does_not_block_the_wait() {
     let mut follow = Watcher::new(1, None);
     let running = [task(1, 1, TaskState::Running, None)];
     let mut view = service("web", ServiceMode::Replicated { replicas: 1 }, 1);
@@ -137,7 +137,7 @@ fn tasks_of_the_old_spec_do_not_count() {
 }
 
 #[test]
-fn tasks_that_fail_again_and_again_end_it() {
+fn repeated_task_failures_fail_the_wait() {
     let mut follow = Watcher::new(1, None);
     let mut tasks = Vec::new();
     for number in 1..=3 {
@@ -165,7 +165,7 @@ fn tasks_that_fail_again_and_again_end_it() {
 }
 
 #[test]
-fn a_missing_image_ends_it_before_a_task_ever_ran() {
+fn a_missing_image_fails_the_wait_before_any_task_runs() {
     let mut follow = Watcher::new(3, None);
     let why = Some("image shop/web:1.9: the registry has no such tag");
     let tasks = [1, 2, 3].map(|number| task(number, u64::try_from(number).unwrap(), TaskState::Rejected, why));
@@ -173,7 +173,7 @@ fn a_missing_image_ends_it_before_a_task_ever_ran() {
 }
 
 #[test]
-fn a_task_that_is_never_restarted_ends_it_at_once() {
+fn a_rejected_task_that_is_never_restarted_fails_the_wait_immediately() {
     let mut follow = Watcher::new(1, None);
     let mut once = service("web", ServiceMode::Replicated { replicas: 1 }, 0);
     let spec = std::sync::Arc::make_mut(&mut once.service.spec);
@@ -184,7 +184,7 @@ fn a_task_that_is_never_restarted_ends_it_at_once() {
 }
 
 #[test]
-fn tasks_that_no_node_takes_end_it_after_a_while() {
+fn unschedulable_tasks_fail_the_wait_after_a_grace_period() {
     let mut follow = Watcher::new(2, None);
     let why = Some("n1: 800 MiB short\nn2: drained");
     let tasks = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Pending, why)];
@@ -203,7 +203,7 @@ fn tasks_that_no_node_takes_end_it_after_a_while() {
 }
 
 #[test]
-fn who_waits_for_another_service_is_given_time() {
+fn waiting_on_a_dependency_suspends_the_scheduling_timeout() {
     let mut follow = Watcher::new(1, None);
     let tasks = [task(1, 1, TaskState::Pending, Some("waits for a task of service db to be healthy"))];
     follow.progress.set_waiting_on_dependency(true);
@@ -214,7 +214,7 @@ fn who_waits_for_another_service_is_given_time() {
 }
 
 #[test]
-fn the_deadline_tells_the_reason() {
+fn the_timeout_error_includes_the_cause() {
     let mut follow = Watcher::new(1, None);
     let slow = follow.observe(60, &[task(1, 1, TaskState::Preparing, None)]);
     let late = follow.progress.timeout_failure(&slow, Duration::from_secs(60));
@@ -229,7 +229,7 @@ fn the_deadline_tells_the_reason() {
 }
 
 #[test]
-fn without_a_leader_it_goes_on_and_says_so_once() {
+fn a_missing_leader_is_reported_once_and_the_wait_continues() {
     let mut follow = Watcher::new(1, None);
     let failure = cluster_api::ApiError::no_leader("no leader: 1 of 3 managers answers").into();
     assert_eq!(follow.progress.observe_unavailable(&failure).lines, ["web: no leader: 1 of 3 managers answers; retrying"]);
@@ -238,7 +238,7 @@ fn without_a_leader_it_goes_on_and_says_so_once() {
 }
 
 #[test]
-fn a_large_service_has_a_line_for_each_tenth() {
+fn a_large_service_prints_progress_every_ten_percent() {
     let mut follow = Watcher::new(100, None);
     for running in 0..=100 {
         let tasks: Vec<TaskView> = (1..=100)
@@ -285,7 +285,7 @@ fn describe_outcome(step: &ProgressUpdate) -> String {
 }
 
 #[test]
-fn an_update_is_over_when_its_status_says_so() {
+fn the_wait_for_an_update_ends_only_when_its_status_is_completed() {
     let mut progress = Progress::new(goal());
     let both = [with_spec_version(8, task(1, 1, TaskState::Running, None)), with_spec_version(8, task(2, 2, TaskState::Running, None))];
     let step = progress.observe(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
@@ -295,7 +295,7 @@ fn an_update_is_over_when_its_status_says_so() {
 }
 
 #[test]
-fn the_last_line_says_what_a_completed_update_could_not_keep() {
+fn the_success_message_includes_the_caveats_of_a_completed_update() {
     let both = [with_spec_version(8, task(1, 1, TaskState::Running, None)), with_spec_version(8, task(2, 2, TaskState::Running, None))];
     for (message, end) in [
         ("update completed", "web is at 2/2 after 3.0 s"),
@@ -310,7 +310,7 @@ fn the_last_line_says_what_a_completed_update_could_not_keep() {
 }
 
 #[test]
-fn who_was_overtaken_by_another_change_is_told() {
+fn the_success_message_mentions_a_superseding_change() {
     let both = [with_spec_version(9, task(1, 1, TaskState::Running, None)), with_spec_version(9, task(2, 2, TaskState::Running, None))];
     let mut view = updated(UpdateState::Completed, "update completed");
     view.service.spec_version = Version(9);
@@ -320,7 +320,7 @@ fn who_was_overtaken_by_another_change_is_told() {
 }
 
 #[test]
-fn logs_are_named_only_when_there_are_any() {
+fn the_logs_command_is_not_suggested_when_no_container_was_created() {
     let missing = |id| {
         let mut view = task(id, 1, TaskState::Rejected, None);
         view.task.status.container = None;
@@ -332,7 +332,7 @@ fn logs_are_named_only_when_there_are_any() {
 }
 
 #[test]
-fn a_change_that_replaces_nothing_is_there_once_the_managers_have_looked() {
+fn a_change_that_replaces_no_tasks_succeeds_after_a_short_delay() {
     let mut progress = Progress::new(goal());
     let old = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)];
     let same = || service("web", ServiceMode::Replicated { replicas: 2 }, 2);
@@ -342,7 +342,7 @@ fn a_change_that_replaces_nothing_is_there_once_the_managers_have_looked() {
 }
 
 #[test]
-fn a_canary_ends_the_waiting_and_says_how_to_go_on() {
+fn running_canaries_end_the_wait_with_promote_and_rollback_hints() {
     let mut progress = Progress::new(goal());
     let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.observe(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
@@ -350,7 +350,7 @@ fn a_canary_ends_the_waiting_and_says_how_to_go_on() {
 }
 
 #[test]
-fn a_paused_update_tells_what_failed_and_what_it_printed() {
+fn a_paused_update_reports_the_failed_task_and_its_output() {
     let mut progress = Progress::new(goal());
     let mut view = updated(UpdateState::Paused, "update paused: web.1 on n1 failed: exit code 1");
     view.service.update.as_mut().unwrap().failed = 1;
@@ -368,7 +368,7 @@ fn a_paused_update_tells_what_failed_and_what_it_printed() {
 }
 
 #[test]
-fn an_update_that_a_user_paused_is_no_failure_of_its_tasks() {
+fn an_update_paused_by_a_user_is_not_reported_as_a_task_failure() {
     let mut progress = Progress::new(goal());
     let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.observe(&updated(UpdateState::Paused, "paused by a user"), &tasks, Duration::ZERO);
@@ -381,7 +381,7 @@ fn an_update_that_a_user_paused_is_no_failure_of_its_tasks() {
 }
 
 #[test]
-fn a_change_that_was_rolled_back_says_why_and_where_it_is_now() {
+fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
     let mut progress = Progress::new(goal());
     let tasks = [failed(1, 1), with_spec_version(8, task(3, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.observe(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
@@ -460,7 +460,7 @@ fn a_job_is_waited_for_until_its_run_has_ended() {
 
 /// The managers end the run shortly after its last attempt has failed.
 #[test]
-fn a_job_with_so_many_tries_is_not_given_up_before_the_managers_do() {
+fn the_wait_for_a_job_with_max_attempts_fails_only_when_its_run_ends() {
     let failed = [1, 2, 3].map(|number| with_spec_version(8, of_run(1, task(number, 1, TaskState::Failed, None))));
     let at_work = JobStatus { iteration: 1, ..JobStatus::default() };
     let mut view = job(1, at_work.clone());
@@ -473,7 +473,7 @@ fn a_job_with_so_many_tries_is_not_given_up_before_the_managers_do() {
 }
 
 #[test]
-fn a_scheduled_job_is_not_waited_for_but_says_when_it_runs() {
+fn a_scheduled_job_reports_its_next_run_instead_of_waiting() {
     let mut view = job(1, JobStatus { next: Some(Timestamp(1_764_000_000_000)), ..JobStatus::default() });
     let schedule = Schedule { cron: "0 3 * * *".into(), time_zone: "UTC".into(), overlap: Default::default() };
     Arc::make_mut(&mut view.service.spec).schedule = Some(schedule);
@@ -482,7 +482,7 @@ fn a_scheduled_job_is_not_waited_for_but_says_when_it_runs() {
 }
 
 #[test]
-fn a_drain_tells_what_moves_and_what_cannot() {
+fn drain_progress_reports_moving_and_unmovable_tasks() {
     let here = |number, slot, state| task(number, slot, state, None);
     let there = |number, slot, state, error| {
         let mut view = task(number, slot, state, error);
@@ -537,7 +537,7 @@ fn a_drain_tells_what_moves_and_what_cannot() {
 
 /// The task keeps running, and the output of its readiness check is reported as the cause.
 #[test]
-fn a_task_that_is_not_ready_is_named_when_the_time_is_over() {
+fn the_timeout_error_names_a_task_that_is_not_ready() {
     let mut unready = task(1, 1, TaskState::Running, None);
     let output = "no database yet".to_owned();
     unready.task.status.health = Some(TaskHealth { state: HealthState::Healthy, ready: false, output });

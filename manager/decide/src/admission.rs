@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_agent_that_reconnects_or_restarts_comes_in() {
+    fn an_agent_that_reconnects_or_restarts_is_admitted() {
         let nonces = ReplacedNonces::default();
         assert_eq!(admit(&nonces, None, &arrival("a", "x"), 0), AdmissionDecision::Open);
         assert_eq!(admit(&nonces, Some(present("a", "x", 0)), &arrival("a", "x"), 1), AdmissionDecision::Open);
@@ -99,14 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn a_copied_machine_is_refused_while_the_first_one_lives() {
+    fn a_cloned_machine_is_rejected_while_the_original_is_alive() {
         let nonces = ReplacedNonces::default();
         assert_eq!(admit(&nonces, Some(present("a", "x", 1000)), &arrival("b", "y"), 3000), AdmissionDecision::Copied);
         assert_eq!(admit(&nonces, Some(present("a", "x", 1000)), &arrival("b", "y"), 3001), AdmissionDecision::Open);
     }
 
     #[test]
-    fn a_replaced_nonce_never_comes_back() {
+    fn a_replaced_nonce_is_rejected_until_it_is_evicted() {
         let mut nonces = ReplacedNonces::default();
         nonces.replace("a".into());
         assert_eq!(admit(&nonces, Some(present("b", "x", 0)), &arrival("a", "x"), 1), AdmissionDecision::Replaced);

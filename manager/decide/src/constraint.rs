@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn each_key_looks_at_its_own_fact() {
+    fn each_constraint_key_matches_its_node_attribute() {
         let mut node = testbed::node(1);
         node.description.hostname = "Alpha".into();
         node.description.platform.os = "linux".into();
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_platform_goes_by_either_name() {
+    fn platform_matching_accepts_architecture_aliases() {
         let mut node = testbed::node(1);
         let platform = |os: &str, arch: &str| Platform { os: os.to_owned(), arch: arch.to_owned() };
         node.description.platform = platform("linux", "x86_64");
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_label_is_equal_to_nothing() {
+    fn a_missing_label_fails_equality_and_satisfies_inequality() {
         let node = testbed::node(1);
         assert!(!meets(&node, "node.labels.zone==a"));
         assert!(meets(&node, "node.labels.zone!=a"));

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_field_that_is_wrong_is_named() {
+    fn the_error_names_the_invalid_field() {
         for (cron, why) in [
             ("0 25 * * *", "`25` is not a valid hour"),
             ("0 0 0 * 13 *", "`13` is not a valid month"),
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_those_of_unix() {
+    fn expressions_follow_unix_cron_syntax() {
         let from = "2026-01-01T00:00:00Z"; // a Thursday
         assert_eq!(times("*/5 * * * *", "UTC", from, 2), ["2026-01-01T00:05:00Z", "2026-01-01T00:10:00Z"]);
         assert_eq!(times("30 4 * * MON-FRI", "UTC", from, 3), ["2026-01-01T04:30:00Z", "2026-01-02T04:30:00Z", "2026-01-05T04:30:00Z"]);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_summer_skips_comes_when_it_is_past_and_one_that_winter_repeats_comes_once() {
+    fn a_time_skipped_by_dst_runs_after_the_gap_and_a_repeated_time_runs_once() {
         let spring = times("30 2 * * *", "Europe/Zurich", "2026-03-28T12:00:00Z", 2);
         assert_eq!(spring, ["2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
         let autumn = times("30 2 * * *", "Europe/Zurich", "2026-10-24T12:00:00Z", 2);
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn invalid_expressions_and_time_zones_are_rejected() {
         let refused = |cron: &str, zone: &str| CronSchedule::new(&schedule(cron, zone)).unwrap_err();
         for line in ["", "* * * *", "* * * * * * *", "60 * * * *", "every day", "* * * * FOO", "@sometimes"] {
             assert!(matches!(refused(line, "UTC"), ScheduleError::Cron(_)), "{line}");
@@ -155,14 +155,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_understood_or_refused(line in "[-*/,0-9LW#?@a-zA-Z ]{0,40}", zone in "[A-Za-z/_]{0,20}") {
+        fn parsing_arbitrary_text_never_panics(line in "[-*/,0-9LW#?@a-zA-Z ]{0,40}", zone in "[A-Za-z/_]{0,20}") {
             let _ = CronSchedule::new(&schedule(&line, "UTC"));
             let _ = CronSchedule::new(&schedule("* * * * *", &zone));
         }
 
         /// The next occurrence is later than the start, and no occurrence is skipped.
         #[test]
-        fn the_next_moment_is_the_first_one(
+        fn the_next_run_time_is_the_earliest_match(
             cron in prop::sample::select(vec!["* * * * *", "30 2 * * *", "0 */2 * * 1-5", "15,45 1-3 * * *", "0 0 29 2 *"]),
             zone in prop::sample::select(vec!["UTC", "Europe/Zurich", "America/St_Johns", "Australia/Lord_Howe", "Asia/Kolkata"]),
             from in 1_600_000_000_000_u64..2_000_000_000_000, share in 0.0..1.0_f64,

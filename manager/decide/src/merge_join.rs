@@ -37,7 +37,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_key_gets_what_a_search_would_find(pairs: BTreeSet<(u8, u8)>, keys: BTreeSet<u8>) {
+        fn merge_join_matches_a_linear_search_for_every_key(pairs: BTreeSet<(u8, u8)>, keys: BTreeSet<u8>) {
             let mut walk = MergeJoin::new(pairs.iter().copied());
             for key in keys {
                 let found: Vec<u8> = std::iter::from_fn(|| walk.get(&key)).collect();

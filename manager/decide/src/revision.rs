@@ -38,7 +38,7 @@ mod tests {
     use cluster_types::ServiceMode;
 
     #[test]
-    fn the_way_back_leads_past_what_makes_no_difference() {
+    fn the_rollback_target_skips_scale_only_and_identical_revisions() {
         let mut bed = Testbed::new(1);
         let web = bed.create(1, spec("web", 1));
         let back = |bed: &Testbed, number| {

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn fields_are_filled_in_and_all_else_stays() {
+    fn fields_are_expanded_and_other_text_is_unchanged() {
         for (text, want) in [
             ("{{.Service.Name}}-{{ .Task.Slot }}", "web-3".to_owned()),
             ("{{.Node.Hostname}}/{{.Node.Labels.zone}}{{.Node.Labels.none}}", "n7/b".to_owned()),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_is_not_there_is_told_with_those_that_are() {
+    fn an_unknown_field_is_reported_with_the_valid_fields() {
         assert!(
             problem("x{{.Task.Slots}}")
                 .is_some_and(|problem| problem.contains("{{.Task.Slots}}") && problem.ends_with(".Task.Name, .Task.Slot"))
@@ -249,7 +249,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_is_too_odd(text in r#"[{}. \-"a-zT]{0,40}"#) {
+        fn arbitrary_text_never_panics(text in r#"[{}. \-"a-zT]{0,40}"#) {
             let _ = (filled(&text), problem(&text), has_field(&text));
         }
     }

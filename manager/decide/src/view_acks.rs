@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_look_that_found_nothing_new_needs_no_acknowledgement() {
+    fn an_evaluation_without_changes_needs_no_acknowledgment() {
         let mut progress = ViewAcks::default();
         assert_eq!(progress.applied(), Version(0));
         progress.record_evaluation(Version(5), true);
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_sent_cannot_be_acknowledged() {
+    fn an_unsent_version_cannot_be_acknowledged() {
         let mut progress = ViewAcks::default();
         progress.record_evaluation(Version(5), true);
         progress.acknowledge(Version(u64::MAX));
@@ -74,7 +74,7 @@ mod tests {
         /// For a node that applies views in order, the tracker never reports more than the node has
         /// applied.
         #[test]
-        fn a_node_has_what_it_is_said_to_have(steps in proptest::collection::vec((0_u8..4, 1_u64..4), 0..40)) {
+        fn the_applied_version_never_runs_ahead_of_the_view_the_node_received(steps in proptest::collection::vec((0_u8..4, 1_u64..4), 0..40)) {
             let (mut progress, mut index, mut way, mut has) = (ViewAcks::default(), 0, std::collections::VecDeque::new(), 0);
             // Maps each state to the index at which its view was sent.
             let mut views = std::collections::BTreeMap::from([(0, 0)]);

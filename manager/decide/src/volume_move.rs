@@ -116,7 +116,7 @@ mod tests {
     use crate::testbed::{Testbed, node_id, spec};
 
     #[test]
-    fn what_is_in_the_way_is_said_before_anything_stops() {
+    fn blockers_of_a_volume_move_are_reported_before_any_task_stops() {
         let mut bed = Testbed::new(3);
         let mount = |name: &str| {
             let kind = MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });

@@ -26,7 +26,7 @@ fn the_log_of_each_earlier_version_is_read() {
 /// An earlier version in the same cluster must be able to read the state, so a newer field is only
 /// written once it is used.
 #[test]
-fn the_state_of_each_earlier_version_is_written_as_it_was() {
+fn snapshots_from_earlier_versions_reencode_to_identical_bytes() {
     for written in cluster_golden::golden_paths("snapshot") {
         let bytes = fs::read(&written).unwrap();
         assert!(State::decode(&bytes).unwrap().encode() == bytes, "{} is written differently now", written.display());
@@ -34,7 +34,7 @@ fn the_state_of_each_earlier_version_is_written_as_it_was() {
 }
 
 #[test]
-fn credential_helpers_and_image_platforms_are_stored_as_they_were() {
+fn credential_helpers_and_image_platforms_keep_their_stored_encoding() {
     fn reread<T: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> T {
         let bytes = fs::read(cluster_golden::golden_paths(name).remove(0)).unwrap();
         let (value, mut again) = (codec::read(&bytes).unwrap(), Vec::new());

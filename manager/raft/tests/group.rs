@@ -65,7 +65,7 @@ async fn an_idle_group_keeps_its_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_is_down_is_called_now_and_then() {
+async fn a_manager_that_is_down_is_redialed_at_a_limited_rate() {
     let mut group = Group::new(3).await;
     let leader = group.leader().await.id;
     let down = (1..=3).find(|id| *id != leader).expect("a follower");
@@ -188,14 +188,14 @@ async fn after_a_leadership_transfer_the_old_leader_redirects_to_the_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_is_alone_keeps_the_lead_that_it_would_hand_over() {
+async fn a_single_manager_remains_leader_after_a_handover_request() {
     let group = Group::new(1).await;
     group.leader().await.raft().hand_over_leadership().await.expect("it runs");
     group.propose(&node(1, 0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_writes_fail_in_bounded_time_and_views_stay() {
+async fn without_a_quorum_writes_fail_in_bounded_time_and_views_stay_readable() {
     let mut group = Group::new(3).await;
     group.propose(&node(1, 0)).await;
     let leader = group.leader().await.id;
@@ -232,7 +232,7 @@ async fn a_subscriber_sees_every_event_once_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_entry_that_no_message_holds_is_refused_before_it_is_proposed() {
+async fn an_oversized_entry_is_rejected_before_it_is_proposed() {
     let group = Group::new(1).await;
     let refused = group.leader().await.raft().propose(&node(1, 1 << 20)).await;
     assert!(matches!(refused, Err(ProposeError::TooLarge { .. })), "{refused:?}");
@@ -251,7 +251,7 @@ async fn a_directory_serves_one_manager_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_whose_disk_was_set_back_stops_nobody_else() {
+async fn a_manager_restored_from_an_old_backup_does_not_stop_the_others() {
     let mut group = Group::new(3).await;
     let leader = group.leader().await.id;
     let rolled = (1..=3).find(|id| *id != leader).expect("a follower");
@@ -280,7 +280,7 @@ async fn a_manager_whose_disk_was_set_back_stops_nobody_else() {
 /// that it cannot win. It detects the failure as quickly as the other manager, and must back off so
 /// that the other one can be elected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_came_back_behind_does_not_keep_the_other_from_being_elected() {
+async fn a_restarted_lagging_manager_does_not_block_an_election() {
     let mut group = Group::new(3).await;
     let mut number = 0;
     for _ in 0..4 {

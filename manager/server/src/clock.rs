@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readings_never_go_back() {
+    fn clock_readings_are_monotonic() {
         let clock = SystemClock::default();
         let readings: Vec<Timestamp> = (0..1000).map(|_| clock.now()).collect();
         assert!(readings.is_sorted());

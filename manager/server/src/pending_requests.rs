@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_node_answers_once_and_only_what_it_was_asked() {
+    async fn duplicate_and_unsolicited_node_responses_are_ignored() {
         let (questions, [first, second, third]) = (PendingRequests::default(), [1, 2, 3].map(NodeId::from_bits));
         let mut asked = questions.register([first, second].into_iter()).unwrap();
         let say =

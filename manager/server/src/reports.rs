@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_report_is_proposed_until_it_is_in_the_log() {
+    async fn a_report_is_retried_until_it_is_committed() {
         let left = RefCell::new(vec![Ok(2), Ok(1), Err(ProposeError::Timeout), Err(ProposeError::Timeout)]);
         let logged = retry_until_committed(|| std::future::ready(left.borrow_mut().pop().unwrap())).await;
         assert_eq!((logged, left.into_inner().len()), (1, 1));

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_managers_key_counts_where_the_client_gave_none() {
+    fn a_managers_idempotency_key_is_used_when_the_client_sends_none() {
         let request = |id: &str| {
             let mut request = Request::new(CreateServiceRequest { request_id: id.into(), ..Default::default() });
             request.metadata_mut().insert(REQUEST_HEADER, "x".parse().unwrap());

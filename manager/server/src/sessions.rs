@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_went_away_is_waited_for_no_longer() {
+    fn a_drain_stops_waiting_for_closed_and_removed_sessions() {
         let sessions = Sessions::default();
         let (first, second, third) = (open(&sessions, 1), open(&sessions, 2), open(&sessions, 3));
         apply(&sessions, &first, 5);

@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn other_work_waits_for_a_few_sessions_of_a_thousand() {
+    async fn waking_a_thousand_sessions_yields_regularly_to_other_work() {
         let (looked, mut waiting) = (Arc::new(AtomicUsize::new(0)), Vec::new());
         for _ in 0..1_000 {
             let ((sender, turn), looked) = (oneshot::channel::<()>(), Arc::clone(&looked));

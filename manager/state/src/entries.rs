@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn thousands_of_long_reasons_are_cut_by_their_bytes_and_many_small_changes_by_their_number() {
+    fn large_changes_are_split_by_size_and_small_changes_by_count() {
         let long = EntryBatches::split(vec![explain(600); 5_000]);
         assert!(long.entries.len() > 2 && long.entries.iter().all(|entry| written(entry) <= MAX_ENTRY_BYTES));
         let small = EntryBatches::split(vec![explain(1); 5_000]);
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_is_too_large_is_left_out_alone() {
+    fn an_oversized_change_is_skipped_and_the_others_are_kept() {
         let cut = EntryBatches::split(vec![explain(1), explain(MAX_ENTRY_BYTES), explain(2)]);
         assert_eq!(cut.entries, [vec![explain(1), explain(2)]]);
         assert_eq!(cut.oversized_keys().collect::<Vec<_>>(), [ObjectKey::Task(TaskId::from_bits(1))]);
@@ -83,7 +83,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_is_lost_and_every_entry_fits(sizes in proptest::collection::vec(prop_oneof![0_usize..100, 300_000_usize..1_100_000], 0..12)) {
+        fn splitting_loses_no_change_and_every_entry_fits_the_size_limit(sizes in proptest::collection::vec(prop_oneof![0_usize..100, 300_000_usize..1_100_000], 0..12)) {
             let changes: Vec<Change> = sizes.into_iter().map(explain).collect();
             let cut = EntryBatches::split(changes.clone());
             prop_assert!(cut.entries.iter().all(|entry| !entry.is_empty() && written(entry) <= MAX_ENTRY_BYTES));

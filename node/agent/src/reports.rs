@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_never_brings_an_older_status_back() {
+    fn a_session_restart_never_resends_a_superseded_status() {
         let reports = ReportQueue::default();
         let task = TaskId::from_bits(1);
         for state in [TaskState::Starting, TaskState::Running] {
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lying_manager_confirms_nothing_that_was_not_sent() {
+    fn a_manager_cannot_acknowledge_reports_that_were_not_sent() {
         let reports = ReportQueue::default();
         reports.committed(u64::MAX);
         reports.put(TaskId::from_bits(1), &status(TaskState::Running));
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut_at_a_character() {
+    fn long_errors_are_truncated_at_a_character_boundary() {
         let reports = ReportQueue::default();
         reports.put(TaskId::from_bits(1), &TaskStatus { error: Some("ü".repeat(2000)), ..status(TaskState::Failed) });
         assert_eq!(reports.take(1)[0].1.error.as_ref().unwrap().len(), MAX_TEXT_BYTES);

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_goes_when_nothing_of_it_is_left() {
+    fn an_ignored_directory_is_hidden_entirely_unless_a_child_is_reincluded() {
         let directory = tempfile::tempdir().unwrap();
         for path in ["a", "d/b", "d/k/c", "e/b", "f/g/a"] {
             fs::create_dir_all(directory.path().join(path).parent().unwrap()).unwrap();

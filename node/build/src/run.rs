@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_shown_as_it_ends() {
+    fn a_line_overwritten_by_carriage_returns_shows_its_final_text() {
         let lines = ["Setting up curl\r", "10 %\r50 %\r100 %", "plain", "\r", ""];
         assert_eq!(lines.map(visible_text), ["Setting up curl", "100 %", "plain", "", ""]);
     }

@@ -309,7 +309,7 @@ fn compare(case: &Value, image: &Image) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn layers_have_the_files_that_those_of_docker_have() {
+async fn layers_contain_the_same_files_as_docker_builds() {
     let directory = tempfile::tempdir().unwrap();
     let store = directory.path().join("images");
     let images = ImageStore::open(&store).unwrap();

@@ -104,7 +104,7 @@ fn files<const N: usize>(files: [(&str, &str); N]) -> BTreeMap<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cache_outlives_the_build_and_is_in_no_layer() {
+async fn a_cache_mount_persists_across_builds_and_is_not_in_any_layer() {
     let host = Host::new("sa");
     let count = "RUN --mount=type=cache,target=/srv/.cache/count,id=c,sharing=locked echo 1 >> /srv/.cache/count/n && cat /srv/.cache/count/n > /n\n";
     assert_eq!(host.built_files(count, &[]).await, files([("n", "1\n")]));
@@ -118,7 +118,7 @@ async fn a_cache_outlives_the_build_and_is_in_no_layer() {
 
 /// The commands would deadlock if they locked their caches in the order written.
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_that_lock_the_same_caches_do_not_wait_for_each_other() {
+async fn commands_locking_the_same_caches_in_opposite_order_do_not_deadlock() {
     let host = Host::new("sb");
     let mounts = ["a", "b"].map(|id| format!("--mount=type=cache,target=/{id},sharing=locked "));
     let step = |mounts: String| {
@@ -131,7 +131,7 @@ async fn commands_that_lock_the_same_caches_do_not_wait_for_each_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_secret_is_where_it_was_asked_for_and_nowhere_else() {
+async fn a_secret_is_mounted_as_requested_and_does_not_leak_into_logs_or_the_image() {
     let host = Host::new("sc");
     let secret = ("token", "correct horse\nbattery\n");
     let steps = "RUN --mount=type=secret,id=token,required --mount=type=secret,id=token,env=T --mount=type=secret,id=other \
@@ -167,7 +167,7 @@ fn run(program: &str, arguments: &[&str], directory: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn archives_are_unpacked_whatever_packs_them() {
+async fn archives_are_extracted_in_every_supported_compression_format() {
     let host = Host::new("se");
     let context = host.context.path();
     fs::create_dir(context.join("d")).unwrap();
@@ -185,7 +185,7 @@ async fn archives_are_unpacked_whatever_packs_them() {
 
 /// Archives that try to escape the destination through a symlink or a `..` path.
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_archives_stay_inside() {
+async fn malicious_archives_cannot_escape_the_destination() {
     let host = Host::new("sf");
     let out = tempfile::tempdir().unwrap();
     let mut tar = tar::Builder::new(Vec::new());
@@ -222,7 +222,7 @@ async fn hostile_archives_stay_inside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_can_be_left_out_and_keep_their_folders() {
+async fn copy_supports_exclude_and_parents_and_invalid_steps_are_rejected() {
     let host = Host::new("sg");
     for (path, text) in [("p/a/one.log", "1"), ("p/a/one.txt", "2"), ("p/b/c/two.txt", "3"), ("p/b/keep.log", "4")] {
         let path = host.context.path().join(path);
@@ -249,7 +249,7 @@ async fn files_can_be_left_out_and_keep_their_folders() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_without_layers_has_commands_too() {
+async fn run_works_on_a_scratch_image() {
     let host = Host::new("sh");
     let steps = "FROM scratch\nRUN --mount=from=base,source=/bin,target=/bin [\"/bin/busybox\", \"touch\", \"/x\"]\n";
     let (built, said) = host.build(steps, &[]).await;
@@ -261,7 +261,7 @@ async fn an_image_without_layers_has_commands_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_reach_and_use_what_they_may() {
+async fn commands_obey_the_network_mode_and_memory_limit() {
     let host = Host::new("si");
     let links = "grep -c : /proc/net/dev > /n";
     assert_eq!(host.built_files(&format!("RUN --network=none {links}\n"), &[]).await, files([("n", "1\n")]));
@@ -284,7 +284,7 @@ async fn commands_reach_and_use_what_they_may() {
 
 /// Sparse files that claim to be larger than any disk.
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_files_cost_nothing() {
+async fn huge_sparse_files_are_rejected() {
     let host = Host::new("sj");
     fs::File::create(host.context.path().join("large")).unwrap().set_len(1 << 40).unwrap();
     run("tar", &["--sparse", "--format=gnu", "-cf", "large.tar", "large"], host.context.path());
@@ -297,7 +297,7 @@ async fn hostile_files_cost_nothing() {
 /// If system directories are symlinks out of the image, nothing is written there, and the command
 /// either runs or fails with a clear error.
 #[tokio::test(flavor = "multi_thread")]
-async fn links_in_place_of_system_folders_lead_nowhere() {
+async fn symlinks_replacing_system_directories_cannot_escape_to_the_host() {
     let host = Host::new("sl");
     let out = tempfile::tempdir().unwrap();
     for (name, runs) in [("dev", false), ("proc", false), ("sys", false), ("etc", true), ("run", true)] {
@@ -401,7 +401,7 @@ async fn an_unchanged_remote_file_is_not_downloaded_again() {
 /// A `COPY --link` layer is independent of the layers below it, but later steps depend on all of
 /// them.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_follows_on_a_linked_copy_depends_on_all_files() {
+async fn the_cache_key_of_a_step_after_copy_link_includes_earlier_layers() {
     let host = Host::new("sl");
     fs::write(host.context.path().join("p"), "p").unwrap();
     for text in ["1", "2"] {

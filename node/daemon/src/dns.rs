@@ -76,13 +76,13 @@ mod tests {
     const INSIDE: &str = "CLUSTER_TEST_INSIDE";
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_port_that_another_program_has_is_told_and_waited_for() {
+    async fn a_port_in_use_is_reported_and_retried_until_it_is_free() {
         if std::env::var_os(INSIDE).is_some() {
             return wait_for_the_port().await;
         }
         let mut inside = Command::new("unshare");
         inside.args(["--net", "--mount", "--propagation", "private"]).arg(std::env::current_exe().unwrap()).env(INSIDE, "1");
-        inside.args(["--exact", "dns::tests::a_port_that_another_program_has_is_told_and_waited_for", "--nocapture"]);
+        inside.args(["--exact", "dns::tests::a_port_in_use_is_reported_and_retried_until_it_is_free", "--nocapture"]);
         let output = tokio::task::spawn_blocking(move || inside.output().unwrap()).await.unwrap();
         let stdout = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}{}", String::from_utf8_lossy(&output.stderr));

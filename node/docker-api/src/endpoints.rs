@@ -37,14 +37,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_document_has_each_endpoint() {
+    fn the_documentation_lists_every_endpoint() {
         let document = include_str!("../../../docs/docker.md");
         let missing: Vec<String> = all().map(|it| format!("`{} {}`", it.method, it.path)).filter(|it| !document.contains(it)).collect();
         assert!(missing.is_empty(), "{missing:?}");
     }
 
     #[test]
-    fn only_the_name_of_an_image_has_slashes() {
+    fn only_image_name_parameters_may_contain_slashes() {
         assert_eq!(match_path("/images/{name}/json", "/images/a.example/b/c:1/json"), Some("a.example/b/c:1"));
         assert_eq!(match_path("/images/{name}/json", "/images/json"), None);
         assert_eq!(match_path("/services/{id}", "/services/web/logs"), None);

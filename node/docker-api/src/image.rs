@@ -164,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_comes_in_one_parameter_or_two() {
+    fn an_image_name_is_parsed_from_the_repo_and_optional_tag_parameters() {
         let digest = format!("sha256:{}", "0".repeat(64));
         let name = |repository, tag| parse_repo_and_tag(repository, tag).map(|name| name.familiar());
         assert_eq!(name("web", "").unwrap(), "web:latest");

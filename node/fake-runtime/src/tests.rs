@@ -20,7 +20,7 @@ fn checked(name: &str) -> ContainerSpec {
 }
 
 #[tokio::test]
-async fn the_fake_passes_the_suite_of_every_runtime() {
+async fn the_fake_runtime_passes_the_conformance_suite() {
     let images = SuiteImages {
         sleeper: image("fake/sleep", &[]),
         exits: image("fake/exit-7:latest", &[]),
@@ -35,7 +35,7 @@ async fn the_fake_passes_the_suite_of_every_runtime() {
 }
 
 #[tokio::test]
-async fn the_suite_fails_where_a_runtime_does_not_hold() {
+async fn the_conformance_suite_fails_for_a_nonconforming_runtime() {
     let sleeper = image("fake/sleep", &[]);
     let images = SuiteImages {
         sleeper: sleeper.clone(),

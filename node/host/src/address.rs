@@ -158,20 +158,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_asked_for_is_taken_with_or_without_a_port() {
+    fn an_explicit_address_is_used_with_or_without_a_port() {
         assert_eq!(choose(Some("10.1.2.3"), 4740, None).unwrap().address, "10.1.2.3:4740".parse().unwrap());
         assert_eq!(choose(Some("10.1.2.3:99"), 4740, None).unwrap().address, "10.1.2.3:99".parse().unwrap());
         assert!(matches!(choose(Some("no host:x"), 4740, None), Err(AddressError::Invalid(_))));
     }
 
     #[test]
-    fn the_bridges_of_container_engines_are_no_candidates() {
+    fn container_engine_bridges_are_not_address_candidates() {
         assert!(["docker0", "docker_gwbridge", "br-3f2a9c0d11e7", "podman0", "virbr0"].into_iter().all(is_container_bridge));
         assert!(!["eth0", "br0", "br-lan", "bond0", "wg0", "vmbr0"].into_iter().any(is_container_bridge));
     }
 
     #[test]
-    fn the_ssh_address_is_the_default_unless_it_is_on_another_kind_of_network_than_the_manager() {
+    fn the_ssh_address_is_the_default_unless_only_it_or_the_manager_is_public() {
         let is_default =
             |address: &str, leads_here, manager: &str| is_ssh_default(address.parse().unwrap(), leads_here, manager.parse().ok());
         assert!(is_default("10.0.0.1", true, "") && is_default("203.0.113.1", true, "") && is_default("10.0.0.2", true, "100.64.0.1"));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_on_this_machine_is_reached_from_its_loopback() {
+    fn the_loopback_address_is_chosen_for_a_manager_on_loopback() {
         let found = choose(None, 4740, Some("127.0.0.1:9".parse().unwrap())).unwrap();
         assert_eq!(found.address, "127.0.0.1:4740".parse().unwrap());
     }

@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_with_state_that_is_open_to_others_is_refused() {
+    fn a_nonempty_state_directory_accessible_to_other_users_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("state");
         fs::create_dir(&state).unwrap();

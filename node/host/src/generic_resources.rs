@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_names_are_told_apart() {
+    fn counted_and_named_resources_are_distinguished() {
         let pools = read(&["gpu=vendor.com/gpu=0", "gpu=vendor.com/gpu=1", "licence=3"]).unwrap();
         assert_eq!(pools["licence"], GenericPool::Count(3));
         assert_eq!(pools["gpu"], GenericPool::Named(["vendor.com/gpu=0".to_owned(), "vendor.com/gpu=1".to_owned()].into()));

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_has_a_name_processors_and_memory() {
+    fn a_machine_has_a_hostname_cpus_and_memory() {
         let machine = describe(None);
         assert!(!machine.hostname.is_empty() && machine.capacity.nano_cpus > 0 && machine.capacity.memory > 0);
         assert_eq!(machine.platform.os, "linux");

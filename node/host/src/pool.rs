@@ -167,7 +167,7 @@ clua1\t0500C40A\t00000000\t0005\t0\t0\t0\tFFFFFFFF\t0\t0\t0
     }
 
     #[test]
-    fn what_is_out_of_range_is_named() {
+    fn an_out_of_range_value_is_rejected_with_the_field_name() {
         for (pool, prefix, port, field) in [
             ("10.0.0.0/7", 0, 0, "network.pool"),
             ("10.20.0.0/21", 0, 0, "network.pool"),

@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_reads_the_same() {
+    fn every_compression_format_yields_the_same_content() {
         let two_members = [gzip(b"hello "), gzip(b"layers")].concat();
         let zstd = zstd::encode_all(&b"hello layers"[..], 1).unwrap();
         let mut bzip2 = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::fast());

@@ -59,7 +59,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn dockers_forms_are_read() {
+    fn docker_healthcheck_formats_are_parsed() {
         let full = json!({"Test": ["CMD", "/probe", "-q"], "Interval": 2_000_000_000_i64, "Timeout": 500_000_000, "Retries": 4,
                           "StartPeriod": 1_000_000_000, "StartInterval": 0});
         let read_full = parse(&full).unwrap();
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_no_check() {
+    fn a_malformed_healthcheck_is_ignored() {
         for section in
             [json!("x"), json!({"Test": ["CMD"]}), json!({"Test": ["WHAT", "x"]}), json!({"Test": "x"}), json!({"Interval": "5s"})]
         {

@@ -40,7 +40,7 @@ async fn busybox_has_its_commands() {
 }
 
 #[tokio::test]
-async fn web_announces_its_port_and_command() {
+async fn the_web_image_declares_its_port_and_command() {
     let (_dir, image) = import("web").await;
     assert_eq!(
         (image.config.cmd.as_slice(), image.config.exposed_ports.as_slice()),
@@ -50,7 +50,7 @@ async fn web_announces_its_port_and_command() {
 }
 
 #[tokio::test]
-async fn nginx_brings_all_its_libraries() {
+async fn the_nginx_image_includes_all_its_libraries() {
     let (_dir, image) = import("nginx").await;
     assert_eq!(image.config.stop_signal.as_deref(), Some("SIGQUIT"));
     let tested = Command::new("chroot").arg(&image.layers[0]).args(["/usr/sbin/nginx", "-v"]).output().unwrap();

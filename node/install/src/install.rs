@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_packages_that_were_not_there_are_taken_away_again() {
+    fn only_newly_installed_packages_are_removed() {
         let plan = "Reading package lists...\nInst libnftables1 (1.0.6-2 Debian:12/stable [amd64])\nInst libc6 [2.36-9] (2.36-10 Debian:12/stable [amd64])\n\
                     Inst nftables (1.0.6-2 Debian:12/stable [amd64])\nConf nftables (1.0.6-2 Debian:12/stable [amd64])\n";
         assert_eq!(new_packages(plan), ["libnftables1", "nftables"]);

@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_volumes_that_hold_something_stay() {
+    fn clearing_the_data_directory_keeps_only_a_non_empty_volumes_directory() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         fs::create_dir_all(data.join("volumes/db")).unwrap();

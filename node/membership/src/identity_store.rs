@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_is_kept_private_and_forgotten() {
+    fn an_identity_is_saved_with_private_permissions_and_can_be_removed() {
         let dir = tempfile::tempdir().unwrap();
         let store = store(dir.path());
         assert_eq!(store.load().unwrap(), None);

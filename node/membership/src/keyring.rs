@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_locked_keyring_opens_with_its_key_alone() {
+    fn a_locked_keyring_unlocks_only_with_the_correct_key() {
         let dir = tempfile::tempdir().unwrap();
         let keyring = Keyring::open(dir.path()).unwrap();
         assert!(keyring.key_set().newest().is_none());
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_first_lock_brings_a_new_key_and_another_lock_does_not() {
+    fn the_first_lock_rotates_the_encryption_key_and_changing_the_unlock_key_does_not() {
         let dir = tempfile::tempdir().unwrap();
         let keyring = Keyring::open(dir.path()).unwrap();
         let newest = || keyring.key_set().newest().map(|key| format!("{key:?}"));

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_address_is_replaced_and_a_translated_one_is_kept() {
+    fn a_lost_address_is_replaced_and_a_nat_address_is_kept() {
         let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
         // The advertised and the preferred address, the host's addresses with the one towards the
         // managers first, and the result.

@@ -80,7 +80,7 @@ mod tests {
     use cluster_types::{ClusterId, NodeId, Role, StateVersion};
 
     #[test]
-    fn renewal_falls_between_half_and_four_fifths_of_what_is_left() {
+    fn renewal_falls_between_50_and_80_percent_of_the_remaining_lifetime() {
         let identity = Identity {
             node: NodeId::from_bits(1),
             cluster: ClusterId::from_bits(1),

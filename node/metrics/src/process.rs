@@ -47,12 +47,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_with_spaces_and_brackets_moves_no_field() {
+    fn a_process_name_with_spaces_and_parentheses_does_not_shift_stat_fields() {
         assert_eq!(fields("7 (a) b) S 1 2 3"), [0, 1, 2, 3]);
     }
 
     #[test]
-    fn this_process_uses_something() {
+    fn process_metrics_report_plausible_memory_open_fds_and_start_time() {
         let mut page = Page::default();
         write(&mut page);
         let text = page.into_text();

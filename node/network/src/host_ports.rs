@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     #[cfg(target_endian = "little")]
-    fn a_socket_matters_where_published_ports_answer() {
+    fn a_socket_conflicts_only_on_addresses_that_serve_published_ports() {
         let told = |address: &str, state: &str| {
             let socket = parse_line(&format!("  12: {address}:0035 00000000:0000 {state} 00000000:00000000 00:00000000")).unwrap();
             assert_eq!(socket.port, 53);

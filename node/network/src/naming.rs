@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_fit_into_the_kernels() {
+    fn interface_names_and_rule_priorities_fit_kernel_limits() {
         let places = KernelNames::of("abcdefg");
         assert!(places.device.len() <= 15 && format!("{}fffff", places.links).len() <= 15);
         assert!(places.priority + 3 < 32_766);

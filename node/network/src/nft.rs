@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_of_making_does_not_matter() {
+    fn normalized_listings_do_not_depend_on_creation_order() {
         let (set, chain) = ("\tset a {\n\t\telements = { 1,\n\t\t\t     2 }\n\t}\n", "\tchain b {\n\t\tdrop\n\t}\n");
         let turned = "\tset a {\n\t\telements = { 2, 1 }\n\t}\n";
         let listing = |one: &str, other: &str| normalize_listing(&format!("table ip t {{\n\tset z {{\n\t}}\n{one}{other}}}\n"));

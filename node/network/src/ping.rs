@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_sums_up_to_ones_and_its_answer_is_told_from_others() {
+    fn an_echo_request_has_a_valid_checksum_and_only_its_reply_matches() {
         for id in [[0, 0], [0xf8, 0], [0xff, 0xff], [1, 2]] {
             let sum: u32 = request(id).chunks(2).map(|word| u32::from(word[0]) << 8 | u32::from(word[1])).sum();
             assert_eq!((sum & 0xffff) + (sum >> 16), 0xffff, "{id:?}");

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_is_free_as_soon_as_the_program_that_had_it_has_ended() {
+    fn a_port_is_free_as_soon_as_its_owner_exits() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let number = server.local_addr().unwrap().port();
         let mut client = TcpStream::connect(("127.0.0.1", number)).unwrap();

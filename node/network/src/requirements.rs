@@ -62,7 +62,7 @@ pub async fn check() -> Result<(), MissingRequirement> {
 #[cfg(test)]
 mod tests {
     #[tokio::test]
-    async fn a_host_that_runs_these_tests_lacks_nothing() {
+    async fn the_test_host_meets_all_requirements() {
         assert_eq!(super::check().await, Ok(()));
     }
 }

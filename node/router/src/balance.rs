@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slow_the_busy_the_far_and_the_new_get_less() {
+    fn slow_busy_remote_and_new_replicas_get_less_traffic() {
         let usual = ReplicaLoad { time: 10 * LATENCY_FLOOR, age: SLOW_START_PERIOD, ..ReplicaLoad::default() };
         let here = |times| ReplicaLoad { is_here: true, time: times * LATENCY_FLOOR, ..usual };
         let others = [usual, ReplicaLoad { open: 1, ..usual }, here(11), here(13), ReplicaLoad { age: SLOW_START_PERIOD / 2, ..usual }];

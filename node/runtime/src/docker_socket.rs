@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_socket_has_several_names() {
+    fn the_docker_socket_is_recognized_under_each_of_its_paths() {
         for source in ["/var/run/docker.sock", "/run/docker.sock", "//var/run/./docker.sock", "/run/cluster/docker.sock"] {
             assert!(is_docker_socket(source), "{source}");
         }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_label_chooses_the_folder_and_only_beside_the_mount() {
+    fn the_access_label_selects_the_socket_directory_only_if_the_socket_is_mounted() {
         let dir = tempfile::tempdir().unwrap();
         let sockets = DockerSockets(dir.path().to_owned());
         let socket = Mount { kind: MountKind::Bind { source: "/run/docker.sock".into() }, target: "/d".into(), read_only: false };

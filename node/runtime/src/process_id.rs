@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_lives_and_another_with_its_pid_does_not() {
+    fn a_process_is_alive_only_if_its_pid_and_start_time_match() {
         let me = ProcessId::of(std::process::id().cast_signed()).unwrap();
         assert!(me.is_alive() && me.open().is_some());
         assert!(!ProcessId { started: me.started + 1, ..me }.is_alive());

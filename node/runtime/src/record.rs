@@ -226,7 +226,7 @@ mod tests {
 
     /// An agent must be able to recover containers that an earlier version started.
     #[test]
-    fn the_containers_of_each_earlier_version_are_known() {
+    fn container_records_from_every_earlier_version_are_loaded() {
         fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {
             cluster_golden::golden_paths(name).iter().map(|path| load(path).unwrap().unwrap()).collect()
         }

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_system_call_is_named() {
+    fn a_missing_system_call_is_reported_by_name() {
         let calls = [
             (libc::SYS_fsopen, "`fsopen`"),
             (libc::SYS_mount_setattr, "`mount_setattr`"),

@@ -31,7 +31,7 @@ mod tests {
     use super::number;
 
     #[test]
-    fn names_and_numbers_are_understood() {
+    fn signal_names_and_numbers_are_parsed() {
         assert_eq!([number("SIGQUIT"), number("quit"), number("3"), number("TERM")], [Some(3), Some(3), Some(3), Some(15)]);
         assert_eq!(number("SIGRTMIN+3"), Some(libc::SIGRTMIN() + 3));
         for wrong in ["", "0", "-1", "99", "SIGRTMIN+99", "RTMAX+1", "NOPE"] {

@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_can_be_that_of_a_file() {
+    fn valid_container_names_are_safe_file_names() {
         assert!(["web", "shop_db-1.a", "11"].into_iter().all(is_valid_name));
         assert!(!["", "a", "..", ".a", "-a", "a/b", "a b", "ä1"].into_iter().any(is_valid_name));
     }

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reader_who_is_too_slow_is_told_so_and_holds_up_nobody() {
+    async fn a_slow_subscriber_is_notified_of_lost_events_and_does_not_block_others() {
         let journal = EventLog::default();
         let tell = |action: &str| journal.emit("container", action, "", BTreeMap::new());
         tell("before");

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_count_after_the_start_and_one_pass_heals() {
+    fn failures_count_after_the_start_period_and_one_success_restores_health() {
         let (test, start_period) = (HealthTest::CmdShell("x".to_owned()), Some(Duration::from_secs(3)));
         let check = HealthSpec { test, retries: Some(2), start_period, ..HealthSpec::default() }.resolve(None).unwrap();
         let mut health = Health::default();

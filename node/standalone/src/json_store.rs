@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_each_earlier_version_kept_is_read() {
+    fn records_from_every_earlier_version_are_loaded() {
         fn all<T: DeserializeOwned>(name: &str) -> Vec<T> {
             cluster_golden::golden_paths(name).iter().map(|file| serde_json::from_slice(&fs::read(file).unwrap()).unwrap()).collect()
         }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_cannot_be_read_is_left_out_and_stays() {
+    async fn unreadable_records_are_skipped_but_not_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let shelf = JsonStore::open(dir.path().join("things")).unwrap();
         shelf.save("a.b", &7, true).await.unwrap();

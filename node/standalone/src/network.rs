@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_go_round_and_none_is_given_twice() {
+    fn address_allocation_wraps_around_without_duplicates() {
         let network = Network { subnet: "10.1.0.0/29".parse().ok(), reserved: vec![[10, 1, 0, 4].into()], ..Network::named("a") };
         let (mut taken, mut last, mut given) = (BTreeSet::new(), Some([10, 1, 0, 2].into()), Vec::new());
         while let Some(address) = network.next_address(&taken, last) {
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subnet_keeps_clear_of_the_hosts_own() {
+    fn a_new_subnet_does_not_overlap_host_subnets() {
         let free = |taken: &str| free_subnet(&[taken.parse().unwrap()]).map(|subnet| subnet.to_string());
         assert_eq!((free("172.24.3.0/24").as_deref(), free("172.16.0.0/12")), (Some("172.24.16.0/20"), None));
     }

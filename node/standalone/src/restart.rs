@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_policy_asks_for_the_code_the_count_and_who_stopped_it() {
+    fn restarts_depend_on_the_exit_code_restart_count_and_manual_stop() {
         let restarts = |policy: RestartPolicy, code, restarts, is_stopped| {
             policy.delay(&State { code, restarts, is_stopped, ..State::default() }).is_some()
         };
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_doubles_until_a_run_was_long() {
+    fn the_restart_delay_doubles_and_resets_after_a_long_run() {
         let delay = |delay, ended_ns| RestartPolicy::Always.delay(&State { delay, ended_ns, ..State::default() }).unwrap();
         assert_eq!(
             [delay(Duration::ZERO, 0), delay(INITIAL_DELAY, 0), delay(MAX_DELAY, 0), delay(MAX_DELAY, 11_000_000_000)],

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_leader_is_refused_and_the_fence_never_falls() {
+    fn a_stale_leader_is_rejected_and_the_fence_never_decreases() {
         let mut fence = Fence { incarnation: 2, term: 5 };
         assert!(matches!(SessionSequence::begin(&mut fence, stamp(2, 4, 0)), Err(FenceError::Stale { .. })));
         assert!(matches!(SessionSequence::begin(&mut fence, stamp(1, 9, 0)), Err(FenceError::Stale { .. })));

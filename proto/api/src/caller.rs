@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_forwarded_caller_is_read_back() {
+    fn a_forwarded_caller_round_trips() {
         for caller in [
             Caller::OPERATOR,
             Caller::ANYONE,

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workers_cannot_control_and_unknown_paths_are_closed() {
+    fn workers_cannot_call_the_control_api_and_unknown_paths_are_denied() {
         assert!(is_allowed("/cluster.v1.Control/ListNodes", CallerKind::Operator));
         assert!(!is_allowed("/cluster.v1.Control/ListNodes", CallerKind::Worker));
         assert!(!is_allowed("/cluster.v1.Raft/Append", CallerKind::Worker));
@@ -86,7 +86,7 @@ mod tests {
 
     /// Checks that the table in the documentation is up to date.
     #[test]
-    fn the_document_says_who_may_call_what() {
+    fn the_security_doc_matches_the_authorization_table() {
         let columns = [
             CallerKind::Reader,
             CallerKind::Deployer,

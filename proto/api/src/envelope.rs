@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_manager_seals_nothing_and_an_older_node_has_no_key() {
+    fn plaintext_from_older_managers_is_accepted_and_older_nodes_have_no_key() {
         assert_eq!(Envelope::new().0.decrypt(piece()).unwrap().put[0].data.bytes(), b"hunter2");
         assert!(Envelope::from_key(&[]).is_none());
     }

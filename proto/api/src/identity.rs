@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_serial_number_names_its_state_also_without_the_zeros_at_its_beginning() {
+    fn a_serial_number_yields_its_state_version_with_or_without_leading_zeros() {
         for (incarnation, index) in [(1, 0), (1, 7_000), (300, u64::MAX), (0, 3)] {
             let made_from = StateVersion { incarnation, index: Version(index) };
             let serial = serial(made_from, 5);

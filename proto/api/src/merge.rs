@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_earliest_line_comes_next_once_no_other_can_be_earlier() {
+    fn the_earliest_line_is_chosen_once_idle_sources_have_timed_out() {
         use SourceState::{Idle, Line};
         let ms = Duration::from_millis;
         for (logs, choice) in [
@@ -184,7 +184,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn all_lines_come_once_and_in_order(lengths in prop::collection::vec(prop::collection::vec(0_u64..50, 0..20), 0..6)) {
+        fn merging_yields_every_line_once_and_in_order(lengths in prop::collection::vec(prop::collection::vec(0_u64..50, 0..20), 0..6)) {
             let sorted = |(log, mut times): (usize, Vec<u64>)| {
                 times.sort_unstable();
                 times.into_iter().map(move |at| (at, log)).collect::<Vec<_>>()
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_quiet_log_holds_the_others_back_only_for_a_moment() {
+    async fn an_idle_log_delays_the_others_only_briefly() {
         let late = stream::once(async {
             tokio::time::sleep(HOLD * 50).await;
             (1, 1)

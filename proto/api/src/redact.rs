@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_printed_message_has_no_key() {
+    fn debug_output_omits_the_unlock_key() {
         assert_eq!(format!("{:?}", pb::UnlockRequest { key: "CU1-7".to_owned() }), "UnlockRequest");
     }
 }

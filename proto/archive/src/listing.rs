@@ -123,7 +123,7 @@ mod tests {
 
     /// The paths in a listing are untrusted, so only files inside the copy may be removed.
     #[test]
-    fn a_copy_loses_what_has_changed_and_nothing_else() {
+    fn only_changed_entries_are_removed_from_a_copy() {
         let (directory, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::create_dir(directory.path().join("d")).unwrap();
         fs::write(outside.path().join("x"), "").unwrap();

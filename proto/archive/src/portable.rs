@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn files_directories_and_symlinks_are_read_as_what_they_are() {
+    fn files_directories_and_symlinks_are_read_with_the_correct_type() {
         let directory = tree();
         let top = Handle::new(directory.path(), true).unwrap();
         let find = |path: &str| top.find(Path::new(path), false).unwrap();

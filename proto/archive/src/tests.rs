@@ -99,7 +99,7 @@ fn round_trip_preserves_all_metadata() {
 }
 
 #[test]
-fn gnu_tar_reads_what_we_write_and_we_what_it_writes() {
+fn archives_interoperate_with_gnu_tar_in_both_directions() {
     let dir = tempfile::tempdir().unwrap();
     let [from, theirs, ours] = ["from", "theirs", "ours"].map(|name| dir.path().join(name));
     [&from, &theirs, &ours].iter().for_each(|path| fs::create_dir(path).unwrap());
@@ -137,7 +137,7 @@ fn entry(name: &[u8], kind: EntryType, link: &str) -> Header {
 }
 
 #[test]
-fn no_archive_writes_outside_of_its_folder() {
+fn an_archive_cannot_write_outside_the_destination_directory() {
     let dir = tempfile::tempdir().unwrap();
     let outside = dir.path().join("outside");
     fs::write(&outside, "safe").unwrap();
@@ -181,7 +181,7 @@ fn no_archive_writes_outside_of_its_folder() {
 }
 
 #[test]
-fn numbers_that_are_huge_or_wrong_take_neither_memory_nor_time() {
+fn huge_or_invalid_header_sizes_are_rejected_without_exhausting_resources() {
     let dir = tempfile::tempdir().unwrap();
     let mut holes = header(EntryType::GNUSparse, 0);
     holes.as_gnu_mut().unwrap().set_real_size(u64::MAX);
@@ -204,7 +204,7 @@ fn numbers_that_are_huge_or_wrong_take_neither_memory_nor_time() {
 proptest! {
     /// Extraction terminates without a panic on any corrupted or truncated archive.
     #[test]
-    fn any_bytes_are_taken_or_refused(place in 0..4_000_usize, byte: u8, end in 0..6_000_usize) {
+    fn corrupt_or_truncated_archives_never_cause_a_panic(place in 0..4_000_usize, byte: u8, end in 0..6_000_usize) {
         let dir = tempfile::tempdir().unwrap();
         let [from, to] = ["from", "to"].map(|name| dir.path().join(name));
         [&from, &to].iter().for_each(|path| fs::create_dir(path).unwrap());

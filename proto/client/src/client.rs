@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_is_found_none_and_several_are_errors() {
+    fn a_lookup_fails_unless_exactly_one_item_matches() {
         assert_eq!(exactly_one("node", "n1", vec![7]), Ok(7));
         assert_eq!(exactly_one::<u8>("node", "n1", vec![]).unwrap_err().exit, Exit::NotFound);
         assert_eq!(exactly_one("node", "n", vec![1, 2]).unwrap_err().what, "`n` matches 2 nodes: use a longer id prefix");

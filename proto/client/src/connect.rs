@@ -231,7 +231,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_are_sockets_or_managers() {
+    fn a_host_parses_as_a_unix_socket_or_a_manager_address() {
         let manager = |text: &str| Ok(Host::Manager(text.to_owned()));
         assert_eq!("unix:///run/a.sock".parse(), Ok(Host::Socket("/run/a.sock".into())));
         assert_eq!("/run/a.sock".parse(), Ok(Host::Socket("/run/a.sock".into())));

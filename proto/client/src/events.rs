@@ -91,14 +91,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_read_as_it_is_printed_and_is_no_date() {
+    fn an_event_cursor_round_trips_and_times_do_not_parse_as_cursors() {
         let place = pb::EventPlace { index: 4711, event: 2 };
         assert_eq!((format_event_cursor(&place).as_str(), parse_event_cursor("4711-2")), ("4711-2", Some(place)));
         assert_eq!((parse_event_cursor("2026-11-23T17:00:00Z"), parse_event_cursor("4711"), parse_event_cursor("10m")), (None, None, None));
     }
 
     #[test]
-    fn an_event_has_dockers_keys() {
+    fn event_json_uses_dockers_keys() {
         let facts = [("replicas.old", "3"), ("replicas.new", "5")].map(|(key, value)| (key.to_owned(), value.to_owned()));
         let event = pb::Event {
             place: Some(pb::EventPlace { index: 7, event: 0 }),

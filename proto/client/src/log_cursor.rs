@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_broke_anywhere_goes_on_without_loss_or_repetition() {
+    fn a_stream_interrupted_at_any_point_resumes_without_loss_or_duplicates() {
         // Several lines share a timestamp.
         let log = [("a", 20, "1"), ("b", 21, "2"), ("a", 21, "3"), ("a", 21, "4"), ("b", 21, "5"), ("a", 30, "6"), ("b", 31, "7")];
         let log: Vec<pb::LogLine> = log.iter().map(|(task, at, text)| line(task, at * SECOND, text)).collect();
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_tail_left_out_does_not_come_after_a_break() {
+    fn lines_excluded_by_tail_are_not_requested_on_resume() {
         let asked = pb::LogsRequest { tail: Some(0), ..Default::default() };
         let mut printed = LogCursor::default();
         assert_eq!(printed.resume_request(&asked, 50_000).since_ms, Some(50_000));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_set_back_hides_nothing() {
+    fn lines_are_not_dropped_when_the_clock_is_set_back() {
         let mut printed = LogCursor::default();
         assert_eq!(print(&mut printed, &[line("a", 9, "1"), line("a", 5, "2"), line("a", 5, "3")]), ["1", "2", "3"]);
     }

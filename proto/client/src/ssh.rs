@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_destination_is_what_ssh_takes_and_never_an_option() {
+    fn ssh_destinations_are_parsed_and_option_like_hosts_are_rejected() {
         let found = |text: &str| Destination::parse(text).map(|to| (to.host, to.port));
         assert_eq!(found("root@n1"), Some(("root@n1".to_owned(), None)));
         assert_eq!(found("n1:2222/"), Some(("n1".to_owned(), Some(2222))));

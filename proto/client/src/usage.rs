@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_share_is_what_two_readings_make() {
+    fn usage_rates_are_computed_from_two_samples() {
         let before = pb::Counters { at_ns: 1_000_000_000, cpu_ns: 500, received: 100, written: 9, ..Default::default() };
         let now = pb::Counters { at_ns: 1_500_000_000, cpu_ns: 250_000_500, received: 1_100, written: 8, memory: 7, ..Default::default() };
         let load = Load::between(Some(&before), &now);

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_get_their_values() {
+    fn variables_are_substituted() {
         let cases = [
             ("$SET ${SET}s $$SET", "value values $SET"),
             ("$1 $ a $", "$1 $ a $"),
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_variable_is_refused() {
+    fn invalid_syntax_and_missing_required_variables_are_rejected() {
         for text in ["${1}", "${}", "${A", "${ A }", "${A/b/c}", "${A:=x}", "${A:-x\ny}"] {
             assert!(matches!(fill(text), Err(InterpolationError::Syntax(_))), "{text}");
         }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_grows_without_end() {
+    fn nesting_depth_and_output_size_are_limited() {
         assert_eq!(fill(&"${A:-".repeat(100_000)), Err(InterpolationError::Syntax("${A:-".repeat(100_000))));
         assert_eq!(fill(&format!("{}{}", "${A:-".repeat(1000), "}".repeat(1000))), Err(InterpolationError::Limit));
         let long = |_: &str| Some("x".repeat(1 << 20));

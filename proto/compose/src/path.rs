@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_named_from_a_folder() {
+    fn paths_are_made_relative_to_a_directory() {
         let cases = [("/a/b/c", "c"), ("/a/b", "."), ("/a/x/y", "../x/y"), ("/x", "../../x"), ("/a/bc", "../bc")];
         for (path, name) in cases {
             assert_eq!(relative("/a/b", path), name, "{path}");
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_begin_at_their_base() {
+    fn relative_paths_resolve_against_the_base_directory() {
         let base = PathBase { directory: "/project".to_owned(), home: Some("/home/user".to_owned()) };
         let cases = [
             ("./data", "/project/data"),

@@ -195,7 +195,7 @@ impl LocalFiles for Project<'_> {
 
 /// Every project converts to a stack, or reports the unsupported features with their locations.
 #[test]
-fn real_projects_become_stacks_or_say_why_not() {
+fn real_projects_convert_to_stacks_or_report_diagnostics() {
     let (mut stacks, mut sockets, mut reasons) = (0, 0, BTreeMap::<String, (usize, usize)>::new());
     let accepted: Vec<TestCase> = test_cases().into_iter().filter(|set| set.verdict == "ok").collect();
     for set in &accepted {

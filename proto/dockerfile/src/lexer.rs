@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn heredocs_belong_to_their_line() {
+    fn heredocs_are_attached_to_their_instruction() {
         let (lines, _) = logical_lines("RUN cat <<-'A' <<B >x\n\ta\n\tA\nb\nB\nENV a=<<C").unwrap();
         let found: Vec<_> = lines[0].heredocs.iter().map(|one| (one.content.as_str(), one.raw.as_str(), one.has_variables)).collect();
         assert_eq!(found, [("a\n", "\ta\n\tA", false), ("b\n", "b\nB", true)]);

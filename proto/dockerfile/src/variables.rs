@@ -198,7 +198,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_word_panics(word in r#"[$\{\}A-F:/#%+*?'"\\ -]{0,24}"#) {
+        fn expansion_never_panics(word in r#"[$\{\}A-F:/#%+*?'"\\ -]{0,24}"#) {
             let _ = expand(&word, '\\', &value);
         }
     }

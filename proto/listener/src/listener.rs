@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_wait_at_the_total_limit_and_are_closed_at_their_own() {
+    async fn clients_wait_at_the_total_limit_and_are_closed_at_the_per_address_limit() {
         let limits = Limits { connections: Some(3), connections_per_address: Some(2), ..Limits::NONE };
         let mut listener = listen([1, 1, 1, 2, 1, 3].map(Some), limits);
         let (hosts, mut open) = accept_all(&mut listener);

@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_whole_lower_case_digests_pass() {
+    fn only_well_formed_lowercase_digests_are_accepted() {
         let good = Digest::of(Algorithm::Sha256, b"").to_string();
         assert_eq!(good, "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
         let long = Digest::of(Algorithm::Sha512, b"").to_string();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn json_holds_only_plain_sha256_digests() {
+    fn json_accepts_only_well_formed_sha256_digests() {
         let digest = Digest::sha256(b"");
         let good = digest.to_string();
         assert_eq!(format!("sha256:{}", digest.hex()), good);

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_fails_only_the_callers_that_read_it() {
+    fn an_invalid_field_fails_only_the_parsers_that_read_it() {
         let sha512 = json!({ "digest": Digest::of(Algorithm::Sha512, b""), "size": 0 });
         let bad_platform = json!({ "digest": Digest::sha256(b""), "size": 0, "platform": 7 });
         for entry in [sha512, bad_platform] {

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_token_is_no_access_token() {
+    fn a_join_token_is_not_an_access_token() {
         let join = crate::JoinToken { role: crate::Role::Worker, ca_digest: [1; 32], secret: 77 };
         assert!(join.to_string().parse::<AccessToken>().is_err());
         let access = AccessToken { access: AccessLevel::Read, ca_digest: [1; 32], secret: 77 };

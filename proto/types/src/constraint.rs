@@ -124,7 +124,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn constraints_are_read_as_swarm_reads_them() {
+    fn constraints_are_parsed_as_in_swarm() {
         let zone: Constraint = "node.labels.zone==a".parse().unwrap();
         assert_eq!((zone.key, zone.equal, zone.value.as_str()), (ConstraintKey::Label("zone".into()), true, "a"));
         let role: Constraint = " node.role != manager ".parse().unwrap();

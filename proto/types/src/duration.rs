@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_those_of_docker() {
+    fn durations_are_parsed_as_in_docker() {
         assert_eq!(parse("1m30s"), Ok(Duration::from_secs(90)));
         assert_eq!(parse("1.5h"), Ok(Duration::from_secs(5_400)));
         assert_eq!(parse("0"), Ok(Duration::ZERO));

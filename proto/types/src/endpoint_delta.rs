@@ -144,7 +144,7 @@ mod tests {
         }
 
         #[test]
-        fn other_changes_have_no_delta(old in service(), mut new in service(), what in 0..3) {
+        fn network_alias_and_mode_changes_have_no_delta(old in service(), mut new in service(), what in 0..3) {
             match what {
                 0 => new.networks[1].aliases.push("shop".to_owned()),
                 1 => drop(new.networks.pop()),

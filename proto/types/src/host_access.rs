@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn security_options_have_two_forms() {
+    fn security_options_accept_a_colon_or_an_equals_sign() {
         use SecurityOption::{NoEffect, NoNewPrivileges, Protection as Of, Unsupported};
         for (text, option) in [
             ("no-new-privileges", Some(NoNewPrivileges(true))),
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_of_devices_are_read_as_the_kernel_writes_them() {
+    fn device_rules_are_parsed_in_the_kernel_format() {
         let rule = DeviceRule { kind: 'c', major: Some(189), minor: None, access: "rmw" };
         assert_eq!(DeviceRule::parse("c 189:* rmw"), Some(rule));
         assert_eq!(DeviceRule::parse("a *:* r").map(|rule| (rule.kind, rule.major, rule.minor)), Some(('a', None, None)));

@@ -239,7 +239,7 @@ mod tests {
         }
 
         #[test]
-        fn a_prefix_names_the_ids_that_start_with_it(bits: u128, other: u128, length in 1..=ID_LENGTH) {
+        fn a_prefix_matches_the_ids_that_start_with_it(bits: u128, other: u128, length in 1..=ID_LENGTH) {
             let (id, other) = (TaskId::from_bits(bits), TaskId::from_bits(other));
             let prefix = &id.to_string()[..length];
             let ids = TaskId::with_prefix(prefix).unwrap();
@@ -249,13 +249,13 @@ mod tests {
     }
 
     #[test]
-    fn order_is_that_of_the_printed_form() {
+    fn ids_sort_like_their_printed_form() {
         let (small, large) = (TaskId::from_bits(7), TaskId::from_bits(u128::MAX));
         assert!(small < large && small.to_string() < large.to_string());
     }
 
     #[test]
-    fn streams_of_two_services_differ() {
+    fn id_streams_are_deterministic_and_differ_between_services() {
         let first = IdStream::new(5, 1).next_id::<TaskKind>();
         assert_ne!(first, IdStream::new(5, 2).next_id::<TaskKind>());
         assert_eq!(first, IdStream::new(5, 1).next_id::<TaskKind>());

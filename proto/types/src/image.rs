@@ -132,7 +132,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn references_are_normalised_as_docker_does() {
+    fn references_are_normalized_as_in_docker() {
         for (given, full, familiar) in [
             ("nginx", "docker.io/library/nginx:latest", "nginx:latest"),
             ("docker.io/nginx", "docker.io/library/nginx:latest", "nginx:latest"),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pinned_tag_is_shown_as_the_tag() {
+    fn a_pinned_tag_is_shown_without_its_digest() {
         let digest = format!("sha256:{}", "0".repeat(64));
         for (reference, shown) in
             [("web:1", "web:1"), ("web", "web"), ("a.b:5000/web:1@D", "a.b:5000/web:1"), ("a.b:5000/web@D", "a.b:5000/web@D")]

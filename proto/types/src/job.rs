@@ -141,7 +141,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn slots_that_follow_each_other_are_one_range() {
+    fn consecutive_slots_merge_into_one_range() {
         let mut slots = SlotRanges::default();
         for slot in [1, 2, 5, 4, 3, 9, 3] {
             slots.insert(slot);
@@ -151,7 +151,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranges_are_a_set(list in prop::collection::vec(0_u64..40, 0..60), asked in 0_u64..45) {
+        fn slot_ranges_behave_like_a_set(list in prop::collection::vec(0_u64..40, 0..60), asked in 0_u64..45) {
             let set: BTreeSet<u64> = list.iter().copied().collect();
             let mut slots = SlotRanges::default();
             list.iter().for_each(|slot| slots.insert(*slot));

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn receivers_are_where_docker_looks_for_them() {
+    fn log_receiver_addresses_are_parsed_with_dockers_defaults() {
         use LogDriver::{Fluentd, Gelf, Journald, Syslog};
         use Transport::{Datagram, Stream, Tcp, Udp};
         for (driver, address, transport, place) in [

@@ -148,7 +148,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn names_lead_to_repositories() {
+    fn image_names_map_to_cluster_repositories() {
         for (image, repository) in [
             ("app", "app"),
             ("shop/web:1", "shop/web"),

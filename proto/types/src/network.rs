@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_standard_pool_has_room_for_thousands_of_hosts() {
+    fn the_large_pool_has_capacity_for_thousands_of_hosts() {
         let pool = NetworkPool::large();
         assert_eq!(pool.nodes().to_string(), "10.192.0.0/16");
         let default = pool.default_network().unwrap();

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_leads_out_of_a_container_is_named() {
+    fn options_that_grant_host_access_are_reported() {
         let mount = |kind| Mount { kind, target: "/x".into(), read_only: true };
         let mounts = |kind| ContainerSpec { mounts: vec![mount(kind)], ..ContainerSpec::default() };
         let volume = |kind: &str| {

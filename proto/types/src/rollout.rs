@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_ratio_is_exceeded_by_strictly_more() {
+    fn a_ratio_is_exceeded_only_by_a_strictly_greater_fraction() {
         assert!(!Ratio(250).is_exceeded(1, 4));
         assert!(Ratio(250).is_exceeded(2, 4));
         assert!(Ratio(0).is_exceeded(1, 100_000));

@@ -312,7 +312,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_header_may_hold_anything(value in "[!-~]([ -~]{0,12}[!-~])?") {
+        fn any_printable_header_value_round_trips_through_text(value in "[!-~]([ -~]{0,12}[!-~])?") {
             let chain = Chain(vec![Middleware::ResponseHeader("a".to_owned(), value), Middleware::Compress]);
             let route = Route { chain, ..Route::new(Scheme::Http, "a") };
             prop_assert_eq!(route.to_string().parse(), Ok(route));

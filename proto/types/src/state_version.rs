@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manager_is_on_the_list_or_newer_than_it() {
+    fn a_node_is_a_manager_if_listed_or_if_its_state_is_newer_than_the_list() {
         let edition = |incarnation, index| StateVersion { incarnation, index: Version(index) };
         let (listed, other) = (NodeId::from_bits(1), NodeId::from_bits(2));
         let known = KnownManagers { edition: edition(1, 50), nodes: [listed].into() };

@@ -164,7 +164,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn printing_parsing_address_and_index_are_inverse(prefix in 8_u8..=29, seed: u32, index: u64) {
+        fn subnets_round_trip_through_text_and_addresses_through_their_index(prefix in 8_u8..=29, seed: u32, index: u64) {
             let subnet = Subnet::containing(Ipv4Addr::from(seed), prefix).unwrap();
             prop_assert_eq!(subnet.to_string().parse::<Subnet>(), Ok(subnet));
             prop_assert_eq!(serde_json::from_str::<Subnet>(&serde_json::to_string(&subnet).unwrap()).unwrap(), subnet);
@@ -176,7 +176,7 @@ mod tests {
         }
 
         #[test]
-        fn parts_lie_inside_and_do_not_meet(prefix in 8_u8..=29, seed: u32, more in 0_u8..=3, one: u64, other: u64) {
+        fn parts_lie_inside_the_subnet_and_do_not_overlap(prefix in 8_u8..=29, seed: u32, more in 0_u8..=3, one: u64, other: u64) {
             let subnet = Subnet::containing(Ipv4Addr::from(seed), prefix).unwrap();
             let parts = subnet.parts(prefix + more);
             prop_assert_eq!(parts, 1 << more);

@@ -88,7 +88,7 @@ mod tests {
         }
 
         #[test]
-        fn no_mistyped_letter_goes_unseen(bits: [u8; 32], place in 4_usize..77, letter in "[0-9a-f]") {
+        fn any_single_mistyped_character_is_detected(bits: [u8; 32], place in 4_usize..77, letter in "[0-9a-f]") {
             let text = UnlockKey::new(bits).to_string();
             let mut wrong = text.clone();
             wrong.replace_range(place..=place, &letter);

@@ -129,14 +129,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_and_memory_are_on_no_node() {
+    fn nfs_cifs_and_tmpfs_volumes_are_not_node_local() {
         let options = |kind: &str| VolumeOptions::from([("type".to_owned(), kind.to_owned())]);
         assert!(is_node_local(&VolumeOptions::new()) && is_node_local(&options("none")));
         assert!(["nfs", "nfs4", "cifs", "tmpfs"].iter().all(|kind| !is_node_local(&options(kind))));
     }
 
     #[test]
-    fn a_nodes_own_volume_is_found_by_its_node_too() {
+    fn the_key_of_a_per_node_volume_includes_the_node_id() {
         let (node, name) = (NodeId::from_bits(7), "data");
         let volume = |each_node| Volume { node: Some(node), each_node, ..Volume::default() };
         assert_eq!(volume(false).key(name), "data");

@@ -20,7 +20,7 @@ fn a_mistyped_command_is_suggested_across_levels() {
 }
 
 #[test]
-fn a_mistyped_flag_and_a_wrong_value_are_named() {
+fn a_mistyped_flag_and_an_invalid_value_are_reported() {
     insta::assert_snapshot!(run(&["service", "create", "--replica", "3", "nginx"]).text(), @"
     exit 2
     stderr:
@@ -44,7 +44,7 @@ fn a_mistyped_flag_and_a_wrong_value_are_named() {
 }
 
 #[test]
-fn a_flag_of_docker_that_is_not_there_yet_is_refused_by_name() {
+fn an_unsupported_docker_flag_is_rejected_by_name() {
     insta::assert_snapshot!(run(&["service", "create", "--gpus", "all", "nginx"]).text(), @"
     exit 2
     stderr:
@@ -93,7 +93,7 @@ fn invalid_rollout_job_and_placement_values_show_the_expected_syntax() {
 }
 
 #[test]
-fn a_network_of_another_kind_is_refused_by_name() {
+fn unsupported_network_drivers_and_options_are_rejected_by_name() {
     insta::assert_snapshot!(run(&["network", "create", "--driver", "macvlan", "back"]).text(), @"
     exit 2
     stderr:
@@ -150,7 +150,7 @@ fn a_stale_socket_has_its_own_error() {
 }
 
 #[test]
-fn a_manager_wants_credentials_and_a_local_command_wants_a_socket() {
+fn missing_manager_credentials_and_an_unsupported_host_scheme_are_reported() {
     insta::assert_snapshot!(run(&["-H", "127.0.0.1:1", "--identity", "/nowhere", "node", "ls"]).text(), @"
     exit 4
     stderr:
@@ -169,7 +169,7 @@ fn a_manager_wants_credentials_and_a_local_command_wants_a_socket() {
 }
 
 #[test]
-fn a_wrong_configuration_of_the_daemon_names_the_place() {
+fn an_invalid_daemon_config_is_reported_with_its_line_and_column() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("config.toml");
     std::fs::write(&path, "socket = \"/a\"\nsokcet = \"/b\"\n").unwrap();
@@ -205,7 +205,7 @@ fn help_lists_the_commands() {
 }
 
 #[test]
-fn help_of_a_noun_lists_its_verbs() {
+fn help_for_a_resource_lists_its_subcommands() {
     insta::assert_snapshot!(run(&["service", "--help"]).text(), @"
     exit 0
     stdout:
@@ -241,7 +241,7 @@ fn help_of_a_noun_lists_its_verbs() {
 }
 
 #[test]
-fn help_of_a_verb_lists_its_flags() {
+fn help_for_a_subcommand_lists_its_flags() {
     insta::assert_snapshot!(run(&["service", "scale", "-h"]).text(), @"
     exit 0
     stdout:
@@ -290,7 +290,7 @@ fn completions_are_printed_for_each_shell() {
 }
 
 #[test]
-fn a_bench_is_one_json_line() {
+fn a_benchmark_prints_one_json_line() {
     let said = run(&["bench", "place", "--nodes", "10", "--tasks", "100", "--services", "2", "--rounds", "1"]);
     let figures: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
     assert_eq!((said.stdout.lines().count(), &figures["placed"]), (1, &serde_json::json!(100)));

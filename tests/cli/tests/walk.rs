@@ -5,7 +5,7 @@ use cluster_cli_tests::{Daemon, run};
 use serde_json::Value;
 
 #[test]
-fn a_service_lives_from_creation_to_removal() {
+fn the_service_lifecycle_works_from_creation_to_removal() {
     let daemon = Daemon::start();
     assert_eq!(daemon.try_run(&["service", "ls"]).code, 1, "there is no cluster yet");
     let init = daemon.ok(&["init", "--advertise-addr", &daemon.address]);
@@ -37,7 +37,7 @@ fn a_service_lives_from_creation_to_removal() {
 }
 
 #[test]
-fn a_network_lives_from_creation_to_removal() {
+fn the_network_lifecycle_works_from_creation_to_removal() {
     let daemon = Daemon::start();
     daemon.ok(&["init", "--advertise-addr", &daemon.address, "--addr-pool", "10.192.0.0/12", "--network-size", "20"]);
     let made = daemon.ok(&["network", "create", "--label", "team=shop", "back"]);
@@ -70,7 +70,7 @@ fn a_network_lives_from_creation_to_removal() {
 }
 
 #[test]
-fn a_service_goes_back_to_an_earlier_revision_and_remembers_why() {
+fn a_service_rolls_back_to_an_earlier_revision_and_records_the_reason() {
     let daemon = Daemon::start();
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     daemon.ok(&["service", "create", "--name", "web", "--replicas", "2", "--update-parallelism", "0", "--update-monitor", "0", "nginx:1"]);
@@ -100,7 +100,7 @@ fn a_service_goes_back_to_an_earlier_revision_and_remembers_why() {
 }
 
 #[test]
-fn a_task_that_no_node_takes_is_explained_node_by_node() {
+fn an_unschedulable_task_is_explained_node_by_node() {
     let daemon = Daemon::start();
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     daemon.ok(&["service", "create", "--detach", "--name", "web", "--constraint", "node.labels.zone==a", "nginx"]);

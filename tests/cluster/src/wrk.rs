@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failures_are_read() {
+    fn error_counts_are_parsed_from_a_wrk_report() {
         let text = "  1234 requests in 5.00s, 1.23MB read\n  Socket errors: connect 1, read 20, write 0, timeout 2\n  Non-2xx or 3xx responses: 3\n";
         let figures = parse_report(text);
         assert_eq!((&figures["requests"], &figures["socket_errors"], &figures["bad_answers"]), (&json!(1234), &json!(23), &json!(3)));

@@ -17,7 +17,7 @@ const KNOWN_MISSES: &[(Bug, &str)] = &[(
 )];
 
 #[test]
-fn nothing_is_violated_and_every_fault_fires() {
+fn invariants_hold_and_every_fault_is_injected() {
     SIMULATOR.assert_invariants(20, 30);
 }
 

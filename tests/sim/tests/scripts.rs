@@ -43,7 +43,7 @@ fn every_script_has_its_recorded_outcome() {
 }
 
 #[test]
-fn another_outcome_is_found() {
+fn a_changed_outcome_is_detected() {
     let told = play("# One node.\n> nodes 1\n> lose n1\n").unwrap();
     let altered = told.replace("n1: down", "n1: ready");
     assert_eq!(play(&altered), Ok(told.clone()));

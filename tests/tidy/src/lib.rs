@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn functions_are_measured() {
+    fn function_lengths_are_measured_in_lines() {
         let text = "pub async fn one(a: u8) -> u8 {\n    a\n}\n\nimpl X {\n    fn two() {\n        if a {\n        }\n    }\n}\n";
         let found = functions(text);
         assert_eq!(found[0], Function { name: "one".to_owned(), lines: 3 });

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_their_task_in_front_and_no_escapes_on_a_terminal() {
+    fn lines_are_prefixed_with_their_task_and_sanitized_on_a_terminal() {
         insta::assert_snapshot!(shown(PLAIN, true), @r"
         web.1@n2 | GET \x1b[2J/
         web.1@n2 | a long line

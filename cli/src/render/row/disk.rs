@@ -117,7 +117,7 @@ mod tests {
     use crate::render::output::ListFlags;
 
     #[test]
-    fn hosts_are_named_where_there_are_several() {
+    fn disk_usage_has_a_node_column_only_when_rows_name_a_node() {
         let thing =
             |name: &str, active| pb::DiskThing { id: format!("sha256:{}", "a".repeat(64)), name: name.to_owned(), size: 2048, active };
         let things = vec![thing("docker.io/library/web:1,docker.io/shop/web:2", true), thing("", false)];

@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_in_a_row_are_folded() {
+    fn consecutive_ports_are_collapsed_into_ranges() {
         use Protocol::{Tcp, Udp};
         let at = |port| PublishedPort { address: Some(Ipv4Addr::LOCALHOST), ..port };
         for (given, text) in [

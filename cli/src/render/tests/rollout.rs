@@ -61,7 +61,7 @@ fn detailed_service(update: UpdateState) -> ServiceView {
 }
 
 #[test]
-fn a_service_has_a_word_for_how_its_update_is() {
+fn the_state_column_reflects_the_update_state() {
     let states = [
         UpdateState::Updating,
         UpdateState::Canary,
@@ -86,18 +86,18 @@ fn job_row(ended: Option<Timestamp>, completed: u64, running: u64) -> [String; 2
 }
 
 #[test]
-fn a_job_shows_what_completed() {
+fn a_job_row_shows_the_completion_count() {
     assert_eq!(job_row(None, 2, 1), ["1/3 (2/10 completed)", "running"]);
 }
 
 #[test]
-fn a_job_that_failed_does_not_look_like_a_good_one() {
+fn a_failed_job_is_shown_as_failed_rather_than_completed() {
     assert_eq!(job_row(Some(NOW), 9, 0), ["0/3 (9/10 completed)", "failed"]);
     assert_eq!(job_row(Some(NOW), 10, 0), ["0/3 (10/10 completed)", "completed"]);
 }
 
 #[test]
-fn a_job_that_never_ran_shows_what_it_is_to_complete() {
+fn a_job_that_never_ran_shows_its_target_completion_count() {
     let mut view = service("web", ServiceMode::ReplicatedJob { max_concurrent: 3, total: 10 }, 0);
     view.service.job = Some(JobStatus { next: Some(NOW), ..JobStatus::default() });
     let progress = Some(pb::JobProgress::default());
@@ -124,7 +124,7 @@ fn the_history_of_a_service_has_the_images_that_the_leader_filled_in() {
 }
 
 #[test]
-fn a_service_in_lines_for_people() {
+fn a_service_is_pretty_printed() {
     insta::assert_snapshot!(pretty::service(&detailed_service(UpdateState::Paused), NOW), @"
     name         web
     id           314dzessmqqc5lby3bhzxcxtf
@@ -168,7 +168,7 @@ fn a_service_in_lines_for_people() {
 }
 
 #[test]
-fn a_job_in_lines_for_people() {
+fn a_job_is_pretty_printed() {
     let mut job = service("report", ServiceMode::ReplicatedJob { max_concurrent: 1, total: 2 }, 0);
     let spec = Arc::make_mut(&mut job.service.spec);
     spec.schedule = Some(Schedule { cron: "0 3 * * *".into(), time_zone: "Europe/Zurich".into(), overlap: OverlapPolicy::Forbid });
@@ -217,7 +217,7 @@ fn inspect_of_a_service_has_its_update_its_history_and_its_checks() {
 }
 
 #[test]
-fn the_health_of_a_task_is_shown_and_what_it_printed_before_it_failed() {
+fn task_rows_show_health_and_the_last_output_of_failed_tasks() {
     let with = |number, slot, state, health: Option<TaskHealth>, output: Option<&str>| {
         let mut view = task(number, slot, state, None);
         view.task.status.health = health;
@@ -254,7 +254,7 @@ fn the_health_of_a_task_is_shown_and_what_it_printed_before_it_failed() {
 }
 
 #[test]
-fn why_a_task_has_no_node_is_a_table_of_verdicts() {
+fn an_unscheduled_task_is_explained_with_a_verdict_per_node() {
     let node = |hostname: &str, rank, verdict: &str| pb::NodeVerdict {
         hostname: hostname.into(),
         rank,
@@ -296,7 +296,7 @@ fn why_a_task_has_no_node_is_a_table_of_verdicts() {
 }
 
 #[test]
-fn a_preview_tells_fields_and_places() {
+fn a_preview_shows_changed_fields_and_task_placement() {
     let field = |field: &str, before: Option<&str>, after: Option<&str>| pb::FieldChange {
         field: field.into(),
         before: before.map(str::to_owned),
@@ -338,7 +338,7 @@ fn a_preview_tells_fields_and_places() {
 }
 
 #[test]
-fn generic_resources_of_nodes_have_a_column_where_there_are_any() {
+fn the_node_list_has_a_generic_resources_column_when_a_node_has_any() {
     let mut view = node(1, "n1", true, NodeState::Ready);
     let names = ["/dev/dri0", "/dev/dri1"].map(str::to_owned).into();
     view.node.description.generic = [("gpu".to_owned(), GenericPool::Named(names)), ("ssd".to_owned(), GenericPool::Count(3))].into();

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_gaps_come_first() {
+    fn free_numbers_fill_gaps_first() {
         assert_eq!(free_numbers([2, 3, 5].into_iter(), 7).collect::<Vec<_>>(), [1, 4, 6, 7]);
         assert_eq!(free_numbers([1, 2, 9].into_iter(), 3).collect::<Vec<_>>(), [3]);
         assert_eq!(free_numbers([].into_iter(), u16::MAX).last(), Some(u16::MAX));

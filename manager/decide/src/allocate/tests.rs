@@ -40,7 +40,7 @@ fn addresses(bed: &Testbed, service: ServiceId) -> BTreeSet<std::net::Ipv4Addr> 
 }
 
 #[test]
-fn nodes_are_numbered_and_a_number_that_is_free_again_is_given_again() {
+fn nodes_are_numbered_and_freed_numbers_are_reused() {
     let pool = NetworkPool { pool: "10.0.0.0/24".parse().unwrap(), network_prefix: 28, ..NetworkPool::large() };
     let mut bed = Testbed::with_pool(5, pool);
     bed.pass();
@@ -52,7 +52,7 @@ fn nodes_are_numbered_and_a_number_that_is_free_again_is_given_again() {
 }
 
 #[test]
-fn a_service_keeps_its_address_while_it_wants_one() {
+fn a_service_keeps_its_vip_as_long_as_its_spec_needs_one() {
     let mut bed = Testbed::new(2);
     let (one, two) = (bed.create_network(1, "10.1.0.0/24"), bed.create_network(2, "10.2.0.0/24"));
     let web = bed.create(1, on("web", 1, &[one]));
@@ -75,7 +75,7 @@ fn a_service_keeps_its_address_while_it_wants_one() {
 }
 
 #[test]
-fn a_port_belongs_to_one_service_and_goes_to_the_next_when_it_is_free() {
+fn a_published_port_is_exclusive_and_is_reassigned_when_freed() {
     let mut bed = Testbed::new(1);
     let mut web = spec("web", 1);
     web.ports = vec![ingress_port(80), host_port(81), PublishedPort { protocol: Protocol::Udp, ..ingress_port(80) }];
@@ -94,7 +94,7 @@ fn a_port_belongs_to_one_service_and_goes_to_the_next_when_it_is_free() {
 }
 
 #[test]
-fn a_chosen_port_is_kept_and_is_nobody_elses() {
+fn an_auto_assigned_port_is_stable_and_avoids_ports_in_use() {
     let mut bed = Testbed::new(1);
     let target = |target, published| PublishedPort { target, ..ingress_port(published) };
     let mut other = spec("other", 0);
@@ -117,7 +117,7 @@ fn a_chosen_port_is_kept_and_is_nobody_elses() {
 }
 
 #[test]
-fn addresses_of_one_pass_are_all_different_and_each_is_of_a_block_of_its_node() {
+fn addresses_allocated_in_one_pass_are_unique_and_within_their_nodes_blocks() {
     let mut bed = Testbed::new(5);
     let web = bed.create(1, spec("web", 1_000));
     let plan = bed.pass();
@@ -128,7 +128,7 @@ fn addresses_of_one_pass_are_all_different_and_each_is_of_a_block_of_its_node() 
 }
 
 #[test]
-fn where_a_node_gets_no_block_another_takes_the_task() {
+fn a_task_is_placed_elsewhere_when_a_node_cannot_get_an_address_block() {
     let mut bed = Testbed::new(2);
     let net = bed.create_network(1, "10.1.0.0/29");
     let web = bed.create(1, on("web", 7, &[net]));
@@ -148,7 +148,7 @@ fn where_a_node_gets_no_block_another_takes_the_task() {
 }
 
 #[test]
-fn a_task_that_waits_for_an_address_gets_one_that_is_given_back() {
+fn a_task_waiting_for_an_address_gets_a_released_one() {
     let mut bed = Testbed::new(1);
     let net = bed.create_network(1, "10.1.0.0/29");
     let (first, agent) = (bed.create(1, on("first", 6, &[net])), ServiceSpec { mode: ServiceMode::Global, ..on("agent", 0, &[net]) });
@@ -164,7 +164,7 @@ fn a_task_that_waits_for_an_address_gets_one_that_is_given_back() {
 }
 
 #[test]
-fn a_block_goes_to_who_needs_it_and_those_of_removed_nodes_are_free_again() {
+fn unused_blocks_are_reassigned_and_blocks_of_removed_nodes_are_freed() {
     let mut bed = Testbed::new(4);
     let net = bed.create_network(1, "10.1.0.0/29");
     let web = bed.create(1, on("web", 3, &[net]));
@@ -186,7 +186,7 @@ fn a_block_goes_to_who_needs_it_and_those_of_removed_nodes_are_free_again() {
 }
 
 #[test]
-fn what_lives_on_a_node_that_is_cut_off_keeps_its_address_until_the_node_says_that_it_ended() {
+fn a_task_on_an_unreachable_node_keeps_its_address_until_reported_stopped() {
     let mut bed = Testbed::new(4);
     let net = bed.create_network(1, "10.1.0.0/29");
     let web = bed.create(1, on("web", 3, &[net]));
@@ -209,7 +209,7 @@ fn what_lives_on_a_node_that_is_cut_off_keeps_its_address_until_the_node_says_th
 }
 
 #[test]
-fn after_a_day_the_addresses_of_a_node_that_is_cut_off_are_free() {
+fn addresses_of_an_unreachable_node_are_freed_after_a_day() {
     let mut bed = Testbed::new(4);
     let net = bed.create_network(1, "10.1.0.0/29");
     let web = bed.create(1, on("web", 3, &[net]));
@@ -226,7 +226,7 @@ fn after_a_day_the_addresses_of_a_node_that_is_cut_off_are_free() {
 }
 
 #[test]
-fn a_network_that_is_gone_is_named() {
+fn the_unschedulable_reason_names_a_removed_network() {
     let mut bed = Testbed::new(1);
     let net = bed.create_network(1, "10.1.0.0/24");
     bed.update_node(1, |node| node.availability = Availability::Pause);
@@ -250,7 +250,7 @@ fn a_network_that_is_gone_is_named() {
 }
 
 #[test]
-fn where_the_search_begins_depends_on_the_id() {
+fn the_address_search_starts_at_an_offset_derived_from_the_id() {
     let view = Testbed::new(1).view();
     let first = |seed: u128| {
         let mut pools = super::pools::Pools::default();
@@ -262,7 +262,7 @@ fn where_the_search_begins_depends_on_the_id() {
 }
 
 #[test]
-fn before_there_is_a_cluster_nothing_is_given() {
+fn nothing_is_allocated_before_the_cluster_object_exists() {
     let mut bed = Testbed::new(0);
     bed.state = cluster_state::State::new();
     bed.apply(vec![Change::Create(Object::Node(Arc::new(testbed::node(1))))]);

@@ -16,7 +16,7 @@ fn cluster() -> State {
 }
 
 #[test]
-fn a_node_gets_its_own_placed_tasks_with_all_it_needs() {
+fn a_node_receives_only_its_own_tasks_with_their_specs_and_ports() {
     let mut state = cluster();
     add_task(&mut state, 10, 1, Some(1), TaskState::Assigned, DesiredState::Running);
     add_task(&mut state, 11, 2, Some(2), TaskState::Running, DesiredState::Running);
@@ -31,7 +31,7 @@ fn a_node_gets_its_own_placed_tasks_with_all_it_needs() {
 }
 
 #[test]
-fn a_task_that_ended_stays_but_is_never_wanted_running() {
+fn a_terminated_task_stays_assigned_but_its_desired_state_is_never_running() {
     let mut state = cluster();
     add_task(&mut state, 10, 1, Some(1), TaskState::Complete, DesiredState::Running);
     add_task(&mut state, 11, 1, Some(1), TaskState::Failed, DesiredState::Remove);
@@ -50,7 +50,7 @@ fn tasks_of_one_revision_share_its_template() {
 }
 
 #[test]
-fn a_held_task_goes_on_and_is_otherwise_the_same() {
+fn holding_a_task_keeps_it_running_and_changes_nothing_else() {
     let mut state = cluster();
     add_task(&mut state, 10, 1, Some(1), TaskState::Running, DesiredState::Shutdown);
     add_task(&mut state, 11, 2, Some(1), TaskState::Failed, DesiredState::Shutdown);
@@ -62,7 +62,7 @@ fn a_held_task_goes_on_and_is_otherwise_the_same() {
 }
 
 #[test]
-fn a_successor_does_not_start_while_its_predecessor_is_held_with_their_volume() {
+fn a_replacement_does_not_start_while_a_held_task_uses_the_same_volume() {
     use cluster_types::{Change, Mount, TaskStep, VolumeMount};
 
     use crate::testbed::{Testbed, node_id, spec};

@@ -37,7 +37,7 @@ fn chores(bed: &Testbed) -> Vec<String> {
 }
 
 #[test]
-fn each_name_is_ordered_once_and_outlives_its_route() {
+fn each_certificate_is_ordered_once_and_outlives_its_route() {
     let mut bed = bed(&["https://a.x", "https://a.x/api", "http://b.x", "https://c.x,internal", "https://d.y"]);
     assert_eq!(chores(&bed), ["Order a.x on 0", "Order d.y on 0"]);
     keep(&mut bed, "a.x", NamedContent::Certificate(issued("a.x", Some(Issuer::DEFAULT_DIRECTORY)).into()));
@@ -50,7 +50,7 @@ fn each_name_is_ordered_once_and_outlives_its_route() {
 }
 
 #[test]
-fn a_wildcard_stands_for_its_hosts_when_it_can_be_had() {
+fn a_wildcard_replaces_host_certificates_when_a_dns_hook_is_configured() {
     let mut bed = bed(&["https://a.x,certificate=*.x"]);
     assert_eq!(chores(&bed).len(), 2);
     keep(&mut bed, "first", NamedContent::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
@@ -62,7 +62,7 @@ fn a_wildcard_stands_for_its_hosts_when_it_can_be_had() {
 }
 
 #[test]
-fn an_order_outlasts_a_short_fault_and_not_a_long_one() {
+fn an_order_survives_brief_transient_failures_but_not_prolonged_ones() {
     let mut certificate = Certificate { order: Some(Default::default()), ..Certificate::default() };
     for (now, stays) in [(day(1), true), (day(2), false)] {
         record_failure(&mut certificate, &Issuer::default(), (OrderFailure::Transient, ""), now);
@@ -74,7 +74,7 @@ fn an_order_outlasts_a_short_fault_and_not_a_long_one() {
 }
 
 #[test]
-fn a_limit_is_waited_out_with_the_same_proof() {
+fn a_rate_limited_order_backs_off_and_keeps_its_challenge_type() {
     let mut certificate = Certificate::default();
     record_failure(&mut certificate, &Issuer::default(), (OrderFailure::RateLimited, ""), day(1));
     let setback = certificate.setback.unwrap();
@@ -82,7 +82,7 @@ fn a_limit_is_waited_out_with_the_same_proof() {
 }
 
 #[test]
-fn a_wildcard_that_fails_for_long_holds_up_no_host() {
+fn a_long_failing_wildcard_does_not_block_host_certificates() {
     for (lasted, orders) in [(HOUR / 2, 1), (2 * HOUR, 2)] {
         let mut bed = bed(&["https://a.x,certificate=*.x"]);
         keep(&mut bed, "first", NamedContent::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
@@ -93,7 +93,7 @@ fn a_wildcard_that_fails_for_long_holds_up_no_host() {
 }
 
 #[test]
-fn all_names_of_an_imported_one_have_their_own_before_it_ends() {
+fn each_routed_name_of_an_imported_certificate_is_ordered_before_it_expires() {
     let mut bed = bed(&["https://a.x", "https://b.x"]);
     let (mut both, mut own) = (issued("a.x", None), issued("b.x", Some(Issuer::DEFAULT_DIRECTORY)));
     both.issued.as_mut().unwrap().names.extend(["b.x", "unused.x"].map(Into::into));
@@ -105,7 +105,7 @@ fn all_names_of_an_imported_one_have_their_own_before_it_ends() {
 }
 
 #[test]
-fn keys_go_only_where_they_serve() {
+fn only_router_nodes_receive_certificates_and_only_those_in_use() {
     let mut bed = bed(&["https://a.x"]);
     for name in ["*.x", "b.x"] {
         keep(&mut bed, name, NamedContent::Certificate(issued(name, None).into()));
@@ -116,7 +116,7 @@ fn keys_go_only_where_they_serve() {
 }
 
 #[test]
-fn the_fallback_is_asked_after_a_day_or_when_nothing_is_served() {
+fn the_fallback_issuer_is_tried_after_a_day_or_sooner_without_a_certificate() {
     let mut bed = bed(&[]);
     keep(&mut bed, "fallback", NamedContent::Issuer(Issuer { is_fallback: true, ..Issuer::default() }.into()));
     let fail = |certificate: &mut Certificate, now| {
@@ -131,7 +131,7 @@ fn the_fallback_is_asked_after_a_day_or_when_nothing_is_served() {
 
 proptest! {
     #[test]
-    fn an_authority_says_no_less_than_five_times_an_hour(faults in proptest::collection::vec(any::<bool>(), 0..60)) {
+    fn backoff_keeps_acme_rejections_below_five_per_hour(faults in proptest::collection::vec(any::<bool>(), 0..60)) {
         let (mut certificate, mut now, mut refused) = (Certificate::default(), day(1), Vec::new());
         for is_refused in faults {
             refused.extend(is_refused.then_some(now));
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn a_renewal_is_within_the_life_whatever_the_authority_says(since in 0..1_u64 << 42, life in 1_000..1_u64 << 38, window: Option<(u64, u64)>) {
+    fn renewal_falls_within_the_validity_period_for_any_suggested_window(since in 0..1_u64 << 42, life in 1_000..1_u64 << 38, window: Option<(u64, u64)>) {
         let issued = IssuedCertificate { since: Timestamp(since), until: Timestamp(since + life), ..IssuedCertificate::default() };
         let at = renew_at(&issued, window.map(|(from, to)| (Timestamp(from), Timestamp(to))));
         prop_assert!(issued.since < at && at < issued.until);

@@ -26,7 +26,7 @@ fn all_at(bed: &Testbed, version: u64) -> AppliedVersions {
 }
 
 #[test]
-fn a_task_is_held_until_every_node_knows() {
+fn a_stopping_task_is_held_until_every_node_acknowledges_the_view() {
     let (bed, task) = draining();
     let (view, index) = (bed.view(), bed.view().index().0);
     let mut applied = all_at(&bed, index);
@@ -40,7 +40,7 @@ fn a_task_is_held_until_every_node_knows() {
 }
 
 #[test]
-fn a_long_election_does_not_use_up_the_time_to_hear_of_it() {
+fn the_acknowledgment_grace_period_restarts_after_an_election() {
     let (bed, task) = draining();
     let leader_since = bed.now.plus(2 * GRACE);
     let look = |applied, now| held(&bed.view(), node_id(1), &Traffic { leader_since, ..traffic(&applied) }, now, GRACE);
@@ -50,7 +50,7 @@ fn a_long_election_does_not_use_up_the_time_to_hear_of_it() {
 }
 
 #[test]
-fn a_task_answers_what_it_has_but_not_for_ever() {
+fn a_task_with_in_flight_requests_is_held_until_the_drain_timeout() {
     let (bed, task) = draining();
     let view = bed.view();
     let answering = BTreeSet::from([view.task(task).unwrap().addresses[0].address]);
@@ -62,7 +62,7 @@ fn a_task_answers_what_it_has_but_not_for_ever() {
 }
 
 #[test]
-fn a_router_that_is_not_heard_may_have_requests_for_the_whole_drain() {
+fn a_task_is_held_for_the_full_drain_timeout_when_a_router_does_not_report() {
     let (mut bed, task) = draining();
     bed.update(bed.view().task(task).unwrap().service, |spec| spec.routes.extend("http://a,drain=1h".parse()));
     let (_, until) = held(&bed.view(), node_id(1), &Traffic::default(), bed.now, GRACE);
@@ -70,7 +70,7 @@ fn a_router_that_is_not_heard_may_have_requests_for_the_whole_drain() {
 }
 
 #[test]
-fn a_node_that_is_down_is_not_waited_for_and_holds_nothing() {
+fn a_down_node_is_not_waited_for_and_its_tasks_are_not_held() {
     let (mut bed, _) = draining();
     let mut applied = all_at(&bed, bed.view().index().0);
     applied.remove(&node_id(3));
@@ -97,7 +97,7 @@ fn a_task_without_a_network_stops_at_once() {
 
 proptest! {
     #[test]
-    fn nothing_is_held_longer_than_the_grace_nor_when_all_know(
+    fn a_hold_ends_after_the_grace_period_or_when_all_nodes_acknowledge(
         applied in proptest::collection::vec(0..40_u64, 3), later in 0..6_000_u64, earlier in 0..60_000_u64,
     ) {
         let (bed, task) = draining();

@@ -32,7 +32,7 @@ fn nodes(bed: &Testbed) -> Vec<u128> {
 }
 
 #[test]
-fn tasks_are_replaced_when_the_node_was_down_for_as_long_as_the_service_says() {
+fn tasks_of_a_down_node_are_replaced_after_the_configured_delay() {
     let mut bed = bed(NodeLossPolicy::Replace { after: 60 * SECOND });
     bed.set_node(2, NodeState::Down);
     let lost = bed.now;
@@ -46,7 +46,7 @@ fn tasks_are_replaced_when_the_node_was_down_for_as_long_as_the_service_says() {
 }
 
 #[test]
-fn a_node_that_comes_back_in_time_finds_its_tasks() {
+fn a_node_that_recovers_in_time_keeps_its_tasks() {
     for policy in [NodeLossPolicy::Keep, NodeLossPolicy::Replace { after: 60 * SECOND }] {
         let mut bed = bed(policy);
         let before: Vec<TaskId> = bed.wanted(service_id(1)).iter().map(|task| task.id).collect();
@@ -61,7 +61,7 @@ fn a_node_that_comes_back_in_time_finds_its_tasks() {
 }
 
 #[test]
-fn a_kept_task_waits_for_days_until_its_service_says_otherwise_or_its_node_is_removed() {
+fn the_keep_policy_retains_a_task_until_the_policy_changes_or_its_node_is_removed() {
     for is_removed in [false, true] {
         let mut bed = bed(NodeLossPolicy::Keep);
         bed.set_node(2, NodeState::Down);
@@ -80,7 +80,7 @@ fn a_kept_task_waits_for_days_until_its_service_says_otherwise_or_its_node_is_re
 }
 
 #[test]
-fn a_wait_of_more_than_a_day_is_honoured() {
+fn a_replacement_delay_longer_than_a_day_is_honored() {
     let mut bed = bed(NodeLossPolicy::Replace { after: 48 * HOUR });
     bed.set_node(2, NodeState::Down);
     bed.pass();
@@ -93,7 +93,7 @@ fn a_wait_of_more_than_a_day_is_honoured() {
 }
 
 #[test]
-fn what_fits_nowhere_else_stays_until_it_does() {
+fn a_task_on_a_down_node_is_replaced_only_when_another_node_has_capacity() {
     let mut bed = bed(NodeLossPolicy::default());
     bed.update(service_id(1), |spec| spec.task.placement.max_per_node = 1);
     bed.settle();
@@ -113,7 +113,7 @@ fn what_fits_nowhere_else_stays_until_it_does() {
 }
 
 #[test]
-fn nodes_that_are_lost_together_share_the_room_that_is_left() {
+fn tasks_of_nodes_lost_together_share_the_remaining_capacity() {
     let mut bed = bed(NodeLossPolicy::default());
     bed.update(service_id(1), |spec| spec.task.placement.max_per_node = 1);
     bed.settle();
@@ -124,7 +124,7 @@ fn nodes_that_are_lost_together_share_the_room_that_is_left() {
 }
 
 #[test]
-fn a_superseded_task_that_comes_back_gets_no_traffic_and_stops() {
+fn a_superseded_task_on_a_recovered_node_gets_no_traffic_and_stops() {
     let mut bed = bed(NodeLossPolicy::default());
     let old = bed.wanted(service_id(1)).into_iter().find(|task| task.node == Some(node_id(2))).unwrap();
     bed.set_node(2, NodeState::Down);
@@ -165,7 +165,7 @@ proptest! {
     /// For any sequence of node and leader changes, a task is never replaced before its delay, and
     /// always after it if another node is available.
     #[test]
-    fn no_task_is_given_up_too_early_or_too_late(
+    fn tasks_of_a_down_node_are_replaced_neither_early_nor_late(
         after in 0_u64..100, acts in prop::collection::vec((1_u128..4, any::<bool>(), any::<bool>(), 1_u64..60), 1..30),
     ) {
         let after = Duration::from_secs(after);

@@ -30,7 +30,7 @@ fn started_cluster(nodes: u128) -> Testbed {
 }
 
 #[test]
-fn a_service_is_told_from_its_creation_to_its_end() {
+fn a_service_emits_events_from_creation_to_removal() {
     let mut bed = started_cluster(1);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -48,7 +48,7 @@ fn a_service_is_told_from_its_creation_to_its_end() {
 }
 
 #[test]
-fn a_task_that_fails_says_why_and_who_replaces_it() {
+fn a_failed_task_emits_its_exit_code_followed_by_events_for_its_replacement() {
     let mut bed = started_cluster(1);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -62,7 +62,7 @@ fn a_task_that_fails_says_why_and_who_replaces_it() {
 }
 
 #[test]
-fn an_update_that_fails_is_told_with_its_author_and_its_end() {
+fn a_failed_update_emits_events_with_its_author_and_outcome() {
     let mut bed = started_cluster(1);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -88,7 +88,7 @@ fn an_update_that_fails_is_told_with_its_author_and_its_end() {
 }
 
 #[test]
-fn a_node_is_told_when_it_goes_comes_back_and_is_drained() {
+fn a_node_emits_events_on_disconnect_reconnect_drain_and_removal() {
     let mut bed = started_cluster(2);
     bed.set_node(2, NodeState::Disconnected);
     bed.set_node(2, NodeState::Disconnected);
@@ -115,7 +115,7 @@ fn internal_bookkeeping_produces_no_events() {
 
 /// Event filters are validated against `TYPES` and `ACTIONS`, so both must be complete.
 #[test]
-fn whatever_happens_has_a_type_an_action_and_names() {
+fn every_event_has_a_known_type_and_action_and_uses_names_instead_of_ids() {
     let mut bed = Testbed::new(3);
     bed.broken.insert("broken".to_owned());
     let mut broken = spec("broken", 2);
@@ -143,7 +143,7 @@ fn whatever_happens_has_a_type_an_action_and_names() {
 }
 
 #[test]
-fn a_task_belongs_to_its_service_and_its_node() {
+fn a_task_event_relates_to_its_service_and_its_node() {
     let mut bed = started_cluster(1);
     bed.create(1, spec("web", 1));
     bed.settle();

@@ -53,7 +53,7 @@ fn means(state: &State, name: &str) -> Option<String> {
 }
 
 #[test]
-fn a_tag_means_the_newest_push_and_both_manifests_stay() {
+fn a_tag_resolves_to_the_latest_push_and_the_old_manifest_is_kept() {
     let mut state = cluster(3);
     for number in [10, 20, 20] {
         push(&mut state, &image("shop/web:1", number), ImageActor::User).unwrap();
@@ -69,7 +69,7 @@ fn a_tag_means_the_newest_push_and_both_manifests_stay() {
 
 /// A compromised host must not be able to supply the images that other hosts run.
 #[test]
-fn a_node_changes_only_its_own_tags_and_answers_to_no_short_name() {
+fn a_node_can_change_only_its_own_tags_and_they_do_not_resolve_by_short_name() {
     let mut state = cluster(3);
     let (mine, other) = (ImageActor::Node(node_id(1)), ImageActor::Node(node_id(2)));
     push(&mut state, &image("app:1", 10), ImageActor::User).unwrap();
@@ -87,7 +87,7 @@ fn a_node_changes_only_its_own_tags_and_answers_to_no_short_name() {
 }
 
 #[test]
-fn what_is_withdrawn_is_unneeded_and_what_stays_has_its_copies() {
+fn blobs_of_deleted_images_are_unneeded_and_the_others_are_replicated() {
     let mut state = cluster(5);
     for number in 1..=20 {
         push(&mut state, &image(&format!("app:{number}"), number * 100), ImageActor::User).unwrap();
@@ -164,7 +164,7 @@ fn a_user_is_trusted_about_the_blobs_of_an_image_and_a_node_is_not() {
 /// A compromised host must not be able to get an image's blobs deleted, or to stop an honest host
 /// from adding blobs.
 #[test]
-fn a_node_adds_to_what_an_image_needs_and_takes_nothing_away() {
+fn a_node_can_add_blobs_to_an_unverified_manifest_but_not_remove_them() {
     let mut state = cluster(3);
     let whole = image("app:1", 10);
     let mut less = whole.clone();
@@ -220,7 +220,7 @@ fn only_images_that_a_service_runs_are_mirrored() {
 /// A compromised host could list another image's blob with a wrong size, which would make the blob
 /// impossible to fetch.
 #[test]
-fn the_size_of_content_is_the_one_that_somebody_vouches_for() {
+fn blob_sizes_come_from_verified_manifests() {
     let mut state = cluster(2);
     push(&mut state, &image("m:1", 10), ImageActor::User).unwrap();
     for (name, number) in [("a:1", 20), ("z:1", 30)] {

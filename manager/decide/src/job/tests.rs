@@ -68,7 +68,7 @@ fn end_all(bed: &mut Testbed, state: TaskState) {
 }
 
 #[test]
-fn a_job_completes_each_slot_once_a_few_at_a_time() {
+fn a_job_completes_each_slot_once_within_its_concurrency_limit() {
     let mut bed = Testbed::new(2);
     bed.create(1, job(2, 5));
     run_for(&mut bed, SECOND);
@@ -87,7 +87,7 @@ fn a_job_completes_each_slot_once_a_few_at_a_time() {
 }
 
 #[test]
-fn users_see_how_far_a_run_is() {
+fn job_progress_counts_completed_running_and_desired_tasks() {
     let mut bed = Testbed::new(2);
     bed.create(1, job(2, 40));
     run_for(&mut bed, SECOND);
@@ -123,7 +123,7 @@ fn a_task_that_fails_is_restarted_in_its_slot_after_the_delay() {
 }
 
 #[test]
-fn a_run_whose_tasks_fail_for_good_has_failed_and_the_next_one_counts_anew() {
+fn a_run_fails_when_retries_are_exhausted_and_the_next_run_resets_the_count() {
     let mut bed = Testbed::new(2);
     let mut spec = job(2, 3);
     spec.task.restart.max_attempts = 1;
@@ -160,7 +160,7 @@ fn without_restarts_a_failure_is_final_and_the_others_still_run() {
 }
 
 #[test]
-fn another_task_spec_begins_another_run_once_the_old_tasks_have_stopped() {
+fn a_changed_task_spec_starts_a_new_run_once_the_old_tasks_have_stopped() {
     let mut bed = Testbed::new(2);
     let id = bed.create(1, job(2, 4));
     run_for(&mut bed, SECOND);
@@ -178,7 +178,7 @@ fn another_task_spec_begins_another_run_once_the_old_tasks_have_stopped() {
 
 /// The wait for a stopping task starts when it is told to stop, however long it has been running.
 #[test]
-fn runs_do_not_overlap_though_the_old_one_is_long_under_way() {
+fn a_new_run_does_not_overlap_a_long_running_one() {
     for spec in [job(2, 4), on_all_nodes()] {
         let mut bed = Testbed::new(2);
         let id = bed.create(1, spec);
@@ -193,7 +193,7 @@ fn runs_do_not_overlap_though_the_old_one_is_long_under_way() {
 }
 
 #[test]
-fn a_job_that_is_rolled_back_runs_again_and_has_no_update() {
+fn a_rolled_back_job_runs_again_without_an_update_status() {
     let mut bed = Testbed::new(2);
     let id = bed.create(1, job(1, 1));
     run_for(&mut bed, SECOND);
@@ -208,7 +208,7 @@ fn a_job_that_is_rolled_back_runs_again_and_has_no_update() {
 }
 
 #[test]
-fn what_is_no_change_of_the_task_begins_no_run() {
+fn a_change_outside_the_task_spec_does_not_start_a_run() {
     let mut bed = Testbed::new(2);
     let id = bed.create(1, job(2, 2));
     run_for(&mut bed, SECOND);
@@ -224,7 +224,7 @@ fn what_is_no_change_of_the_task_begins_no_run() {
 /// A paused node gets no new task, but its existing task is waited for and counts toward the run's
 /// total.
 #[test]
-fn a_task_on_a_paused_node_is_one_of_those_that_are_to_complete() {
+fn a_task_on_a_paused_node_still_counts_toward_a_global_job() {
     let mut bed = Testbed::new(2);
     bed.create(1, on_all_nodes());
     run_for(&mut bed, SECOND);
@@ -239,7 +239,7 @@ fn a_task_on_a_paused_node_is_one_of_those_that_are_to_complete() {
 }
 
 #[test]
-fn total_and_concurrency_can_change_while_it_runs() {
+fn total_and_concurrency_can_change_during_a_run() {
     let mut bed = Testbed::new(2);
     let id = bed.create(1, job(3, 5));
     run_for(&mut bed, SECOND);
@@ -256,7 +256,7 @@ fn total_and_concurrency_can_change_while_it_runs() {
 /// The number of task records and the size of the job status stay small, however many tasks
 /// complete.
 #[test]
-fn a_large_job_keeps_few_records() {
+fn a_large_job_keeps_a_bounded_number_of_task_records() {
     let mut bed = Testbed::new(2);
     let total = 600;
     bed.create(1, job(3, total));
@@ -288,7 +288,7 @@ fn status_of(bed: &Testbed) -> Option<JobStatus> {
 }
 
 #[test]
-fn a_job_on_all_nodes_completes_once_on_each_and_waits_for_one_that_is_cut_off() {
+fn a_global_job_completes_once_per_node_and_waits_for_a_disconnected_node() {
     let mut bed = Testbed::new(4);
     bed.update_node(4, |node| node.availability = Availability::Drain);
     let id = bed.create(1, on_all_nodes());
@@ -313,7 +313,7 @@ fn a_job_on_all_nodes_completes_once_on_each_and_waits_for_one_that_is_cut_off()
 }
 
 #[test]
-fn a_job_on_all_nodes_does_not_wait_for_a_node_that_is_lost() {
+fn a_global_job_does_not_wait_for_a_down_node() {
     let mut bed = Testbed::new(2);
     bed.create(1, on_all_nodes());
     run_for(&mut bed, SECOND);
@@ -329,7 +329,7 @@ fn end_on(bed: &mut Testbed, node: u128, state: TaskState) {
 }
 
 #[test]
-fn a_job_goes_on_elsewhere_when_its_node_is_lost() {
+fn a_job_task_is_rescheduled_when_its_node_goes_down() {
     let mut bed = Testbed::new(2);
     let id = bed.create(1, job(1, 1));
     run_for(&mut bed, SECOND);
@@ -340,7 +340,7 @@ fn a_job_goes_on_elsewhere_when_its_node_is_lost() {
 }
 
 #[test]
-fn a_removed_job_leaves_nothing() {
+fn removing_a_job_removes_all_its_tasks() {
     let mut bed = Testbed::new(1);
     let id = bed.create(1, job(2, 5));
     run_for(&mut bed, SECOND);

@@ -48,7 +48,7 @@ fn refusal(bed: &mut Testbed, change: Change) -> String {
 }
 
 #[test]
-fn a_node_borrows_a_few_blocks_of_an_attachable_network_and_each_once() {
+fn a_node_leases_a_limited_number_of_attachable_network_blocks_idempotently() {
     let mut bed = bed(2, "10.1.0.0/24");
     assert!(matches!(grant(&bed.view(), node_id(1), "default", 1), Err(LeaseError::NotAttachable(_))));
     assert!(matches!(grant(&bed.view(), node_id(1), "", 1), Err(LeaseError::Unknown(_))));
@@ -68,7 +68,7 @@ fn a_node_borrows_a_few_blocks_of_an_attachable_network_and_each_once() {
 }
 
 #[test]
-fn a_lent_block_is_nobody_elses_until_its_node_is_gone() {
+fn a_leased_block_stays_reserved_until_its_node_is_removed() {
     let mut bed = bed(2, "10.1.0.0/29");
     borrow(&mut bed, 2, 1).unwrap();
     let web = bed.create(1, web(8));
@@ -85,7 +85,7 @@ fn a_lent_block_is_nobody_elses_until_its_node_is_gone() {
 }
 
 #[test]
-fn a_borrower_sees_the_network_and_its_services_and_is_routed_to() {
+fn a_lease_holder_sees_the_network_and_its_services_and_peers_route_to_it() {
     let mut bed = bed(2, "10.1.0.0/24");
     let (mut fabric, from) = (Fabric::of(&bed.view()), bed.events.len());
     borrow(&mut bed, 2, 9).unwrap();
@@ -105,7 +105,7 @@ fn a_borrower_sees_the_network_and_its_services_and_is_routed_to() {
 }
 
 #[test]
-fn a_node_names_its_own_addresses_alone_and_the_names_go_with_the_block() {
+fn a_node_can_name_only_its_leased_addresses_and_release_removes_the_names() {
     let mut bed = bed(3, "10.1.0.0/24");
     borrow(&mut bed, 1, 1).unwrap();
     borrow(&mut bed, 2, 1).unwrap();

@@ -28,12 +28,12 @@ fn one(state: NodeState, since: u64, presence: &Presence, now: u64) -> (Option<N
 }
 
 #[test]
-fn a_node_that_is_heard_stays_and_is_looked_at_when_its_grace_ends() {
+fn a_node_with_a_recent_heartbeat_stays_ready_and_is_rechecked_at_its_deadline() {
     assert_eq!(one(NodeState::Ready, 5_000, &presence(1_000, [(1, 9_000)]), 9_500), (None, Some(12_000)));
 }
 
 #[test]
-fn a_node_whose_daemon_restarts_has_a_minute() {
+fn a_node_whose_daemon_restarts_gets_a_one_minute_grace_period() {
     for heard in [vec![], vec![(1, 5_000)]] {
         let mut cluster = State::new();
         add_node(&mut cluster, 1, NodeState::Ready, 1_000);
@@ -54,7 +54,7 @@ fn a_silent_node_is_down_after_the_grace_even_though_its_stream_is_open() {
 }
 
 #[test]
-fn a_new_leader_gives_every_node_a_whole_grace() {
+fn a_new_leader_gives_every_node_a_full_grace_period() {
     for state in [NodeState::Disconnected, NodeState::Unknown] {
         assert_eq!(one(state, 5_000, &presence(90_000, []), 92_999), (None, Some(93_000)));
         assert_eq!(one(state, 5_000, &presence(90_000, []), 93_000), (Some(NodeState::Down), None));
@@ -76,13 +76,13 @@ fn without_session(since: u64, leader_since: u64, now: u64) -> Option<(NodeState
 }
 
 #[test]
-fn a_node_that_does_not_come_to_a_new_leader_is_disconnected_since_the_leader_began_to_wait() {
+fn a_node_that_never_connects_to_a_new_leader_is_disconnected_as_of_the_election() {
     assert_eq!(without_session(5_000, 90_000, 91_499), None);
     assert_eq!(without_session(5_000, 90_000, 91_500), Some((NodeState::Disconnected, 90_000)));
 }
 
 #[test]
-fn a_node_whose_session_broke_has_the_grace_from_when_it_was_last_heard() {
+fn the_grace_period_of_a_disconnected_node_runs_from_its_last_heartbeat() {
     assert_eq!(one(NodeState::Disconnected, 9_100, &presence(1_000, [(1, 9_000)]), 11_999), (None, Some(12_000)));
     assert_eq!(one(NodeState::Disconnected, 9_100, &presence(1_000, [(1, 9_000)]), 12_000), (Some(NodeState::Down), None));
     // If the entry was dropped with the session, the grace period runs from the disconnect.
@@ -90,7 +90,7 @@ fn a_node_whose_session_broke_has_the_grace_from_when_it_was_last_heard() {
 }
 
 #[test]
-fn a_ready_node_whose_session_is_just_gone_has_the_grace_before_it() {
+fn a_ready_node_that_just_lost_its_session_is_disconnected_rather_than_down() {
     assert_eq!(without_session(5_000, 1_000, 60_000), Some((NodeState::Disconnected, 60_000)));
     assert_eq!(
         without_session(500, 1_000, 60_000),
@@ -100,12 +100,12 @@ fn a_ready_node_whose_session_is_just_gone_has_the_grace_before_it() {
 }
 
 #[test]
-fn a_stamp_from_a_clock_that_was_ahead_delays_nothing() {
+fn a_future_timestamp_does_not_delay_marking_a_node_down() {
     assert_eq!(one(NodeState::Disconnected, 900_000, &presence(1_000, []), 4_000), (Some(NodeState::Down), None));
 }
 
 #[test]
-fn tasks_of_a_lost_node_are_given_up_after_a_day() {
+fn tasks_of_a_down_node_are_orphaned_after_a_day() {
     let mut state = State::new();
     add_node(&mut state, 1, NodeState::Ready, 0);
     add_service(&mut state, spec());
@@ -120,7 +120,7 @@ fn tasks_of_a_lost_node_are_given_up_after_a_day() {
 }
 
 #[test]
-fn tasks_of_a_removed_node_are_given_up_at_once() {
+fn tasks_of_a_removed_node_are_orphaned_immediately() {
     let mut state = State::new();
     add_node(&mut state, 1, NodeState::Down, 0);
     add_service(&mut state, spec());
@@ -131,7 +131,7 @@ fn tasks_of_a_removed_node_are_given_up_at_once() {
 }
 
 #[test]
-fn the_leader_sees_a_bounded_rate_and_no_node_is_down_for_one_lost_heartbeat() {
+fn the_total_heartbeat_rate_is_bounded_and_the_grace_covers_four_periods() {
     assert_eq!((heartbeat_period(5), grace(5)), (Duration::from_millis(500), GRACE));
     for nodes in [0, 1, 100, 499, 500, 501, 1_000, 5_000, 100_000, 1_000_000] {
         let (period, grace) = (heartbeat_period(nodes), grace(nodes));
@@ -149,7 +149,7 @@ proptest! {
     /// From any state, a node with a recent heartbeat is never marked down, a silent node
     /// eventually is, and no change is made twice.
     #[test]
-    fn silence_alone_takes_a_node_down(nodes in prop::collection::vec(any_node(), 0..6), leader_since in 0..20_000_u64, start in 0..30_000_u64) {
+    fn a_node_is_marked_down_only_after_a_grace_period_without_heartbeats(nodes in prop::collection::vec(any_node(), 0..6), leader_since in 0..20_000_u64, start in 0..30_000_u64) {
         let mut state = State::new();
         let mut heard = Vec::new();
         for (number, (status, since, last)) in (1..).zip(&nodes) {

@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn a_manager_that_may_go_leaves_a_quorum(members in any_members(), number in 1..7_u64) {
+    fn a_manager_can_be_removed_only_if_a_quorum_remains(members in any_members(), number in 1..7_u64) {
         let (state, group) = setting(&members);
         let mut left = managers(&state);
         let is_manager = left.remove(&number);
@@ -100,7 +100,7 @@ proptest! {
 }
 
 #[test]
-fn a_new_manager_learns_before_it_votes() {
+fn a_new_manager_catches_up_as_a_learner_before_it_becomes_a_voter() {
     let mut state = State::new();
     add_manager(&mut state, 1, Role::Manager, Some(1));
     add_manager(&mut state, 2, Role::Manager, Some(2));
@@ -115,7 +115,7 @@ fn a_new_manager_learns_before_it_votes() {
 }
 
 #[test]
-fn a_leader_that_is_not_wanted_hands_over_before_anything_else() {
+fn a_demoted_leader_transfers_leadership_before_any_other_change() {
     let mut state = State::new();
     add_manager(&mut state, 1, Role::Worker, Some(1));
     add_manager(&mut state, 2, Role::Manager, Some(2));
@@ -129,7 +129,7 @@ fn a_leader_that_is_not_wanted_hands_over_before_anything_else() {
 }
 
 #[test]
-fn refusals_say_what_to_do() {
+fn removing_the_last_manager_or_breaking_quorum_is_rejected_with_a_reason() {
     let mut state = State::new();
     add_manager(&mut state, 1, Role::Manager, Some(1));
     let refusal = can_remove_manager(&state.view(), node_id(1), &[1].into()).unwrap_err();

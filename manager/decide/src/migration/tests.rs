@@ -68,7 +68,7 @@ fn report(bed: &mut Testbed, task: &Task, ready: bool) {
 }
 
 #[test]
-fn a_drain_moves_one_task_after_another_and_misses_none() {
+fn a_drain_moves_tasks_one_at_a_time_without_losing_capacity() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 9));
     bed.settle();
@@ -84,7 +84,7 @@ fn a_drain_moves_one_task_after_another_and_misses_none() {
 }
 
 #[test]
-fn a_single_replica_with_a_host_port_moves_without_a_gap() {
+fn a_single_replica_with_a_host_port_moves_without_downtime() {
     let mut bed = Testbed::new(2);
     let mut web = spec("web", 1);
     web.ports.push(host_port(80));
@@ -112,7 +112,7 @@ fn the_old_task_runs_until_its_replacement_takes_traffic() {
 }
 
 #[test]
-fn what_does_not_run_yet_leaves_at_once() {
+fn tasks_that_are_not_running_yet_leave_a_drained_node_immediately() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 4));
     bed.pass();
@@ -125,7 +125,7 @@ fn what_does_not_run_yet_leaves_at_once() {
 }
 
 #[test]
-fn a_task_without_room_elsewhere_stays_and_is_named_until_there_is_room() {
+fn an_unmovable_task_stays_and_is_reported_until_capacity_is_available() {
     let mut bed = Testbed::new(2);
     let mut web = spec("web", 2);
     web.task.placement.max_per_node = 1;
@@ -143,7 +143,7 @@ fn a_task_without_room_elsewhere_stays_and_is_named_until_there_is_room() {
 }
 
 #[test]
-fn at_the_deadline_what_is_left_is_stopped() {
+fn remaining_tasks_are_stopped_at_the_drain_deadline() {
     let mut bed = Testbed::new(2);
     let mut web = spec("web", 2);
     web.task.placement.max_per_node = 1;
@@ -157,7 +157,7 @@ fn at_the_deadline_what_is_left_is_stopped() {
 }
 
 #[test]
-fn a_drain_that_is_called_off_takes_back_what_does_not_run_yet() {
+fn canceling_a_drain_stops_replacements_that_are_not_running_yet() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -171,7 +171,7 @@ fn a_drain_that_is_called_off_takes_back_what_does_not_run_yet() {
 }
 
 #[test]
-fn a_drain_that_is_called_off_keeps_the_replacement_that_takes_traffic() {
+fn canceling_a_drain_keeps_a_replacement_that_already_serves_traffic() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -185,7 +185,7 @@ fn a_drain_that_is_called_off_keeps_the_replacement_that_takes_traffic() {
 }
 
 #[test]
-fn a_replacement_that_fails_is_tried_again_with_growing_delays_and_the_old_task_runs_on() {
+fn a_failed_replacement_is_retried_with_backoff_while_the_old_task_keeps_running() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -208,7 +208,7 @@ fn a_replacement_that_fails_is_tried_again_with_growing_delays_and_the_old_task_
 }
 
 #[test]
-fn a_replacement_on_a_node_that_is_drained_too_gives_way_to_another() {
+fn a_replacement_is_rescheduled_when_its_node_is_also_drained() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 1));
     bed.settle();
@@ -225,7 +225,7 @@ fn a_replacement_on_a_node_that_is_drained_too_gives_way_to_another() {
 }
 
 #[test]
-fn tasks_of_global_services_and_of_a_lost_node_end_at_once() {
+fn a_drain_stops_global_tasks_and_tasks_of_a_down_node_immediately() {
     let mut bed = Testbed::new(3);
     let agent = bed.create(1, ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) });
     let web = bed.create(2, spec("web", 6));
@@ -241,7 +241,7 @@ fn tasks_of_global_services_and_of_a_lost_node_end_at_once() {
 }
 
 #[test]
-fn a_scale_down_takes_what_is_in_move() {
+fn a_scale_down_removes_the_migrating_slot_first() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 3));
     bed.settle();
@@ -253,7 +253,7 @@ fn a_scale_down_takes_what_is_in_move() {
 }
 
 #[test]
-fn a_scale_down_takes_what_is_to_move_before_it_is_moved() {
+fn a_scale_down_removes_a_task_on_a_drained_node_instead_of_migrating_it() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 3));
     bed.settle();
@@ -268,7 +268,7 @@ fn a_scale_down_takes_what_is_to_move_before_it_is_moved() {
 }
 
 #[test]
-fn a_paused_update_does_not_go_on_by_a_drain() {
+fn a_drain_does_not_advance_a_paused_update() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 3));
     bed.settle();
@@ -288,7 +288,7 @@ fn a_paused_update_does_not_go_on_by_a_drain() {
 /// The old task and its replacement have different spec versions but the same task template, so no
 /// update stops either of them.
 #[test]
-fn a_replacement_of_a_newer_spec_is_taken_back_too_when_its_move_has_no_cause_any_more() {
+fn canceling_a_drain_also_stops_a_pending_replacement_with_a_newer_spec() {
     for constraint in [None, Some("node.hostname!=node-9")] {
         let mut bed = Testbed::new(2);
         let web = bed.create(1, ServiceSpec { ports: vec![host_port(80)], ..spec("web", 2) });

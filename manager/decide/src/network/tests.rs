@@ -34,7 +34,7 @@ fn a_requested_subnet_must_not_overlap() {
 }
 
 #[test]
-fn the_pool_gives_parts_until_it_has_no_more() {
+fn the_pool_allocates_subnets_until_it_is_exhausted() {
     let pool = NetworkPool { pool: "10.0.0.0/20".parse().unwrap(), network_prefix: 24, ..NetworkPool::large() };
     let mut bed = Testbed::with_pool(1, pool);
     let mut given = Vec::new();

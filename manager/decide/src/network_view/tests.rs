@@ -110,7 +110,7 @@ fn endpoints(bed: &Testbed, node: u128, service: u128) -> Vec<String> {
 }
 
 #[test]
-fn a_node_knows_itself_the_others_and_what_is_local() {
+fn a_node_view_contains_the_node_its_peers_and_its_local_networks() {
     let mut bed = Testbed::new(3);
     let net = bed.create_network(1, "10.1.0.0/24");
     let mut web = spec("web", 1);
@@ -134,7 +134,7 @@ fn a_node_knows_itself_the_others_and_what_is_local() {
 }
 
 #[test]
-fn a_published_port_is_known_everywhere_with_the_first_network_alone() {
+fn a_service_with_a_published_port_is_visible_to_all_nodes_on_its_first_network() {
     let mut bed = Testbed::new(2);
     let (first, second) = (bed.create_network(1, "10.1.0.0/24"), bed.create_network(2, "10.2.0.0/24"));
     let mut web = spec("web", 1);
@@ -149,7 +149,7 @@ fn a_published_port_is_known_everywhere_with_the_first_network_alone() {
 }
 
 #[test]
-fn a_draining_task_takes_no_traffic_and_one_of_a_lost_node_only_when_there_is_no_other() {
+fn draining_tasks_get_no_traffic_and_tasks_on_disconnected_nodes_are_a_last_resort() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 3));
     bed.settle();
@@ -165,7 +165,7 @@ fn a_draining_task_takes_no_traffic_and_one_of_a_lost_node_only_when_there_is_no
 }
 
 #[test]
-fn a_report_that_moves_no_traffic_concerns_nobody() {
+fn a_change_that_does_not_alter_routing_affects_no_nodes() {
     let mut bed = Testbed::new(3);
     let net = bed.create_network(1, "10.1.0.0/24");
     let mut local = spec("local", 2);

@@ -336,7 +336,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 4, max_shrink_iters: 4_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_cluster_survives_and_becomes_what_was_asked_for(acts in prop::collection::vec(act(), 1..80)) {
+    fn the_cluster_keeps_its_invariants_and_converges_under_random_faults(acts in prop::collection::vec(act(), 1..80)) {
         let mut bed = Testbed::new(NODES);
         let mut watcher = Watcher::new(&bed);
         let is_move = |act: &Act| matches!(act, Act::Drain(..) | Act::Rebalance | Act::Create(_, Shape { auto_rebalance: true, .. }));

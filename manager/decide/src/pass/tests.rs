@@ -44,7 +44,7 @@ fn a_new_service_is_spread_over_the_nodes_and_costs_one_change_for_each_task() {
 }
 
 #[test]
-fn a_settled_cluster_gives_an_empty_plan() {
+fn a_converged_cluster_produces_an_empty_plan() {
     let mut bed = Testbed::new(2);
     bed.create(1, spec("web", 3));
     bed.create(2, global("agent"));
@@ -54,7 +54,7 @@ fn a_settled_cluster_gives_an_empty_plan() {
 }
 
 #[test]
-fn scaling_down_takes_the_fullest_node_first_and_the_records_go() {
+fn scaling_down_removes_tasks_from_the_fullest_node_and_frees_their_slots() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 6));
     bed.settle();
@@ -67,7 +67,7 @@ fn scaling_down_takes_the_fullest_node_first_and_the_records_go() {
 }
 
 #[test]
-fn a_removed_service_leaves_nothing() {
+fn removing_a_service_removes_all_its_tasks() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 4));
     bed.settle();
@@ -100,7 +100,7 @@ fn a_disconnected_node_keeps_its_tasks() {
 }
 
 #[test]
-fn a_drained_node_is_emptied_and_a_paused_one_keeps_what_it_has() {
+fn a_drained_node_is_emptied_and_a_paused_node_keeps_its_tasks() {
     let mut bed = Testbed::new(3);
     let (web, agent) = (bed.create(1, spec("web", 3)), bed.create(2, global("agent")));
     bed.settle();
@@ -131,7 +131,7 @@ fn tasks_leave_a_node_whose_labels_no_longer_fit() {
 }
 
 #[test]
-fn a_machine_that_shrank_keeps_the_oldest_tasks_that_fit() {
+fn a_node_whose_capacity_shrinks_keeps_the_oldest_tasks_that_fit() {
     let mut bed = Testbed::new(2);
     let mut big = spec("big", 2);
     big.task.reservation.nano_cpus = 1_000_000_000;
@@ -148,7 +148,7 @@ fn a_machine_that_shrank_keeps_the_oldest_tasks_that_fit() {
 }
 
 #[test]
-fn a_task_without_a_fitting_node_says_why_and_runs_when_there_is_one() {
+fn an_unschedulable_task_reports_the_reason_and_runs_once_a_node_fits() {
     let mut bed = Testbed::new(1);
     let mut big = spec("big", 3);
     big.task.reservation.nano_cpus = 2_000_000_000;
@@ -163,7 +163,7 @@ fn a_task_without_a_fitting_node_says_why_and_runs_when_there_is_one() {
 }
 
 #[test]
-fn room_that_another_service_frees_is_used() {
+fn capacity_freed_by_another_service_is_used() {
     let mut bed = Testbed::new(1);
     let mut first = spec("first", 2);
     first.task.reservation.memory = 4 << 30;
@@ -180,7 +180,7 @@ fn room_that_another_service_frees_is_used() {
 }
 
 #[test]
-fn host_ports_and_the_limit_per_node_are_kept() {
+fn host_port_conflicts_and_max_replicas_per_node_are_respected() {
     let mut bed = Testbed::new(3);
     let mut web = spec("web", 5);
     web.ports.push(host_port(80));
@@ -196,7 +196,7 @@ fn host_ports_and_the_limit_per_node_are_kept() {
 }
 
 #[test]
-fn a_container_that_ends_gets_a_successor_at_once_when_there_is_no_delay() {
+fn a_failed_task_is_replaced_immediately_when_there_is_no_restart_delay() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, no_delay(spec("web", 2)));
     bed.settle();
@@ -209,7 +209,7 @@ fn a_container_that_ends_gets_a_successor_at_once_when_there_is_no_delay() {
 }
 
 #[test]
-fn a_successor_waits_its_delay_whichever_leader_decides() {
+fn the_restart_delay_is_honored_across_leader_changes() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 1));
     bed.settle();

@@ -50,7 +50,7 @@ fn update(bed: &mut Testbed, web: ServiceId, image: &str) {
 }
 
 #[test]
-fn the_next_nodes_have_the_image_when_their_turn_comes_and_never_all_at_once() {
+fn nodes_prefetch_the_image_before_their_update_and_only_a_few_at_a_time() {
     for (nodes, replicas) in [(20, 20), (20, 8), (3, 30)] {
         let (mut bed, web, mut watch) = settled(nodes, replicas);
         bed.update(web, |spec| spec.task.container.image = "web:2".to_owned());
@@ -72,7 +72,7 @@ fn the_next_nodes_have_the_image_when_their_turn_comes_and_never_all_at_once() {
 }
 
 #[test]
-fn larger_batches_are_looked_ahead_further() {
+fn higher_update_parallelism_prefetches_on_more_nodes() {
     let (mut bed, web, mut watch) = settled(40, 40);
     bed.update(web, |spec| spec.update.parallelism = 4);
     update(&mut bed, web, "web:2");
@@ -80,7 +80,7 @@ fn larger_batches_are_looked_ahead_further() {
 }
 
 #[test]
-fn a_node_that_will_not_run_it_fetches_nothing() {
+fn a_node_that_will_not_run_the_image_does_not_prefetch_it() {
     let (mut bed, web, mut watch) = settled(5, 5);
     update(&mut bed, web, "web:2");
     assert_eq!(watch.poll(&bed), BTreeSet::from([1, 2, 3, 4, 5]));
@@ -101,7 +101,7 @@ fn a_node_that_will_not_run_it_fetches_nothing() {
 }
 
 #[test]
-fn an_update_that_stands_still_keeps_its_word_and_one_that_is_overtaken_does_not() {
+fn a_paused_update_keeps_its_prefetches_and_a_newer_update_replaces_them() {
     let (mut bed, web, mut watch) = settled(4, 4);
     bed.broken.insert("web:2".to_owned());
     bed.update(web, |spec| spec.task.container.image = "web:2".to_owned());

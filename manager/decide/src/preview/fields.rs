@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn each_field_is_named_with_both_values() {
+    fn each_changed_field_is_listed_with_its_old_and_new_values() {
         let (mut old, mut new) = (spec(), spec());
         old.task.container.env = vec!["A=1".to_owned(), "B=2".to_owned()];
         new.task.container.env = vec!["A=1".to_owned(), "B=3".to_owned(), "C=4".to_owned()];
@@ -152,12 +152,12 @@ mod tests {
     }
 
     #[test]
-    fn a_new_service_is_told_by_what_it_sets() {
+    fn the_diff_of_a_new_service_lists_the_fields_it_sets() {
         assert_eq!(told(None, &spec()), ["mode.replicated.replicas: - -> 3", "name: - -> web", "task.container.image: - -> web:1"]);
     }
 
     #[test]
-    fn a_list_in_another_order_is_told_as_a_whole() {
+    fn a_reordered_list_is_shown_in_full() {
         let (mut old, mut new) = (spec(), spec());
         old.task.container.args = vec!["a".to_owned(), "b".to_owned()];
         new.task.container.args = vec!["b".to_owned(), "a".to_owned()];

@@ -23,7 +23,7 @@ fn on(nodes: &[(u128, u64)]) -> BTreeMap<NodeId, u64> {
 }
 
 #[test]
-fn a_new_service_says_where_it_would_go_and_leaves_the_cluster_alone() {
+fn previewing_a_new_service_shows_its_placement_without_changing_state() {
     let bed = Testbed::new(2);
     let before = bed.state.hash();
     let preview = preview_of(&bed, ProposedChange::Create(spec("web", 3)));
@@ -33,7 +33,7 @@ fn a_new_service_says_where_it_would_go_and_leaves_the_cluster_alone() {
 }
 
 #[test]
-fn what_would_wait_is_counted_with_the_reason() {
+fn unschedulable_tasks_are_counted_by_reason() {
     let mut bed = Testbed::new(2);
     let mut web = spec("web", 3);
     web.ports.push(host_port(80));
@@ -49,7 +49,7 @@ fn what_would_wait_is_counted_with_the_reason() {
 }
 
 #[test]
-fn scaling_keeps_what_runs() {
+fn a_scaling_preview_keeps_running_tasks() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 2));
     bed.settle();
@@ -61,7 +61,7 @@ fn scaling_keeps_what_runs() {
 }
 
 #[test]
-fn an_update_is_seen_to_its_end_through_its_delays() {
+fn an_update_is_simulated_to_completion_despite_its_delays() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 4));
     bed.settle();
@@ -82,7 +82,7 @@ fn an_update_is_seen_to_its_end_through_its_delays() {
 }
 
 #[test]
-fn an_update_that_finds_no_room_says_so() {
+fn an_update_preview_reports_insufficient_capacity() {
     let mut bed = Testbed::new(1);
     let web = bed.create(1, spec("web", 3));
     bed.settle();
@@ -96,7 +96,7 @@ proptest! {
 
     /// On a converged cluster, the preview of a new or scaled service matches the real outcome.
     #[test]
-    fn a_preview_comes_true(nodes in 1_u128..5, before in 0_u64..6, after in 0_u64..8, cpus in 0_u64..3, port in any::<bool>()) {
+    fn a_preview_matches_the_actual_outcome(nodes in 1_u128..5, before in 0_u64..6, after in 0_u64..8, cpus in 0_u64..3, port in any::<bool>()) {
         let mut bed = Testbed::new(nodes);
         bed.create(2, spec("other", 2));
         let mut web = spec("web", before);

@@ -78,7 +78,7 @@ fn objects_that_left_the_stack_are_removed_after_the_update() {
 }
 
 #[test]
-fn a_failed_update_keeps_what_its_rollback_needs() {
+fn a_failed_update_does_not_prune_objects_needed_for_rollback() {
     let (mut bed, _) = running();
     bed.missing.insert("web:2".to_owned());
     deploy(&mut bed, &shop("web:2", "new", None));
@@ -91,7 +91,7 @@ fn a_failed_update_keeps_what_its_rollback_needs() {
 }
 
 #[test]
-fn a_later_deploy_takes_the_marks_back() {
+fn a_later_deploy_clears_pending_prune_marks() {
     let (mut bed, first) = running();
     add_secret(&mut bed, 2, "spare", "shop");
     deploy(&mut bed, &first);
@@ -109,7 +109,7 @@ fn a_later_deploy_takes_the_marks_back() {
 }
 
 #[test]
-fn a_secret_stays_until_a_service_outside_the_stack_lets_go_of_it() {
+fn a_secret_is_not_pruned_while_a_service_outside_the_stack_uses_it() {
     let (mut bed, first) = running();
     let mut outside = spec("outside", 1);
     outside.task.container.values.clone_from(&first.services[0].spec.task.container.values);

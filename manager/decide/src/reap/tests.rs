@@ -50,7 +50,7 @@ fn the_history_of_a_global_service_is_kept_for_each_node() {
 }
 
 #[test]
-fn a_removed_node_takes_the_history_of_global_services_with_it() {
+fn removing_a_node_deletes_its_global_service_task_history() {
     let mut bed = Testbed::new(2);
     bed.create(1, ServiceSpec { mode: ServiceMode::Global, ..testbed::spec("agent", 0) });
     bed.settle();
@@ -63,7 +63,7 @@ fn a_removed_node_takes_the_history_of_global_services_with_it() {
 }
 
 #[test]
-fn as_many_ended_tasks_are_kept_as_counting_the_restarts_takes() {
+fn enough_terminated_tasks_are_kept_to_count_restart_attempts() {
     let mut spec = spec();
     spec.task.restart = RestartPolicy { max_attempts: 7, ..RestartPolicy::default() };
     let mut state = cluster(spec);
@@ -74,7 +74,7 @@ fn as_many_ended_tasks_are_kept_as_counting_the_restarts_takes() {
 }
 
 #[test]
-fn what_is_to_be_removed_goes_once_nothing_of_it_can_run() {
+fn a_task_marked_for_removal_is_reaped_once_it_cannot_be_running() {
     let mut state = cluster(spec());
     for (number, node, reached) in [
         (10, Some(1), TaskState::Running),
@@ -92,7 +92,7 @@ fn what_is_to_be_removed_goes_once_nothing_of_it_can_run() {
 }
 
 #[test]
-fn an_end_that_nobody_has_seen_yet_stays() {
+fn a_failed_task_is_not_reaped_while_its_desired_state_is_running() {
     let mut state = cluster(spec());
     for number in 10..20 {
         add_task(&mut state, number, 1, Some(1), TaskState::Failed, DesiredState::Running);
@@ -108,7 +108,7 @@ fn any_task() -> impl Strategy<Value = (u64, Option<u64>, TaskState, DesiredStat
 
 proptest! {
     #[test]
-    fn nothing_that_may_run_is_touched_and_once_is_enough(tasks in prop::collection::vec(any_task(), 0..60), max_attempts in 0..8_u64) {
+    fn reaping_is_idempotent_and_never_removes_a_task_that_may_be_running(tasks in prop::collection::vec(any_task(), 0..60), max_attempts in 0..8_u64) {
         let mut spec = spec();
         spec.task.restart.max_attempts = max_attempts;
         let mut state = cluster(spec);

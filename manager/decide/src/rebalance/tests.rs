@@ -61,7 +61,7 @@ fn automatic(spec: &mut ServiceSpec) {
 }
 
 #[test]
-fn a_node_that_joined_gets_its_share_with_the_fewest_moves_and_no_gap() {
+fn a_new_node_gets_its_share_with_the_fewest_moves_and_no_downtime() {
     let (mut bed, web) = lopsided(&[4, 3, 0], |_| ());
     bed.settle();
     assert_eq!(ways(&planned(&bed)), [(1, 3), (1, 3)]);
@@ -77,7 +77,7 @@ fn a_node_that_joined_gets_its_share_with_the_fewest_moves_and_no_gap() {
 }
 
 #[test]
-fn only_the_service_that_was_named_is_looked_at() {
+fn a_rebalance_considers_only_the_specified_service() {
     let (mut bed, web) = lopsided(&[4, 0], |_| ());
     bed.settle();
     let view = bed.view();
@@ -97,7 +97,7 @@ fn zones_are_evened_out_before_nodes() {
 }
 
 #[test]
-fn constraints_ports_closed_nodes_and_other_wishes_are_respected() {
+fn a_rebalance_respects_placement_rules_ports_and_unavailable_nodes() {
     let moves = |change: &dyn Fn(&mut ServiceSpec), state: &dyn Fn(&mut Testbed)| {
         let (mut bed, _) = lopsided(&[3, 0], change);
         state(&mut bed);
@@ -115,7 +115,7 @@ fn constraints_ports_closed_nodes_and_other_wishes_are_respected() {
 }
 
 #[test]
-fn a_rebalance_that_finds_no_room_is_taken_back() {
+fn a_relocation_with_no_eligible_node_is_canceled() {
     let (mut bed, web) = lopsided(&[2, 0], |spec| spec.task.placement.max_per_node = 2);
     bed.settle();
     let before: Vec<_> = bed.wanted(web).iter().map(|task| task.id).collect();
@@ -129,7 +129,7 @@ fn a_rebalance_that_finds_no_room_is_taken_back() {
 }
 
 #[test]
-fn a_service_that_asks_for_it_moves_to_a_node_that_joined_and_stayed() {
+fn auto_rebalance_moves_tasks_to_a_new_node_after_the_quiet_period() {
     let (mut bed, web) = lopsided(&[3, 3], automatic);
     bed.settle();
     let joined = bed.now;
@@ -141,7 +141,7 @@ fn a_service_that_asks_for_it_moves_to_a_node_that_joined_and_stayed() {
 }
 
 #[test]
-fn a_node_that_comes_and_goes_gets_nothing() {
+fn a_flapping_node_gets_no_tasks_until_it_is_stable() {
     let (mut bed, web) = lopsided(&[2, 2, 0], automatic);
     for _ in 0..20 {
         bed.set_node(3, NodeState::Ready);
@@ -160,14 +160,14 @@ fn a_node_that_comes_and_goes_gets_nothing() {
 }
 
 #[test]
-fn a_service_that_does_not_ask_for_it_stays() {
+fn a_service_without_auto_rebalance_is_not_rebalanced() {
     let (mut bed, web) = lopsided(&[3, 0], |_| ());
     bed.settle();
     assert_eq!(each(&bed, web), [3]);
 }
 
 #[test]
-fn room_that_another_service_frees_is_used_for_a_rebalance() {
+fn capacity_freed_by_another_service_is_used_for_a_rebalance() {
     let cpus = |count: u64| move |spec: &mut ServiceSpec| spec.task.reservation.nano_cpus = count * 1_000_000_000;
     let (mut bed, web) = lopsided(&[3, 0], |spec| {
         cpus(1)(spec);
@@ -204,7 +204,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn a_plan_has_the_fewest_moves_and_carrying_it_out_evens_the_service_without_a_gap(
+    fn a_plan_balances_the_service_with_the_fewest_moves_and_no_downtime(
         nodes in prop::collection::vec((0_u64..6, 0_u64..6), 1..5), parallelism in 0_u64..3, automatic: bool, cuts: u64,
     ) {
         let (counts, caps): (Vec<u64>, Vec<u64>) = nodes.iter().map(|(count, spare)| (*count, count + spare)).unzip();

@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_delay_the_first_restart_is_at_once_and_a_loop_is_slowed() {
+    fn a_zero_delay_restarts_immediately_but_a_crash_loop_backs_off() {
         assert_eq!(restart_time(&policy(0, 0), 1, Timestamp(7), 3), None);
         assert_eq!(delay(&policy(0, 0), 9), CRASH_LOOP_DELAY_CAP);
         assert_eq!([1, 2, 3, 9].map(|failures| delay(&policy(2, 2), failures).as_secs()), [2, 2, 2, 8]);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_are_swarms() {
+    fn restart_conditions_match_docker_swarm() {
         use RestartCondition::{Any, None, OnFailure};
         for (condition, complete, failed) in [(Any, true, true), (OnFailure, false, true), (None, false, false)] {
             assert_eq!(should_restart(condition, TaskState::Complete), complete);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn attempts_count_within_the_window_and_without_the_first() {
+    fn attempts_are_counted_within_the_window_and_exclude_the_first_run() {
         let created = [10_u64, 20, 30].map(|second| Timestamp(second * 1000));
         let now = Timestamp(35_000);
         assert_eq!(attempts(Duration::ZERO, now, &created), 2);

@@ -27,7 +27,7 @@ fn end(bed: &mut Testbed, web: ServiceId, state: TaskState) {
 }
 
 #[test]
-fn attempts_are_bounded_and_stay_so_whoever_leads() {
+fn max_attempts_is_enforced_across_leader_changes() {
     let (mut bed, web) = with_restart(|policy| policy.max_attempts = 2);
     for _ in 0..2 {
         end(&mut bed, web, TaskState::Failed);
@@ -52,7 +52,7 @@ fn attempts_outside_the_window_do_not_count() {
 }
 
 #[test]
-fn a_task_that_is_done_stays_done_until_its_spec_changes() {
+fn a_completed_task_is_not_restarted_until_its_spec_changes() {
     let (mut bed, web) = with_restart(|policy| policy.condition = RestartCondition::OnFailure);
     end(&mut bed, web, TaskState::Complete);
     assert!(bed.running(web).is_empty());
@@ -66,7 +66,7 @@ fn a_task_that_is_done_stays_done_until_its_spec_changes() {
 }
 
 #[test]
-fn a_steady_run_starts_the_count_again() {
+fn a_stable_run_resets_the_failure_count() {
     let (mut bed, web) = with_restart(|_| ());
     for failures in 1..4 {
         end(&mut bed, web, TaskState::Failed);
@@ -78,7 +78,7 @@ fn a_steady_run_starts_the_count_again() {
 }
 
 #[test]
-fn a_crash_loop_goes_on_counting_on_another_node() {
+fn the_failure_count_carries_over_to_another_node() {
     let (mut bed, web) = with_restart(|_| ());
     end(&mut bed, web, TaskState::Failed);
     end(&mut bed, web, TaskState::Failed);
@@ -91,7 +91,7 @@ fn a_crash_loop_goes_on_counting_on_another_node() {
 /// The timestamp comes from a leader whose clock was an hour ahead, or the clock was set back. A
 /// five-second delay must not become an hour.
 #[test]
-fn a_wait_is_no_longer_than_the_policy_has_it_though_the_clock_goes_back() {
+fn a_backward_clock_jump_does_not_extend_the_restart_delay() {
     for is_job in [false, true] {
         let mut bed = Testbed::new(2);
         bed.missing.insert("web:1".to_owned());
@@ -121,7 +121,7 @@ fn a_wait_is_no_longer_than_the_policy_has_it_though_the_clock_goes_back() {
 proptest! {
     /// No replacement starts before the delay has passed, even if the leader changes at any pass.
     #[test]
-    fn the_delay_is_honoured_across_leaders(delay in 0_u64..8_000, ends in 1_u32..5, elections: u64) {
+    fn the_delay_is_honored_across_leader_changes(delay in 0_u64..8_000, ends in 1_u32..5, elections: u64) {
         let (mut bed, web) = with_restart(|policy| policy.delay = Duration::from_millis(delay));
         let mut passes = 0_u32;
         for failures in 1..=ends {
@@ -193,7 +193,7 @@ proptest! {
 /// A replacement pulls its image during its delay. If the pull fails immediately, the next task is
 /// still not created before the delay ends.
 #[test]
-fn a_task_that_is_rejected_while_it_waits_is_not_replaced_before_its_time() {
+fn a_task_rejected_during_its_restart_delay_is_not_replaced_early() {
     let mut bed = Testbed::new(2);
     bed.missing.insert("web:1".to_owned());
     let web = bed.create(1, spec("web", 1));
@@ -208,7 +208,7 @@ fn a_task_that_is_rejected_while_it_waits_is_not_replaced_before_its_time() {
 }
 
 #[test]
-fn a_new_spec_does_not_wait_for_the_failures_of_the_old_one() {
+fn a_new_spec_does_not_inherit_the_backoff_of_the_old_one() {
     let mut bed = Testbed::new(2);
     bed.missing.insert("web:1".to_owned());
     let web = bed.create(1, spec("web", 2));
@@ -224,7 +224,7 @@ fn a_new_spec_does_not_wait_for_the_failures_of_the_old_one() {
 }
 
 #[test]
-fn what_crashes_while_an_update_is_paused_comes_back_as_it_was() {
+fn a_task_that_crashes_during_a_paused_update_restarts_with_its_old_spec() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 3));
     bed.settle();

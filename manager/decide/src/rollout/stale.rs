@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_container_is_made_from_needs_a_restart() {
+    fn only_changes_that_affect_the_container_need_a_restart() {
         assert!(differs(|spec| spec.task.container.image = "web:2".into()));
         assert!(differs(|spec| spec.task.reservation.memory += 1));
         assert!(differs(|spec| spec.task.limits.pids += 1));

@@ -96,7 +96,7 @@ fn all_run(bed: &Testbed, service: ServiceId, target: &str, replicas: usize) -> 
 }
 
 #[test]
-fn an_update_replaces_one_slot_after_another_and_says_when_it_is_done() {
+fn an_update_replaces_one_slot_at_a_time_and_reports_completion() {
     let mut bed = Testbed::new(3);
     let web = bed.create(1, spec("web", 3));
     bed.settle();
@@ -109,7 +109,7 @@ fn an_update_replaces_one_slot_after_another_and_says_when_it_is_done() {
 }
 
 #[test]
-fn stop_first_stops_the_old_task_when_the_new_one_is_prepared_and_waits_for_its_end() {
+fn stop_first_prepares_the_new_task_then_stops_the_old_one_and_waits_for_its_exit() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 2));
     bed.settle();
@@ -142,7 +142,7 @@ fn an_update_leaves_a_service_as_evenly_spread_as_it_was() {
 /// With all of the node's CPUs reserved, or the host port taken, the new task does not fit
 /// alongside the old one.
 #[test]
-fn an_old_task_that_is_in_the_way_of_its_successor_stops_first() {
+fn an_old_task_holding_resources_its_replacement_needs_stops_first() {
     let (mut bed, web) = settled(1, 2, |spec| spec.task.reservation.nano_cpus = 2_000_000_000);
     image(&mut bed, web, "web:2");
     bed.settle_checked(|bed| assert!(bed.running(web).values().sum::<usize>() >= 1));
@@ -159,7 +159,7 @@ fn an_old_task_that_is_in_the_way_of_its_successor_stops_first() {
 
 /// The update needs capacity that only another service can free.
 #[test]
-fn an_update_goes_on_when_another_service_makes_room() {
+fn an_update_continues_when_another_service_frees_capacity() {
     let mut bed = Testbed::new(1);
     let reserving = |name: &str, cpus: u64| {
         let mut spec = spec(name, 1);
@@ -177,7 +177,7 @@ fn an_update_goes_on_when_another_service_makes_room() {
 }
 
 #[test]
-fn start_first_keeps_every_replica_until_its_successor_runs() {
+fn start_first_keeps_every_replica_until_its_replacement_runs() {
     let mut bed = Testbed::new(2);
     let mut spec = spec("web", 3);
     spec.update.order = UpdateOrder::StartFirst;
@@ -192,7 +192,7 @@ fn start_first_keeps_every_replica_until_its_successor_runs() {
 }
 
 #[test]
-fn a_start_first_update_that_overtakes_another_leaves_two_tasks_in_a_slot_at_most() {
+fn superseding_a_start_first_update_leaves_at_most_two_tasks_per_slot() {
     let mut bed = Testbed::new(2);
     let mut spec = spec("web", 1);
     spec.update.order = UpdateOrder::StartFirst;
@@ -209,7 +209,7 @@ fn a_start_first_update_that_overtakes_another_leaves_two_tasks_in_a_slot_at_mos
 }
 
 #[test]
-fn start_first_gives_way_where_a_host_port_can_be_had_once() {
+fn start_first_falls_back_to_stop_first_on_a_host_port_conflict() {
     let mut bed = Testbed::new(1);
     let mut spec = spec("web", 1);
     spec.update.order = UpdateOrder::StartFirst;
@@ -222,7 +222,7 @@ fn start_first_gives_way_where_a_host_port_can_be_had_once() {
 }
 
 #[test]
-fn start_first_gives_way_where_every_node_is_full() {
+fn start_first_falls_back_to_stop_first_when_every_node_is_full() {
     let mut bed = Testbed::new(2);
     let mut spec = spec("web", 2);
     spec.update.order = UpdateOrder::StartFirst;
@@ -235,7 +235,7 @@ fn start_first_gives_way_where_every_node_is_full() {
 }
 
 #[test]
-fn the_delay_lies_between_batches() {
+fn the_update_delay_applies_only_between_batches() {
     let mut bed = Testbed::new(2);
     let mut spec = spec("web", 4);
     spec.update = UpdateConfig { parallelism: 2, delay: Duration::from_secs(30), order: UpdateOrder::StopFirst, ..UpdateConfig::default() };
@@ -278,7 +278,7 @@ fn a_new_constraint_moves_only_the_tasks_that_break_it() {
 }
 
 #[test]
-fn a_slot_without_room_does_not_hold_up_the_others() {
+fn an_unschedulable_slot_does_not_block_the_others() {
     let mut bed = Testbed::new(2);
     let mut spec = spec("web", 3);
     spec.task.placement.max_per_node = 1;
@@ -311,7 +311,7 @@ proptest! {
     /// For any order, size and leader changes, at most `parallelism` slots are in flight, the surge
     /// limit holds, and all tasks end up on the new spec.
     #[test]
-    fn updates_stay_within_their_parallelism_and_end(
+    fn updates_respect_their_parallelism_and_complete(
         nodes in 1_u128..5, replicas in 1_usize..9, parallelism in 0_usize..4, delay in 0_u64..3, start_first: bool, elections in any::<u16>(),
     ) {
         let mut bed = Testbed::new(nodes);

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_is_placed_once_what_it_waits_for_has_happened() {
+    fn a_task_is_placed_once_its_dependency_condition_is_met() {
         use DependencyCondition::{Completed, Healthy, Started};
         for (condition, reached, why) in [
             (Started, None, Some("waits for a task of service db to run")),
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_serves_while_the_next_release_waits() {
+    fn old_tasks_keep_running_while_an_update_waits_for_a_dependency() {
         let mut bed = Testbed::new(1);
         let web = bed.create(1, testbed::spec("web", 2));
         bed.settle();

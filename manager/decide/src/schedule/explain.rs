@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn many_nodes_are_counted() {
+    fn nodes_beyond_the_first_ten_are_summarized_as_a_count() {
         let demand = TaskRequirements { reservation: Reservation { nano_cpus: 0, memory: 1 << 60 }, ..TaskRequirements::default() };
         let fleet = fleet(1_000);
         let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new());
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reason_is_cut() {
+    fn a_long_reason_is_truncated() {
         let mut fleet = fleet(10);
         let mut placement = cluster_types::Placement::default();
         placement.constraints.push(format!("node.labels.zone=={}", "z".repeat(500)).parse().unwrap());
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_cluster_says_so() {
+    fn an_empty_cluster_is_reported_as_having_no_nodes() {
         let fleet = fleet(0);
         assert_eq!(
             unschedulable_reason(&fleet, &TaskRequirements::default(), &ServiceStats::none(&fleet), &AddressErrors::new()),

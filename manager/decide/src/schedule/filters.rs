@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_read_well() {
+    fn cpu_and_byte_amounts_are_human_readable() {
         assert_eq!([Cpus(2_000_000_000), Cpus(500_000_000), Cpus(0)].map(|cpus| cpus.to_string()), ["2", "0.5", "0"]);
         assert_eq!([Bytes(512), Bytes(1 << 20), Bytes(3 << 29)].map(|bytes| bytes.to_string()), ["512 B", "1 MiB", "1.5 GiB"]);
     }

@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_an_empty_cluster_is_not_refused() {
+    fn a_spec_that_fits_an_empty_cluster_is_not_rejected() {
         assert_eq!(never(2, 8, |spec| spec.task.reservation.nano_cpus = 1_000_000_000), None);
         assert_eq!(never(2, 2, |spec| spec.ports.push(host_port(80))), None);
         assert_eq!(never(2, 4, |spec| spec.task.placement.max_per_node = 2), None);
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_node_has_is_named_with_amounts() {
+    fn requirements_that_no_node_meets_are_reported_with_amounts() {
         let text = never(2, 1, |spec| spec.task.reservation.nano_cpus = 9_000_000_000).unwrap();
         assert_eq!(
             text,
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_replicas_are_counted() {
+    fn too_many_replicas_are_reported_with_the_number_that_fit() {
         assert_eq!(
             never(2, 3, |spec| spec.ports.push(host_port(80))).unwrap(),
             "only 2 of 3 replicas could run even if the cluster were empty: 2 nodes \

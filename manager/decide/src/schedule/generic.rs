@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn named_instances_are_given_in_order_and_again_when_they_are_back() {
+    fn named_instances_are_allocated_in_order_and_reused_after_release() {
         let pools = GenericPools::from([("gpu".to_owned(), named(&["a", "b", "c"]))]);
         let needs = GenericRequests::from([("gpu".to_owned(), 2)]);
         let mut taken = InstancesInUse::default();
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_state_knows_is_copied_before_it_is_changed() {
+    fn shared_instance_state_is_copied_on_write() {
         let instances = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), TaskId::from_bits(7))).collect();
         let known = Arc::new(Instances::from([("gpu".to_owned(), instances(&["a", "c"]))]));
         let pools = GenericPools::from([("gpu".to_owned(), named(&["a", "b", "c", "d"])), ("seat".to_owned(), GenericPool::Count(1))]);
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pool_that_shrinks_keeps_what_it_can() {
+    fn a_shrunken_pool_retains_only_the_allocations_that_still_fit() {
         let pools = GenericPools::from([("gpu".to_owned(), named(&["b"])), ("seat".to_owned(), GenericPool::Count(1))]);
         let mut kept = RetainedInstances::default();
         assert_eq!(kept.keep(&pools, &grant("gpu", &["a"])), Err("gpu"));

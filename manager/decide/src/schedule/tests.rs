@@ -113,7 +113,7 @@ proptest! {
     /// No node is overcommitted, no task is placed against a filter, and a task is left over only
     /// if every node rejects it.
     #[test]
-    fn placements_fit_and_refusals_are_true(nodes in nodes(), demand in some_demand(), count in 0_usize..40) {
+    fn placements_fit_and_tasks_stay_unplaced_only_when_no_node_fits(nodes in nodes(), demand in some_demand(), count in 0_usize..40) {
         let mut fleet = NodeSet::empty(nodes.clone());
         let mut stats = stats(&mut fleet, &demand);
         let places = place(&mut fleet, &demand, &mut stats, count);
@@ -171,7 +171,7 @@ proptest! {
     /// No instance is assigned twice, each task gets the requested number, and named instances
     /// belong to the node.
     #[test]
-    fn instances_are_given_once(nodes in nodes(), demand in some_demand(), count in 0_usize..30) {
+    fn no_generic_resource_instance_is_allocated_twice(nodes in nodes(), demand in some_demand(), count in 0_usize..30) {
         let mut fleet = NodeSet::empty(nodes.clone());
         let mut stats = stats(&mut fleet, &demand);
         let mut given = std::collections::BTreeSet::new();
@@ -225,7 +225,7 @@ proptest! {
 
     /// Image presence only breaks ties between otherwise equal nodes.
     #[test]
-    fn an_image_decides_between_equals_alone(
+    fn image_locality_only_breaks_ties(
         nodes in nodes(), demand in some_demand(), images in prop::collection::vec(any::<bool>(), 12), count in 1_usize..30,
     ) {
         let mut fleet = NodeSet::empty(nodes);
@@ -250,7 +250,7 @@ proptest! {
     /// The task counts of identical nodes differ by at most one, whether tasks are placed in one
     /// batch or several.
     #[test]
-    fn the_spread_among_equals_differs_by_one_at_most(
+    fn task_counts_on_identical_nodes_differ_by_at_most_one(
         count in 1_u128..12, batches in prop::collection::vec(0_usize..30, 1..5), nano_cpus in 0_u64..1_000, image in 0_usize..12,
     ) {
         let mut fleet = NodeSet::empty((1..=count).map(|number| Arc::new(testbed::node(number))));
@@ -266,7 +266,7 @@ proptest! {
 }
 
 #[test]
-fn own_tasks_rank_before_all_tasks_and_failures_before_both() {
+fn nodes_rank_by_failures_then_service_tasks_then_total_tasks() {
     let mut fleet = NodeSet::empty((1..=3).map(|number| Arc::new(testbed::node(number))));
     let mut stats = ServiceStats::none(&fleet);
     fleet.rooms[0].tasks = 9;
@@ -280,7 +280,7 @@ fn own_tasks_rank_before_all_tasks_and_failures_before_both() {
 }
 
 #[test]
-fn a_task_that_keeps_failing_on_a_node_moves_on() {
+fn a_task_that_keeps_failing_on_a_node_moves_to_another() {
     let mut bed = testbed::Testbed::new(2);
     let mut spec = testbed::spec("web", 1);
     (spec.task.restart.delay, spec.task.restart.max_delay) = (Duration::ZERO, Duration::ZERO);

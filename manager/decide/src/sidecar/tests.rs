@@ -29,7 +29,7 @@ fn all_together(bed: &Testbed, sidecar: ServiceId, count: usize) {
 }
 
 #[test]
-fn a_sidecar_comes_to_the_task_whose_network_it_shares_and_ends_with_it() {
+fn a_sidecar_is_placed_with_its_network_parent_and_follows_its_replacement() {
     let mut bed = Testbed::new(4);
     // The sidecar may be created first, and none of its tasks starts early.
     let app = bed.create(2, sidecar("app", 3, "vpn"));
@@ -59,7 +59,7 @@ fn a_sidecar_comes_to_the_task_whose_network_it_shares_and_ends_with_it() {
 }
 
 #[test]
-fn a_sidecar_is_updated_beside_the_same_task_and_never_twice_there() {
+fn an_updated_sidecar_keeps_its_parent_and_never_overlaps_its_replacement() {
     let mut bed = Testbed::new(2);
     let (_, app) = (bed.create(1, spec("vpn", 2)), bed.create(2, sidecar("app", 2, "vpn")));
     bed.settle();
@@ -75,7 +75,7 @@ fn a_sidecar_is_updated_beside_the_same_task_and_never_twice_there() {
 }
 
 #[test]
-fn global_sidecars_are_wherever_the_other_service_is() {
+fn global_sidecars_run_on_every_node_of_the_parent_service() {
     let mut bed = Testbed::new(3);
     let vpn = ServiceSpec { mode: ServiceMode::Global, ..spec("vpn", 0) };
     let app = ServiceSpec { mode: ServiceMode::Global, ..sidecar("app", 0, "vpn") };
@@ -85,7 +85,7 @@ fn global_sidecars_are_wherever_the_other_service_is() {
 }
 
 #[test]
-fn what_stands_in_the_way_of_a_sidecar_is_said() {
+fn an_unschedulable_sidecar_reports_the_reason() {
     let mut bed = Testbed::new(2);
     let vpn = bed.create(1, spec("vpn", 1));
     let app = bed.create(2, sidecar("app", 2, "vpn"));
@@ -99,7 +99,7 @@ fn what_stands_in_the_way_of_a_sidecar_is_said() {
 }
 
 #[test]
-fn a_service_has_the_address_that_it_asks_for_whoever_came_first() {
+fn a_service_gets_its_requested_address_regardless_of_creation_order() {
     let mut bed = Testbed::new(3);
     let net = bed.create_network(1, "10.77.0.0/24");
     let wishes = |address: Option<[u8; 4]>| vec![NetworkAttachment { address: address.map(Into::into), ..attachment(net) }];

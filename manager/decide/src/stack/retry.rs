@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_failed_for_good_or_waits_to_retry_a_run_is_started_again() {
+    fn a_redeploy_restarts_only_permanently_stopped_services_and_failed_jobs() {
         for (mode, condition, end, changes) in [
             (JOB, RestartCondition::None, Some(TaskState::Failed), 1),
             (JOB, RestartCondition::OnFailure, Some(TaskState::Failed), 1),

@@ -65,7 +65,7 @@ fn cluster() -> State {
 }
 
 #[test]
-fn the_same_files_again_change_nothing_and_others_only_what_differs() {
+fn a_redeploy_changes_only_the_services_that_differ() {
     let mut state = cluster();
     assert_eq!(
         summary(&deploy(&mut state, &stack_spec(&["web", "db"]))),
@@ -99,7 +99,7 @@ fn filled(desired: &mut StackSpec, numbers: &[u64]) {
 }
 
 #[test]
-fn a_volume_that_is_there_keeps_its_files_and_its_users_their_tasks() {
+fn new_initial_files_for_an_existing_volume_do_not_change_its_service() {
     let mut state = cluster();
     let named = |id, name: &str, content| Named {
         meta: Meta::default(),
@@ -130,7 +130,7 @@ fn a_volume_that_is_there_keeps_its_files_and_its_users_their_tasks() {
 
 /// Ports only need to be free in the final state, so the order of the services must not matter.
 #[test]
-fn services_swap_their_ports_and_a_renamed_one_takes_its_own_along() {
+fn services_can_swap_ports_and_a_renamed_service_keeps_its_port() {
     let published =
         |published| vec![PublishedPort { target: 80, published, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None }];
     let with = |ports: &[(&str, u16)]| {
@@ -147,7 +147,7 @@ fn services_swap_their_ports_and_a_renamed_one_takes_its_own_along() {
 }
 
 #[test]
-fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
+fn an_invalid_stack_reports_each_problem_by_name_and_produces_no_plan() {
     let mut state = cluster();
     let foreign = Service::new(ServiceId::from_bits(9), ServiceSpec { name: "shop-web".to_owned(), ..spec() }, Author::default());
     apply(&mut state, 0, [Change::Create(Object::Service(foreign.into()))]);
@@ -165,7 +165,7 @@ fn what_cannot_be_is_told_with_its_name_and_nothing_is_planned() {
 }
 
 #[test]
-fn a_plan_counts_on_secrets_that_are_yet_to_be_written() {
+fn a_plan_can_reference_secrets_that_are_not_yet_written() {
     let state = cluster();
     let (view, steps) = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned())], 7).unwrap();
     assert_eq!(steps.iter().map(|step| (step.noun, step.deed.clone())).collect::<Vec<_>>(), [("secret", StepAction::Create)]);
@@ -176,7 +176,7 @@ fn a_plan_counts_on_secrets_that_are_yet_to_be_written() {
 }
 
 #[test]
-fn what_people_scaled_stays_until_the_files_ask_for_another_number() {
+fn manual_scaling_persists_until_the_files_change_the_replica_count() {
     let mut state = cluster();
     let asks = |replicas| {
         let mut desired = stack_spec(&["app"]);

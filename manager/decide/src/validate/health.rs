@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn sound_checks_pass() {
+    fn valid_health_checks_are_accepted() {
         let health = HealthSpec { interval: Some(Duration::from_millis(10)), timeout: Some(Duration::ZERO), ..shell("true") };
         assert_eq!(problems(&ContainerSpec { health, readiness: Some(shell("true")), ..ContainerSpec::default() }), [] as [&str; 0]);
     }

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_is_one_that_every_router_can_carry_out() {
+    fn routes_that_a_router_cannot_serve_are_rejected() {
         assert_eq!(service(&with(&["https://*.shop.example/a/b.c,strip", "http://10.0.0.1", "http://*", "https://*"])), []);
         for (wrong, why) in [
             ("http://", "not a valid DNS name"),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_and_a_port_have_one_service() {
+    fn a_route_or_port_belongs_to_only_one_service() {
         let mut bed = Testbed::new(1);
         let web = bed.create(1, with(&["http://shop.example", "http://shop.example/api"]));
         let refused = |bed: &Testbed, spec: &ServiceSpec| {

@@ -80,7 +80,7 @@ fn names_are_dns_labels() {
 }
 
 #[test]
-fn updates_and_rollbacks_go_by_times_and_shares_that_make_sense() {
+fn update_and_rollback_durations_and_ratios_are_validated() {
     let year = limits::MAX_DURATION;
     let good = |config: &mut UpdateConfig| {
         (config.monitor, config.delay, config.progress_deadline) = (year, year, Duration::from_secs(1));
@@ -131,7 +131,7 @@ fn sizes_stay_within_their_limits() {
 }
 
 #[test]
-fn the_container_is_looked_at_field_by_field() {
+fn each_container_field_is_validated() {
     type Edit = fn(&mut ContainerSpec);
     let edits: [(&str, Edit); 20] = [
         ("image", |it| it.image = "Web:1".to_owned()),
@@ -161,7 +161,7 @@ fn the_container_is_looked_at_field_by_field() {
 }
 
 #[test]
-fn what_a_container_has_of_its_host_can_be_named() {
+fn devices_and_host_namespace_settings_are_validated() {
     let of = |edit: fn(&mut Isolation)| refused(|spec| edit(&mut spec.task.container.isolation));
     let device =
         |source: &str, target: &str, access: &str| DeviceMount { source: source.into(), target: target.into(), access: access.into() };
@@ -185,7 +185,7 @@ fn what_a_container_has_of_its_host_can_be_named() {
 }
 
 #[test]
-fn options_of_log_drivers_are_theirs_and_can_be_used() {
+fn log_options_are_validated_for_their_driver() {
     let of = |driver: LogDriver, options: &[(&str, &str)]| {
         let options = options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         refused(|spec| spec.task.container.logging = Logging { driver, options }).len()
@@ -199,14 +199,14 @@ fn options_of_log_drivers_are_theirs_and_can_be_used() {
 }
 
 #[test]
-fn signals_are_those_that_the_runtime_can_send() {
+fn only_signals_that_the_runtime_can_send_are_accepted() {
     let is_taken = |signal: &str| refused(|spec| spec.task.container.stop_signal = Some(signal.to_owned())).is_empty();
     assert!(["SIGTERM", "quit", "9", "64", "SIGRTMIN", "RTMIN+15", "SIGRTMAX-15", "XFSZ"].into_iter().all(is_taken));
     assert!(!["", "0", "65", "-1", "SIGCLD", "RTMIN+16", "RTMIN++3", "RTMAX+1", "SIG", "SIGSIGTERM", "TERM "].into_iter().any(is_taken));
 }
 
 #[test]
-fn a_secret_in_the_environment_is_never_repeated() {
+fn errors_never_include_environment_variable_values() {
     let mut spec = spec();
     spec.task.container.env = strings(&["=hunter2", "A=hunter2\0"]);
     let problems = service(&spec);
@@ -214,7 +214,7 @@ fn a_secret_in_the_environment_is_never_repeated() {
 }
 
 #[test]
-fn mounts_lead_where_they_read_and_never_over_the_kernels() {
+fn mount_paths_must_be_absolute_without_traversal_and_not_cover_kernel_mounts() {
     let field = |name: &str| vec![format!("task.container.mounts[0].{name}")];
     for target in ["data", "", "/", "//", "/.", "/a/../b", "/proc", "/proc/sys", "/dev", "//proc", "/./sys/fs", "/a\0"] {
         assert_eq!(refused(|spec| spec.task.container.mounts = vec![bind("/srv", target)]), field("target"), "{target}");
@@ -230,7 +230,7 @@ fn mounts_lead_where_they_read_and_never_over_the_kernels() {
 }
 
 #[test]
-fn only_kernel_parameters_of_the_containers_own_namespaces_are_taken() {
+fn only_sysctls_of_the_containers_own_namespaces_are_accepted() {
     let set = |name: &str, value: &str, network| {
         refused(|spec| {
             spec.task.network = network;
@@ -248,7 +248,7 @@ fn only_kernel_parameters_of_the_containers_own_namespaces_are_taken() {
 }
 
 #[test]
-fn ulimits_are_known_ordered_and_set_once() {
+fn unknown_inverted_and_duplicate_ulimits_are_rejected() {
     let ulimit = |name: &str, soft, hard| Ulimit { name: name.to_owned(), soft, hard };
     let fields = refused(|spec| {
         spec.task.container.ulimits = vec![ulimit("files", 1, 1), ulimit("nofile", 2, 1), ulimit("nofile", 1, 1)];
@@ -258,7 +258,7 @@ fn ulimits_are_known_ordered_and_set_once() {
 }
 
 #[test]
-fn ports_are_real_and_free_of_duplicates() {
+fn invalid_and_duplicate_ports_are_rejected() {
     let of = |ports: &[PublishedPort]| refused(|spec| spec.ports = ports.to_vec());
     assert_eq!(of(&[port(0, 80)]), ["ports[0].target"]);
     assert_eq!(of(&[port(80, 80), port(81, 80)]), ["ports[1].published"]);
@@ -283,7 +283,7 @@ fn ports_are_real_and_free_of_duplicates() {
 }
 
 #[test]
-fn constraints_and_modes_make_sense() {
+fn invalid_constraints_and_max_per_node_in_global_mode_are_rejected() {
     let constraint = |key, value: &str| Constraint { key, equal: true, value: value.to_owned() };
     let fields = refused(|spec| {
         use cluster_types::constraint::ConstraintKey::{Hostname, Label, Role};
@@ -308,7 +308,7 @@ fn name_and_mode_cannot_change() {
 }
 
 #[test]
-fn node_labels_are_such_that_constraints_can_name_them() {
+fn node_labels_must_be_usable_in_constraints() {
     let of =
         |key: &str, value: &str| node(&NodeSpec { labels: BTreeMap::from([(key.to_owned(), value.to_owned())]), ..NodeSpec::default() });
     assert!(of("zone", "a").is_empty() && of("gpu", "").is_empty());
@@ -348,7 +348,7 @@ fn any_container() -> impl Strategy<Value = ContainerSpec> {
 proptest! {
     /// For any spec, validation does not panic and every message is a non-empty single line.
     #[test]
-    fn any_spec_is_judged(name: String, container in any_container(), numbers: [u64; 6], ports: Vec<(u16, u16)>) {
+    fn validating_any_spec_yields_only_single_line_errors(name: String, container in any_container(), numbers: [u64; 6], ports: Vec<(u16, u16)>) {
         let mut spec = ServiceSpec { name, mode: ServiceMode::Replicated { replicas: numbers[0] }, ..spec() };
         spec.task.container = container;
         spec.task.reservation = Reservation { nano_cpus: numbers[1], memory: numbers[2] };
@@ -361,7 +361,7 @@ proptest! {
 
     /// The totals of an accepted spec never overflow.
     #[test]
-    fn sums_over_an_accepted_service_fit(
+    fn totals_for_an_accepted_service_do_not_overflow(
         replicas in 0..limits::MAX_REPLICAS * 2,
         nano_cpus in 0..limits::MAX_NANO_CPUS * 2,
         memory in 0..limits::MAX_MEMORY_BYTES * 2,

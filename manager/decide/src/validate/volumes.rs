@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_folders_and_options_are_what_can_be_mounted() {
+    fn volume_names_must_be_valid_directory_names_and_options_mountable() {
         let why = |name: &str, options: &[(&str, &str)]| {
             super::super::service(&with(name, options)).first().map(|problem| problem.reason.clone()).unwrap_or_default()
         };
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_names_the_volumes_of_all_its_slots() {
+    fn a_templated_volume_name_matches_the_volumes_of_all_slots() {
         let spec = with("data-{{.Task.Slot}}-x", &[]);
         assert!(may_use_volume(&spec, "data-3-x") && !may_use_volume(&spec, "data-3") && !may_use_volume(&spec, "other-3-x"));
         assert!(may_use_volume(&with("data", &[]), "data") && !may_use_volume(&with("data", &[]), "data-1"));

@@ -54,7 +54,7 @@ fn cluster(reached: TaskState, desired: DesiredState) -> State {
 }
 
 #[test]
-fn a_node_holds_what_its_tasks_need_until_they_run() {
+fn a_node_is_sent_secrets_and_configs_only_until_its_tasks_run() {
     let templated = (1, Some(task_id(1)), "3 {{.Task.Slot}} on web {{range}}".to_owned());
     let both = vec![(1, None, "{{.Task.Slot}}".to_owned()), templated];
     let state = cluster(TaskState::Assigned, DesiredState::Running);
@@ -70,7 +70,7 @@ fn a_node_holds_what_its_tasks_need_until_they_run() {
 }
 
 #[test]
-fn a_node_forgets_when_a_container_runs_though_only_a_report_says_so() {
+fn a_running_or_failed_task_report_marks_its_node_as_affected() {
     for (reached, node) in [(TaskState::Preparing, None), (TaskState::Running, Some(node_id(1))), (TaskState::Failed, Some(node_id(1)))] {
         let mut state = cluster(TaskState::Assigned, DesiredState::Running);
         let report = Change::Task(task_id(1), TaskStep::report(node_id(1), reached, Timestamp(0), "", None));
@@ -81,7 +81,7 @@ fn a_node_forgets_when_a_container_runs_though_only_a_report_says_so() {
 }
 
 #[test]
-fn a_version_stays_while_a_spec_names_it() {
+fn a_version_is_retained_while_a_spec_references_it() {
     let mut state = cluster(TaskState::Assigned, DesiredState::Running);
     apply(&mut state, 0, [write(DB, 2, "two"), write(DB, 3, "three"), write(DB, 4, "four")]);
     let kept = |state: &State| {

@@ -68,7 +68,7 @@ mod tests {
     const POSITION: FramePosition = FramePosition { sequence: 7, salt: 9 };
 
     #[test]
-    fn a_body_is_read_as_it_was_written_with_and_without_a_key() {
+    fn a_body_round_trips_with_and_without_a_key() {
         let seals = KeySet::default();
         for _ in 0..2 {
             let mut frame = b"head".to_vec();
@@ -92,7 +92,7 @@ mod tests {
 
     /// This makes an earlier version report that it cannot read the log, without modifying it.
     #[test]
-    fn a_sealed_body_is_one_record_of_an_unknown_kind() {
+    fn an_encrypted_body_decodes_as_one_record_of_an_unknown_kind() {
         let (seals, mut records, mut body) = (KeySet::default(), Vec::new(), Vec::new());
         Record::Vote(Vote::new(1, 1)).encode(&mut records).unwrap();
         seals.replace([EncryptionKey::new(1, &[1; 32])], false);

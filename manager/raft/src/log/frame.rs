@@ -90,7 +90,7 @@ mod tests {
         }
 
         #[test]
-        fn no_flipped_bit_goes_unseen(body in proptest::collection::vec(any::<u8>(), 0..64), bit in 0_usize..8 * HEADER_LEN) {
+        fn every_flipped_header_bit_is_detected(body in proptest::collection::vec(any::<u8>(), 0..64), bit in 0_usize..8 * HEADER_LEN) {
             let mut bytes = frame(&body, 7);
             bytes[bit / 8] ^= 1 << (bit % 8);
             prop_assert_eq!(read(&bytes, SALT), None);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_frame_is_found_at_any_place() {
+    fn a_later_frame_is_found_at_any_offset() {
         let bytes = [b"junkCLF1CLF".to_vec(), frame(b"x", 9)].concat();
         assert!(any_after(&bytes, 8, SALT));
         assert!(!any_after(&bytes, 9, SALT));

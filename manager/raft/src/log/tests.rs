@@ -82,7 +82,7 @@ async fn written(steps: u64) -> (FaultyDisk, Vec<FaultyDisk>) {
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_survives_a_cut_at_every_byte_after_it() {
+async fn acknowledged_entries_survive_a_later_write_torn_at_any_byte() {
     let (disk, after) = written(12).await;
     assert!(disk.segments().len() > 1, "some cuts are at the first frame of a segment");
     for (acknowledged, pair) in after.windows(2).enumerate() {
@@ -110,7 +110,7 @@ async fn what_was_acknowledged_survives_a_cut_at_every_byte_after_it() {
 
 /// The process exits after that frame is written, but before the batch is finished.
 #[tokio::test]
-async fn a_segment_that_a_crash_left_empty_takes_a_frame_of_any_size() {
+async fn a_segment_left_empty_by_a_crash_accepts_a_frame_of_any_size() {
     let disk = FaultyDisk::default();
     disk.put(&SegmentName { first_frame: 1, salt: u32::MAX }.file_name(), vec![0; 256]);
     let opened = LogStore::<Tokio>::open_without_threads(Arc::new(disk.clone()), keyring(), TINY, Box::new(|_| true));
@@ -123,7 +123,7 @@ async fn a_segment_that_a_crash_left_empty_takes_a_frame_of_any_size() {
 }
 
 #[tokio::test]
-async fn what_a_killed_process_wrote_is_synced_before_it_counts() {
+async fn recovered_data_is_synced_before_the_log_opens() {
     let (disk, _) = written(3).await;
     let before = disk.syncs();
     open(&disk).expect("a valid log").stop();
@@ -164,7 +164,7 @@ async fn a_missing_segment_stops_the_manager() {
 }
 
 #[tokio::test]
-async fn purged_segments_go_and_votes_stay() {
+async fn purging_deletes_segments_and_keeps_the_vote() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     log.save_vote(&Vote::new(3, 1)).await.expect("a vote");
@@ -203,7 +203,7 @@ async fn a_start_without_a_write_keeps_the_segment_that_has_the_vote() {
 }
 
 #[tokio::test]
-async fn a_text_that_reads_as_a_frame_is_no_damage() {
+async fn a_payload_that_looks_like_a_frame_is_not_treated_as_corruption() {
     let mut forged = frame::start();
     frame::finish(&mut forged, u64::MAX, 0);
     let disk = FaultyDisk::default();
@@ -221,7 +221,7 @@ async fn a_text_that_reads_as_a_frame_is_no_damage() {
 }
 
 #[tokio::test]
-async fn the_log_of_an_earlier_version_goes_on() {
+async fn a_log_from_an_earlier_version_can_be_appended_to() {
     let disk = FaultyDisk::default();
     let mut bytes = frame::start();
     for record in [Record::Vote(Vote::new(2, 1)), Record::Entry(entry(2, 0))] {
@@ -321,7 +321,7 @@ async fn truncated_entries_stay_removed() {
 }
 
 #[tokio::test]
-async fn a_failed_sync_is_the_end_and_never_retried() {
+async fn a_failed_sync_is_fatal_and_never_retried() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
@@ -388,7 +388,7 @@ async fn a_log_is_not_reencrypted_while_its_disk_is_full() {
 }
 
 #[tokio::test]
-async fn a_log_ends_though_its_disk_is_full() {
+async fn a_log_shuts_down_even_when_its_disk_is_full() {
     let disk = FaultyDisk::default();
     let mut log = open(&disk).expect("an empty log");
     append(&mut log, vec![entry(1, 0)]).await.expect("an entry");
@@ -403,7 +403,7 @@ async fn a_log_ends_though_its_disk_is_full() {
 }
 
 #[test]
-fn no_bytes_make_recovery_panic() {
+fn recovery_never_panics_on_arbitrary_bytes() {
     use proptest::prelude::*;
     let mut runner = proptest::test_runner::TestRunner::default();
     let bytes = proptest::collection::vec(any::<u8>(), 0..600);

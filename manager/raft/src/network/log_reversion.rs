@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_acknowledged_in_the_same_term_can_be_lost() {
+    fn only_losing_entries_acknowledged_in_the_same_term_is_a_reversion() {
         let matched = ReversionDetector::default();
         matched.set_term(2, 1);
         let lacks = |index| Err(StreamAppendError::Conflict(id(index)));

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_client_would_take_is_refused() {
+    fn certificates_that_no_client_would_accept_are_rejected() {
         let (key, now) =
             (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), from_unix_seconds(date_time_ymd(2030, 6, 1).unix_timestamp()));
         let made = |names: &[&str], year| {

@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn probes_go_to_the_caller_alone() {
+    fn probes_target_only_the_callers_address() {
         let found = |caller: Option<&str>, address| probe_target(caller.map(|caller| caller.parse().unwrap()), address);
         assert_eq!(found(Some("10.0.0.7"), "10.0.0.7"), Ok(Ipv4Addr::new(10, 0, 0, 7)));
         assert_eq!(found(Some("::ffff:10.0.0.7"), "10.0.0.7"), Ok(Ipv4Addr::new(10, 0, 0, 7)));

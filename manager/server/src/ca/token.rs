@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_role_is_the_one_of_the_secret() {
+    fn a_tokens_role_is_determined_by_its_secret() {
         let cluster = cluster(None);
         for role in [Role::Worker, Role::Manager] {
             let token = join_token(&cluster, role).unwrap();
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_token_says_both_times() {
+    fn an_expired_token_error_reports_the_expiry_and_current_time() {
         let cluster = cluster(Some(Timestamp(100)));
         let token = join_token(&cluster, Role::Worker).unwrap();
         assert_eq!(check(&cluster, &token, Timestamp(99)), Ok(Role::Worker));

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_before_a_start_in_the_middle_is_missed() {
+    fn events_from_before_the_start_of_the_buffer_are_reported_as_missed() {
         let past = EventBuffer { from: Some(cursor(5, u32::MAX)), since: Timestamp(50), ..EventBuffer::default() };
         assert_eq!(past.page_after(cursor(4, 0)).missed, Some(Timestamp(50)));
         assert_eq!(past.page_after(past.cursor_before(Timestamp(49))).missed, Some(Timestamp(50)));

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stall_moves_the_beginning_and_nothing_else_does() {
+    fn only_a_stall_resets_the_running_since_time() {
         let listening = StallDetector::new(Timestamp(1_000));
         for now in [1_000, 1_300, 2_000, 1_900, 2_700] {
             assert_eq!(listening.running_since(Timestamp(now)), Timestamp(1_000), "at {now}");

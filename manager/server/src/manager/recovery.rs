@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_is_the_only_manager_and_all_others_stay_as_workers() {
+    fn recovery_makes_the_survivor_the_only_manager_and_keeps_others_as_workers() {
         let before = new_cluster_state();
         let first = recover(before.clone(), &survivor(1), Timestamp(1_000)).unwrap();
         assert_eq!((managers(&first.state), first.state.view().node_count()), (vec![NodeId::from_bits(1)], 2));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_recoveries_of_the_same_state_the_later_one_is_higher() {
+    fn the_later_of_two_recoveries_of_the_same_state_has_a_higher_incarnation() {
         let before = new_cluster_state();
         let incarnation =
             |host, now| recover(before.clone(), &survivor(host), Timestamp(now)).unwrap().state.view().cluster().unwrap().incarnation;

@@ -106,7 +106,7 @@ async fn the_deploy_role_gets_no_host_access() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_an_older_host_cannot_read_waits_for_its_upgrade() {
+async fn features_that_an_older_node_cannot_read_are_rejected_until_it_is_gone() {
     let bed = TestBed::new().await;
     let join = async |hostname: &str, format| {
         let old = cluster_types::NodeDescription { format, ..description(hostname) };

@@ -10,7 +10,7 @@ fn create(name: &str, request_id: &str) -> pb::CreateServiceRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_name_what_is_wrong() {
+async fn errors_report_their_kind_and_the_invalid_fields() {
     let bed = TestBed::new().await;
     let mut control = bed.control.clone();
     let mut bad = spec("Not A Name", 1);
@@ -80,7 +80,7 @@ async fn objects_are_found_by_id_prefix_and_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_list_comes_in_pages() {
+async fn a_long_list_is_paginated() {
     let bed = TestBed::new().await;
     bed.create("web", 1_200).await;
     bed.until("all tasks are created", async || {
@@ -105,7 +105,7 @@ async fn a_long_list_comes_in_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nodes_labels_and_availability_change() {
+async fn node_labels_and_availability_can_be_updated() {
     let bed = TestBed::new().await;
     bed.join("w1").await;
     let request = pb::UpdateNodeRequest {
@@ -127,7 +127,7 @@ async fn a_nodes_labels_and_availability_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_updates_that_name_no_version_do_not_get_in_each_others_way() {
+async fn concurrent_node_updates_without_an_expected_version_do_not_conflict() {
     let bed = TestBed::new().await;
     bed.join("w1").await;
     let add = |number: usize| {

@@ -21,7 +21,7 @@ async fn idle_connections(address: SocketAddr, count: usize) -> Vec<TcpStream> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_joins_at_once_while_thousands_of_connections_say_nothing() {
+async fn a_worker_joins_despite_thousands_of_idle_connections() {
     let bed = TestBed::new().await;
     let silent = idle_connections(bed.address, 3_000).await;
     assert!(silent.len() > 2_000, "only {} connections", silent.len());
@@ -41,7 +41,7 @@ async fn send_unfinished_request(channel: tonic::transport::Channel) -> Code {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_never_end_are_ended_and_are_in_nobodys_way() {
+async fn unfinished_requests_are_evicted_or_time_out_and_do_not_block_a_join() {
     let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
     let channel = tls::connect_pinned(&bed.address.to_string(), token.ca_digest).unwrap();

@@ -10,7 +10,7 @@ use crate::agent::Agent;
 use crate::testbed::TestBed;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_agents_cost_few_entries() {
+async fn reports_from_many_agents_are_batched_into_few_raft_entries() {
     let (nodes, tasks) = (60, 1_200);
     let bed = TestBed::new().await;
     let token = bed.token(cluster_types::Role::Worker).await;

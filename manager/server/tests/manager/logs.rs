@@ -41,7 +41,7 @@ fn reader(bed: &TestBed, follow: bool) -> impl Future<Output = tonic::Streaming<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lines_come_with_names_and_a_node_without_a_session_is_named() {
+async fn log_lines_have_node_and_task_names_and_a_disconnected_node_is_reported() {
     let bed = TestBed::new().await;
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let (stays, goes) = (Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", "n", bed.channel(&second)));
@@ -70,7 +70,7 @@ async fn lines_come_with_names_and_a_node_without_a_session_is_named() {
 
 /// A stack selects all of its services, and several references are read as one stream.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lines_of_a_stack_are_those_of_its_services() {
+async fn stack_logs_are_the_logs_of_its_services() {
     let bed = TestBed::new().await;
     let own = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&own));
@@ -106,7 +106,7 @@ async fn the_lines_of_a_stack_are_those_of_its_services() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lines_of_all_nodes_come_in_the_order_of_their_times() {
+async fn log_lines_from_all_nodes_are_merged_in_timestamp_order() {
     let bed = TestBed::new().await;
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let (one, other) = (Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", "n", bed.channel(&second)));
@@ -164,7 +164,7 @@ async fn a_slot_shows_the_logs_of_its_last_task_that_ran() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_publishes_only_what_it_was_asked_for() {
+async fn a_node_may_publish_only_the_logs_requested_from_it() {
     let bed = TestBed::new().await;
     let ((own, agent), other) = (Agent::with_tasks(&bed, 1).await, bed.join("w2").await);
     let _lines = reader(&bed, true).await;
@@ -178,7 +178,7 @@ async fn a_node_publishes_only_what_it_was_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_hears_of_new_tasks_and_a_silent_node_is_named() {
+async fn following_logs_subscribes_to_new_tasks_and_reports_an_unresponsive_node() {
     let bed = TestBed::new().await;
     let (_, agent) = Agent::with_tasks(&bed, 1).await;
     let mut lines = reader(&bed, true).await;
@@ -194,7 +194,7 @@ async fn a_follower_hears_of_new_tasks_and_a_silent_node_is_named() {
 
 /// This happens after a leader change, when the reader reconnects before the nodes do.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
+async fn a_followed_log_stream_must_be_resumed_when_a_node_reconnects() {
     let bed = TestBed::new().await;
     let (own, agent) = Agent::with_tasks(&bed, 1).await;
     agent.kill();
@@ -213,7 +213,7 @@ async fn a_follower_asks_again_when_a_node_comes_that_was_not_there() {
 
 /// This happens just after the node's daemon has started.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_lines_of_a_node_that_comes_in_a_moment_are_not_missing() {
+async fn logs_include_a_node_that_reconnects_shortly_after_the_request() {
     let bed = TestBed::new().await;
     let (own, agent) = Agent::with_tasks(&bed, 1).await;
     agent.kill();

@@ -55,7 +55,7 @@ pub(crate) async fn retry_until_leader<T, F: AsyncFnMut() -> Result<T, tonic::St
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_manager_takes_requests_and_another_one_follows_a_dead_leader() {
+async fn any_manager_accepts_requests_and_a_dead_leader_is_replaced() {
     let [first, second, third] = three_managers().await;
     let worker = first.join("w1").await;
     let agent = Agent::start("w1", "n", first.channel(&worker));
@@ -93,7 +93,7 @@ impl Clock for FastClock {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_clusters_time_does_not_go_back_with_a_change_of_leader() {
+async fn cluster_time_is_monotonic_across_a_leader_change() {
     let clock = std::sync::Arc::new(FastClock(SystemClock::default()));
     let [first, second, third] = add_two_managers(TestBed::with(ManagerConfig { clock, ..ManagerConfig::default() }).await).await;
     let before = first.create("web", 1).await.meta.unwrap().created_ms;
@@ -111,7 +111,7 @@ fn is_stale<T: std::fmt::Debug>(answer: Result<tonic::Response<T>, tonic::Status
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_writes_fail_and_reads_are_marked() {
+async fn without_a_quorum_writes_fail_and_reads_are_marked_stale() {
     let [first, second, third] = three_managers().await;
     second.create("web", 1).await;
     second.kill().await;
@@ -145,7 +145,7 @@ async fn without_a_quorum_writes_fail_and_reads_are_marked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn managers_are_demoted_and_promoted_again_and_the_last_one_stays() {
+async fn any_manager_can_be_demoted_except_the_last_one() {
     let [first, second, third] = three_managers().await;
     let demoted = retry_until_leader(async || first.control.clone().update_node(role("m3", pb::Role::WorkerNode)).await).await;
     assert_eq!(demoted.into_inner().node.unwrap().spec.unwrap().role(), pb::Role::WorkerNode);
@@ -168,7 +168,7 @@ async fn managers_are_demoted_and_promoted_again_and_the_last_one_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_promoted_worker_is_told_to_renew_and_gets_a_managers_certificate() {
+async fn a_role_change_triggers_renewal_of_the_certificate_with_the_new_role() {
     let bed = TestBed::new().await;
     let worker = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&worker));

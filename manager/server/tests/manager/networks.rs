@@ -34,7 +34,7 @@ fn in_network(name: &str, replicas: u64, network: &str) -> pb::ServiceSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_begins_with_a_pool_and_a_default_network() {
+async fn a_new_cluster_has_an_address_pool_and_a_default_network() {
     let bed = TestBed::new().await;
     let cluster = bed.control.clone().get_cluster(pb::GetClusterRequest {}).await.unwrap().into_inner();
     assert_eq!(NetworkPool::try_from(cluster.network.unwrap()), Ok(NetworkPool::large()));
@@ -45,7 +45,7 @@ async fn a_cluster_begins_with_a_pool_and_a_default_network() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn networks_are_made_once_each_with_a_subnet_of_its_own() {
+async fn network_creation_is_idempotent_and_subnets_do_not_overlap() {
     let bed = TestBed::new().await;
     let made = bed.create_network("back", "", "key").await.unwrap();
     let again = bed.create_network("back", "", "key").await.unwrap();
@@ -69,7 +69,7 @@ async fn networks_are_made_once_each_with_a_subnet_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_network_is_refused_with_the_field() {
+async fn an_invalid_network_is_rejected_with_the_field_name() {
     let bed = TestBed::new().await;
     let field = |error: ApiError| (error.kind, error.fields[0].field.clone());
     let name = bed.create_network("Not A Name", "", "").await.unwrap_err();
@@ -88,7 +88,7 @@ async fn a_wrong_network_is_refused_with_the_field() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_network_is_removed_when_nothing_uses_it() {
+async fn a_network_can_be_removed_only_when_unused() {
     let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let _agent = Agent::start("w1", "n", bed.channel(&credentials));
@@ -116,7 +116,7 @@ async fn a_network_is_removed_when_nothing_uses_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_says_of_its_data_path_is_shown_where_it_matters() {
+async fn reported_data_path_errors_are_shown_on_the_node_and_its_services() {
     let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&credentials));

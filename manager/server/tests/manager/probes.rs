@@ -35,7 +35,7 @@ async fn request_probe(bed: &TestBed, token: &JoinToken, address: &str, nonce: &
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_of_a_token_is_probed_at_its_own_address_alone() {
+async fn a_token_holder_is_probed_only_at_its_own_address() {
     let recorder = Arc::new(Recorder::default());
     let bed = TestBed::with(ManagerConfig { prober: Some(recorder.clone()), ..ManagerConfig::default() }).await;
     let token = bed.token(Role::Worker).await;
@@ -56,7 +56,7 @@ async fn a_holder_of_a_token_is_probed_at_its_own_address_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_some_are_probed_at_once() {
+async fn concurrent_probes_are_limited() {
     // The recorder keeps every probe, and so never releases its permit.
     let bed = TestBed::with(ManagerConfig { prober: Some(Arc::new(Recorder::default())), ..ManagerConfig::default() }).await;
     let token = bed.token(Role::Worker).await;
@@ -68,7 +68,7 @@ async fn only_some_are_probed_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_manager_that_cannot_probe_says_so_and_tells_the_pool() {
+async fn a_manager_that_cannot_probe_returns_the_reason_and_the_address_pool() {
     let bed = TestBed::new().await;
     let answer = request_probe(&bed, &bed.token(Role::Manager).await, "127.0.0.1", &[7; 16]).await.unwrap();
     assert!(answer.pool.is_some() && answer.not_checked.contains("not part of an overlay"), "{answer:?}");

@@ -47,7 +47,7 @@ async fn call_method(channel: Channel, token: &str, path: &str, size: usize) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_method_refuses_every_caller_that_it_is_not_for() {
+async fn every_method_rejects_every_unauthorized_caller() {
     let bed = TestBed::new().await;
     let (worker, demoted, removed) = (bed.join("w1").await, former_manager(&bed, "m2").await, former_manager(&bed, "m3").await);
     let remove = pb::RemoveNodeRequest { reference: "m3".into(), force: true, ..Default::default() };
@@ -94,7 +94,7 @@ async fn former_manager(bed: &TestBed, hostname: &str) -> Credentials {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_are_checked_and_replaced() {
+async fn join_tokens_are_validated_and_rotated() {
     let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
     for wrong in [JoinToken { secret: token.secret ^ 1, ..token.clone() }, JoinToken { role: Role::Manager, ..token.clone() }] {
@@ -110,7 +110,7 @@ async fn tokens_are_checked_and_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_that_is_tried_again_makes_one_node() {
+async fn a_retried_join_creates_one_node() {
     let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
     let (_, csr_pem) = cluster_manager::ca::generate_key_and_csr().unwrap();
@@ -131,7 +131,7 @@ async fn a_join_that_is_tried_again_makes_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_is_cut_off() {
+async fn a_removed_node_is_disconnected_and_denied_access() {
     let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let agent = Agent::start("w1", "n", bed.channel(&credentials));
@@ -148,7 +148,7 @@ async fn a_removed_node_is_cut_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_cannot_report_anothers_task() {
+async fn a_node_cannot_report_the_status_of_another_nodes_task() {
     let bed = TestBed::new().await;
     let ((_, _agent), other) = (Agent::with_tasks(&bed, 1).await, bed.join("w2").await);
     let task = bed.tasks("web").await.remove(0);
@@ -166,7 +166,7 @@ async fn a_node_cannot_report_anothers_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copied_agent_is_refused() {
+async fn a_duplicate_agent_with_the_same_credentials_is_rejected() {
     let bed = TestBed::new().await;
     let credentials = bed.join("w1").await;
     let first = Agent::start("w1", "a", bed.channel(&credentials));

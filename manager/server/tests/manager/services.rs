@@ -59,7 +59,7 @@ async fn only_concurrent_user_updates_conflict() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_nodes_tasks_run_elsewhere() {
+async fn tasks_of_a_down_node_are_rescheduled() {
     let bed = TestBed::new().await;
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
     let lost = Agent::start("w1", "n", bed.channel(&first));

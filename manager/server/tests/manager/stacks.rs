@@ -64,7 +64,7 @@ async fn exactly_one_of_two_concurrent_deploys_succeeds() {
 /// The leader dies during the request. The next leader has either the old stack or the new one, and
 /// repeating the request completes it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
+async fn a_stack_deploy_is_atomic_when_the_leader_dies() {
     let names: Vec<String> = (0..200).map(|number| format!("s{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let [first, second, third] = three_managers().await;
@@ -90,7 +90,7 @@ async fn a_stack_is_whole_or_not_there_when_the_leader_dies() {
 /// The client writes secrets and configs first, then all services. If it is killed in between, no
 /// running service is affected.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deploy_that_broke_off_is_finished_by_the_next_one() {
+async fn an_interrupted_deploy_is_completed_by_the_next_one() {
     let bed = TestBed::new().await;
     let mut control = bed.control.clone();
     let (kind, request) = (pb::ValueKind::Config.into(), || {

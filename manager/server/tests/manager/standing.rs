@@ -60,7 +60,7 @@ async fn until_caught_up(first: &TestBed, other: &TestBed) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demoted_and_a_removed_manager_may_no_more_than_the_state_says() {
+async fn a_demoted_or_removed_manager_loses_its_permissions_despite_its_certificate() {
     let [first, second, third] = three_managers().await;
     let (copy, other) = (third.credentials.clone(), second.credentials.identity().node);
     for bed in [&first, &second] {
@@ -124,7 +124,7 @@ async fn open_streams_of_a_removed_manager_end() {
 
 /// Requests are evicted from the deduplication cache, but removed nodes stay recorded.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_node_does_not_come_back_with_its_key_however_much_happened_since() {
+async fn a_removed_node_cannot_rejoin_with_its_key_even_after_dedup_cache_eviction() {
     let bed = TestBed::new().await;
     let token = bed.token(Role::Worker).await;
     let (_, csr_pem) = cluster_manager::ca::generate_key_and_csr().unwrap();

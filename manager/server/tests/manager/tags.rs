@@ -85,7 +85,7 @@ fn image_of(service: Option<pb::Service>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tag_is_pinned_when_it_is_named_and_then_only() {
+async fn a_tag_is_pinned_to_a_digest_only_when_the_request_sets_the_image() {
     let teller = Arc::new(FakeResolver(Mutex::new(TagResolution::Digest(digest('1'))), AtomicUsize::new(0)));
     let bed = TestBed::with(ManagerConfig { tags: Some(teller.clone()), ..ManagerConfig::default() }).await;
     let create = |name: &str, resolve: pb::Resolve| {
@@ -176,7 +176,7 @@ fn failing(failure: LookupFailure) -> TagResolution {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_fails_a_deploy_and_an_unreachable_registry_does_not() {
+async fn a_registry_rejection_fails_a_deploy_but_an_unreachable_registry_does_not() {
     let (teller, bed) = bed_with(TagResolution::Digest(digest('1'))).await;
     deploy(&bed, "app:1", None, false).await.unwrap();
     assert_eq!(teller.1.swap(0, Ordering::Relaxed), 1, "one lookup for three services");
@@ -204,7 +204,7 @@ async fn a_refusal_fails_a_deploy_and_an_unreachable_registry_does_not() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_of_the_cluster_is_not_refused_because_docker_hub_does_not_know_it() {
+async fn a_cluster_image_deploys_even_if_docker_hub_rejects_the_lookup() {
     let (teller, bed) = bed_with(TagResolution::Digest(digest('1'))).await;
     deploy(&bed, "untagged:1", None, false).await.unwrap();
     teller.set_result(failing(LookupFailure::Refused));

@@ -39,7 +39,7 @@ fn uses(task: &str, cpu_ns: u64) -> pb::TaskUsage {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_reports_only_its_own_tasks_and_silent_nodes_are_listed() {
+async fn a_node_reports_only_its_own_tasks_and_unresponsive_nodes_are_listed() {
     let bed = TestBed::new().await;
     let (_, agent) = Agent::with_tasks(&bed, 2).await;
     let silent = Agent::start("w2", "n", bed.channel(&bed.join("w2").await));

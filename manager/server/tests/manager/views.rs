@@ -53,7 +53,7 @@ fn told_to_stop(agent: &Agent) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_is_shown_the_endpoints_before_its_own_tasks() {
+async fn every_node_receives_all_endpoints_and_its_networks_before_its_tasks() {
     let bed = TestBed::new().await;
     let agents = two_workers(&bed).await;
     create(&bed, published("web", 4)).await;
@@ -79,7 +79,7 @@ async fn every_node_is_shown_the_endpoints_before_its_own_tasks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_is_not_shown_what_does_not_concern_it() {
+async fn a_nodes_view_omits_unrelated_services_and_networks() {
     let bed = TestBed::new().await;
     let [first, second] = two_workers(&bed).await;
     let mut pinned = spec("web", 1);
@@ -121,7 +121,7 @@ async fn draining(bed: &TestBed) -> [Agent; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_task_is_told_to_stop_when_every_node_has_applied_that_it_goes() {
+async fn a_task_is_stopped_only_after_every_node_acknowledges_its_endpoint_removal() {
     let bed = TestBed::with(ManagerConfig { clock: Arc::new(FrozenClock(SystemClock::default())), ..ManagerConfig::default() }).await;
     let agents = draining(&bed).await;
     // Wait long enough for a manager that did not wait for acknowledgments to stop the task.
@@ -132,7 +132,7 @@ async fn a_task_is_told_to_stop_when_every_node_has_applied_that_it_goes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_does_not_acknowledge_holds_up_a_task_no_longer_than_the_grace() {
+async fn a_missing_acknowledgment_delays_a_task_stop_only_for_the_grace_period() {
     let bed = TestBed::new().await;
     let agents = draining(&bed).await;
     bed.until("it is told to stop", async || agents.iter().map(told_to_stop).sum::<usize>() == 1).await;

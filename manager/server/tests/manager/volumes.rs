@@ -20,7 +20,7 @@ use crate::usage::next_usage_request;
 /// The node has started deleting the data but has not finished, so a copy made now would be
 /// incomplete.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_does_not_leave_while_it_is_being_removed() {
+async fn a_volume_cannot_be_moved_while_it_is_being_removed() {
     let bed = TestBed::new().await;
     let [own, other] = [bed.join("w1").await, bed.join("w2").await];
     let [from, to] = [("w1", &own), ("w2", &other)].map(|(name, node)| Agent::start(name, "n", bed.channel(node)));
@@ -104,7 +104,7 @@ async fn accept_request(
 /// A failed move makes the target node delete what the move left there, which must not include
 /// unrelated data.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_does_not_move_to_where_there_is_data_that_nobody_knows() {
+async fn a_volume_cannot_move_to_a_node_with_untracked_data_of_the_same_name() {
     let bed = TestBed::new().await;
     let hosts = hosts(&bed, ["w1", "w2"]).await;
     let mut moving = move_to(&bed, "w2").await;
@@ -118,7 +118,7 @@ async fn a_volume_does_not_move_to_where_there_is_data_that_nobody_knows() {
 /// The second move waits for its target to delete a stale copy. Meanwhile the first move finishes
 /// and leaves a stale copy of its own.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_volume_that_has_moved_meanwhile_is_copied_from_where_it_is() {
+async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() {
     let bed = TestBed::new().await;
     let hosts = hosts(&bed, ["w1", "w2", "w3"]).await;
     let [first, second, third] = &hosts[..] else { panic!("three hosts") };

@@ -45,7 +45,7 @@ async fn scaling_is_validated_like_an_update() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_managers_report_the_state_and_the_outcome() {
+async fn managers_report_the_service_state_and_the_rollout_outcome() {
     let bed = TestBed::new().await;
     assert_eq!(bed.create("web", 2).await.state, Some(pb::ServiceState::Degraded.into()));
     bed.until("no node can run the tasks", async || rollout(&bed).await.outcome() == pb::RolloutOutcome::Unschedulable).await;
@@ -58,7 +58,7 @@ async fn the_managers_report_the_state_and_the_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_deploy_request_prunes_only_what_left_its_stack() {
+async fn a_deploy_prunes_only_objects_dropped_from_its_own_stack() {
     let bed = TestBed::new().await;
     let (mut control, kind) = (bed.control.clone(), pb::ValueKind::Secret.into());
     for (name, stack) in [("kept", "shop"), ("dropped", "shop"), ("foreign", "blog")] {

@@ -39,7 +39,7 @@ fn is_refused(outcome: &Result<(), Rejection>) -> bool {
 }
 
 #[test]
-fn objects_are_found_by_everything_that_has_an_index() {
+fn objects_are_found_through_each_index() {
     let mut state = web();
     step(&mut state, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new())).unwrap();
     let view = state.view();
@@ -54,7 +54,7 @@ fn objects_are_found_by_everything_that_has_an_index() {
 }
 
 #[test]
-fn a_view_stays_as_it_was() {
+fn a_view_is_unaffected_by_later_changes() {
     let mut state = web();
     let before = state.view();
     step(&mut state, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new())).unwrap();
@@ -62,7 +62,7 @@ fn a_view_stays_as_it_was() {
 }
 
 #[test]
-fn a_name_is_taken_once_and_free_again_after_removal() {
+fn a_name_is_unique_and_reusable_after_removal() {
     let mut state = web();
     let again = Change::Create(Object::Service(service(8, spec("web", 1, "web:1"))));
     assert!(matches!(apply(&mut state, again.clone()), Err(Rejection::NameTaken { .. })));
@@ -71,7 +71,7 @@ fn a_name_is_taken_once_and_free_again_after_removal() {
 }
 
 #[test]
-fn an_update_needs_the_version_that_its_writer_saw() {
+fn an_update_with_the_wrong_expected_version_conflicts() {
     let mut state = web();
     let update = |image, expect| Change::Update { object: Object::Service(service(7, spec("web", 1, image))), expect };
     assert!(matches!(apply(&mut state, update("web:2", Version(1))), Err(Rejection::Conflict { found: Version(2), .. })));
@@ -100,7 +100,7 @@ fn a_spec_update_conflicts_with_other_users_but_not_with_status_changes() {
 }
 
 #[test]
-fn scaling_is_no_revision_to_go_back_to() {
+fn scaling_creates_no_revision_and_survives_a_rollback() {
     let mut state = web();
     let mut write = |replicas, image: &str| {
         let expect = state.view().service(SERVICE).unwrap().meta.version;
@@ -120,7 +120,7 @@ fn scaling_is_no_revision_to_go_back_to() {
 }
 
 #[test]
-fn an_update_goes_on_when_its_service_is_scaled() {
+fn an_update_keeps_its_state_when_its_service_is_scaled() {
     let mut state = web();
     apply(&mut state, update_status_change(UpdateState::Paused, Version(0))).unwrap();
     let object = Object::Service(service(7, spec("web", 3, "web:1")));
@@ -131,7 +131,7 @@ fn an_update_goes_on_when_its_service_is_scaled() {
 }
 
 #[test]
-fn the_same_spec_again_changes_nothing() {
+fn an_update_with_an_identical_spec_changes_nothing() {
     let mut state = web();
     let same = Change::Update { object: Object::Service(service(7, spec("web", 1, "web:1"))), expect: Version(2) };
     let applied = state.apply(9, &entry(9, EntryMode::Each, vec![same]));
@@ -140,7 +140,7 @@ fn the_same_spec_again_changes_nothing() {
 }
 
 #[test]
-fn a_spec_is_kept_while_a_task_names_it() {
+fn a_spec_is_kept_while_a_task_references_it() {
     let mut state = web();
     for number in 4..=18 {
         let expect = state.view().service(SERVICE).unwrap().meta.version;
@@ -174,7 +174,7 @@ fn a_task_is_placed_once() {
 }
 
 #[test]
-fn a_late_report_cannot_undo_an_end() {
+fn a_late_report_cannot_change_a_terminal_state() {
     let mut state = web();
     step(&mut state, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new())).unwrap();
     assert!(is_refused(&step(&mut state, TaskStep::report(NodeId::from_bits(2), TaskState::Running, Timestamp(5), "", None))));
@@ -221,7 +221,7 @@ fn an_atomic_entry_is_applied_whole_or_not_at_all() {
 }
 
 #[test]
-fn a_request_is_applied_once_until_it_is_forgotten() {
+fn a_request_is_deduplicated_until_it_is_evicted_from_the_cache() {
     let mut state = State::new();
     let create = entry(1, EntryMode::Atomic, vec![Change::Create(Object::Node(node(1)))]);
     assert_eq!(state.apply(1, &create).events.len(), 1);
@@ -249,7 +249,7 @@ fn a_removed_node_is_remembered_however_many_requests_follow() {
 }
 
 #[test]
-fn an_entry_below_the_index_is_ignored() {
+fn an_entry_at_an_already_applied_index_is_ignored() {
     let mut state = web();
     let hash = state.hash();
     let applied = state.apply(3, &entry(50, EntryMode::Each, vec![Change::Create(Object::Node(node(2)))]));
@@ -257,7 +257,7 @@ fn an_entry_below_the_index_is_ignored() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused_with_the_reason() {
+fn a_corrupt_snapshot_is_rejected_with_the_reason() {
     let bytes = web().encode();
     let message = |bytes: &[u8]| State::decode(bytes).unwrap_err().to_string();
     assert!(message(&bytes[..3]).contains("truncated"));
@@ -300,7 +300,7 @@ fn endpoint(state: &mut State, service: u128, vip: Option<u8>, port: Option<u16>
 }
 
 #[test]
-fn an_address_is_given_once_from_a_block_of_the_node() {
+fn a_task_address_must_be_unused_and_in_a_block_of_its_node() {
     let mut state = networked();
     apply(&mut state, Change::Create(Object::Node(node(2)))).unwrap();
     apply(&mut state, Change::Create(Object::Task(task(101, 7, Version(2), 2)))).unwrap();
@@ -388,7 +388,7 @@ fn networks_do_not_overlap_and_keep_their_subnet() {
 }
 
 #[test]
-fn a_network_in_use_stays() {
+fn a_network_in_use_cannot_be_removed() {
     let mut state = networked();
     let remove = Change::Remove { key: ObjectKey::Network(NET), expect: None };
     let joins = |state: &mut State, joins: bool| {
@@ -418,7 +418,7 @@ fn a_network_in_use_stays() {
 }
 
 #[test]
-fn nodes_have_numbers_of_their_own() {
+fn node_numbers_are_unique() {
     let mut state = web();
     apply(&mut state, Change::Create(Object::Node(node(2)))).unwrap();
     let number = |state: &mut State, node, number| apply(state, Change::Node(NodeId::from_bits(node), NodeStep::Number(number)));
@@ -474,7 +474,7 @@ fn update_status_change(state: UpdateState, steered: Version) -> Change {
 }
 
 #[test]
-fn an_update_is_steered_only_where_that_makes_sense() {
+fn rollout_actions_are_accepted_only_in_a_matching_update_state() {
     let mut state = web();
     let steer = |steer| Change::Service(SERVICE, ServiceStep::Steer(Version(2), steer));
     assert!(apply(&mut state, steer(RolloutAction::Pause)).is_err(), "there is no update");
@@ -492,7 +492,7 @@ fn an_update_is_steered_only_where_that_makes_sense() {
 }
 
 #[test]
-fn a_pause_is_not_undone_by_a_rollout_that_has_not_seen_it() {
+fn a_stale_rollout_status_does_not_undo_a_pause() {
     let mut state = web();
     apply(&mut state, update_status_change(UpdateState::Updating, Version(0))).unwrap();
     apply(&mut state, Change::Service(SERVICE, ServiceStep::Steer(Version(2), RolloutAction::Pause))).unwrap();
@@ -501,7 +501,7 @@ fn a_pause_is_not_undone_by_a_rollout_that_has_not_seen_it() {
 }
 
 #[test]
-fn a_task_keeps_when_it_ran_and_when_it_ended_by_itself() {
+fn a_task_records_when_it_started_and_when_it_exited_on_its_own() {
     let mut state = web();
     step(&mut state, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new())).unwrap();
     step(&mut state, report(TaskState::Running)).unwrap();
@@ -514,7 +514,7 @@ fn a_task_keeps_when_it_ran_and_when_it_ended_by_itself() {
 }
 
 #[test]
-fn a_task_that_was_told_to_stop_did_not_end_by_itself() {
+fn a_task_asked_to_stop_is_not_recorded_as_exiting_on_its_own() {
     let mut state = web();
     step(&mut state, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new())).unwrap();
     step(&mut state, report(TaskState::Running)).unwrap();
@@ -524,7 +524,7 @@ fn a_task_that_was_told_to_stop_did_not_end_by_itself() {
 }
 
 #[test]
-fn an_instance_of_a_generic_resource_is_given_once_until_its_task_ends() {
+fn a_generic_resource_instance_is_exclusive_until_its_task_terminates() {
     let mut state = web();
     for number in 2..=3 {
         let version = state.view().service(SERVICE).unwrap().spec_version;
@@ -554,7 +554,7 @@ fn an_instance_of_a_generic_resource_is_given_once_until_its_task_ends() {
 /// A job's progress must not be lost, because the tasks that it was counted from may have been
 /// removed.
 #[test]
-fn a_run_of_a_job_never_goes_back() {
+fn job_progress_never_regresses() {
     let mut state = web();
     let mut at = |iteration, slots: &[u64], ended: bool| {
         let mut settled = SlotRanges::default();

@@ -214,7 +214,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn the_same_log_gives_the_same_state_and_a_sound_one(log in any_log()) {
+    fn replaying_a_log_is_deterministic_and_preserves_invariants(log in any_log()) {
         let (mut first, mut second) = (State::new(), State::new());
         for entry in &log {
             let applied = first.apply(first.index().0 + 1, entry);
@@ -225,7 +225,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_and_the_tail_are_the_full_replay(log in any_log(), cut: prop::sample::Index) {
+    fn a_snapshot_plus_the_log_tail_equals_a_full_replay(log in any_log(), cut: prop::sample::Index) {
         let (head, tail) = log.split_at(cut.index(log.len()));
         let mut full = State::new();
         replay(&mut full, head);
@@ -238,7 +238,7 @@ proptest! {
     }
 
     #[test]
-    fn a_rejected_change_leaves_the_state_alone(log in any_log(), change in any_change()) {
+    fn a_rejected_change_leaves_the_state_unchanged(log in any_log(), change in any_change()) {
         let mut state = State::new();
         replay(&mut state, &log);
         let before = content(&state);
@@ -247,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn an_atomic_entry_leaves_the_state_alone_or_succeeds_whole(log in any_log(), changes in prop::collection::vec(any_change(), 1..8)) {
+    fn an_atomic_entry_fully_succeeds_or_leaves_the_state_unchanged(log in any_log(), changes in prop::collection::vec(any_change(), 1..8)) {
         let mut state = State::new();
         replay(&mut state, &log);
         let before = content(&state);
@@ -258,7 +258,7 @@ proptest! {
     }
 
     #[test]
-    fn events_tell_all_that_happened_and_tasks_never_go_back(log in any_log()) {
+    fn every_task_change_emits_an_event_and_tasks_never_regress(log in any_log()) {
         let mut state = State::new();
         for entry in &log {
             let before = state.view();

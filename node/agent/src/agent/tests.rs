@@ -99,7 +99,7 @@ impl Lab {
 }
 
 #[tokio::test]
-async fn assignments_act_and_are_reported() {
+async fn assignments_are_applied_and_task_statuses_are_reported() {
     let mut lab = Lab::new().await;
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(3).await;
@@ -121,7 +121,7 @@ async fn assignments_act_and_are_reported() {
 }
 
 #[tokio::test]
-async fn a_full_set_counts_only_when_it_is_whole() {
+async fn a_full_assignment_set_is_applied_only_after_its_last_chunk() {
     let mut lab = Lab::new().await;
     let _agent = lab.settled(2).await;
     let mut session = lab.manager.welcome(1).await;
@@ -140,7 +140,7 @@ async fn a_full_set_counts_only_when_it_is_whole() {
 }
 
 #[tokio::test]
-async fn a_missing_image_is_told_with_its_cause() {
+async fn a_missing_image_is_reported_with_its_cause() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
@@ -150,7 +150,7 @@ async fn a_missing_image_is_told_with_its_cause() {
 }
 
 #[tokio::test]
-async fn a_restarted_agent_takes_its_containers_over_without_a_manager() {
+async fn a_restarted_agent_adopts_its_containers_without_a_manager() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
     assert_eq!(lab.runtime.running(), [task(1)]);
@@ -165,7 +165,7 @@ async fn a_restarted_agent_takes_its_containers_over_without_a_manager() {
 }
 
 #[tokio::test]
-async fn a_reboot_fails_what_ran_once() {
+async fn a_reboot_fails_running_tasks_and_they_are_not_started_again() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
     // The host reboots, which kills all processes.
@@ -185,7 +185,7 @@ async fn a_reboot_fails_what_ran_once() {
 }
 
 #[tokio::test]
-async fn a_gap_in_the_sequence_begins_a_new_session() {
+async fn a_sequence_gap_starts_a_new_session() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
@@ -202,7 +202,7 @@ async fn a_gap_in_the_sequence_begins_a_new_session() {
 }
 
 #[tokio::test]
-async fn an_old_leader_is_refused_also_after_a_restart() {
+async fn a_stale_leader_is_rejected_even_after_a_restart() {
     let mut lab = Lab::new().await;
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(7).await;
@@ -236,7 +236,7 @@ async fn unconfirmed_reports_are_sent_again() {
 }
 
 #[tokio::test]
-async fn a_follower_sends_the_agent_to_the_leader() {
+async fn a_follower_redirects_the_agent_to_the_leader() {
     let lab = Lab::new().await;
     let mut leader = FakeManager::start().await;
     lab.manager.refuse([cluster_api::status::not_leader(leader.address.parse().ok())]);
@@ -249,7 +249,7 @@ async fn a_follower_sends_the_agent_to_the_leader() {
 
 /// Otherwise the agent would only ever try the managers that existed when its session started.
 #[tokio::test]
-async fn a_manager_that_came_during_the_session_is_asked_when_it_ends() {
+async fn a_manager_added_during_a_session_is_tried_on_reconnect() {
     let mut lab = Lab::new().await;
     let mut newcomer = FakeManager::start().await;
     let _agent = lab.agent().await;
@@ -262,7 +262,7 @@ async fn a_manager_that_came_during_the_session_is_asked_when_it_ends() {
 }
 
 #[tokio::test]
-async fn a_silent_manager_is_left() {
+async fn the_agent_disconnects_from_an_unresponsive_manager() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut silent = lab.manager.session().await;
@@ -279,7 +279,7 @@ async fn a_silent_manager_is_left() {
 }
 
 #[tokio::test]
-async fn a_removed_node_stops_its_tasks_and_asks_no_more() {
+async fn a_removed_node_stops_its_tasks_and_stops_reconnecting() {
     let mut lab = Lab::new().await;
     let agent = lab.settled(1).await;
     agent.shutdown().await;
@@ -298,7 +298,7 @@ async fn a_removed_node_stops_its_tasks_and_asks_no_more() {
 }
 
 #[tokio::test]
-async fn another_refusal_stops_nothing() {
+async fn a_rejection_other_than_removal_stops_no_tasks() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
     lab.manager.refuse((0..4).map(|_| Status::new(Code::PermissionDenied, "another node was removed; this one may not do that")));
@@ -448,7 +448,7 @@ async fn usage_is_reported_on_request() {
 }
 
 #[tokio::test]
-async fn a_renewal_is_passed_on() {
+async fn a_certificate_renewal_request_appears_in_the_agent_status() {
     let mut lab = Lab::new().await;
     let agent = lab.agent().await;
     let session = lab.manager.welcome(1).await;

@@ -68,7 +68,7 @@ impl Lab {
 }
 
 #[tokio::test]
-async fn while_it_is_busy_only_the_newest_view_waits() {
+async fn only_the_newest_view_is_queued_while_the_applier_is_busy() {
     let mut lab = Lab::new();
     lab.add_network(1);
     assert_eq!(lab.asked().await, (1, 1));
@@ -83,7 +83,7 @@ async fn while_it_is_busy_only_the_newest_view_waits() {
 }
 
 #[tokio::test]
-async fn what_is_refused_is_tried_again_and_a_newer_view_does_not_wait() {
+async fn a_rejected_view_is_retried_until_a_newer_view_replaces_it() {
     let mut lab = Lab::new();
     lab.add_network(1);
     for _ in 0..2 {

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn every_manager_is_asked_once_a_round() {
+    fn every_manager_is_tried_once_per_round() {
         let mut list = manager_list();
         for _ in 0..5 {
             let mut round: Vec<String> = (0..3).filter_map(|_| list.next()).collect();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_asked_at_once_but_not_for_ever() {
+    fn only_the_first_few_leader_redirects_skip_the_backoff() {
         let mut list = manager_list();
         let mut waits = Vec::new();
         for _ in 0..4 {
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_grow_to_a_limit_and_begin_anew_after_a_session() {
+    fn backoff_grows_to_a_limit_and_resets_after_a_session() {
         let mut list = manager_list();
         let pauses: Vec<Duration> = (0..20).map(|_| list.next_backoff()).collect();
         assert!(pauses[0] <= INITIAL_BACKOFF && pauses.iter().all(|pause| *pause <= MAX_BACKOFF));
@@ -166,7 +166,7 @@ mod tests {
     /// The other managers redirect to a failed leader until they elect a new one. The time lost
     /// must be less than the timeout after which a node is marked down.
     #[test]
-    fn a_leader_whose_host_is_gone_costs_a_moment_each_time_it_is_named() {
+    fn redirects_to_an_unreachable_leader_cause_only_short_delays() {
         let mut list = manager_list();
         list.next();
         list.succeeded("b");

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_takes_all_managers_or_a_long_time() {
+    fn removal_requires_rejection_by_all_managers_or_for_a_long_period() {
         let managers = ["a".to_owned(), "b".to_owned()];
         let (mut removal, start) = (RemovalDetector::default(), Instant::now());
         let second = |number| start + Duration::from_secs(number);

@@ -51,7 +51,7 @@ fn reopened(directory: &Path) -> (StoreContents, bool) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
     #[test]
-    fn what_was_written_is_read_again(batches in prop::collection::vec(prop::collection::vec(record(), 0..4), 0..6)) {
+    fn written_records_are_restored_on_reopen(batches in prop::collection::vec(prop::collection::vec(record(), 0..4), 0..6)) {
         let directory = tempfile::tempdir().unwrap();
         let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
         for batch in &batches {
@@ -71,7 +71,7 @@ fn the_task_store_of_each_earlier_version_is_read() {
 }
 
 #[test]
-fn a_tail_torn_at_any_byte_is_dropped_and_nothing_else() {
+fn a_write_torn_at_any_byte_drops_only_the_last_record() {
     let directory = tempfile::tempdir().unwrap();
     let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     ledger.append(&[assigned(1)], true).unwrap();
@@ -93,7 +93,7 @@ fn a_tail_torn_at_any_byte_is_dropped_and_nothing_else() {
 }
 
 #[test]
-fn damage_before_intact_records_is_put_aside() {
+fn a_file_corrupted_before_intact_records_is_quarantined() {
     let directory = tempfile::tempdir().unwrap();
     let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     ledger.append(&[assigned(1), assigned(2), Record::Fence(1, 1)], true).unwrap();
@@ -110,7 +110,7 @@ fn damage_before_intact_records_is_put_aside() {
 }
 
 #[test]
-fn a_long_life_does_not_grow_the_file() {
+fn the_file_size_stays_bounded_over_many_appends() {
     let directory = tempfile::tempdir().unwrap();
     let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
     let batch: Vec<Record> = (0..50).map(assigned).collect();

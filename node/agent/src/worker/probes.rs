@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_says_why_in_its_last_line() {
+    fn a_failed_probe_reports_the_reason_in_its_last_output_line() {
         let time = Duration::from_secs(2);
         let failed = |outcome| match to_probe_result(Ok(outcome), time) {
             ProbeResult::Failed(text) => text,

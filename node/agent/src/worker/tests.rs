@@ -85,7 +85,7 @@ async fn eventually(what: &str, holds: impl Fn() -> bool) {
 }
 
 #[tokio::test]
-async fn a_full_disk_starts_nothing_and_stops_what_it_must() {
+async fn a_full_disk_blocks_task_starts_but_not_stops() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(directory.path(), &runtime).await;
@@ -106,7 +106,7 @@ async fn a_full_disk_starts_nothing_and_stops_what_it_must() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_assignments_cost_few_writes() {
+async fn writes_for_a_thousand_assignments_are_batched() {
     const TASKS: u128 = 1000;
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
@@ -121,7 +121,7 @@ async fn a_thousand_assignments_cost_few_writes() {
 }
 
 #[tokio::test]
-async fn tasks_that_wait_for_their_image_hold_back_no_other() {
+async fn tasks_waiting_for_their_image_do_not_block_other_tasks() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(directory.path(), &runtime).await;
@@ -151,7 +151,7 @@ async fn new_worker(ledger: TaskStore, runtime: &Arc<FakeRuntime>) -> Worker {
 }
 
 #[tokio::test]
-async fn a_lost_event_is_made_up_for() {
+async fn a_resync_recovers_from_a_lost_runtime_event() {
     let runtime = Arc::new(FakeRuntime::new());
     let mut worker = new_worker(TaskStore::in_memory(), &runtime).await;
     let task = TaskId::from_bits(1);
@@ -197,7 +197,7 @@ async fn a_write_that_panicked_is_retried_before_any_action() {
 }
 
 #[tokio::test]
-async fn a_removal_that_was_cut_short_goes_on_without_managers() {
+async fn an_interrupted_removal_resumes_without_managers() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
@@ -239,7 +239,7 @@ async fn run_with_restarts(ends_after: &[u16], last: DesiredState) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
     #[test]
-    fn an_agent_that_ends_at_any_moment_starts_each_container_once(
+    fn an_agent_restarted_at_any_moment_starts_each_container_once(
         ends_after in prop::collection::vec(0_u16..3000, 0..6),
         last in prop::sample::select(vec![DesiredState::Shutdown, DesiredState::Remove]),
     ) {

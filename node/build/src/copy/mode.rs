@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modes_are_set_and_changed() {
+    fn octal_and_symbolic_modes_are_applied() {
         let apply = |text: &str, mode, is_directory| ModeChange::read(text).unwrap().apply(mode, is_directory);
         assert_eq!(apply("4755", 0o600, false), 0o4755);
         assert_eq!((apply("u=rwX,go=rX", 0o600, false), apply("u=rwX,go=rX", 0o750, true)), (0o644, 0o755));

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pivot_cuts_what_is_before() {
+    fn the_path_prefix_before_a_pivot_is_stripped() {
         for (source, path, kept) in
             [("a/b/c", "/a/b/c", "a/b/c"), ("./a/./b/c", "/a/b/c", "b/c"), ("/a/b/./*", "/a/b/x", "x"), ("./x*", "/x1", "x1")]
         {

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repositories_are_known_by_their_urls() {
+    fn git_sources_are_recognized_and_parsed_from_urls() {
         let source = |text| GitSource::read(text).map(|source| (source.url, source.reference, source.directory));
         let text = |text: &str| text.to_owned();
         assert_eq!(source("https://a.example/b.git#v1:docs"), Some((text("https://a.example/b.git"), Some(text("v1")), text("docs"))));

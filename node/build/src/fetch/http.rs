@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn redirects_come_to_an_end() {
+    async fn a_redirect_loop_is_aborted() {
         let head = "HTTP/1.1 302 Found\r\nLocation: /f\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
         let error = fetch_from(head, READ_TIMEOUT).await.unwrap_err();
         assert!(error.contains("redirects"), "{error}");

@@ -15,7 +15,7 @@ fn cache_hits(steps: &Steps) -> Vec<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_same_again_is_the_same_image_also_after_a_restart() {
+async fn an_identical_build_reuses_the_cached_image_even_after_a_restart() {
     let bench = BuildFixture::new().await;
     let recipe = "FROM base\nRUN date +%N >/now\nRUN echo b";
     let (first, steps) = bench.build(recipe).await;
@@ -32,7 +32,7 @@ async fn the_same_again_is_the_same_image_also_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_layer_that_is_gone_is_made_again() {
+async fn a_missing_layer_is_rebuilt() {
     let bench = BuildFixture::new().await;
     let recipe = "FROM base\nRUN echo a >/a\nRUN echo b >/b";
     let (image, _) = bench.build(recipe).await;
@@ -44,7 +44,7 @@ async fn a_layer_that_is_gone_is_made_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_failed_build_did_is_not_done_again() {
+async fn completed_steps_of_a_failed_build_are_cached() {
     let bench = BuildFixture::new().await;
     let error = bench.make(bench.order("FROM base\nRUN echo a\nRUN echo why; exit 3")).await.unwrap_err();
     let BuildError::Step(failed) = error else { panic!("{error}") };
@@ -56,7 +56,7 @@ async fn what_a_failed_build_did_is_not_done_again() {
 
 /// Each build leaves 1 MiB that no image uses, and the cache has room for three.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
+async fn the_cache_has_a_size_limit_and_evicts_the_least_recently_used_entry() {
     const PIECE: u64 = 1 << 20;
     let cap = 3 * PIECE + PIECE / 2;
     let bench = BuildFixture::with(StoreConfig { cache: Some(cap), ..StoreConfig::default() }).await;
@@ -81,7 +81,7 @@ async fn what_is_kept_has_a_cap_and_the_longest_unused_goes_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn equal_steps_at_the_same_time_are_done_once() {
+async fn identical_concurrent_steps_run_once() {
     let bench = BuildFixture::new().await;
     let recipe = "FROM base\nRUN sleep 1; date +%N >/now";
     let ((one, first), (other, second)) = tokio::join!(bench.build(recipe), bench.build(recipe));
@@ -149,7 +149,7 @@ async fn a_file_changed_before_the_copy_is_not_cached_under_its_old_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_a_build_that_nobody_waits_for() {
+async fn an_abandoned_build_is_canceled_and_leaves_no_files_or_processes() {
     let bench = BuildFixture::new().await;
     let order = bench.order("FROM base\nRUN echo begun; busybox sleep 1000");
     let (say, mut said) = mpsc::channel::<ProgressEvent>(1);

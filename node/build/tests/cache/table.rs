@@ -103,7 +103,7 @@ async fn is_cached(bench: &BuildFixture, (what, change, before, after): &Row) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_depends_on_a_change_is_done_again() {
+async fn only_steps_affected_by_a_change_are_rebuilt() {
     let bench = BuildFixture::new().await;
     let mut wrong = Vec::new();
     for (rows, found) in [(CACHE_HITS, true), (CACHE_MISSES, false)] {

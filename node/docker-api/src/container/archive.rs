@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modes_and_names_are_gos() {
+    fn file_modes_and_names_follow_go_conventions() {
         assert_eq!([0o100_644, 0o041_777, 0o120_777].map(mode), [0o644, 1 << 31 | 1 << 20 | 0o777, 1 << 27 | 0o777]);
         assert_eq!(["/etc/passwd", "/etc/", "/etc/.", "/"].map(name), ["passwd", "etc", ".", "."]);
     }

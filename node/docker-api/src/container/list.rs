@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_has_dockers_words() {
+    fn the_status_text_matches_dockers_format() {
         let at = |phase, health, seconds: u64| status(&State { phase, code: 5, health, ..State::default() }, seconds * 1_000_000_000);
         assert_eq!(at(Phase::Running, Some(Default::default()), 200), "Up 3 minutes (health: starting)");
         assert_eq!(at(Phase::Exited, None, 7_000), "Exited (5) 2 hours ago");

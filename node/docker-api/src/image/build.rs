@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_dockerfile_is_read_outside_of_the_files() {
+    fn a_dockerfile_outside_the_build_context_is_rejected() {
         let (directory, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         fs::write(directory.path().join("real"), "FROM a").unwrap();
         std::os::unix::fs::symlink("real", directory.path().join("near")).unwrap();

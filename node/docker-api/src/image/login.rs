@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_login_has_several_forms() {
+    fn registry_credentials_are_parsed_in_several_formats() {
         let read = |text| serde_json::from_str::<RegistryAuth>(text).unwrap().credentials();
         let both = Ok(Some(("a".to_owned(), "b:c".to_owned())));
         assert_eq!([r#"{"Username":"a","password":"b:c","email":null}"#, r#"{"auth":"YTpiOmM="}"#].map(read), [both.clone(), both]);

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_image_goes_with_its_last_name_unless_it_is_used() {
+    fn an_image_is_deleted_with_its_last_tag_unless_it_is_in_use() {
         let judged = |tags: &[&str], asked, is_used, is_forced| {
             let entry =
                 Entry { id: "sha256:abc".to_owned(), tags: tags.iter().map(|tag| tag.parse().unwrap()).collect(), ..Entry::default() };

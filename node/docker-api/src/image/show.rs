@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_leaves_the_names_that_fit() {
+    fn a_pattern_keeps_only_matching_names() {
         let entry = Entry { tags: ["web:1", "web:2", "shop/web:1"].map(|name| name.parse().unwrap()).into(), ..Entry::default() };
         let left = |pattern: &str| filter_names(entry.clone(), &[pattern.to_owned()]).map(|entry| names(&entry.tags).join(" "));
         assert_eq!(

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_reader_has_a_share_and_the_operator_needs_none() {
+    fn readers_have_connection_limits_and_the_operator_is_exempt() {
         let room = ClientLimits::default();
         let fill =
             |who: usize| std::iter::from_fn(|| room.try_acquire(Access::Read, || who.to_string())).collect::<Vec<ConnectionPermit>>();

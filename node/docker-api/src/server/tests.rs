@@ -107,7 +107,7 @@ async fn slow_headers_time_out() {
 }
 
 #[tokio::test]
-async fn a_connection_may_rest_before_and_after_any_request() {
+async fn a_connection_may_be_idle_before_and_after_any_request() {
     let unread = b"POST /ping HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}";
     let requests: [(&[u8], &str); 4] =
         [(b"", ""), (PING, "pong"), (unread, "pong"), (b"POST /json HTTP/1.1\r\nContent-Length: 2\r\n\r\n{}\r\n", "{}\n")];
@@ -124,7 +124,7 @@ async fn a_connection_may_rest_before_and_after_any_request() {
 
 /// Go's client sends the headers and the body separately.
 #[tokio::test]
-async fn a_body_may_come_after_its_answer() {
+async fn a_request_body_may_arrive_after_the_response() {
     let mut client = connect().0;
     client.write_all(b"POST /ping HTTP/1.1\r\nContent-Length: 2\r\n\r\n").await.unwrap();
     read_until(&mut client, "pong").await;

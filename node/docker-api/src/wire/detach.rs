@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sequence_is_found_across_pieces_and_a_part_of_it_goes_on() {
+    fn detach_keys_are_detected_across_chunks_and_partial_matches_are_forwarded() {
         let mut keys = DetachKeys::parse("").unwrap();
         assert_eq!(
             [keys.scan(b"a\x10"), keys.scan(b"\x10\x11"), keys.scan(b"\x10"), keys.scan(b"\x11c")],

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_forms_mean_the_same_and_all_labels_must_fit() {
+    fn map_and_list_filters_are_equivalent_and_all_labels_must_match() {
         let read = |text| Filters::parse(text, &["label", "label!", "name"]);
         let filters = read(r#"{"label":{"a=1":true,"b":true},"name":{"x":true,"y":true}}"#).unwrap();
         assert_eq!(Ok(&filters), read(r#"{"label":["a=1","b"],"name":["x","y"]}"#).as_ref());

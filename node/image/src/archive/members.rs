@@ -197,7 +197,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_name_leads_out(base in "[a./]{0,8}", path in "[a./]{0,12}") {
+        fn no_normalized_path_escapes_the_archive(base in "[a./]{0,8}", path in "[a./]{0,12}") {
             if let Some((_, full)) = normalize_path(&base, &path) {
                 prop_assert!(!full.starts_with('/') && full.split('/').all(|part| !matches!(part, "" | "." | "..")));
             }

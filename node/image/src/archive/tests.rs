@@ -62,7 +62,7 @@ async fn links_between_members_are_followed_inside_the_archive() {
 
 /// Each rejected archive leaves the store unchanged, and the error gives the reason.
 #[tokio::test]
-async fn evil_archives_are_refused_with_their_reason() {
+async fn malicious_and_corrupt_archives_are_rejected_with_the_reason() {
     let good = docker_archive("web", &[layer("x")]);
     let bent_layer = corrupt_layer(oci_archive(&json!({}), &image_blobs(&[layer("x")])));
     let other = fixture::config(&[layer("another")]).to_string();

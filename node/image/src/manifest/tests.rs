@@ -19,7 +19,7 @@ fn reason(document: &Value) -> String {
 }
 
 #[test]
-fn an_image_and_an_index_are_told_apart() {
+fn an_image_manifest_and_an_index_are_distinguished() {
     assert!(matches!(parse(image().to_string().as_bytes()), Ok(Document::Manifest(m)) if m.layers.len() == 1));
     let index = json!({"schemaVersion": 2, "mediaType": INDEX_TYPES[0], "manifests": [descriptor(MANIFEST_TYPES[0])]});
     assert!(matches!(parse(index.to_string().as_bytes()), Ok(Document::Index(m)) if m.len() == 1));

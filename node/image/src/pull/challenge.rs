@@ -69,7 +69,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn challenges_are_read() {
+    fn authentication_challenges_are_parsed() {
         let bearer = |realm: &str, service: Option<&str>| {
             Some(Challenge::Bearer(Bearer { realm: realm.to_owned(), service: service.map(str::to_owned), scope: Some("x".to_owned()) }))
         };
@@ -89,7 +89,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn reading_never_panics_and_ends(text in "(Bearer )?[a-z=\",\\\\é ]{0,40}") {
+        fn parsing_terminates_and_never_panics(text in "(Bearer )?[a-z=\",\\\\é ]{0,40}") {
             let _ = parse(&text);
         }
     }

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_and_respect_the_registry() {
+    fn backoff_doubles_and_respects_retry_after() {
         let pauses = |retry_after: Option<u64>| {
             let failure = Failure { error: ImageError::Missing(String::new()), retry_after: retry_after.map(Duration::from_secs) };
             (1..).map_while(|attempts| failure.backoff(attempts, Duration::from_secs(1))).map(|pause| pause.as_secs()).collect::<Vec<_>>()

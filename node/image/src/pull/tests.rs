@@ -45,7 +45,7 @@ async fn pull_error(server: &Server, suffix: &str, credentials: Option<Credentia
 }
 
 #[tokio::test]
-async fn an_image_is_pulled_once_and_then_used_without_a_call() {
+async fn an_image_is_pulled_once_and_then_used_without_contacting_the_registry() {
     let pieces = two_layers();
     let server = Server::start(registry(&pieces)).await;
     let (dir, store) = store(server.config());
@@ -90,7 +90,7 @@ async fn all_waiters_get_the_error_of_a_shared_pull_and_the_next_pull_retries() 
 }
 
 #[tokio::test]
-async fn the_true_cause_is_named() {
+async fn pull_errors_distinguish_a_missing_image_from_an_unreachable_registry() {
     let server = Server::start(registry(&two_layers())).await;
     assert!(matches!(pull_error(&server, ":missing", None).await, ImageError::NotFound { .. }));
     let closed = Server::start(|_: &Request| status(500)).await;
@@ -104,7 +104,7 @@ async fn the_true_cause_is_named() {
 }
 
 #[tokio::test]
-async fn plain_http_is_spoken_only_where_it_is_listed_and_on_loopback() {
+async fn plain_http_is_used_only_for_insecure_registries_and_loopback() {
     let server = Server::start(registry(&two_layers())).await;
     let (_dir, store) = store(StoreConfig::default());
     // The kernel routes this address to the same server.
@@ -128,7 +128,7 @@ async fn authenticated_registry(pieces: &ImageBlobs, wanted: &'static str, heade
 }
 
 #[tokio::test]
-async fn a_password_is_asked_for_and_used() {
+async fn a_basic_auth_challenge_requires_the_correct_password() {
     // The header is "ann:secret" in base64.
     let server = authenticated_registry(&two_layers(), "Basic YW5uOnNlY3JldA==", "Basic realm=\"x\"").await;
     let error = pull_error(&server, ":1", None).await.to_string();
@@ -211,7 +211,7 @@ async fn tampered_registry(pieces: &ImageBlobs, part: String, change: impl Fn(Re
 }
 
 #[tokio::test]
-async fn content_that_is_not_what_its_digest_promises_is_refused() {
+async fn content_that_does_not_match_its_digest_is_rejected() {
     let pieces = two_layers();
     let last = Digest::sha256(&pieces.blobs[2]).to_string();
     let flip = |mut reply: Reply| {
@@ -240,7 +240,7 @@ async fn content_that_is_not_what_its_digest_promises_is_refused() {
 }
 
 #[tokio::test]
-async fn a_pull_that_was_cut_off_continues_with_what_is_missing() {
+async fn an_interrupted_pull_downloads_only_the_missing_content_on_retry() {
     let pieces = two_layers();
     let last = Digest::sha256(&pieces.blobs[2]).to_string();
     let cuts = Mutex::new(5);
@@ -274,7 +274,7 @@ fn noise(mut state: u32, size: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn layers_that_another_image_brought_are_not_downloaded_again() {
+async fn layers_shared_with_another_image_are_not_downloaded_again() {
     let server = Server::start(registry(&two_layers())).await;
     let (_dir, store) = store(server.config());
     store.pull(&server.image(":1"), None, |_| {}).await.unwrap();
@@ -305,7 +305,7 @@ async fn a_slow_registry_times_out() {
 
 /// Space is freed by removing unused images that can be pulled again, least recently used first.
 #[tokio::test]
-async fn a_disk_that_gets_full_loses_unused_images_first() {
+async fn unused_images_are_evicted_first_when_the_disk_fills_up() {
     const SIZE: usize = 300 << 10;
     let disk = SmallDisk::new();
     let mut servers = Vec::new();
@@ -356,7 +356,7 @@ async fn oversized_and_ambiguous_manifests_are_refused() {
 }
 
 #[tokio::test]
-async fn the_image_of_this_host_is_taken_from_an_index() {
+async fn the_manifest_for_the_host_platform_is_selected_from_an_index() {
     let pieces = two_layers();
     let entry = |os: &str, arch: &str, bytes: &[u8]| {
         let mut entry = descriptor(MANIFEST_TYPES[0], bytes);
@@ -381,7 +381,7 @@ async fn the_image_of_this_host_is_taken_from_an_index() {
 }
 
 #[tokio::test]
-async fn a_name_of_the_cluster_is_the_clusters_and_others_are_asked_for_the_rest() {
+async fn the_cluster_registry_is_tried_before_the_external_registry() {
     let (own, outside) = (image_blobs(&[layer("ours")]), two_layers());
     let has = registry(&own);
     let cluster = Server::start(move |request| match request.path.split_once('?') {

@@ -64,7 +64,7 @@ async fn an_ambiguous_id_prefix_is_reported() {
 }
 
 #[tokio::test]
-async fn everything_is_there_after_a_restart_and_private() {
+async fn the_store_survives_a_restart_and_its_directories_are_private() {
     let (dir, store) = open();
     let image = import(&store, "web", &[layer("a"), layer("b")]).await;
     let root = dir.path().join("images");
@@ -78,7 +78,7 @@ async fn everything_is_there_after_a_restart_and_private() {
 }
 
 #[tokio::test]
-async fn layers_are_shared_and_go_with_their_last_image() {
+async fn layers_are_shared_and_removed_with_their_last_image() {
     let (_dir, store) = open();
     let first = import(&store, "first", &[layer("base"), layer("one")]).await;
     let second = import(&store, "second", &[layer("base"), layer("two")]).await;
@@ -92,7 +92,7 @@ async fn layers_are_shared_and_go_with_their_last_image() {
 }
 
 #[tokio::test]
-async fn a_used_image_stays() {
+async fn an_image_in_use_cannot_be_removed() {
     let (_dir, store) = open();
     let image = import(&store, "web", &[layer("a")]).await;
     let (one, two) = (store.lease("web").unwrap(), store.lease(&image.id).unwrap());
@@ -105,7 +105,7 @@ async fn a_used_image_stays() {
 }
 
 #[tokio::test]
-async fn a_name_goes_to_the_newer_image_and_removing_one_of_two_names_keeps_the_image() {
+async fn a_name_moves_to_the_newer_image_and_removing_one_of_two_names_keeps_the_image() {
     let (_dir, store) = open();
     let old = import(&store, "web", &[layer("old")]).await;
     let new = import(&store, "web", &[layer("new")]).await;
@@ -137,7 +137,7 @@ async fn prune_removes_unused_images() {
 }
 
 #[tokio::test]
-async fn packed_layers_do_not_stay_beside_the_unpacked_ones() {
+async fn layer_blobs_are_not_kept_after_unpacking() {
     let (_dir, store) = open();
     import(&store, "web", &[layer("a"), layer("b")]).await;
     assert_eq!(count(&store, "blobs/sha256"), 2, "configuration and manifest");
@@ -145,7 +145,7 @@ async fn packed_layers_do_not_stay_beside_the_unpacked_ones() {
 }
 
 #[tokio::test]
-async fn leftovers_of_a_crash_are_swept_away_and_what_is_not_ours_is_left() {
+async fn crash_leftovers_are_removed_and_unrelated_files_are_kept() {
     let (dir, store) = open();
     let image = import(&store, "web", &[layer("a")]).await;
     drop(store);
@@ -161,7 +161,7 @@ async fn leftovers_of_a_crash_are_swept_away_and_what_is_not_ours_is_left() {
 }
 
 #[tokio::test]
-async fn an_image_whose_layer_is_lost_is_forgotten_and_can_come_again() {
+async fn an_image_with_a_missing_layer_is_dropped_and_can_be_imported_again() {
     let (dir, store) = open();
     let image = import(&store, "web", &[layer("a")]).await;
     drop(store);
@@ -173,7 +173,7 @@ async fn an_image_whose_layer_is_lost_is_forgotten_and_can_come_again() {
 }
 
 #[tokio::test]
-async fn a_damaged_index_is_an_error_that_says_what_to_do() {
+async fn a_corrupt_index_fails_with_recovery_instructions() {
     let (dir, store) = open();
     drop(store);
     let root = dir.path().join("images");
@@ -200,7 +200,7 @@ async fn a_layer_that_depends_on_those_below_is_unpacked_for_each() {
 }
 
 #[tokio::test]
-async fn a_layer_that_comes_twice_is_stacked_once() {
+async fn a_duplicate_layer_is_stacked_once() {
     let (_dir, store) = open();
     let image = import(&store, "web", &[layer("a"), layer("b"), layer("a")]).await;
     assert_eq!(image.layers.len(), 2, "overlayfs rejects duplicate directories");
@@ -243,7 +243,7 @@ async fn overlayfs_shows_the_image() {
 }
 
 #[tokio::test]
-async fn a_full_disk_leaves_no_partial_image_and_space_that_returns_is_used() {
+async fn a_full_disk_leaves_no_partial_image_and_import_succeeds_once_space_is_freed() {
     let disk = SmallDisk::new();
     let store = ImageStore::open(&disk.path().join("images")).unwrap();
     let kept = import(&store, "kept", &[layer("a")]).await;
@@ -302,7 +302,7 @@ fn stamp(root: &Path) -> Option<(u64, i64)> {
 }
 
 #[test]
-fn a_store_that_was_killed_at_any_moment_has_whole_images_only() {
+fn a_store_killed_at_any_moment_contains_only_complete_images() {
     if let Some(dir) = std::env::var_os(CRASH_TEST_ENV) {
         return import_until_killed(Path::new(&dir));
     }
@@ -313,7 +313,7 @@ fn a_store_that_was_killed_at_any_moment_has_whole_images_only() {
     for round in 0..15_u32 {
         let before = stamp(&root);
         let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        command.args(["store::tests::a_store_that_was_killed_at_any_moment_has_whole_images_only", "--exact"]).env(CRASH_TEST_ENV, &root);
+        command.args(["store::tests::a_store_killed_at_any_moment_contains_only_complete_images", "--exact"]).env(CRASH_TEST_ENV, &root);
         let mut child = command.stdout(std::process::Stdio::null()).spawn().unwrap();
         while stamp(&root) == before {
             assert_eq!(child.try_wait().unwrap(), None, "the importing process exited unexpectedly");

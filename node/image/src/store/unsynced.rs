@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_files_are_listed_and_many_are_not() {
+    fn files_are_listed_for_individual_sync_only_up_to_a_limit() {
         let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
         fs::create_dir(path("d")).unwrap();

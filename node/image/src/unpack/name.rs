@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_apart() {
+    fn entry_names_are_classified_by_kind() {
         for (text, meaning) in [
             ("./", EntryKind::Root),
             ("/", EntryKind::Root),
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_lead_out_are_refused() {
+    fn names_that_escape_the_root_are_rejected() {
         let long = "a".repeat(MAX_NAME_BYTES + 1);
         let deep = "a/".repeat(MAX_PATH_BYTES);
         for text in ["/../x", "../x", "a/../../x", "a/..", ".wh...", ".wh.", "a/.wh..", "a\0b", &long, &deep] {
@@ -123,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_passes_stays_inside(bytes in proptest::collection::vec(prop_oneof![Just(b'.'), Just(b'/'), Just(b'w'), Just(b'h'), any::<u8>()], 0..40)) {
+        fn accepted_names_never_escape_the_root(bytes in proptest::collection::vec(prop_oneof![Just(b'.'), Just(b'/'), Just(b'w'), Just(b'h'), any::<u8>()], 0..40)) {
             if let Ok(EntryKind::Entry(name) | EntryKind::Whiteout(name)) = parse(&bytes) {
                 prop_assert!(name.parent.components().all(|part| matches!(part, Component::Normal(_))));
                 prop_assert_eq!(Path::new(&name.last).components().collect::<Vec<_>>(), vec![Component::Normal(&name.last)]);

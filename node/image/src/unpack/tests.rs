@@ -125,7 +125,7 @@ fn the_root_directory_is_world_accessible_by_default() {
 }
 
 #[test]
-fn whiteouts_become_what_overlayfs_reads() {
+fn whiteouts_are_converted_to_the_overlayfs_format() {
     let mut bench = Fixture::new();
     bench.unpack(layer("base")).unwrap();
     let tar = Tar::new()
@@ -191,7 +191,7 @@ fn a_hard_link_to_a_hidden_file_of_a_lower_layer_is_refused() {
 }
 
 #[test]
-fn a_folder_that_the_layer_does_not_describe_looks_as_below() {
+fn an_implicit_directory_inherits_its_owner_and_mode_from_the_lower_layer() {
     let mut bench = Fixture::new();
     let mut private = header(b"home/", b'5', b"", 0);
     private.set_mode(0o700);
@@ -225,7 +225,7 @@ fn devices_are_left_out_and_counted() {
 }
 
 #[test]
-fn attributes_of_overlayfs_and_labels_are_not_taken_from_an_image() {
+fn overlayfs_and_selinux_xattrs_in_an_image_are_dropped() {
     let mut bench = Fixture::new();
     let names = ["trusted.overlay.redirect", "trusted.overlay.opaque", "user.overlay.opaque", "security.selinux"];
     let keys = names.map(|name| format!("SCHILY.xattr.{name}"));
@@ -303,7 +303,7 @@ fn corpus() -> Vec<(&'static str, Vec<u8>, &'static str)> {
 }
 
 #[test]
-fn the_corpus_of_evil_layers_is_refused_and_touches_nothing() {
+fn malicious_layers_are_rejected_without_side_effects() {
     for (case, blob, reason) in corpus() {
         let mut bench = Fixture::new();
         let refusal = bench.rejection(blob);
@@ -322,7 +322,7 @@ fn filled(size: u64, byte: u8) -> Vec<u8> {
 }
 
 #[test]
-fn a_bomb_is_stopped_before_it_fills_the_disk() {
+fn a_decompression_bomb_is_stopped_before_it_fills_the_disk() {
     let bomb = filled(RATIO_EXEMPT_BYTES + (8 << 20), 1);
     let mut bench = Fixture::new();
     let refusal = bench.rejection(&bomb);
@@ -425,7 +425,7 @@ mod random {
         /// No sequence of files, links, directories and whiteouts changes anything outside the
         /// layer.
         #[test]
-        fn nothing_outside_is_touched(first in proptest::collection::vec(entry(), 0..6), second in proptest::collection::vec(entry(), 0..6)) {
+        fn unpacking_modifies_nothing_outside_the_layer_directory(first in proptest::collection::vec(entry(), 0..6), second in proptest::collection::vec(entry(), 0..6)) {
             let mut bench = Fixture::new();
             for entries in [first, second] {
                 let tar = entries.iter().fold(Tar::new(), |tar, (kind, name, target)| {
@@ -438,7 +438,7 @@ mod random {
         }
 
         #[test]
-        fn noise_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..2048)) {
+        fn random_input_never_panics(mut bytes in proptest::collection::vec(any::<u8>(), 0..2048)) {
             let mut bench = Fixture::new();
             let _ = bench.unpack(&bytes);
             bytes.splice(0..0, layer("x"));
@@ -450,7 +450,7 @@ mod random {
 
 /// For each of GNU tar's formats, unpacking a layer gives the same result as GNU tar does.
 #[test]
-fn the_result_is_that_of_another_unpacker() {
+fn the_unpacked_tree_matches_that_of_another_unpacker() {
     let make = r#"
         mkdir -p tree/a/empty tree/b; cd tree
         long=$(printf 'n%.0s' $(seq 120)); mkdir -p "a/$long/$long"; echo deep > "a/$long/$long/file-$long"

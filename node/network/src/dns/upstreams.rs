@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_those_of_the_lines_that_name_one() {
+    fn upstream_servers_are_parsed_from_valid_nameserver_lines() {
         let text = "# nameserver 9.9.9.9\nnameserver 169.254.1.53\nsearch example\n  nameserver\t192.0.2.1 # first\nnameserver ::1\n\
                     nameserver\nnameserver 256.1.1.1\nnameservers 1.1.1.1\nnameserver 192.0.2.3\nnameserver 192.0.2.4\n";
         let servers: Vec<String> = parse(text).iter().map(SocketAddr::to_string).collect();
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn servers_are_queried_only_after_they_have_responded_once_and_then_failed() {
+    async fn servers_are_probed_only_after_they_have_responded_once_and_then_failed() {
         let server = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let upstreams = Upstreams::fixed(vec![server.local_addr().unwrap()]);
         upstreams.record(false);
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_file_is_read_again_and_a_lost_one_remembered() {
+    fn a_changed_resolv_conf_is_reloaded_and_a_deleted_one_keeps_the_last_servers() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("resolv.conf");
         let upstreams = Upstreams::of_file(&file);

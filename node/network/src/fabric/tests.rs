@@ -36,7 +36,7 @@ fn view() -> ViewItems {
 }
 
 #[test]
-fn a_peer_costs_a_tunnel_a_neighbour_and_a_route_for_each_block() {
+fn a_peer_gets_a_tunnel_a_neighbor_entry_and_a_route_for_each_block() {
     let places = KernelNames::of("x");
     let underlay =
         Underlay { address: Ipv4Addr::new(192, 0, 2, 1), local: Ipv4Addr::new(192, 0, 2, 1), interface: "eth0".to_owned(), mtu: 1500 };
@@ -110,7 +110,7 @@ fn name(entry: &FabricEntry) -> String {
 
 proptest! {
     #[test]
-    fn differences_lead_from_old_to_new(old in entries(), new in entries()) {
+    fn applying_the_diff_turns_the_old_entries_into_the_new_ones(old in entries(), new in entries()) {
         let set = |map: &BTreeMap<String, FabricEntry>| map.values().cloned().collect::<BTreeSet<_>>();
         let mut kernel = old.clone();
         for operation in difference(&set(&old), &set(&new)) {

@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_of_the_host_gives_way_to_the_cluster() {
+    fn a_local_network_that_overlaps_the_cluster_pool_is_dropped_from_the_view() {
         let local = items([network(7, "172.24.0.0/20"), network(8, "10.200.0.0/24")]);
         let own = ViewItem::Own(LocalNodeView { node: NodeId::from_bits(3), number: 2, pool: NetworkPool::large() });
         let joined = merge_views(Arc::new(items([own.clone()])), &local);

@@ -140,7 +140,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn attributes_are_found_again(values in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20), 1..6)) {
+        fn netlink_attributes_round_trip(values in proptest::collection::vec(proptest::collection::vec(any::<u8>(), 0..20), 1..6)) {
             let body: Vec<u8> = values.iter().zip(1_u16..).flat_map(|(value, kind)| attribute(kind, value)).collect();
             for (value, kind) in values.iter().zip(1_u16..) {
                 prop_assert_eq!(find(&body, kind), Some(value.as_slice()));

@@ -90,7 +90,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_probe_is_read_back_and_fills_its_packet(way in way(), mtu in 576u32..9001, options in 0usize..11) {
+        fn a_probe_round_trips_and_a_full_size_probe_fills_the_mtu(way in way(), mtu in 576u32..9001, options in 0usize..11) {
             for size in [ProbeSize::Small, ProbeSize::Full] {
                 prop_assert_eq!(parse(&packet(&way, options, &payload(size, &way.nonce, mtu)), &way), Some(size));
             }
@@ -99,7 +99,7 @@ mod tests {
         }
 
         #[test]
-        fn a_probe_of_another_way_does_not_count(way in way(), other in way()) {
+        fn a_probe_for_another_path_is_ignored(way in way(), other in way()) {
             let sent = packet(&way, 0, &payload(ProbeSize::Small, &way.nonce, 1500));
             for wrong in [
                 ProbePath { own: other.own, ..way },
@@ -112,7 +112,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_without_harm(way in way(), bytes in proptest::collection::vec(any::<u8>(), 0..80), cut in 0usize..90) {
+        fn parsing_arbitrary_bytes_never_panics(way in way(), bytes in proptest::collection::vec(any::<u8>(), 0..80), cut in 0usize..90) {
             let _ = parse(&bytes, &way);
             let sent = packet(&way, 0, &payload(ProbeSize::Small, &way.nonce, 1500));
             let cut = cut.min(sent.len());
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn the_full_size_has_bounds() {
+    fn the_full_probe_size_is_clamped() {
         assert_eq!(payload(ProbeSize::Full, &[0; 16], 65_536).len(), 65_507);
         assert_eq!(payload(ProbeSize::Full, &[0; 16], 0).len(), 25);
     }

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_has_the_port_is_named() {
+    async fn the_program_that_owns_a_port_is_identified() {
         let other = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
         let port = other.local_addr().unwrap().port();
         let taken = bind_port(port).await.unwrap_err();

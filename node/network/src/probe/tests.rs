@@ -54,7 +54,7 @@ const SMALL: ReceivedProbes = ReceivedProbes { small: true, full: false };
 const NONE: ReceivedProbes = ReceivedProbes { small: false, full: false };
 
 #[test]
-fn probes_pass_both_ways_also_beside_a_vxlan_device() {
+fn probes_pass_both_ways_even_when_a_vxlan_device_uses_the_port() {
     let pair = Pair::new();
     assert_eq!(pair.exchange(), [(ALL, None), (ALL, None)]);
     pair.hosts[0].place.sh("ip link add vx0 type vxlan id 9 dstport 4789 local 10.91.0.1; ip link set vx0 up");
@@ -65,7 +65,7 @@ fn probes_pass_both_ways_also_beside_a_vxlan_device() {
 }
 
 #[test]
-fn a_firewall_keeps_out_its_direction_alone() {
+fn a_firewall_rule_blocks_probes_in_one_direction_only() {
     let pair = Pair::new();
     let rules = "nft add table ip t; nft 'add chain ip t c { type filter hook HOOK priority 0; }'; nft add rule ip t c udp dport 4789 drop";
     pair.hosts[1].place.sh(&rules.replace("HOOK", "input"));
@@ -92,7 +92,7 @@ fn a_send_error_is_reported_even_if_all_probes_were_already_received() {
 }
 
 #[test]
-fn a_smaller_link_passes_small_probes_alone() {
+fn a_path_with_a_smaller_mtu_passes_only_small_probes() {
     let pair = Pair::new();
     pair.switch.sh("ip link set p2 mtu 1400");
     assert_eq!(pair.exchange(), [(SMALL, None), (SMALL, None)]);
@@ -102,7 +102,7 @@ fn a_smaller_link_passes_small_probes_alone() {
 }
 
 #[test]
-fn the_interface_of_an_address_is_told() {
+fn the_interface_of_an_address_is_found() {
     let machine = Machine::new();
     machine.place.sh("ip link add eth0 mtu 1450 type veth peer name eth1; ip addr add 10.91.0.9/24 dev eth0");
     let found = machine.run(interface(address(9))).unwrap();

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_are_taken_in_turn() {
+    fn endpoints_are_selected_round_robin() {
         for count in [1, 2, 3, 7, 64] {
             let rules = load_balancing_rules(EndpointAffinity::None, &endpoints(count), None);
             let mut counts = vec![0; rules.len()];
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn many_endpoints_take_one_look_up() {
+    fn many_endpoints_use_a_single_map_lookup() {
         for affinity in [EndpointAffinity::None, EndpointAffinity::ClientIp] {
             let rules = load_balancing_rules(affinity, &endpoints(65), None).iter().map(Rule::to_string).collect::<Vec<_>>();
             assert!(rules.len() == 1 && rules[0].contains("mod 65") && rules[0].ends_with("64 : 10.0.0.64 }"), "{rules:?}");

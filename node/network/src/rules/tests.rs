@@ -11,13 +11,13 @@ use super::*;
 
 proptest! {
     #[test]
-    fn old_and_change_make_new(old in strategies::rules(), new in strategies::rules()) {
+    fn applying_the_change_to_the_old_ruleset_yields_the_new_one(old in strategies::rules(), new in strategies::rules()) {
         prop_assert!(change(&old, &old).is_empty());
         prop_assert_eq!(model::apply(&old, &change(&old, &new)), Ok(new));
     }
 
     #[test]
-    fn a_change_is_no_longer_than_the_whole(rules in strategies::rules()) {
+    fn filling_one_set_takes_at_most_one_step(rules in strategies::rules()) {
         let mut less = rules.clone();
         if let Some(set) = less.sets.get_mut("hairpin") {
             set.elements.clear();
@@ -27,7 +27,7 @@ proptest! {
     }
 
     #[test]
-    fn a_table_does_not_name_what_it_does_not_have(rules in strategies::rules()) {
+    fn a_ruleset_built_from_an_empty_table_has_no_dangling_references(rules in strategies::rules()) {
         let empty = Ruleset { base: rules.base.clone(), table: rules.table.clone(), chains: BTreeMap::new(), sets: rules.sets.iter()
             .map(|(name, set)| (name.clone(), Set { kind: set.kind, elements: BTreeMap::new() })).collect() };
         prop_assert_eq!(model::apply(&empty, &change(&empty, &rules)), Ok(rules));

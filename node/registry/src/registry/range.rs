@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_are_cut_at_the_end_and_never_overflow() {
+    fn ranges_are_clamped_to_the_blob_size_and_never_overflow() {
         let of = |header: &str| ByteRange::parse(Some(header), 2048);
         for (header, expected) in [("500-1499", 500..1500), ("500-", 500..2048), ("-500", 1548..2048), ("2000-5000", 2000..2048)] {
             assert_eq!(of(&format!("bytes={header}")), ByteRange::Bytes(expected), "{header}");
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_read_as_clients_write_them() {
+    fn content_range_is_parsed_in_the_formats_that_clients_send() {
         assert_eq!(parse_content_range("0-1023"), Some((0, 1024)));
         assert_eq!(parse_content_range("bytes 1024-2047/*"), Some((1024, 1024)));
         for wrong in ["", "-", "5-4", "a-b", "0-18446744073709551615", "1"] {

@@ -116,7 +116,7 @@ async fn reads_are_anonymous_and_writes_need_a_login() {
 }
 
 #[tokio::test]
-async fn a_mirror_is_asked_for_other_registries_and_only_read() {
+async fn mirror_requests_use_a_separate_namespace_and_are_read_only() {
     let server = Server::start().await;
     server.push_image("library/base", "1", b"layer").await;
     assert_eq!(server.get("/v2/library/base/manifests/1").await.status, 200);

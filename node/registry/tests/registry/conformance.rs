@@ -78,7 +78,7 @@ async fn send_chunk(server: &Server, method: Method, path: &str, from: usize, pi
 }
 
 #[tokio::test]
-async fn a_blob_can_be_sent_in_every_way_and_is_then_there() {
+async fn a_blob_can_be_uploaded_in_every_mode_and_then_read_and_deleted() {
     let server = Server::start().await;
     for algorithm in Algorithm::ALL {
         for (seed, way) in (0..).zip(UploadMode::ALL) {
@@ -129,7 +129,7 @@ async fn a_wrong_digest_is_rejected_in_every_upload_mode() {
 }
 
 #[tokio::test]
-async fn a_piece_out_of_order_is_refused_and_the_upload_goes_on() {
+async fn an_out_of_order_chunk_is_rejected_and_the_upload_continues() {
     let server = Server::start().await;
     let bytes = content(1, 3000);
     let begun = server.send(Method::POST, UPLOADS, &[], "").await;
@@ -184,7 +184,7 @@ async fn a_blob_is_mounted_from_a_repository_that_has_it() {
 }
 
 #[tokio::test]
-async fn parts_of_a_blob_are_sent_as_asked() {
+async fn range_requests_return_the_requested_part_of_a_blob() {
     let server = Server::start().await;
     let bytes = content(3, 2048);
     let path = format!("/v2/team/app/blobs/{}", server.push("team/app", &bytes).await);
@@ -317,7 +317,7 @@ async fn tags_and_repositories_are_listed_in_pages() {
 }
 
 #[tokio::test]
-async fn what_refers_to_a_manifest_is_found() {
+async fn the_referrers_of_a_manifest_are_listed() {
     let server = Server::start().await;
     let subject = server.push_image("team/app", "v1", b"layer").await;
     let path = format!("/v2/team/app/referrers/{subject}");

@@ -117,7 +117,7 @@ async fn idle_uploads_are_evicted() {
 }
 
 #[tokio::test]
-async fn a_push_that_breaks_goes_on_where_it_was() {
+async fn an_interrupted_push_resumes_at_its_offset() {
     let server = Server::start().await;
     let begun = server.send(Method::POST, "/v2/app/blobs/uploads/", &[], "").await;
     let mut stream = TcpStream::connect(server.url.trim_start_matches("http://")).await.unwrap();
@@ -151,7 +151,7 @@ async fn small() -> (Server, SmallDisk) {
 }
 
 #[tokio::test]
-async fn a_full_disk_says_so_and_gives_the_space_back() {
+async fn a_full_disk_is_reported_and_the_space_is_freed() {
     let (server, _disk) = small().await;
     let large = vec![7; 8 << 20];
     let digest = Digest::of(Algorithm::Sha256, &large);
@@ -186,7 +186,7 @@ async fn unfinished_uploads_do_not_keep_the_disk_full() {
 }
 
 #[tokio::test]
-async fn what_is_on_a_disk_that_others_filled_can_be_read_and_deleted() {
+async fn content_can_be_read_and_deleted_on_a_disk_filled_by_other_programs() {
     let (server, disk) = small().await;
     let (layer, digest) = (vec![7; 1 << 20], server.push_image("app", "v1", &[7; 1 << 20]).await);
     let mut other = File::create(disk.0.join("other")).unwrap();
@@ -218,7 +218,7 @@ async fn one_address_cannot_take_all_connections() {
 }
 
 #[tokio::test]
-async fn a_page_in_a_browser_can_begin_nothing() {
+async fn an_upload_request_from_a_browser_origin_is_rejected() {
     let server = Server::start().await;
     let ask = async |origin: &str| {
         let request = format!("POST /v2/app/blobs/uploads/ HTTP/1.1\r\nhost: x\r\n{origin}content-length: 0\r\nconnection: close\r\n\r\n");

@@ -53,7 +53,7 @@ async fn push(client: &Client, url: &str, seeds: impl Iterator<Item = u32>) -> V
 }
 
 #[tokio::test]
-async fn what_was_acknowledged_survives_a_kill() {
+async fn acknowledged_writes_survive_a_kill() {
     let (directory, client) = (tempfile::tempdir().unwrap(), Client::new());
     let mut all = Vec::new();
     for round in 0..6_u32 {

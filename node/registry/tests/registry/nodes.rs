@@ -101,7 +101,7 @@ async fn a_waiting_download_takes_over_when_the_first_fails() {
 }
 
 #[tokio::test]
-async fn content_has_the_size_that_was_promised() {
+async fn a_blob_that_differs_from_its_declared_size_is_rejected() {
     let digest = Digest::of(Algorithm::Sha256, b"bomb");
     let directory = tempfile::tempdir().unwrap();
     let blob_store = BlobStore::open(directory.path()).unwrap();
@@ -113,7 +113,7 @@ async fn content_has_the_size_that_was_promised() {
 }
 
 #[tokio::test]
-async fn nodes_hold_read_and_write_content_of_each_other() {
+async fn nodes_lease_read_and_write_each_others_blobs() {
     let (one, other, client) = (Server::start().await, Server::start().await, Client::new());
     let digest = one.push("team/app", b"content").await;
     let team = |name: &str| Repository { mirrored: None, name: name.to_owned() };
@@ -167,7 +167,7 @@ async fn a_node_serves_a_download_in_progress() {
 }
 
 #[tokio::test]
-async fn a_read_goes_on_at_another_node() {
+async fn an_interrupted_read_resumes_from_another_node() {
     let (one, two, client) = (Server::start().await, Server::start().await, Client::new());
     let digest = one.push("app", b"in the middle").await;
     // The node lists itself as a source too, but does not follow its own download.

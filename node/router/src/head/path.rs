@@ -64,7 +64,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_plain_path_has_no_other_reading(path in r"/(/|\.|%2e|%2F|%61|%32|%|e|;|\?){0,10}") {
+        fn path_normalization_is_idempotent_and_leaves_no_ambiguous_segments(path in r"/(/|\.|%2e|%2F|%61|%32|%|e|;|\?){0,10}") {
             if let Ok(once) = normalize(path.parse().unwrap()) {
                 prop_assert_eq!(normalize(once.clone()), Ok(once.clone()));
                 let path = format!("{}/", once.path().trim_end_matches('/'));

@@ -92,7 +92,7 @@ mod tests {
 
     /// The hashes were generated with openssl and the C library.
     #[test]
-    fn all_hashes_of_htpasswd_are_known() {
+    fn all_htpasswd_hash_formats_are_supported() {
         for hash in [
             "$apr1$m2JMsSAy$YrUphhGo03VnYSjdhH0cw.",
             "$1$GIKBDTl5$VUuA10Cs7duhd7uMGIYNN/",

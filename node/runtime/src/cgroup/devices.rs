@@ -182,7 +182,7 @@ mod tests {
     /// Tests against the real kernel: a shell in the cgroup tries each access and prints those that
     /// succeed.
     #[test]
-    fn processes_are_held_to_their_rules() {
+    fn the_device_filter_enforces_its_rules_on_processes() {
         let group = unified();
         std::fs::create_dir(&group).unwrap();
         let rules = [

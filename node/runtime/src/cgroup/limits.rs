@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn one_version_counts_swap_with_memory_and_the_other_alone() {
+    fn cgroup_v1_limits_memory_plus_swap_and_v2_limits_swap_separately() {
         let (limits, more) = (
             Limits { memory: 100, nano_cpus: 500_000_000, pids: 7 },
             StandaloneOptions { memory_and_swap: 250, ..StandaloneOptions::default() },

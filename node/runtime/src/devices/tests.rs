@@ -12,14 +12,14 @@ fn grant(kind: &str, names: &[&str]) -> GenericGrant {
 }
 
 #[test]
-fn names_and_numbers_are_variables_and_nothing_more() {
+fn named_and_numbered_resources_only_set_environment_variables() {
     let edits = edits(&grant("fpga.x", &["0", "a"]), &[]).unwrap();
     assert_eq!(edits.env, ["CLUSTER_RESOURCE_FPGA_X=0,a", "DOCKER_RESOURCE_FPGA_X=0,a"]);
     assert!(edits.devices.is_empty() && edits.mounts.is_empty());
 }
 
 #[test]
-fn a_path_is_a_device_that_must_be_there() {
+fn a_resource_path_must_be_an_existing_device() {
     let found = edits(&grant("null", &["/dev/null"]), &[]).unwrap();
     let device = &found.devices[0];
     assert_eq!((device.path.as_str(), device.block, device.major, device.minor, device.access.as_str()), ("/dev/null", false, 1, 3, "rwm"));
@@ -30,7 +30,7 @@ fn a_path_is_a_device_that_must_be_there() {
 }
 
 #[test]
-fn a_cdi_device_brings_what_its_spec_says() {
+fn a_cdi_device_applies_the_edits_in_its_spec() {
     let dir = tempfile::tempdir().unwrap();
     let spec = json!({
         "cdiVersion": "0.6.0", "kind": "vendor.com/gpu",
@@ -53,7 +53,7 @@ fn a_cdi_device_brings_what_its_spec_says() {
 }
 
 #[test]
-fn a_spec_gives_devices_by_path_by_folder_and_by_name() {
+fn a_spec_grants_devices_by_path_by_directory_and_by_cdi_name() {
     let given = |isolation: &Isolation| {
         let mut edits = DeviceEdits::default();
         host::add(isolation, &[], &mut edits).map(|()| edits.devices)

@@ -44,7 +44,7 @@ mod tests {
 
     /// The result is ignored, because the kernel may have no huge pages available.
     #[test]
-    fn a_file_holds_the_same_afterwards() {
+    fn collapsing_a_file_into_huge_pages_preserves_its_content() {
         let content: Vec<u8> = (0..251).cycle().take((4 << 20) + 5).collect();
         let file = File::from(memfd_create("program", MemfdFlags::CLOEXEC).unwrap());
         file.write_all_at(&content, 0).unwrap();

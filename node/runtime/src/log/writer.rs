@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_are_cut_where_they_end_and_long_ones_are_marked() {
+    fn output_is_split_at_newlines_and_overlong_lines_are_marked_partial() {
         let dir = tempfile::tempdir().unwrap();
         let mut writer = LogWriter::open(dir.path(), LogLimits::default()).unwrap();
         writer.push(false, b"one\ntw", 1);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn old_files_go_and_the_newest_lines_stay() {
+    fn rotation_deletes_old_files_and_keeps_the_newest_lines() {
         let dir = tempfile::tempdir().unwrap();
         let mut writer = LogWriter::open(dir.path(), LogLimits { file_bytes: 100, files: 2 }).unwrap();
         for number in 0..100 {
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_writer_goes_on_behind_a_torn_record() {
+    fn a_reopened_writer_appends_after_a_torn_record() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(files::path(dir.path(), 1), b"5 o F whole\n6 o F to").unwrap();
         let mut writer = LogWriter::open(dir.path(), LogLimits::default()).unwrap();

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_image_is_mounted_in_order_and_invisibly() {
+    fn the_largest_image_mounts_in_layer_order_without_changing_this_namespace() {
         let root = tempfile::tempdir().unwrap();
         // 127 layers of an image, and the runtime's base layer.
         let overlay = overlay(root.path(), 128);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_limit_has_a_number() {
+    fn every_ulimit_name_maps_to_a_resource_number() {
         assert!(ULIMITS.iter().all(|name| resource(name).is_some()));
     }
 }

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stack_keeps_what_is_in_use() {
+    fn disposable_ranges_exclude_the_stack_pages_in_use() {
         let maps = "1000-3000 r-xp 00000000 fe:00 1 /bin/x\n4000-6000 rw-p 00000000 00:00 0 [heap]\n7ffd00000000-7ffd00200000 rw-p 0 00:00 0 [stack]";
         assert_eq!(disposable(maps, "[heap]", 0x7ffd_0010_0000, 4096), Some(0x4000..0x6000));
         assert_eq!(disposable(maps, "[stack]", 0x7ffd_0010_0000, 4096), Some(0x7ffd_0000_0000..0x7ffd_000f_c000));

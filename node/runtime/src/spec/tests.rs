@@ -64,7 +64,7 @@ fn strings(texts: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn entrypoint_and_arguments_combine_as_dockers() {
+fn entrypoint_and_arguments_combine_as_in_docker() {
     let image = ImageSettings { entrypoint: strings(&["/entry"]), cmd: strings(&["a", "b"]), ..ImageSettings::default() };
     type Case<'a> = (Option<&'a [&'a str]>, &'a [&'a str], &'a [&'a str]);
     let cases: [Case<'_>; 5] = [
@@ -84,7 +84,7 @@ fn entrypoint_and_arguments_combine_as_dockers() {
 }
 
 #[test]
-fn later_environment_wins() {
+fn spec_environment_variables_override_those_of_the_image() {
     let image = ImageSettings { env: strings(&["PATH=/image", "A=1"]), ..ImageSettings::default() };
     let spec = container(|spec| spec.env = strings(&["A=2", "B=x=y", "NOVALUE", "=bad"]));
     let built = try_build(&record(spec, image), &Accounts::default()).unwrap();
@@ -92,7 +92,7 @@ fn later_environment_wins() {
 }
 
 #[test]
-fn users_come_from_the_containers_own_files() {
+fn users_are_resolved_from_the_containers_passwd_and_group_files() {
     let accounts = Accounts {
         passwd: "root:x:0:0:r:/root:/bin/sh\nbroken\nshop:x:1000:1001:s:/home/shop:/bin/sh\nhuge:x:4294967296:0::/:/\n".to_owned(),
         group: "wheel:x:10:root,shop\nshop:x:1001:\n".to_owned(),
@@ -142,7 +142,7 @@ fn network_modes_choose_the_namespace() {
 }
 
 #[test]
-fn what_the_container_sees_of_its_groups_is_read_only() {
+fn cgroup_mounts_are_read_only_in_the_container() {
     let built = built(container(|_| {}));
     let mounts = built["mounts"].as_array().unwrap();
     let groups: Vec<&Value> =
@@ -153,7 +153,7 @@ fn what_the_container_sees_of_its_groups_is_read_only() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_by_name() {
+fn invalid_settings_are_rejected_with_an_error_that_names_the_setting() {
     let bind = |source: &str, target: &str| Mount {
         kind: MountKind::Bind { source: source.to_owned() },
         target: target.to_owned(),
@@ -180,7 +180,7 @@ fn what_makes_no_sense_is_refused_by_name() {
 
 proptest! {
     #[test]
-    fn no_account_file_panics_or_makes_a_name_root(passwd: String, group: String, name in "[a-z]{1,8}") {
+    fn arbitrary_account_files_never_panic_or_resolve_an_unlisted_user(passwd: String, group: String, name in "[a-z]{1,8}") {
         let accounts = Accounts { passwd: passwd.clone(), group };
         if let Ok(user) = accounts.resolve(&name, &[]) {
             prop_assert!(passwd.lines().any(|line| line.starts_with(&format!("{name}:"))), "{name} became {user:?}");
@@ -188,7 +188,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_are_taken_whole_or_not_at_all(number: u64) {
+    fn a_numeric_uid_is_used_exactly_or_rejected_never_truncated(number: u64) {
         match Accounts::default().resolve(&number.to_string(), &[]) {
             Ok(user) => prop_assert_eq!(u64::from(user.uid), number),
             Err(_) => prop_assert!(number >= u64::from(u32::MAX)),
@@ -196,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn dropped_capabilities_are_gone(
+    fn dropped_capabilities_are_removed_unless_also_added(
         drop in proptest::collection::vec(proptest::sample::select(capabilities::ALL.to_vec()), 0..9),
         add in proptest::collection::vec(proptest::sample::select(capabilities::ALL.to_vec()), 0..9),
     ) {
@@ -207,7 +207,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_texts_never_panic(arg: String, env: String, dir: String, target: String, user: String) {
+    fn hostile_strings_never_cause_a_panic(arg: String, env: String, dir: String, target: String, user: String) {
         let spec = container(|spec| {
             spec.args = vec![arg];
             spec.env = vec![env];
@@ -220,7 +220,7 @@ proptest! {
 }
 
 #[test]
-fn default_sysctls_apply_only_to_a_network_of_the_containers_own() {
+fn default_sysctls_apply_only_to_a_private_network_namespace() {
     let count = |network| built(TaskSpec { network, ..container(|_| {}) })["linux"]["sysctl"].as_object().unwrap().len();
     assert_eq!(
         [NetworkMode::Default, NetworkMode::None, NetworkMode::Host, NetworkMode::Service("db".to_owned())].map(count),

@@ -101,7 +101,7 @@ mod tests {
         Counters { at_ns: 0, cpu_ns: 2_500_000, memory: 700, processes: 3, received: 0, sent: 0, read: 4_106, written: 20 };
 
     #[test]
-    fn a_group_of_the_unified_hierarchy_is_read() {
+    fn usage_is_read_from_a_v2_cgroup() {
         let files = [
             ("cluster-a/web/cpu.stat", "usage_usec 2500\nuser_usec 2000\nsystem_usec 500\n"),
             ("cluster-a/web/memory.current", "1000\n"),
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_of_hierarchies_for_each_controller_is_read() {
+    fn usage_is_read_from_v1_cgroups() {
         let files = [
             ("cpu,cpuacct/cluster-a/web/cpuacct.usage", "2500000\n"),
             ("memory/cluster-a/web/memory.usage_in_bytes", "1000\n"),

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_stays_on_the_machine_is_no_traffic() {
+    fn host_traffic_excludes_loopback_and_container_interfaces() {
         let table = "Inter-|   Receive                                                |  Transmit\n \
                      face |bytes    packets errs drop fifo frame compressed multicast|bytes    packets errs drop fifo colls carrier compressed\n    \
                      lo:     999       9    0    0    0     0          0         0      999       9    0    0    0     0       0          0\n  \
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_and_layers_are_parts_of_their_disks() {
+    fn disk_io_excludes_partitions_and_virtual_devices() {
         let table = "   7       0 loop0 9 0 90 0 9 0 90 0 0 0 0\n   8       0 sda 4 0 10 0 5 0 20 0 0 0 0\n   8       1 sda1 4 0 10 0 5 0 20 0 0 0 0\n \
                        65     160 sdaa 1 0 1 0 1 0 1 0 0 0 0\n 259       0 nvme0n1 1 0 2 0 1 0 3 0 0 0 0\n 259       1 nvme0n1p1 1 0 2 0 1 0 3 0 0 0 0\n \
                      253       0 dm-0 1 0 10 0 1 0 10 0 0 0 0\n";
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_has_processes_and_a_disk() {
+    fn the_host_thread_count_and_disk_space_are_read() {
         assert_eq!(thread_count("0.20 0.18 0.12 1/234 5678\n"), 234);
         let (used, size) = disk_space(Path::new("/"));
         assert!(used <= size && size > 0);

@@ -49,7 +49,7 @@ async fn run_in_runc(host: &Host, script: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_sees_what_it_sees_in_runc() {
+async fn the_environment_inside_a_container_matches_runc() {
     let (host, script) = (Host::new().await, format!("{STATUS}{INSPECT_SCRIPT}"));
     let theirs = run_in_runc(&host, &script).await;
     let (ours, _) = host.run(&script, |spec| spec.container.init = false).await;

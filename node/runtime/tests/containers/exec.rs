@@ -50,7 +50,7 @@ async fn exec_inherits_the_container_settings_unless_overridden() {
 }
 
 #[tokio::test]
-async fn a_megabyte_goes_in_and_comes_out_whole() {
+async fn a_megabyte_round_trips_through_exec_stdin_and_stdout() {
     let host = Host::new().await;
     let web = host.start("sleep 1000", |_| {}).await;
     let Execution { mut input, mut output, ended, .. } = host.runtime().exec(web, shell("cat")).await.unwrap();
@@ -63,7 +63,7 @@ async fn a_megabyte_goes_in_and_comes_out_whole() {
 }
 
 #[tokio::test]
-async fn a_terminal_has_a_name_a_size_and_signals() {
+async fn an_exec_terminal_has_a_pts_device_and_a_size_and_delivers_signals() {
     let host = Host::new().await;
     let web = host.start("sleep 1000", |_| {}).await;
     let terminal = Some(TerminalSize { rows: 33, columns: 111 });
@@ -120,7 +120,7 @@ async fn exec_ends_with_its_container_and_fails_in_a_removed_one() {
 }
 
 #[tokio::test]
-async fn files_go_in_and_out_and_links_stay_in_the_container() {
+async fn files_are_copied_in_and_out_and_symlinks_resolve_inside_the_container() {
     let host = Host::new().await;
     let script = "mkdir -p /data/logs /run/logs; ln -s /run/logs /logs; ln -s / /data/up; echo mine >/data/logs/one; echo ready";
     let web = host.start(&format!("{script}; exec sleep 1000"), |_| {}).await;
@@ -149,7 +149,7 @@ async fn files_go_in_and_out_and_links_stay_in_the_container() {
 }
 
 #[tokio::test]
-async fn many_commands_leave_nothing_open() {
+async fn repeated_execs_do_not_leak_file_descriptors() {
     let host = Host::new().await;
     let web = host.start("sleep 1000", |_| {}).await;
     let open = || std::fs::read_dir("/proc/self/fd").unwrap().count();
@@ -163,7 +163,7 @@ async fn many_commands_leave_nothing_open() {
 }
 
 #[tokio::test]
-async fn a_port_of_the_containers_loopback_is_reached() {
+async fn connect_reaches_a_port_on_the_containers_loopback_interface() {
     let host = Host::new().await;
     let web = host.start("mkdir /www; echo hello >/www/index.html; exec httpd -f -p 127.0.0.1:8080 -h /www", |_| {}).await;
     let answers = async {

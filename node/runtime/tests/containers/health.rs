@@ -108,7 +108,7 @@ async fn a_timeout_kills_all_processes_of_a_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_check_leaves_behind_goes_with_it() {
+async fn background_processes_of_a_check_are_killed_when_it_exits() {
     let host = Host::new().await;
     let task = host.checked(SLEEPS, "sleep 3000 & (sleep 3000 &); echo passed", 20_000, |_| {}).await;
     assert_eq!(host.passed(task).await, "passed\n");
@@ -118,7 +118,7 @@ async fn what_a_check_leaves_behind_goes_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_that_ends_takes_its_probe_with_it() {
+async fn a_probe_is_killed_when_its_container_exits_or_is_removed() {
     let host = Host::new().await;
     let task = host.checked("sleep 0.5; exit 5", "sleep 4000", 20_000, |_| {}).await;
     assert!(matches!(host.probe(task).await, ProbeOutcome::NotRun(_)));
@@ -139,7 +139,7 @@ async fn a_container_that_ends_takes_its_probe_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_agent_knows_the_checks_and_ends_a_probe_of_the_old_one() {
+async fn a_new_agent_restores_the_checks_and_kills_the_old_agents_probe() {
     let mut host = Host::new().await;
     let line = "[ -e /second ] && exit 0; touch /second; sleep 5000";
     let task = host.checked(SLEEPS, line, 100_000, |_| {}).await;
@@ -175,7 +175,7 @@ async fn a_container_at_its_pid_limit_can_be_probed() {
 
 #[expect(clippy::print_stderr, reason = "prints the measurements")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_probe_is_cheap() {
+async fn benchmark_probe_latency_and_cpu_time() {
     let count = std::env::var("BENCH_PROBES").ok().and_then(|text| text.parse().ok()).unwrap_or(5_u32);
     let host = Host::new().await;
     let task = host.start(SLEEPS, |spec| spec.container.health.test = HealthTest::Cmd(vec!["/bin/true".to_owned()])).await;

@@ -19,7 +19,7 @@ fn device(target: &str, access: &str) -> Isolation {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_can_be_used_as_far_as_is_said() {
+async fn device_access_is_limited_to_the_granted_permissions() {
     let host = Host::new().await;
     let script = "stat -c '%F %t:%T' /dev/disk/a; : </dev/disk/a && echo read; (: >>/dev/disk/a) 2>/dev/null && echo written; \
                   ls /dev | tr '\\n' ' '; busybox mknod /tmp/b b 7 6 && (: </tmp/b) 2>/dev/null && echo another";
@@ -37,7 +37,7 @@ async fn a_device_can_be_used_as_far_as_is_said() {
 
 /// A mount below `/dev` may be a host directory or one that another container can write to.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_device_is_made_in_what_is_mounted() {
+async fn device_nodes_are_not_created_inside_bind_mounts() {
     let host = Host::new().await;
     let shared = host.dir.path().join("shared");
     std::fs::create_dir_all(&shared).unwrap();
@@ -55,7 +55,7 @@ async fn no_device_is_made_in_what_is_mounted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_privileged_container_may_do_everything() {
+async fn a_privileged_container_has_all_host_capabilities_and_no_restrictions() {
     let host = Host::new().await;
     let script = format!(
         "{STATUS}; busybox mount -t tmpfs none /tmp && echo mounted; (: </dev/loop7) && echo device; cat /proc/timer_list | head -c 5; \
@@ -80,7 +80,7 @@ async fn a_privileged_container_may_do_everything() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_shared_with_the_host_is_the_hosts_own_and_the_rest_is_not() {
+async fn only_the_requested_namespaces_are_shared_with_the_host() {
     let host = Host::new().await;
     let kinds = ["pid", "ipc", "uts", "cgroup"];
     let script = "for n in pid ipc uts cgroup; do busybox readlink /proc/self/ns/$n; done; hostname";
@@ -98,7 +98,7 @@ async fn what_is_shared_with_the_host_is_the_hosts_own_and_the_rest_is_not() {
 
 /// In the host's PID namespace, only the cgroup identifies the container's processes.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_processes_end_with_a_container_that_sees_the_hosts() {
+async fn stopping_a_container_in_the_host_pid_namespace_kills_all_its_processes() {
     let host = Host::new().await;
     let script = "(trap '' TERM; while :; do sleep 1; done) & echo up; exec sleep 1000";
     for init in [true, false] {

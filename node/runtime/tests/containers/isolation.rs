@@ -17,7 +17,7 @@ fn fields(text: &str) -> std::collections::BTreeMap<String, String> {
 const DEFAULT_CAPABILITIES: &str = "00000000a80425fb";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn root_has_dockers_capabilities_and_filter() {
+async fn root_has_dockers_default_capabilities_and_a_seccomp_filter() {
     let host = Host::new().await;
     for init in [true, false] {
         let (text, _) = host.run(STATUS, |spec| spec.container.init = init).await;
@@ -32,7 +32,7 @@ async fn root_has_dockers_capabilities_and_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_has_its_groups_and_no_capability() {
+async fn a_non_root_user_has_its_groups_and_no_capabilities() {
     let host = Host::new().await;
     let (text, _) = host
         .run(&format!("{STATUS}; echo home $HOME; id -u"), |spec| {
@@ -73,7 +73,7 @@ async fn mounting_is_refused_by_the_filter_and_allowed_with_the_capability() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_host_stays_out_of_sight() {
+async fn host_descriptors_devices_and_kernel_paths_are_hidden_or_read_only() {
     let host = Host::new().await;
     let script = "ls /proc/self/fd | wc -l; cat /proc/timer_list | wc -c; ls /sys/firmware | wc -l; echo x 2>/dev/null > /proc/sys/kernel/panic || echo ro; \
                   touch /sys/x 2>/dev/null || echo ro; ls /dev | sort | grep -v core | tr '\\n' ' '; echo; cat /proc/1/cgroup | grep -c cluster-";
@@ -87,7 +87,7 @@ async fn the_host_stays_out_of_sight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_program_behind_pid_1_cannot_be_written() {
+async fn the_executable_of_pid_1_is_not_writable() {
     let host = Host::new().await;
     let script = "echo x 2>/dev/null >> /proc/1/exe && echo written || echo refused";
     let (text, _) = host.run(script, |spec| spec.container.cap_add = vec!["SYS_PTRACE".to_owned(), "DAC_READ_SEARCH".to_owned()]).await;
@@ -95,7 +95,7 @@ async fn the_program_behind_pid_1_cannot_be_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_and_mounts_are_as_asked() {
+async fn files_and_mounts_match_the_spec() {
     let host = Host::new().await;
     let source = host.dir.path().join("data");
     std::fs::create_dir_all(&source).unwrap();
@@ -138,7 +138,7 @@ async fn network_modes_choose_the_namespace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hostile_image_gains_nothing_by_links() {
+async fn symlinks_in_a_hostile_image_cannot_escape_the_container_root() {
     let host = Host::new().await;
     let image = host.dir.path().join("image");
     // Add symlinks that point outside the root, for an account file and a directory.
@@ -167,7 +167,7 @@ async fn start_error(host: &Host, change: impl FnOnce(&mut cluster_types::TaskSp
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_image_whose_system_folders_are_links_writes_nothing_on_the_host() {
+async fn an_image_with_symlinked_system_directories_is_rejected_without_host_writes() {
     let host = Host::new().await;
     let (image, canary) = (host.dir.path().join("image"), mirrored_dir(&host, "canary"));
     for name in ["proc", "dev", "sys"] {
@@ -212,7 +212,7 @@ async fn a_symlink_cannot_redirect_a_mount_to_a_forbidden_path() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
+async fn image_symlinks_cannot_redirect_generated_files_or_mounts_to_unsafe_paths() {
     let host = Host::new().await;
     let (image, canary) = (host.dir.path().join("image"), mirrored_dir(&host, "canary"));
     let link = |target: &std::path::Path, name: &str| {
@@ -233,7 +233,7 @@ async fn no_link_of_an_image_leads_a_written_file_or_a_mount_astray() {
 
 /// CVE-2024-21626: a leaked host descriptor could be used as the working directory.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_descriptor_is_a_working_directory() {
+async fn the_working_directory_cannot_be_a_leaked_file_descriptor() {
     let host = Host::new().await;
     for number in 3..24 {
         let text = start_error(&host, |spec| spec.container.dir = Some(format!("/proc/self/fd/{number}"))).await;
@@ -244,7 +244,7 @@ async fn no_descriptor_is_a_working_directory() {
 
 /// Even a container that may unmount its root finds no host files underneath.
 #[tokio::test(flavor = "multi_thread")]
-async fn below_the_root_there_is_nothing() {
+async fn unmounting_the_root_reveals_only_an_empty_read_only_file_system() {
     let host = Host::new().await;
     let task = host
         .start("umount -l / && echo gone; read line", |spec| {
@@ -264,7 +264,7 @@ async fn below_the_root_there_is_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn its_streams_and_signals_are_its_own() {
+async fn a_non_root_user_can_reopen_stdout_and_inherits_no_ignored_signals() {
     let host = Host::new().await;
     let script = "[ /proc/self/fd/0 -ef /dev/null ] && echo own >/dev/stdout; grep SigIgn /proc/self/status; true";
     let (text, _) = host.run(script, |spec| spec.container.user = Some("shop".to_owned())).await;

@@ -54,7 +54,7 @@ async fn a_container_reports_its_exit_code() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_and_odd_data_directory_is_fine() {
+async fn a_long_data_directory_path_with_mount_option_separators_works() {
     // The path exceeds the limits of Unix socket addresses and `fsconfig` strings, and contains the
     // option separators of `mount(2)`.
     let name = format!("{}:,{}", "a".repeat(150), "b".repeat(50));
@@ -65,7 +65,7 @@ async fn a_long_and_odd_data_directory_is_fine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_nobody_can_read_leaves_nothing_running() {
+async fn a_container_with_a_corrupt_record_is_cleaned_up_on_agent_restart() {
     let mut host = Host::new().await;
     let task = host.start("exec sleep 1000", |_| {}).await;
     host.agent = None;
@@ -101,7 +101,7 @@ async fn the_stop_signal_of_the_spec_is_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_ignores_no_signal_when_it_starts() {
+async fn a_process_starts_with_no_ignored_signals() {
     let host = Host::new().await;
     for init in [true, false] {
         // Without `exec`, the shell would run its built-in grep with its own signal dispositions.
@@ -150,7 +150,7 @@ async fn refused(host: &Host, change: impl FnOnce(&mut TaskSpec)) -> (String, Op
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_cannot_run_is_named() {
+async fn a_command_that_cannot_be_executed_is_named_in_the_error() {
     let host = Host::new().await;
     let args = |args: &[&str]| -> Vec<String> { args.iter().map(|arg| (*arg).to_owned()).collect() };
     for init in [true, false] {

@@ -8,7 +8,7 @@ use super::fixture::Host;
 const MIB: u64 = 1024 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_much_memory_ends_it_and_says_so() {
+async fn exceeding_the_memory_limit_is_reported_as_an_oom_kill() {
     let host = Host::new().await;
     // /dev/shm counts toward the container's memory limit.
     let limits = Limits { memory: 32 * MIB, ..Limits::default() };
@@ -19,7 +19,7 @@ async fn too_much_memory_ends_it_and_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn processes_are_counted() {
+async fn the_pid_limit_is_enforced_and_has_a_default() {
     let host = Host::new().await;
     let script = "i=0; while [ $i -lt 30 ]; do sleep 5 & i=$((i+1)); done; echo all";
     let (text, ended) = host.run(script, |spec| spec.limits = Limits { pids: 10, ..Limits::default() }).await;
@@ -65,7 +65,7 @@ async fn any_user_can_listen_on_port_80_and_open_ping_sockets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn granted_resources_are_named_and_their_devices_can_be_used() {
+async fn granted_resources_appear_in_the_environment_and_their_devices_are_usable() {
     let host = Host::new().await;
     // Use a device that containers do not get by default. Opening it has no side effects and fails
     // unless it is granted.

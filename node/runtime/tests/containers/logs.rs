@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use super::fixture::Host;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_long_lines_and_ends_are_kept() {
+async fn logs_preserve_streams_long_lines_and_an_unterminated_last_line() {
     let host = Host::new().await;
     let task = host.start("echo out; echo err >&2; head -c 20000 /dev/zero; echo; printf tail", |_| {}).await;
     host.wait_for_exit(task).await;
@@ -21,7 +21,7 @@ async fn streams_long_lines_and_ends_are_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_goes_through_rotations_and_ends_with_the_container() {
+async fn following_logs_continues_across_rotations_and_stops_at_container_exit() {
     let host = Host::with(|config| config.log = LogLimits { file_bytes: 4096, files: 1000 }).await;
     let task = host.prepare("i=0; while [ $i -lt 3000 ]; do echo line $i; i=$((i+1)); done", |_| {}).await;
     let follow = host.runtime().logs(task, LogOptions { follow: true, ..LogOptions::default() }).await.unwrap();

@@ -19,7 +19,7 @@ fn figure(file: &str, name: &str) -> u64 {
 
 #[expect(clippy::print_stderr, reason = "prints the measurements")]
 #[tokio::test(flavor = "multi_thread")]
-async fn helpers_share_their_memory() {
+async fn shim_processes_share_memory_across_containers() {
     let host = Host::new().await;
     let mut tasks = Vec::new();
     let mut figures = Vec::new();

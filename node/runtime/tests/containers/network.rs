@@ -91,8 +91,8 @@ async fn a_container_is_reached_at_its_address() {
 /// The managers may reassign the address as soon as the exit is reported. The log stays until the
 /// container is removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_is_free_once_the_end_is_told() {
-    if !inside("an_address_is_free_once_the_end_is_told").await {
+async fn an_address_is_released_by_the_time_the_exit_is_reported() {
+    if !inside("an_address_is_released_by_the_time_the_exit_is_reported").await {
         return;
     }
     let dir = tempfile::tempdir().unwrap();

@@ -33,7 +33,7 @@ fn assert_no_gaps(text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_agent_finds_the_same_processes() {
+async fn a_new_agent_recovers_running_and_prepared_containers() {
     let mut host = Host::new().await;
     let running = host.start(COUNTS, |_| {}).await;
     let prepared = host.prepare("echo later", |_| {}).await;
@@ -80,7 +80,7 @@ async fn a_frozen_container_is_thawed_on_drop_or_by_a_new_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_end_without_an_agent_is_read_later() {
+async fn an_exit_status_survives_an_agent_restart() {
     let mut host = Host::new().await;
     let task = host.start("read line; exit 4", |_| {}).await;
     let ended = host.wait_for_exit(task).await;
@@ -207,7 +207,7 @@ fn parent(pid: i32) -> i32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_reboot_everything_has_ended() {
+async fn containers_started_before_a_reboot_are_reported_as_exited() {
     let mut host = Host::new().await;
     let started = host.start("exit 0", |_| {}).await;
     host.wait_for_exit(started).await;
@@ -231,7 +231,7 @@ async fn after_a_reboot_everything_has_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn debris_of_a_crash_is_cleared() {
+async fn directories_and_processes_orphaned_by_a_crash_are_cleaned_up() {
     let mut host = Host::new().await;
     let task = host.start("exec sleep 1000", |_| {}).await;
     // Leave the directory of a half-prepared container, and a cgroup whose process belongs to no

@@ -23,7 +23,7 @@ fn with(name: &'static str, target: &'static str) -> impl FnOnce(&mut TaskSpec) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_volume_has_what_the_image_has_there_and_keeps_what_is_written() {
+async fn a_new_volume_is_populated_from_the_image_and_persists_writes() {
     let host = Host::new().await;
     let seed = host.dir.path().join("image/seed");
     fs::create_dir_all(seed.join("sub")).unwrap();
@@ -66,7 +66,7 @@ async fn a_new_volume_has_what_the_image_has_there_and_keeps_what_is_written() {
 
 /// Files uploaded with the task populate a new volume, but never an existing one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_volume_begins_with_the_files_that_come_with_the_task() {
+async fn a_new_volume_is_populated_from_the_files_sent_with_the_task() {
     let host = Host::new().await;
     let directory = host.dir.path().join("folder");
     fs::create_dir_all(directory.join("empty/deep")).unwrap();
@@ -147,7 +147,7 @@ async fn an_import_is_atomic_and_rejected_while_the_volume_is_in_use() {
 
 /// An export must fail if its data is deleted or about to be replaced.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_export_outlives_the_data_that_it_reads() {
+async fn an_export_fails_if_its_volume_is_removed_or_replaced() {
     let host = Host::new().await;
     host.run("head -c 2000000 /dev/urandom >/data/large", with("db", "/data")).await;
     let tar = exported(&host, "db").await;
@@ -212,7 +212,7 @@ async fn removing_a_volume_discards_an_import_in_progress() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_volumes_of_an_image_can_be_written_and_go_with_their_task() {
+async fn image_declared_volumes_are_writable_and_removed_with_their_task() {
     let host = Host::new().await;
     fs::create_dir(host.dir.path().join("image/cache")).unwrap();
     let sealed = |spec: &mut TaskSpec| {
@@ -229,7 +229,7 @@ async fn the_volumes_of_an_image_can_be_written_and_go_with_their_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_link_of_an_image_fills_a_volume_from_the_host() {
+async fn image_symlinks_cannot_populate_a_volume_with_host_files() {
     let host = Host::new().await;
     let (image, canary) = (host.dir.path().join("image"), host.dir.path().join("canary"));
     fs::create_dir(&canary).unwrap();

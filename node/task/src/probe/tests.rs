@@ -140,7 +140,7 @@ fn a_task_runs_once_it_is_healthy() {
 }
 
 #[test]
-fn failures_in_a_row_stop_it_and_it_has_failed_once_it_ended() {
+fn consecutive_failures_stop_the_container_and_the_task_fails_on_exit() {
     let mut world = World::new(Some(check(0)), None);
     world.pass();
     for verdict in [false, false, true, false, false] {
@@ -159,7 +159,7 @@ fn failures_in_a_row_stop_it_and_it_has_failed_once_it_ended() {
 }
 
 #[test]
-fn one_that_is_never_healthy_ends_when_docker_ends_it() {
+fn a_container_that_never_becomes_healthy_is_stopped_with_dockers_timing() {
     let mut world = World::new(Some(check(0)), None);
     while world.stops == 0 {
         world.fail();
@@ -185,7 +185,7 @@ fn a_first_success_ends_the_start_period() {
 }
 
 #[test]
-fn readiness_flips_and_stops_nothing() {
+fn readiness_changes_never_stop_the_container() {
     let mut world = World::new(None, Some(check(0)));
     assert_eq!((world.status().state, world.health()), (TaskState::Running, (HealthState::Healthy, false)));
     world.pass();
@@ -236,7 +236,7 @@ fn a_restarted_agent_keeps_the_health_status_and_probes_at_once() {
 }
 
 #[test]
-fn nothing_is_asked_of_a_container_that_is_being_stopped() {
+fn a_stopping_container_is_not_probed() {
     let mut world = World::new(Some(check(0)), None);
     world.pass();
     world.probe();
@@ -255,7 +255,7 @@ fn nothing_is_asked_of_a_container_that_is_being_stopped() {
 }
 
 #[test]
-fn a_failure_takes_the_last_lines_with_it() {
+fn only_a_failed_task_reports_its_last_log_lines() {
     for (code, lines) in [(1, Some("panic!".to_owned())), (0, None)] {
         let mut world = World::new(None, None);
         world.memory.last_lines = Some("panic!".to_owned());
@@ -296,7 +296,7 @@ fn any_check() -> impl Strategy<Value = HealthCheck> {
 
 proptest! {
     #[test]
-    fn a_container_is_probed_to_its_end(
+    fn probing_continues_until_the_container_stops(
         health in prop::option::of(any_check()),
         readiness in prop::option::of(any_check()),
         script in prop::collection::vec(any_event(), 0..60),

@@ -110,7 +110,7 @@ impl World {
 }
 
 #[test]
-fn a_task_walks_through_all_its_states() {
+fn a_task_goes_through_its_full_lifecycle() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Running));
     let walked = [TaskState::Accepted, TaskState::Preparing, TaskState::Ready, TaskState::Starting, TaskState::Running];
@@ -123,7 +123,7 @@ fn a_task_walks_through_all_its_states() {
 }
 
 #[test]
-fn ready_prepares_and_does_not_start() {
+fn desired_state_ready_prepares_the_container_without_starting_it() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));
     assert_eq!((world.state(), world.container.phase, world.starts), (TaskState::Ready, ContainerPhase::Prepared, 0));
@@ -132,7 +132,7 @@ fn ready_prepares_and_does_not_start() {
 }
 
 #[test]
-fn a_prepared_task_that_is_no_longer_wanted_leaves_nothing() {
+fn shutting_down_a_prepared_task_removes_its_container() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));
     world.settle(Some(DesiredState::Shutdown));
@@ -152,7 +152,7 @@ fn an_exit_is_distinguished_from_a_requested_stop() {
 }
 
 #[test]
-fn a_lost_container_is_a_failure_and_nothing_starts_again() {
+fn a_lost_container_fails_the_task_and_is_not_restarted() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Running));
     world.container = ObservedContainer::default();
@@ -161,7 +161,7 @@ fn a_lost_container_is_a_failure_and_nothing_starts_again() {
 }
 
 #[test]
-fn a_reboot_fails_what_ran_and_keeps_what_had_not_started() {
+fn a_reboot_fails_started_tasks_and_keeps_unstarted_ones() {
     for phase in [ContainerPhase::Absent, ContainerPhase::Prepared, ContainerPhase::Exited] {
         let mut world = World::default();
         world.settle(Some(DesiredState::Running));
@@ -180,7 +180,7 @@ fn a_reboot_fails_what_ran_and_keeps_what_had_not_started() {
 }
 
 #[test]
-fn a_reboot_in_the_middle_of_a_start_does_not_start_again() {
+fn a_start_interrupted_by_a_reboot_is_not_retried() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));
     // The start is saved, but it is unknown whether it ran before the power failed.
@@ -228,7 +228,7 @@ fn a_rejected_image_ends_the_task_with_its_cause() {
 }
 
 #[test]
-fn a_running_container_without_memory_is_adopted() {
+fn a_running_container_without_saved_state_is_adopted() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Running));
     world.ram = TaskMemory::default();
@@ -237,7 +237,7 @@ fn a_running_container_without_memory_is_adopted() {
 }
 
 #[test]
-fn a_failed_removal_is_tried_again_later_each_time() {
+fn a_failed_removal_is_retried_with_increasing_backoff() {
     let mut memory = TaskMemory::default();
     let observed = ObservedContainer { phase: ContainerPhase::Exited, ..ObservedContainer::default() };
     let mut now = Timestamp(1_000);
@@ -255,7 +255,7 @@ fn a_failed_removal_is_tried_again_later_each_time() {
 }
 
 #[test]
-fn a_stop_is_asked_again_when_the_container_outlives_it() {
+fn a_stop_is_retried_if_the_container_keeps_running() {
     let running = ObservedContainer { phase: ContainerPhase::Running, ..ObservedContainer::default() };
     let shutdown = assignment(DesiredState::Shutdown);
     let mut first = step(Some(&shutdown), &running, &TaskMemory::default(), Timestamp(1));
@@ -293,7 +293,7 @@ fn any_event() -> impl Strategy<Value = ScriptEvent> {
 
 proptest! {
     #[test]
-    fn a_container_starts_once_whatever_crashes(
+    fn a_container_starts_at_most_once_despite_crashes(
         script in prop::collection::vec(any_event(), 0..60),
         fate in prop::option::of(0..3),
         rejects: bool,
@@ -324,7 +324,7 @@ proptest! {
 
     /// The same sequence of desired states leads to the same final state with and without crashes.
     #[test]
-    fn crashes_do_not_change_the_end(
+    fn crashes_do_not_change_the_final_state(
         wishes in prop::collection::vec((prop::option::of(0_u8..3), any::<bool>()), 0..25),
         fate in prop::option::of(0..3),
         rejects: bool,

@@ -32,7 +32,7 @@ fn a_new_task_is_reported_and_prepared_once() {
 }
 
 #[test]
-fn a_container_that_may_have_changed_is_looked_at_once_and_first() {
+fn a_possibly_changed_container_is_inspected_once_before_any_action() {
     let mut held = TrackedTask::adopted(None, TaskMemory::default(), true);
     assert_eq!(held.advance(NOW), TaskEffects { look: true, ..TaskEffects::default() });
     assert_eq!(held.advance(NOW), TaskEffects::default(), "an inspection is in progress");
@@ -41,7 +41,7 @@ fn a_container_that_may_have_changed_is_looked_at_once_and_first() {
 }
 
 #[test]
-fn a_task_that_is_no_longer_wanted_ends_while_its_image_is_fetched() {
+fn a_task_can_shut_down_while_its_image_is_being_pulled() {
     let mut held = fresh(DesiredState::Running);
     held.advance(NOW);
     assigned(&mut held, DesiredState::Shutdown);
@@ -59,7 +59,7 @@ fn a_task_that_is_no_longer_wanted_ends_while_its_image_is_fetched() {
 }
 
 #[test]
-fn an_action_that_ends_the_task_is_told_in_the_next_turn() {
+fn a_rejected_action_is_reported_once_on_the_next_advance() {
     let mut held = fresh(DesiredState::Running);
     held.advance(NOW);
     held.finish_operation(Some((Action::Prepare, Outcome::Rejected("no such image".to_owned()))), NOW);
@@ -70,7 +70,7 @@ fn an_action_that_ends_the_task_is_told_in_the_next_turn() {
 
 /// Setting the wall clock back leaves the agent's clock ahead of it for hours.
 #[test]
-fn a_start_period_is_the_containers_though_the_hosts_clock_was_set_back() {
+fn the_start_period_is_unaffected_when_the_host_clock_is_set_back() {
     let health = HealthCheck {
         command: vec!["/probe".to_owned()],
         interval: Duration::from_secs(1),

@@ -49,7 +49,7 @@ fn view(items: impl IntoIterator<Item = Arc<ViewItem>>) -> ViewItems {
 }
 
 #[test]
-fn one_more_endpoint_is_a_few_bytes_that_all_nodes_share() {
+fn adding_an_endpoint_sends_a_small_delta_encoded_once_for_all_nodes() {
     let (wording, old, new) = (EncodeCache::default(), view([item(1, 10_000)]), view([item(1, 10_001)]));
     let told = |known| wording.chunks(&SyncUpdate::between(&old, &new), known, Version(7)).remove(0).put;
     let (first, second) = (told(Some(&old)), told(Some(&old)));
@@ -60,7 +60,7 @@ fn one_more_endpoint_is_a_few_bytes_that_all_nodes_share() {
 
 /// Agents that predate endpoint deltas decode `put` as a list of messages.
 #[test]
-fn earlier_agents_read_a_view() {
+fn older_agents_can_decode_a_view() {
     #[derive(prost::Message)]
     struct Earlier {
         #[prost(message, repeated, tag = "4")]
@@ -84,7 +84,7 @@ proptest::proptest! {
     #![proptest_config(proptest::test_runner::Config::with_cases(24))]
 
     #[test]
-    fn the_pieces_of_assignments_are_small_and_together_say_what_the_delivery_says(
+    fn assignment_chunks_fit_the_size_limit_and_reassemble_into_the_update(
         sizes in vec(0_usize..500_000, 0..12), removed in 0_u128..60_000, full: bool,
     ) {
         let put: Vec<_> = sizes.iter().enumerate().map(|(number, size)| assignment(number as u128, *size)).collect();
@@ -102,7 +102,7 @@ proptest::proptest! {
     }
 
     #[test]
-    fn the_pieces_of_a_view_are_small_and_together_make_it(
+    fn view_chunks_fit_the_size_limit_and_reassemble_into_the_view(
         sizes in vec(proptest::prop_oneof![3 => 0_u32..8_000, 1 => 8_000_u32..60_000], 0..6), removed in 0_u128..40_000, full: bool, version: u64,
         had in 0_u32..20_000,
     ) {

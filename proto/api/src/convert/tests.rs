@@ -297,29 +297,29 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn services_come_back_as_they_went(service in service()) {
+    fn services_round_trip(service in service()) {
         prop_assert_eq!(Service::try_from(pb::Service::from(&service)), Ok(service));
     }
 
     #[test]
-    fn nodes_come_back_as_they_went(node in node()) {
+    fn nodes_round_trip(node in node()) {
         prop_assert_eq!(Node::try_from(pb::Node::from(&node)), Ok(node));
     }
 
     #[test]
-    fn tasks_come_back_as_they_went(task in task()) {
+    fn tasks_round_trip(task in task()) {
         prop_assert_eq!(Task::try_from(pb::Task::from(&task)), Ok(task));
     }
 
     #[test]
-    fn assignments_come_back_as_they_went(full: bool, put in vec(assignment(), 0..3), remove in vec(id(), 0..3)) {
+    fn assignments_round_trip(full: bool, put in vec(assignment(), 0..3), remove in vec(id(), 0..3)) {
         let delivery = SyncUpdate { full, put: put.into_iter().map(Arc::new).collect(), remove };
         let piece = chunking::assignments(&delivery).pop().unwrap_or_default();
         prop_assert_eq!(SyncUpdate::<TaskAssignment>::try_from(piece), Ok(delivery));
     }
 
     #[test]
-    fn images_ahead_come_back_as_they_went(full: bool, put in vec((id(), text()), 0..3), remove in vec(id(), 0..3)) {
+    fn image_prefetches_round_trip(full: bool, put in vec((id(), text()), 0..3), remove in vec(id(), 0..3)) {
         let put = put.into_iter().map(|(service, image)| Arc::new(ImagePrefetch { service, image })).collect();
         let delivery = SyncUpdate { full, put, remove };
         let piece = chunking::prefetches(&delivery).pop().unwrap_or_default();
@@ -327,7 +327,7 @@ proptest! {
     }
 
     #[test]
-    fn stamps_come_back_as_they_went(incarnation: u64, term: u64, sequence: u64) {
+    fn session_stamps_round_trip(incarnation: u64, term: u64, sequence: u64) {
         let stamp = SessionStamp { incarnation, term, sequence };
         prop_assert_eq!(SessionStamp::try_from(pb::Stamp::from(&stamp)), Ok(stamp));
     }

@@ -19,7 +19,7 @@ const KINDS: [ApiErrorKind; 9] = [
 ];
 
 #[test]
-fn every_kind_comes_back_with_its_code_hint_and_fields() {
+fn every_error_kind_round_trips_with_its_code_hint_and_fields() {
     for kind in KINDS {
         let sent = ApiError::new(kind, "E0142", "was über").hint("tu dies");
         assert_eq!(ApiError::from(Status::from(sent.clone())), sent);
@@ -47,7 +47,7 @@ fn an_unknown_method_is_reported_as_an_older_version() {
 }
 
 #[test]
-fn rejections_tell_missing_from_taken_from_changed() {
+fn each_rejection_maps_to_its_own_error_kind_or_code() {
     let key = ObjectKey::Service(ServiceId::from_bits(1));
     assert_eq!(ApiError::from(Rejection::Missing(key)).kind, ApiErrorKind::NotFound);
     assert_eq!(ApiError::from(Rejection::NameTaken { name: "web".into(), holder: key }).code, code::NAME_TAKEN);
@@ -68,7 +68,7 @@ proptest! {
 }
 
 #[test]
-fn a_connection_that_breaks_is_no_answer() {
+fn a_broken_connection_is_reported_as_unavailable() {
     let broken = Status::from_error(Box::new(std::io::Error::other("peer closed connection")));
     assert_eq!(broken.code(), Code::Unknown);
     let error = ApiError::from(broken);

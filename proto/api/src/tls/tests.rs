@@ -115,7 +115,7 @@ async fn observed_caller(address: &str, credentials: &Credentials) -> Result<Str
 }
 
 #[tokio::test]
-async fn a_certificate_tells_who_calls() {
+async fn the_client_certificate_identifies_the_caller() {
     let authority = Authority::new();
     let address = serve(&authority.credentials(1, MANAGER_UNIT)).await;
     let worker = authority.credentials(2, WORKER_UNIT);
@@ -186,7 +186,7 @@ async fn another_cluster_and_a_worker_posing_as_manager_are_refused() {
 }
 
 #[tokio::test]
-async fn a_joining_node_reaches_only_what_is_for_anyone_and_only_its_own_cluster() {
+async fn a_joining_node_can_call_only_public_methods_of_its_pinned_cluster() {
     let (authority, other) = (Authority::new(), Authority::new());
     let address = serve(&authority.credentials(1, MANAGER_UNIT)).await;
     let pinned = digest(&certificate_der(&authority.root()).unwrap());
@@ -200,7 +200,7 @@ async fn a_joining_node_reaches_only_what_is_for_anyone_and_only_its_own_cluster
 }
 
 #[tokio::test]
-async fn a_manager_may_name_another_caller_and_nobody_else() {
+async fn only_a_manager_may_forward_another_callers_identity() {
     let authority = Authority::new();
     let address = serve(&authority.credentials(1, MANAGER_UNIT)).await;
     let ask = async |by, unit, kind, node: Option<u128>| {
@@ -224,7 +224,7 @@ async fn a_manager_may_name_another_caller_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn replaced_credentials_serve_the_next_connection() {
+async fn a_failed_credential_replacement_keeps_the_old_credentials() {
     let authority = Authority::new();
     let server = authority.credentials(1, MANAGER_UNIT);
     let address = serve(&server).await;

@@ -78,7 +78,7 @@ fn modes_symlinks_and_read_only_directories_are_preserved() {
 }
 
 #[test]
-fn a_tar_writes_nothing_outside_of_the_folder_that_was_named() {
+fn a_tar_cannot_write_outside_the_destination_directory() {
     let root = tempfile::tempdir().unwrap();
     let (secret, into) = (root.path().join("secret"), root.path().join("into"));
     fs::create_dir(&secret).unwrap();

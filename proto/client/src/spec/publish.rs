@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_have_two_forms() {
+    fn published_ports_parse_in_short_and_long_syntax() {
         use Protocol::{Tcp, Udp};
         use PublishMode::{Host, Ingress};
         let port = |published, target, protocol, mode| PublishedPort { target, published, protocol, mode, address: None };

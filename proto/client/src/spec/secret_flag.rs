@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dockers_forms_are_read() {
+    fn dockers_short_and_long_syntax_is_parsed() {
         let short = |text| parse_mount(FileKind::Secret, text).map(|mount| (mount.name, mount.target, mount.uid, mount.mode));
         assert_eq!(short("db"), Ok(("db".into(), "/run/secrets/db".into(), 0, 0o444)));
         assert_eq!(short("source=db,target=pw,uid=7,mode=0400"), Ok(("db".into(), "/run/secrets/pw".into(), 7, 0o400)));

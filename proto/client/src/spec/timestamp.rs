@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_moment_is_given_in_every_way_that_docker_takes() {
+    fn times_parse_as_durations_rfc_3339_or_unix_timestamps() {
         let at = |text: &str| text.parse::<TimeArg>().map(|when| when.resolve(Timestamp(60_000)).0);
         assert_eq!((at("10s"), at("2h"), at("0"), at("now")), (Ok(50_000), Ok(0), Ok(60_000), Ok(60_000)));
         assert_eq!((at("1970-01-01T00:00:05Z"), at("1764000000"), at("1.5")), (Ok(5_000), Ok(1_764_000_000_000), Ok(1_500)));

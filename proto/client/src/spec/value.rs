@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_say_how_they_are_written() {
+    fn cpu_host_and_ulimit_values_are_parsed_and_validated() {
         assert_eq!(cpus(".5"), Ok(500_000_000));
         assert!(cpus("-1").is_err() && cpus("inf").is_err() && cpus("NaN").is_err());
         assert_eq!(host("db=fd00::1"), Ok("db:fd00::1".into()));

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_is_told_apart_from_a_mistyped_file() {
+    fn a_missing_file_named_like_a_version_gets_an_extra_explanation() {
         let why = |name: &str| Binary::read(Path::new(name)).unwrap_err().causes.len();
         assert_eq!((why("0.2.0"), why("v1.4"), why("./cluster.deb")), (1, 1, 0));
     }

@@ -52,7 +52,7 @@ fn normalize(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn names_are_made_right() {
+    fn project_names_are_normalized() {
         assert_eq!(super::normalize("My App.v2"), "myappv2");
         assert_eq!(super::normalize("_-a_b"), "a_b");
     }

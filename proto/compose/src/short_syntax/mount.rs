@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_are_read() {
+    fn short_mount_syntax_is_parsed() {
         let made = json!({ "create_host_path": true });
         let cases = [
             ("/data", json!({ "type": "volume", "target": "/data", "volume": {} })),

@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_read() {
+    fn short_port_syntax_is_parsed() {
         let cases: [(&str, &[&str]); 10] = [
             ("80", &["null null 80 tcp"]),
             ("8080:80", &["null 8080 80 tcp"]),
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_port_is_refused() {
+    fn invalid_ports_are_rejected() {
         for text in ["", "80:", "1-2:1-3", "localhost:1:1", "65536", "80/icmp", "2-1", "a:80", "1.2.3.4.5:1:1"] {
             assert!(port(text).is_err(), "{text}");
         }

@@ -13,7 +13,7 @@ fn found(files: &[(&str, &str)], change: impl FnOnce(&mut LoadRequest)) -> Resul
 }
 
 #[test]
-fn files_are_looked_for_here_and_above() {
+fn compose_files_are_discovered_in_parent_directories() {
     let all = [("compose.yml", WEB), ("docker-compose.override.yaml", WEB), ("docker-compose.yml", "no: file")];
     let loaded = found(&all, |request| request.directory = "/project/a/b".to_owned()).unwrap();
     assert_eq!(loaded.files, ["/project/compose.yml", "/project/docker-compose.override.yaml"]);
@@ -22,7 +22,7 @@ fn files_are_looked_for_here_and_above() {
 }
 
 #[test]
-fn a_variable_may_name_the_files() {
+fn the_compose_file_variable_selects_the_files() {
     let files = [("a/x.yaml", WEB), ("a/y.yaml", WEB), ("a/compose.override.yaml", "no: file"), (".env", "COMPOSE_FILE=a/x.yaml:a/y.yaml")];
     let loaded = found(&files, |_| ()).unwrap();
     assert_eq!(loaded.files, ["/project/a/x.yaml", "/project/a/y.yaml"]);
@@ -30,13 +30,13 @@ fn a_variable_may_name_the_files() {
 }
 
 #[test]
-fn without_a_file_there_is_no_project() {
+fn a_missing_or_empty_compose_file_is_an_error() {
     assert!(found(&[], |_| ()).is_err());
     assert!(found(&[("compose.yaml", "# nothing\n")], |_| ()).is_err());
 }
 
 #[test]
-fn relative_paths_begin_at_the_first_file() {
+fn relative_paths_resolve_against_the_first_files_directory_by_default() {
     let files = [("a/x.yaml", "services: {web: {image: x, volumes: ['./d:/d']}}"), ("b/y.yaml", "services: {web: {volumes: ['./e:/e']}}")];
     let sources = |directory: Option<&str>| {
         let change = |request: &mut LoadRequest| {
@@ -51,7 +51,7 @@ fn relative_paths_begin_at_the_first_file() {
 }
 
 #[test]
-fn the_name_is_given_or_written_or_that_of_the_folder() {
+fn project_name_precedence_is_flag_then_environment_then_file_then_directory() {
     let named = format!("name: My App.v2\n{WEB}");
     let name = |text: &str, given: Option<&str>, variable: Option<&str>| {
         let change = |request: &mut LoadRequest| {
@@ -68,7 +68,7 @@ fn the_name_is_given_or_written_or_that_of_the_folder() {
 }
 
 #[test]
-fn a_service_by_name_brings_what_it_needs() {
+fn selecting_a_service_also_selects_its_dependencies() {
     let text = "services: {a: {image: x, depends_on: [b]}, b: {image: x, profiles: [p]}, c: {image: x, profiles: [p], depends_on: [b]}, d: {image: x}}";
     let on = |name: &str| {
         let loaded = found(&[("compose.yaml", text)], |request| request.services = vec![name.to_owned()]);
@@ -80,7 +80,7 @@ fn a_service_by_name_brings_what_it_needs() {
 }
 
 #[test]
-fn services_are_on_with_one_of_their_profiles() {
+fn a_service_is_enabled_if_any_of_its_profiles_is_active() {
     let text = "services: {a: {image: x}, b: {image: x, profiles: [debug]}, c: {image: x, profiles: [test, debug]}}\nvolumes: {v: }";
     let on = |profiles: &[&str], variable: &str| {
         let change = |request: &mut LoadRequest| {

@@ -23,7 +23,7 @@ fn convert(keys: &str) -> Result<Stack, String> {
 }
 
 #[test]
-fn access_to_hosts_has_its_fields() {
+fn host_access_settings_map_to_container_spec_fields() {
     let keys = "privileged: true\npid: host\nipc: private\ncgroup: host\ndevices: ['/dev/snd', '/dev/sda:/dev/disk:r']\n\
                 device_cgroup_rules: ['c 1:* r']\nsecurity_opt: ['seccomp:unconfined', 'no-new-privileges:true']\n\
                 extra_hosts: ['up:host-gateway']\ndns_search: a.b\ndns_opt: [timeout:1]\ndomainname: shop.example\n\
@@ -43,7 +43,7 @@ fn access_to_hosts_has_its_fields() {
 }
 
 #[test]
-fn dockers_socket_is_for_reading_unless_the_file_says_more() {
+fn docker_socket_access_is_read_only_unless_overridden() {
     let socket = "volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']";
     for (keys, mounts, access, note) in [
         (socket.to_owned(), 1, None, Some("read-only")),
@@ -61,7 +61,7 @@ fn dockers_socket_is_for_reading_unless_the_file_says_more() {
 }
 
 #[test]
-fn a_port_of_one_address_is_open_there_alone() {
+fn a_port_with_a_host_ip_is_published_only_on_that_address() {
     let stack = convert("ports: ['127.0.0.1:5432:5432', '0.0.0.0:80:80', '[::1]:81:81']").unwrap();
     let ports = &stack.services[0].spec.ports;
     assert_eq!(
@@ -94,7 +94,7 @@ fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
 }
 
 #[test]
-fn services_share_a_network_and_ask_for_addresses() {
+fn services_can_share_a_network_namespace_and_request_static_addresses() {
     let file = "services:
   vpn: {image: x, container_name: tunnel, networks: {back: {ipv4_address: 10.9.0.5}}}
   app: {image: x, network_mode: 'service:vpn'}

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{layers, printed};
 
 #[test]
-fn each_key_is_merged_in_its_own_way() {
+fn each_key_follows_its_own_merge_rule() {
     let port = |published: &str, target: u16| json!({"mode": "ingress", "target": target, "published": published, "protocol": "tcp"});
     let bind = |source: &str, target: &str| json!({"type": "bind", "source": source, "target": target, "bind": {"create_host_path": true}});
     let cases: Vec<(&str, &str, &str, Value)> = vec![
@@ -66,7 +66,7 @@ fn subnets_are_merged_by_name() {
 }
 
 #[test]
-fn a_whole_service_can_go() {
+fn a_reset_can_remove_a_whole_service() {
     let loaded = layers(&["services: {a: {image: x}, b: {image: x}}", "services: {b: !reset }"]).unwrap();
     assert_eq!(loaded.project.services.keys().collect::<Vec<_>>(), ["a"]);
 }
@@ -78,7 +78,7 @@ fn documents_of_one_file_are_merged_like_files() {
 }
 
 #[test]
-fn merge_keys_are_shallow_and_the_first_map_counts() {
+fn merge_keys_are_shallow_and_the_first_map_wins() {
     let text = "
 x-a: &a {environment: {A: 1}, user: a}
 x-b: &b {user: b, hostname: b}

@@ -7,7 +7,7 @@ fn problems(text: &str) -> String {
 }
 
 #[test]
-fn all_problems_of_a_file_are_said_at_once() {
+fn all_errors_in_a_file_are_reported_together() {
     let text = "
 services:
   web:
@@ -32,17 +32,17 @@ volumes:
 }
 
 #[test]
-fn what_is_no_yaml_has_its_line() {
+fn a_yaml_syntax_error_reports_its_line() {
     insta::assert_snapshot!(problems("services:\n  web:\n    image: x\n   user: y\n"));
 }
 
 #[test]
-fn keys_are_text_and_there_once() {
+fn non_string_and_duplicate_keys_are_rejected() {
     insta::assert_snapshot!(problems("services:\n  web: {image: x}\n  80: {image: y}\n  web:\n    image: z\n"));
 }
 
 #[test]
-fn a_later_step_can_say_where_something_is() {
+fn source_locations_remain_available_after_loading() {
     let loaded = layers(&[&service("ports: [\"80:80\"]\nlogging:\n  driver: syslog")]).unwrap();
     let problem = loaded.diagnostic("services.web.ports[0].host_ip", "no port below 1024 can be published");
     insta::assert_snapshot!(problem);
@@ -51,7 +51,7 @@ fn a_later_step_can_say_where_something_is() {
 }
 
 #[test]
-fn bombs_do_not_go_off() {
+fn yaml_bombs_and_excessive_nesting_are_rejected() {
     let deep = |levels: usize| format!("services: {{web: {{image: x}}}}\nx-a: {}{}", "[".repeat(levels), "]".repeat(levels));
     assert!(layers(&[&deep(95)]).is_ok());
     assert!(problems(&deep(105)).contains("levels"));

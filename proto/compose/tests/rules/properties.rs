@@ -102,7 +102,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("regressions"))), ..ProptestConfig::default() })]
 
     #[test]
-    fn no_text_breaks_the_loader(one in file(), other in file()) {
+    fn arbitrary_files_never_cause_a_panic_or_an_internal_error(one in file(), other in file()) {
         for texts in [vec![one.as_str()], vec![one.as_str(), other.as_str()]] {
             if let Err(problems) = layers(&texts) {
                 let text = problems.to_string();
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn a_file_that_says_nothing_changes_nothing(keys in keys()) {
+    fn merging_an_empty_or_identical_file_changes_nothing(keys in keys()) {
         let text = service(&keys);
         let alone = layers(&[&text]).unwrap().project;
         prop_assert_eq!(&layers(&[&text, ""]).unwrap().project, &alone);

@@ -10,7 +10,7 @@ fn loaded(files: &[(&str, &str)]) -> Result<LoadedProject, Diagnostics> {
 }
 
 #[test]
-fn a_service_begins_with_what_it_extends() {
+fn a_service_inherits_from_the_service_it_extends() {
     let files = [
         ("compose.yaml", "services: {web: {extends: {file: base/base.yaml, service: web}, environment: [B=2], dns: !reset []}}"),
         (
@@ -27,7 +27,7 @@ fn a_service_begins_with_what_it_extends() {
 }
 
 #[test]
-fn a_reset_reaches_the_extended_service_and_earlier_files() {
+fn a_reset_applies_to_the_extended_service_and_earlier_files() {
     let files = [
         ("compose.yaml", "services: {web: {image: x, dns: 1.1.1.1, environment: [A=1]}}"),
         (
@@ -42,7 +42,7 @@ fn a_reset_reaches_the_extended_service_and_earlier_files() {
 }
 
 #[test]
-fn what_an_extended_service_needs_is_not_brought_along() {
+fn extends_does_not_import_the_top_level_volumes_of_the_base_file() {
     let files = [
         ("compose.yaml", "services: {web: {extends: {file: base.yaml, service: web}}}"),
         ("base.yaml", "services: {web: {image: x, volumes: ['data:/d']}}\nvolumes: {data: }"),
@@ -51,7 +51,7 @@ fn what_an_extended_service_needs_is_not_brought_along() {
 }
 
 #[test]
-fn included_files_have_their_own_folder_and_variables() {
+fn included_files_have_their_own_directory_and_variables() {
     let files = [
         ("compose.yaml", "include: [$FOLDER/compose.yaml]\nservices: {web: {image: x, depends_on: [db]}}"),
         (".env", "FOLDER=db\nSHARED=main"),
@@ -66,7 +66,7 @@ fn included_files_have_their_own_folder_and_variables() {
 }
 
 #[test]
-fn only_an_override_changes_what_is_included() {
+fn only_an_override_file_can_change_an_included_service() {
     let files = [
         ("compose.yaml", "include: [{path: [db.yaml, db.override.yaml]}]\nservices: {db: {image: mine}}"),
         ("db.yaml", "services: {db: {image: x}}"),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{layers, printed, service};
 
 #[test]
-fn values_have_one_form() {
+fn values_are_normalized_to_a_canonical_form() {
     let cases: Vec<(&str, &str, Value)> = vec![
         // Unquoted numbers lose their formatting, as in Compose.
         (
@@ -64,7 +64,7 @@ fn values_have_one_form() {
 }
 
 #[test]
-fn values_that_do_not_fit_are_refused() {
+fn invalid_values_are_rejected() {
     let cases = [
         "restart: false",
         "hostname: 5",

@@ -62,7 +62,7 @@ fn local_files_are_uploaded_and_writable_directories_become_volumes() {
 }
 
 #[test]
-fn a_folder_that_one_service_writes_is_one_volume_for_all() {
+fn a_directory_with_a_writable_mount_becomes_one_volume_for_all_its_mounts() {
     let shop = shop(&["./data:/var/lib/x", "./data:/srv:ro"]).unwrap();
     let seen = [describe_mount(&shop, 0), describe_mount(&shop, 1)];
     assert_eq!(seen, ["volume shop_data.folder <shop_data.tar", "volume shop_data.folder ro <shop_data.tar"]);
@@ -72,7 +72,7 @@ fn a_folder_that_one_service_writes_is_one_volume_for_all() {
 
 /// Docker would create a directory in its place, which the program then finds instead of its file.
 #[test]
-fn a_file_that_was_forgotten_is_named() {
+fn a_missing_bind_mounted_file_is_reported_with_its_source_location() {
     for mount in ["./nginx.cnf:/etc/nginx/nginx.conf:ro", "./app.sqlite:/data/app.sqlite"] {
         let problems = shop(&[mount]).unwrap_err().to_string();
         assert!(problems.contains("does not exist") && problems.contains("shop/compose.yaml:3"), "{problems}");
@@ -82,7 +82,7 @@ fn a_file_that_was_forgotten_is_named() {
 /// Build secrets are read locally and keyed by their target. A secret that only builds use is not
 /// stored in the cluster.
 #[test]
-fn secrets_of_builds_go_to_builds_alone() {
+fn build_only_secrets_are_not_created_as_cluster_secrets() {
     let text = "name: shop\n\
                 services:\n  \
                   a: {build: {context: ., secrets: [token, {source: both, target: other}]}, secrets: [both]}\n\

@@ -14,7 +14,7 @@ fn environment(files: &[(&str, &str)], shell: &[(&str, &str)]) -> BTreeMap<Strin
 }
 
 #[test]
-fn the_shell_beats_files_and_the_service_beats_its_files() {
+fn the_shell_overrides_dotenv_and_environment_overrides_env_file() {
     let text = service(
         "env_file: [one.env, {path: two.env, format: raw}, {path: none.env, required: false}]\nenvironment: [OWN=$FROM_DOT, SHELL_VAR, GONE]",
     );
@@ -39,7 +39,7 @@ fn the_shell_beats_files_and_the_service_beats_its_files() {
 }
 
 #[test]
-fn given_files_take_the_place_of_the_usual_one() {
+fn explicit_env_files_replace_the_default_dotenv_file() {
     let text = service("hostname: $A-$B");
     let files = Files::new(&[("compose.yaml", &text), (".env", "A=dot\nB=dot"), ("1.env", "A=1\nB=1"), ("2.env", "A=2")]);
     let mut request = request(&["compose.yaml"]);
@@ -55,14 +55,14 @@ fn a_value_is_not_interpolated_twice() {
 }
 
 #[test]
-fn what_yaml_changes_is_mentioned() {
+fn yaml_value_coercions_produce_warnings() {
     let loaded = layers(&[&service("environment: {A: 1.10, B: 3, C: '010'}\ntty: on")]).unwrap();
     let texts: Vec<&str> = loaded.warnings.iter().map(|warning| warning.what.as_str()).collect();
     assert_eq!(texts, ["1.10 is interpreted as \"1.1\" in services.web.environment.A", "on is interpreted as true in services.web.tty"]);
 }
 
 #[test]
-fn a_variable_without_a_value_is_mentioned_once() {
+fn an_unset_variable_causes_only_one_warning() {
     let loaded = layers(&[&service("hostname: a$NONE\nlabels: [a=$NONE]\nuser: ${NONE:-x}")]).unwrap();
     let texts: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
     assert_eq!(texts.len(), 1, "{texts:?}");

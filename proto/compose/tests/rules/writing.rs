@@ -3,7 +3,7 @@
 use super::layers;
 
 #[test]
-fn yaml_says_what_was_meant() {
+fn a_project_round_trips_through_yaml() {
     let text = r#"
 name: shop
 x-team: &team {owner: "0123", since: "2024-01-01"}

@@ -28,7 +28,7 @@ fn new_template() -> RolloutScope {
 }
 
 #[test]
-fn old_tasks_count_only_once_no_update_has_started_in_time() {
+fn old_tasks_count_as_success_only_when_reconciled_with_no_update_running() {
     let old = [task(1, 5, TaskState::Running, None)];
     assert_eq!(decide(&web(None), &old, &new_template()).0, InProgress);
     let reconciled = RolloutScope { reconciled: true, ..new_template() };
@@ -37,7 +37,7 @@ fn old_tasks_count_only_once_no_update_has_started_in_time() {
 }
 
 #[test]
-fn three_failures_of_the_change_make_it_failing() {
+fn three_task_failures_within_a_rollout_mark_it_as_failing() {
     let failed = [1, 2, 3].map(|id| task(id, 5, TaskState::Failed, Some("no database")));
     let any = RolloutScope::default();
     assert_eq!(decide(&web(None), &failed, &any), (Failing, "web.1: failed: no database".to_owned()));

@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_mean_the_same() {
+    fn old_and_new_rule_syntax_parse_to_the_same_rule() {
         for (old, new) in [
             ("HOSTHEADER(`A.`, \"b\")", "Host(`a`) || Host(`b`)"),
             ("Headers(`A`,`b`)", "Header(`a`, `b`)"),
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_knows_its_hosts() {
+    fn hosts_are_extracted_from_a_rule() {
         assert_eq!(rule("Path(`/`) && Host(`a`, `b`)").hosts(), Some(["a", "b"].into()));
         let open = rule("Host(`a`) || !Host(`b`)");
         assert_eq!((open.hosts(), open.named_hosts()), (None, ["a"].into()));
@@ -247,7 +247,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_makes_it_panic(text in r#"(Host|Path|[(){}`",!ä ]|&&|\|\|){0,20}"#) {
+        fn parsing_never_panics(text in r#"(Host|Path|[(){}`",!ä ]|&&|\|\|){0,20}"#) {
             drop(text.parse::<Rule>());
         }
     }

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_counted_by_status_and_time() {
+    fn responses_are_counted_by_status_and_latency() {
         let mut answers = ResponseStats::default();
         (0..98).for_each(|_| answers.record(200, 1_500));
         let before = answers;

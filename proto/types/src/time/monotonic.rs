@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_wall_clock_is_taken_slowly() {
+    fn a_wall_clock_jump_is_applied_gradually() {
         let after_a_second = |wall| {
             let mut steady = MonotonicClock::new(moment(Duration::ZERO, HOUR));
             steady.read(moment(Duration::from_secs(1), wall)).since(Timestamp::from_unix(HOUR))
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_from_a_later_time_but_not_from_an_absurd_one() {
+    fn the_clock_advances_to_a_later_time_unless_it_is_too_far_ahead() {
         let now = moment(HOUR, 10 * HOUR);
         let reached = |at| {
             let mut steady = MonotonicClock::new(now);
@@ -94,7 +94,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_keeps_nearly_the_rate_of_real_time(steps in prop::collection::vec((0u64..10_000, 0u64..100_000_000), 1..100)) {
+        fn the_clock_is_monotonic_and_within_ten_percent_of_the_real_rate(steps in prop::collection::vec((0u64..10_000, 0u64..100_000_000), 1..100)) {
             let mut steady = MonotonicClock::new(moment(Duration::ZERO, HOUR));
             let (mut last, mut real) = (Timestamp::from_unix(HOUR), Duration::ZERO);
             for (passed, wall) in steps {
@@ -111,7 +111,7 @@ mod tests {
         /// Each manager's wall clock is accurate to 50 ms. Only the leader reads its clock, so a
         /// follower's last reading may be days old.
         #[test]
-        fn the_leaders_time_is_the_wall_clocks_however_often_the_leader_changes(
+        fn leader_time_tracks_the_wall_clock_across_leader_changes(
             wrong in prop::array::uniform3(0u64..50),
             terms in prop::collection::vec((0usize..3, 0u64..200_000_000), 20..120),
         ) {

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_move_that_runs_can_end_and_old_copies_are_remembered() {
+    fn only_the_active_migration_can_finish_and_stale_copies_are_tracked() {
         let [one, two, three] = [1, 2, 3].map(NodeId::from_bits);
         let [first, second] = [1, 2].map(RequestId::from_bits);
         let leave = |id, to| VolumeStep::Leave(VolumeMove { id, to });

@@ -28,7 +28,7 @@ fn a_worker_whose_address_changes_recovers_by_itself() {
 }
 
 #[test]
-fn a_setup_takes_the_ssh_address_or_the_given_one_and_never_dockers() {
+fn setup_advertises_the_ssh_or_given_address_and_never_the_docker_bridge() {
     let lab = Lab::bare(&["h1", "h2", "h3"]);
     let more = "ip link add docker0 type bridge && ip address add 172.17.0.1/16 dev docker0 && ip link set docker0 up";
     assert_eq!(lab.shell("h1", &format!("{more} && ip address add 10.77.0.101/24 dev eth0")).code, 0);

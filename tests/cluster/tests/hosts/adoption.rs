@@ -8,7 +8,7 @@ const CONTAINERS: usize = 20;
 const KILLS: usize = 20;
 
 #[test]
-fn a_killed_daemon_finds_its_containers_again() {
+fn a_killed_daemon_adopts_its_containers_after_a_restart() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     let replicas = CONTAINERS.to_string();
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", &replicas, "web"]);
@@ -43,7 +43,7 @@ fn a_single_replica_is_not_duplicated_during_a_slow_daemon_restart() {
 }
 
 #[test]
-fn no_line_is_lost_while_the_daemon_is_away() {
+fn no_log_line_is_lost_while_the_daemon_is_down() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     let count = "i=0; while :; do i=$((i+1)); echo line $i; sleep 0.02; done";
     lab.run_ok("m1", &["service", "create", "--name", "count", "--entrypoint", "/bin/sh", "web", "-c", count]);

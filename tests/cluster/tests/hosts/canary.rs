@@ -62,7 +62,7 @@ fn a_canary_can_be_rolled_back_and_the_history_records_it() {
 }
 
 #[test]
-fn a_dry_run_is_applied_exactly_or_not_at_all() {
+fn a_dry_run_changes_nothing_and_check_version_rejects_a_stale_preview() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let created = lab.run_ok("m1", &["service", "create", "--dry-run", "--name", "web", "--replicas", "3", "web"]);
     assert!(["m1", "w1", "w2"].iter().all(|node| created.out.contains(node)), "{}", created.out);

@@ -16,7 +16,7 @@ fn stopped_tasks(lab: &Lab, service: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_crash_shows_its_exit_code_and_loops_ever_more_slowly() {
+fn a_crashing_task_shows_its_exit_code_and_restarts_with_backoff() {
     let lab = Lab::cluster(&["m1"], &[]);
     shell_service(&lab, "crash", &["--restart-delay", "1s"], "exit 7");
     shell_service(&lab, "hungry", &["--limit-memory", "8M"], "x=aaaaaaaa; while :; do x=$x$x; done");
@@ -40,7 +40,7 @@ fn a_crash_shows_its_exit_code_and_loops_ever_more_slowly() {
 }
 
 #[test]
-fn a_container_has_its_time_to_stop_and_no_more() {
+fn a_container_is_stopped_within_its_grace_period() {
     let lab = Lab::cluster(&["m1"], &[]);
     shell_service(&lab, "polite", &["--stop-grace-period", "20s"], "trap 'sleep 1; echo bye; exit 0' TERM; while :; do sleep 0.1; done");
     shell_service(&lab, "deaf", &["--stop-grace-period", "1s"], "trap '' TERM; echo deaf; while :; do sleep 0.1; done");

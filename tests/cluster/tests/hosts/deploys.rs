@@ -59,7 +59,7 @@ fn a_built_image_runs_on_every_host_and_each_replica_keeps_its_anonymous_volumes
 /// The service is set up as an earlier release deployed it: with the stack's label, and with
 /// volumes that belong to the container.
 #[test]
-fn a_running_replica_hands_its_unnamed_volume_to_the_named_one() {
+fn a_deploy_keeps_the_data_of_an_anonymous_volume_when_it_becomes_named() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let app = Project::new(&lab, "app");
     let old = ["--label", "com.docker.stack.namespace=app", "--mount", "type=volume,target=/spool", "--constraint", "node.role==worker"];

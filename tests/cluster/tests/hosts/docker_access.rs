@@ -17,7 +17,7 @@ fn create(lab: &Lab, name: &str, flags: &str) {
 }
 
 #[test]
-fn a_service_gets_the_socket_with_its_rights_and_keeps_it_through_a_restart() {
+fn a_service_gets_the_docker_socket_at_its_access_level_across_a_restart() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     create(&lab, "reads", "--user 1000 --read-only --mount type=tmpfs,target=/var/run");
     create(&lab, "full", "--user 1000 --docker-access full");

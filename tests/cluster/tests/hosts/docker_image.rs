@@ -40,7 +40,7 @@ fn an_image_built_with_docker_is_available_on_all_hosts() {
 }
 
 #[test]
-fn a_build_ends_with_its_client() {
+fn a_build_stops_when_its_client_is_killed() {
     let lab = Lab::cluster(&["m1"], &[]);
     write(&lab, "silent", "FROM web\nRUN [\"sleep\", \"86399\"]\n");
     script_ok(&lab, "m1", "{ DOCKER_BUILDKIT=0 docker build - <silent >/dev/null 2>&1 & echo $! >client; }");

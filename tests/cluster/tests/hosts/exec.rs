@@ -35,7 +35,7 @@ fn exec_works_on_a_container_of_any_host() {
 }
 
 #[test]
-fn a_shell_outlives_the_leader_and_ends_with_its_caller() {
+fn an_exec_shell_survives_leader_loss_and_exits_with_its_client() {
     let mut lab = Lab::cluster(&MANAGERS, &["w1"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--constraint", "node.hostname==w1", "web"]);
     let leader = lab.leader(&MANAGERS);

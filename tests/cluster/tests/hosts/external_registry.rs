@@ -149,7 +149,7 @@ curl -fsS -X PUT -H "Content-Type: $index" --data-binary @index "$at/$tag"
 "#;
 
 #[test]
-fn a_deploy_spares_the_pull_limit_and_fails_when_the_registry_refuses() {
+fn a_deploy_minimizes_manifest_requests_and_fails_when_the_registry_refuses() {
     let hosts = ["m1", "m2", "m3", "w1", "x1"];
     let mut lab = Lab::boot(&hosts);
     let registry = format!("{}:5000", lab.ip("x1"));

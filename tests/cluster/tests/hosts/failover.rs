@@ -8,7 +8,7 @@ use cluster_lab::{Lab, Report, StreamingCommand, containers};
 const KILLS: usize = 10;
 
 #[test]
-fn the_next_scale_is_accepted_by_another_manager_and_no_container_is_touched() {
+fn scaling_works_after_a_leader_failover_and_containers_are_unaffected() {
     let managers = ["m1", "m2", "m3"];
     let mut lab = Lab::cluster(&managers, &["w1", "w2"]);
     for worker in ["w1", "w2"] {
@@ -80,7 +80,7 @@ fn numbers(lines: impl Iterator<Item = String>) -> BTreeMap<String, Vec<u64>> {
 }
 
 #[test]
-fn without_a_quorum_writes_are_refused_and_containers_stay() {
+fn without_a_quorum_writes_are_rejected_and_containers_keep_running() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "2", "--constraint", "node.role==worker", "web"]);
     let before = containers(&lab, "m1", "web");

@@ -46,7 +46,7 @@ fn a_disconnected_leader_is_replaced_without_affecting_other_containers() {
 }
 
 #[test]
-fn a_worker_that_was_cut_off_gives_up_the_tasks_that_run_elsewhere() {
+fn a_reconnected_worker_stops_the_tasks_that_were_rescheduled() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "4", "--constraint", "node.role==worker", "web"]);
     assert_eq!(serving(&lab, "w1"), 2);
@@ -60,7 +60,7 @@ fn a_worker_that_was_cut_off_gives_up_the_tasks_that_run_elsewhere() {
 }
 
 #[test]
-fn a_removed_node_stops_its_tasks_and_cannot_come_back() {
+fn a_removed_node_stops_its_tasks_and_cannot_reconnect() {
     let mut lab = Lab::cluster(&MANAGERS, &["w1"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     let up = lab.try_run("m1", &["node", "rm", "w1"]);
@@ -74,7 +74,7 @@ fn a_removed_node_stops_its_tasks_and_cannot_come_back() {
 }
 
 #[test]
-fn certificates_of_short_life_are_renewed_and_the_work_goes_on() {
+fn short_lived_certificates_are_renewed_without_disruption() {
     let mut lab = Lab::boot(&["m1", "m2", "m3", "w1"]);
     for host in ["m1", "m2", "m3", "w1"] {
         lab.start_with(host, &["--certificate-seconds", "12"]);
@@ -111,7 +111,7 @@ fn recover_after_all_certificates_have_expired(lab: &mut Lab, hosts: &[&str]) {
 }
 
 #[test]
-fn logs_name_a_host_that_is_off_and_follow_a_task_that_is_replaced() {
+fn logs_report_an_offline_host_and_follow_replacement_tasks() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let script = "echo begins; while :; do sleep 0.2; done";
     let words = ["service", "create", "--name", "say", "--mode", "global", "--entrypoint", "/bin/sh", "web", "-c", script];
@@ -130,7 +130,7 @@ fn logs_name_a_host_that_is_off_and_follow_a_task_that_is_replaced() {
 }
 
 #[test]
-fn a_host_that_boots_again_has_no_leftovers_of_before() {
+fn a_rebooted_host_leaks_no_mounts_cgroups_or_containers() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let create = ["service", "create", "--name", "web", "--replicas", "3", "--constraint", "node.role==worker", "web"];
     lab.run_ok("m1", &create);

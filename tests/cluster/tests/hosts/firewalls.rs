@@ -128,7 +128,7 @@ fn leave(lab: &Lab) {
 }
 
 #[test]
-fn ufw_and_docker_that_were_there_first() {
+fn networking_works_with_preexisting_ufw_and_docker() {
     let lab = hosts();
     let container = start_docker(&lab);
     sh(&lab, "w1", "ufw allow 80,4740,4750/tcp; ufw allow 4789/udp; ufw --force enable; sysctl -qw net.ipv4.conf.all.rp_filter=1");
@@ -156,7 +156,7 @@ fn ufw_and_docker_that_were_there_first() {
 }
 
 #[test]
-fn iptables_nftables_and_docker_that_come_later() {
+fn networking_works_when_iptables_nftables_and_docker_are_added_later() {
     let lab = hosts();
     form(&lab);
     let iptables = |program: &str, policy: &str, last: &str| {
@@ -196,7 +196,7 @@ fn iptables_nftables_and_docker_that_come_later() {
 }
 
 #[test]
-fn firewalld_that_comes_later_and_reloads() {
+fn networking_works_when_firewalld_starts_later_and_reloads() {
     let lab = hosts();
     form(&lab);
     sh(&lab, "w1", "mkdir -p /run/dbus; dbus-daemon --system --fork >/dev/null; firewalld --nofork --nopid >/dev/null 2>&1 </dev/null &");
@@ -218,7 +218,7 @@ fn firewalld_that_comes_later_and_reloads() {
 }
 
 #[test]
-fn init_refuses_an_overlay_port_that_a_swarm_has() {
+fn init_rejects_an_overlay_port_in_use_by_swarm() {
     let mut lab = Lab::boot(&["m1"]);
     lab.start("m1");
     sh(&lab, "m1", "ip link add swarm type vxlan id 4096 dstport 4789; ip link set swarm up");

@@ -163,7 +163,7 @@ fn an_image_is_built_on_another_host() {
 }
 
 #[test]
-fn a_build_ends_with_its_daemon() {
+fn a_build_is_stopped_after_its_daemon_is_killed() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     let build = format!("printf 'FROM web\nRUN sleep 54321' | {} image build - >/dev/null 2>&1 &", binary().display());
     lab.shell("m1", &build);
@@ -250,7 +250,7 @@ fn an_update_prefetches_its_image_on_the_remaining_hosts() {
 /// Committing a container on another host creates a cluster image with the container's changes, but
 /// without its volumes and secrets.
 #[test]
-fn a_container_becomes_an_image_for_all_hosts() {
+fn a_committed_container_becomes_a_cluster_image() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let made = lab.shell("m1", &format!("printf hush | {} secret create password -", binary().display()));
     assert_eq!(made.code, 0, "{made:?}");

@@ -43,7 +43,7 @@ fn status(lab: &Lab, host: &str, name: &str) -> Option<Value> {
 }
 
 #[test]
-fn a_job_completes_as_often_as_asked_however_many_leaders_die() {
+fn a_job_reaches_exactly_its_requested_completions_despite_leader_failures() {
     let mut lab = Lab::cluster(&MANAGERS, &["w1", "w2"]);
     let shared = SharedDirectory::new();
     let (mount, mut chance) = (shared.mount(), SeededRng::with_printed_seed("the delay before each leader is killed"));
@@ -76,7 +76,7 @@ fn a_job_completes_as_often_as_asked_however_many_leaders_die() {
 }
 
 #[test]
-fn failing_global_and_scheduled_jobs() {
+fn failed_jobs_are_reported_and_global_and_scheduled_jobs_run() {
     let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["w2"]);
     let shared = SharedDirectory::new();
     let mount = shared.mount();

@@ -4,7 +4,7 @@
 use cluster_lab::Lab;
 
 #[test]
-fn a_wrong_token_or_address_joins_nothing_and_says_why() {
+fn a_join_with_a_wrong_token_or_address_fails_and_reports_the_reason() {
     let mut lab = Lab::boot(&["m1", "other", "w1"]);
     for host in ["m1", "other", "w1"] {
         lab.start(host);
@@ -80,7 +80,7 @@ fn assert_join_succeeds(lab: &Lab, token: &str, words: &[&str]) {
 }
 
 #[test]
-fn a_data_port_that_is_closed_in_a_direction_keeps_a_node_out() {
+fn a_join_fails_if_the_data_port_is_blocked_in_either_direction() {
     let (lab, token) = manager_and_joining_host(&[]);
     for (host, hook, words) in [
         (
@@ -112,7 +112,7 @@ fn a_data_port_that_is_closed_in_a_direction_keeps_a_node_out() {
 }
 
 #[test]
-fn a_cable_that_drops_full_packets_keeps_a_node_out() {
+fn a_join_fails_if_the_link_drops_full_size_packets() {
     let (lab, token) = manager_and_joining_host(&[]);
     lab.set_link_mtu("w1", 1400);
     assert_join_fails(
@@ -129,7 +129,7 @@ fn a_cable_that_drops_full_packets_keeps_a_node_out() {
 }
 
 #[test]
-fn addresses_or_a_port_that_are_taken_keep_a_node_out() {
+fn a_join_fails_if_the_address_pool_or_data_port_is_in_use() {
     let (lab, token) = manager_and_joining_host(&[]);
     assert_eq!(lab.shell("w1", "ip route add 10.85.0.0/16 dev eth0").code, 0);
     assert_join_fails(&lab, &token, &["`pool` failed", "10.84.0.0/14 overlaps 10.85.0.0/16", "a route on eth0", "nothing was changed"]);
@@ -145,7 +145,7 @@ fn addresses_or_a_port_that_are_taken_keep_a_node_out() {
 }
 
 #[test]
-fn a_node_without_real_containers_joins_unchecked_and_is_told() {
+fn a_join_with_the_fake_runtime_reports_that_checks_were_skipped() {
     let (lab, token) = manager_and_joining_host(&["--runtime", "fake"]);
     assert_join_succeeds(&lab, &token, &["not checked: this daemon uses the fake runtime"]);
 }

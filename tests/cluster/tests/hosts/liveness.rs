@@ -9,7 +9,7 @@ fn status(lab: &Lab, host: &str) -> String {
 }
 
 #[test]
-fn a_stalled_daemon_outlasts_a_dead_one_and_the_timeout_is_a_setting() {
+fn dead_nodes_are_marked_down_before_stalled_ones_and_the_timeout_is_configurable() {
     let mut lab = Lab::cluster(&["m1"], &["slow", "dead", "later"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     let task = |lab: &Lab| lab.running("m1", "web").into_iter().find(|task| task["Node"] == "slow").map(|task| task["ID"].clone());
@@ -59,7 +59,7 @@ fn a_leader_without_a_quorum_stops_sending_traffic_to_dead_hosts() {
 }
 
 #[test]
-fn a_join_outlasts_a_manager_that_misses_its_first_attempt() {
+fn a_join_is_retried_after_its_first_attempt_times_out() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     ["m1", "w1"].into_iter().for_each(|host| lab.start(host));
     lab.form(&["m1"], &[]);

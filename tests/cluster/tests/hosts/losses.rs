@@ -8,7 +8,7 @@ use cluster_lab::{Lab, Report};
 const REPLICAS: usize = 6;
 
 #[test]
-fn tasks_of_a_cut_host_run_elsewhere_and_a_rebalance_brings_them_back() {
+fn tasks_of_a_disconnected_host_are_rescheduled_and_a_rebalance_moves_them_back() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2", "w3"]);
     let replicas = REPLICAS.to_string();
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", &replicas, "--constraint", "node.role==worker", "web"]);

@@ -43,7 +43,7 @@ fn reached(lab: &Lab, container: &ContainerNetwork, address: &str, requests: usi
 }
 
 #[test]
-fn a_port_answers_on_every_host_a_name_in_every_container_and_nothing_crosses_networks() {
+fn published_ports_and_dns_work_on_every_host_and_networks_are_isolated() {
     let lab = cluster();
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     lab.run_ok("m1", &["service", "create", "--name", "probe", "--mode", "global", "echo"]);
@@ -131,7 +131,7 @@ fn a_dead_host_fails_only_requests_in_flight_to_it() {
 }
 
 #[test]
-fn a_cut_link_a_lost_leader_and_flushed_rules_heal() {
+fn the_network_recovers_from_link_loss_leader_loss_and_flushed_rules() {
     let mut lab = cluster();
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "5", "--publish", "8080:80", "echo"]);
     lab.until("every host responds", || ALL.iter().all(|host| load(&lab, host, 5)["failed"] == 0).then_some(()));
@@ -172,7 +172,7 @@ fn a_cut_link_a_lost_leader_and_flushed_rules_heal() {
 }
 
 #[test]
-fn services_and_networks_that_come_and_go_leave_nothing_behind() {
+fn creating_and_removing_services_and_networks_leaks_nothing() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let before: Vec<String> = ["m1", "w1"].map(|host| settled(&lab, host)).into();
     let rounds = std::env::var("CLUSTER_LAB_CHURN").ok().and_then(|text| text.parse().ok()).unwrap_or(4);

@@ -32,7 +32,7 @@ fn releases(lab: &Lab, hosts: &[&str]) -> String {
 }
 
 #[test]
-fn a_service_runs_one_release_everywhere_until_it_is_updated() {
+fn a_service_is_pinned_to_one_image_digest_until_it_is_updated() {
     let hosts = ["m1", "w1", "w2"];
     let mut lab = Lab::boot(&hosts);
     let registry = format!("{}:5000", lab.ip("m1"));

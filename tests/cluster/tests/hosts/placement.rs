@@ -124,7 +124,7 @@ fn a_drain_reports_tasks_that_cannot_move(lab: &Lab) {
 }
 
 #[test]
-fn a_published_port_answers_from_other_hosts_and_a_taken_one_is_named() {
+fn a_published_port_is_reachable_from_other_hosts_and_a_conflict_is_reported() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let on_w1 = ["--constraint", "node.hostname==w1"];
     let create = |words: &[&str]| lab.try_run("m1", &[&["service", "create", "--timeout", "15s"][..], &on_w1, words, &["web"]].concat());

@@ -26,7 +26,7 @@ fn create(lab: &Lab, name: &str, replicas: &str, flags: &[&str]) {
 }
 
 #[test]
-fn tasks_spread_over_zones_gather_and_keep_apart() {
+fn spread_binpack_affinity_and_anti_affinity_control_placement() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     for (node, zone) in [("m1", "a"), ("w1", "b"), ("w2", "b")] {
         lab.run_ok("m1", &["node", "update", "--label-add", &format!("zone={zone}"), node]);

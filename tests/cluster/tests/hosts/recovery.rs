@@ -27,7 +27,7 @@ fn until_node(lab: &Lab, asked: &str, host: &str, status: &str, manager: &str) {
 }
 
 #[test]
-fn no_loss_of_managers_loses_the_cluster_or_a_container() {
+fn the_cluster_and_its_containers_survive_the_loss_of_most_or_all_managers() {
     let mut lab = Lab::cluster(&["m1", "m2", "m3"], &["w1", "w2"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--mode", "global", "web"]);
     let left = ["m1", "w1", "w2"];

@@ -27,7 +27,7 @@ fn until_settled(lab: &Lab, leader: &str, host: &str, is_manager: bool) {
 }
 
 #[test]
-fn roles_end_as_asked_however_fast_they_change() {
+fn node_roles_converge_after_rapid_promotions_and_demotions() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let mut chance = SeededRng::with_printed_seed("pauses between changes of roles");
     for cycle in 0..CYCLES {

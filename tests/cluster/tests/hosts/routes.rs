@@ -20,7 +20,7 @@ services:
 ";
 
 #[test]
-fn a_stack_is_served_and_seen_and_leaves_nothing() {
+fn stack_routes_are_served_monitored_and_cleaned_up() {
     let lab = Lab::with_world(&["m1"], &["w1"], &[]);
     let file = lab.world_path("compose.yaml");
     std::fs::write(&file, FILE).unwrap();
@@ -87,7 +87,7 @@ fn a_restart_after_a_full_disk_keeps_the_access_rules_of_a_route() {
 }
 
 #[test]
-fn canaries_are_judged_by_their_answers() {
+fn canary_analysis_evaluates_the_responses_of_canaries() {
     let lab = Lab::with_world(&["m1"], &[], &[]);
     let quick = ["--update-monitor", "0", "--rollback-monitor", "0", "--secret", "word"];
     let set_secret = |verb, word| lab.shell("m1", &format!("echo {word} | timeout 60 {} secret {verb} word -", binary().display()));

@@ -52,7 +52,7 @@ fn assert_reported_everywhere(lab: &Lab, host: &str, [check, message, fix]: [&st
 }
 
 #[test]
-fn each_sabotage_is_repaired_or_named_and_no_healthy_node_is_blamed() {
+fn each_network_fault_is_repaired_or_reported_and_no_healthy_node_is_flagged() {
     let sabotaged = ["policy", "forward", "overlay", "dns", "cable", "mtu", "moved"];
     let lab = Lab::cluster(&["m1"], &[&sabotaged[..], &["dead"]].concat());
     sabotaged.iter().zip(8000..).for_each(|(host, port)| create_service(&lab, host, port));

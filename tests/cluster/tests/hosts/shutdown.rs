@@ -30,7 +30,7 @@ fn create_database(lab: &Lab, host: &str) -> PathBuf {
 }
 
 #[test]
-fn tasks_leave_the_traffic_and_get_their_stop_signal_once_and_run_again_after_the_boot() {
+fn host_shutdown_drains_tasks_signals_them_once_and_they_restart_after_boot() {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
     let notes = lab.directory().join("notes");
     fs::create_dir(&notes).unwrap();
@@ -77,7 +77,7 @@ fn the_shutdown_unit_stops_containers_only_while_the_host_shuts_down() {
 }
 
 #[test]
-fn a_host_with_a_full_disk_checks_its_network_and_shuts_down_in_order() {
+fn a_host_with_a_full_disk_checks_its_network_and_shuts_down_gracefully() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     assert_eq!(lab.shell("w1", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster").code, 0);
     ["m1", "w1"].into_iter().for_each(|host| lab.start(host));

@@ -63,7 +63,7 @@ impl Shop<'_> {
 }
 
 #[test]
-fn an_application_is_deployed_whole_and_changed_where_its_files_differ() {
+fn a_stack_is_deployed_in_full_and_a_redeploy_applies_only_the_changes() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let shop = Shop { lab: &lab, directory: lab.directory().join("shop") };
     shop.write("compose.yaml", FILE);
@@ -196,7 +196,7 @@ networks: {back: {ipam: {config: [{subnet: 10.99.0.0/24}]}}}
 "#;
 
 #[test]
-fn a_container_shares_the_network_of_another_and_follows_it() {
+fn a_container_shares_the_network_of_another_and_is_replaced_with_it() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let shop = Shop { lab: &lab, directory: lab.directory().join("net") };
     shop.write("compose.yaml", TUNNEL);

@@ -34,7 +34,7 @@ fn services(lab: &Lab, host: &str) -> Option<usize> {
 }
 
 #[test]
-fn a_manager_with_a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
+fn a_manager_with_a_full_disk_rejects_writes_until_space_is_freed() {
     let mut lab = Lab::boot(&["m1"]);
     lab.shell("m1", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster");
     lab.start("m1");
@@ -73,7 +73,7 @@ fn write_until_another_leads(lab: &Lab) -> String {
 }
 
 #[test]
-fn a_leader_with_a_full_disk_gives_way_to_another_manager() {
+fn a_leader_with_a_full_disk_is_replaced_by_another_manager() {
     let managers = ["m1", "m2", "m3"];
     let mut lab = Lab::boot(&managers);
     lab.shell("m1", "mount -t tmpfs -o size=64m tmpfs /var/lib/cluster");

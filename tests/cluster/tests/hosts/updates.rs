@@ -87,7 +87,7 @@ fn assert_update_invariants(lab: &Lab, host: &str, replicas: usize, parallelism:
 }
 
 #[test]
-fn leaders_die_in_mid_update_and_it_ends_as_it_should() {
+fn an_update_completes_without_failed_requests_when_leaders_are_killed() {
     let managers = ["m1", "m2", "m3"];
     let mut lab = Lab::cluster_with_extra_hosts(&managers, &["w1", "w2"], &["client"]);
     serve(

@@ -29,7 +29,7 @@ fn assert_replicas_have_their_data(lab: &Lab, replicas: usize, least: usize) {
 }
 
 #[test]
-fn every_replica_finds_its_data_again() {
+fn every_replica_keeps_its_volume_across_updates_scaling_and_restarts() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let create = ["service", "create", "--name", "db", "--replicas", "3", "--env", "SLOT={{.Task.Slot}}"];
     let mount = ["--mount", "source=data-{{.Task.Slot}},target=/www", "--restart-delay", "100ms", "--update-order", "start-first"];
@@ -164,7 +164,7 @@ fn check_volume_moves(lab: &mut Lab, volume: &str) {
 }
 
 #[test]
-fn options_of_docker_are_mounted_and_leave_nothing_behind() {
+fn volumes_with_docker_options_are_mounted_and_leak_no_mounts() {
     let lab = Lab::cluster(&["m1"], &[]);
     let cluster = binary().display().to_string();
     lab.run_ok("m1", &["volume", "create", "--opt", "type=none", "--opt", "device=/run/site", "--label", "a=b", "site"]);

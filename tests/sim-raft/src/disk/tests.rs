@@ -24,7 +24,7 @@ fn only_synced_data_is_guaranteed_to_survive() {
 }
 
 #[test]
-fn a_killed_process_leaves_what_it_wrote_and_a_power_cut_takes_it() {
+fn unsynced_writes_survive_a_process_kill_but_not_a_power_loss() {
     let disk = disk();
     let file = disk.create("log", 4).expect("a file");
     file.write_at(0, b"late").expect("written");

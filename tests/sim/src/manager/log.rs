@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_takes_the_place_of_the_beginning() {
+    fn compaction_replaces_the_log_prefix_with_a_snapshot() {
         let mut log = log(&[1, 2, 3]);
         log.compact(2);
         assert_eq!((log.base(), log.last(), log.term_at(2), log.term_at(1)), (2, 3, Some(2), None));

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_in_files_or_variables() {
+    fn build_secrets_come_from_files_or_environment_variables() {
         let given = |text| BuildSecret::parse(text).map(|given| (given.id, given.file, given.variable));
         let file = |path: &str| Some(PathBuf::from(path));
         let variable = |name: &str| Some(OsString::from(name));

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_dockerfile_and_a_tar_are_told_apart() {
+    fn stdin_is_detected_as_a_dockerfile_or_a_tar_archive() {
         let text = "FROM scratch\n";
         assert_eq!(fs::read_to_string(unpack(text.as_bytes()).unwrap().path().join("Dockerfile")).unwrap(), text);
 

@@ -11,7 +11,7 @@ fn scheduled(cron: &str, overlap: OverlapPolicy) -> ServiceSpec {
 }
 
 #[test]
-fn a_scheduled_job_runs_at_its_times_only() {
+fn a_scheduled_job_runs_only_at_its_scheduled_times() {
     let mut bed = Testbed::new(1);
     bed.create(1, scheduled("*/10 * * * *", OverlapPolicy::Forbid));
     run_for(&mut bed, SECOND);
@@ -29,7 +29,7 @@ fn a_scheduled_job_runs_at_its_times_only() {
 }
 
 #[test]
-fn a_run_that_is_due_while_the_last_goes_on_is_left_out_or_replaces_it() {
+fn an_overlapping_run_is_skipped_or_replaces_the_active_one() {
     for overlap in [OverlapPolicy::Forbid, OverlapPolicy::Replace] {
         let mut bed = Testbed::new(1);
         bed.create(1, scheduled("* * * * *", overlap));
@@ -47,7 +47,7 @@ fn a_run_that_is_due_while_the_last_goes_on_is_left_out_or_replaces_it() {
 }
 
 #[test]
-fn runs_that_nobody_was_there_to_begin_are_made_up_for_once() {
+fn missed_runs_trigger_a_single_catch_up_run() {
     let mut bed = Testbed::new(1);
     bed.create(1, scheduled("0 * * * *", OverlapPolicy::Forbid));
     bed.pass();
@@ -61,7 +61,7 @@ fn runs_that_nobody_was_there_to_begin_are_made_up_for_once() {
 }
 
 #[test]
-fn a_clock_that_goes_back_repeats_no_run() {
+fn a_backward_clock_jump_does_not_repeat_a_run() {
     let mut bed = Testbed::new(1);
     bed.create(1, scheduled("0 * * * *", OverlapPolicy::Forbid));
     run_for(&mut bed, 3_700 * SECOND);
@@ -73,7 +73,7 @@ fn a_clock_that_goes_back_repeats_no_run() {
 }
 
 #[test]
-fn another_schedule_moves_the_next_run_and_force_runs_at_once() {
+fn a_schedule_change_moves_the_next_run_and_force_runs_immediately() {
     let mut bed = Testbed::new(1);
     let id = bed.create(1, scheduled("0 0 1 1 *", OverlapPolicy::Forbid));
     run_for(&mut bed, SECOND);

@@ -157,7 +157,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 2, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_job_ends_with_exactly_what_was_asked_for(
+    fn a_job_reaches_exactly_its_desired_completions_despite_faults(
         acts in prop::collection::vec(act(), 0..100), max_concurrent in 1_u64..5, total in 1_u64..60,
         everywhere: bool, labelled: bool, waits in prop::option::of(0_u64..60),
     ) {

@@ -102,7 +102,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn a_drain_loses_no_task_before_its_deadline_and_ends_with_an_empty_node_where_there_is_room(case in case()) {
+    fn a_drain_loses_no_task_before_its_deadline_and_empties_nodes_if_capacity_allows(case in case()) {
         let (mut bed, web) = settled(&case);
         let served = serving(&bed, web);
         drain_all(&mut bed, &case);
@@ -124,7 +124,7 @@ proptest! {
 
     /// The result does not depend on leader changes or on where passes were cut short.
     #[test]
-    fn a_drain_ends_alike_whoever_leads(case in case()) {
+    fn the_outcome_of_a_drain_is_unaffected_by_leader_changes(case in case()) {
         let ends: Vec<BTreeMap<u128, usize>> = [0, case.cuts].into_iter().map(|cuts| {
             let (mut bed, web) = settled(&case);
             drain_all(&mut bed, &Case { deadline: None, ..case.clone() });
@@ -138,7 +138,7 @@ proptest! {
 
     /// A concurrent update and drain stay within the limits of both.
     #[test]
-    fn a_drain_during_an_update_keeps_both_limits(case in case(), before in 0_usize..6) {
+    fn a_drain_during_an_update_respects_the_drain_and_update_limits(case in case(), before in 0_usize..6) {
         let (mut bed, web) = settled(&case);
         let served = serving(&bed, web);
         image(&mut bed, web, "web:2");

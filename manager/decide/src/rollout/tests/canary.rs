@@ -24,7 +24,7 @@ fn canaries_run_beside_the_rest_until_they_are_promoted() {
 }
 
 #[test]
-fn a_canary_that_fails_is_a_failure_of_the_update() {
+fn a_failed_canary_fails_the_update() {
     let (mut bed, web) = settled(3, 4, |spec| (spec.update.canary, spec.update.failure_action) = (1, FailureAction::Rollback));
     bed.broken.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
@@ -34,7 +34,7 @@ fn a_canary_that_fails_is_a_failure_of_the_update() {
 }
 
 #[test]
-fn as_many_canaries_as_places_are_the_whole_update() {
+fn an_update_completes_without_promotion_when_every_slot_is_a_canary() {
     for canary in [3, 9] {
         let (bed, web) = with_canaries(3, canary);
         assert!(all_run(&bed, web, "web:2", 3));
@@ -43,7 +43,7 @@ fn as_many_canaries_as_places_are_the_whole_update() {
 }
 
 #[test]
-fn waiting_canaries_give_way_to_another_spec_and_to_a_rollback() {
+fn a_new_spec_or_a_rollback_supersedes_waiting_canaries() {
     let (mut bed, web) = with_canaries(4, 1);
     image(&mut bed, web, "web:3");
     bed.settle();
@@ -69,7 +69,7 @@ fn scaling_does_not_promote() {
 }
 
 #[test]
-fn a_paused_canary_is_still_one_when_it_is_resumed() {
+fn a_paused_canary_update_resumes_in_the_canary_state() {
     let (mut bed, web) = with_canaries(3, 1);
     steer(&mut bed, web, RolloutAction::Pause);
     bed.settle();

@@ -8,7 +8,7 @@ fn grow(bed: &mut Testbed, web: ServiceId) {
 }
 
 #[test]
-fn an_update_that_finds_no_room_pauses_and_says_which_task_waits_and_why() {
+fn an_update_without_capacity_pauses_and_reports_the_pending_task_and_reason() {
     let (mut bed, web) = settled(1, 3, |_| ());
     grow(&mut bed, web);
     let began = bed.now;
@@ -22,7 +22,7 @@ fn an_update_that_finds_no_room_pauses_and_says_which_task_waits_and_why() {
 }
 
 #[test]
-fn past_the_deadline_the_service_goes_back_when_that_is_the_action() {
+fn a_missed_deadline_rolls_back_when_the_failure_action_is_rollback() {
     let (mut bed, web) = settled(1, 3, |spec| {
         (spec.update.failure_action, spec.update.progress_deadline) = (FailureAction::Rollback, Duration::from_secs(30));
     });
@@ -33,7 +33,7 @@ fn past_the_deadline_the_service_goes_back_when_that_is_the_action() {
 }
 
 #[test]
-fn past_the_deadline_the_update_goes_on_when_that_is_the_action() {
+fn a_missed_deadline_continues_when_the_failure_action_is_continue() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         let (mut bed, web) = settled(1, 3, |spec| {
             (spec.update.failure_action, spec.update.order) = (FailureAction::Continue, order);
@@ -47,7 +47,7 @@ fn past_the_deadline_the_update_goes_on_when_that_is_the_action() {
 }
 
 #[test]
-fn each_place_that_comes_to_run_gives_the_next_one_the_whole_time() {
+fn each_updated_slot_resets_the_progress_deadline() {
     let (mut bed, web) = settled(2, 4, |spec| {
         (spec.update.progress_deadline, spec.update.monitor) = (Duration::from_secs(20), Duration::ZERO);
         spec.update.delay = Duration::from_secs(50);
@@ -60,7 +60,7 @@ fn each_place_that_comes_to_run_gives_the_next_one_the_whole_time() {
 
 /// The container starts but never becomes ready.
 #[test]
-fn a_task_that_never_gets_ready_is_waited_for_until_the_deadline() {
+fn a_task_that_never_becomes_ready_pauses_the_update_at_the_deadline() {
     let (mut bed, web) = settled(2, 2, |spec| spec.update.order = UpdateOrder::StartFirst);
     image(&mut bed, web, "web:2");
     run_until(&mut bed, |bed| bed.wanted(web).iter().any(|task| task.status.state == TaskState::Ready));
@@ -76,7 +76,7 @@ fn a_task_that_never_gets_ready_is_waited_for_until_the_deadline() {
 
 /// The time that an old task takes to stop does not count against the deadline.
 #[test]
-fn a_task_that_may_take_long_to_stop_does_not_run_into_the_deadline() {
+fn a_long_stop_grace_period_does_not_trigger_the_deadline() {
     let (mut bed, web) = settled(2, 2, |spec| {
         (spec.update.progress_deadline, spec.task.container.stop_grace) = (Duration::from_secs(20), Duration::from_secs(300));
     });
@@ -98,7 +98,7 @@ fn a_task_that_may_take_long_to_stop_does_not_run_into_the_deadline() {
 }
 
 #[test]
-fn a_resumed_update_has_the_whole_time_again() {
+fn resuming_an_update_resets_the_progress_deadline() {
     let (mut bed, web) = settled(1, 2, |_| ());
     grow(&mut bed, web);
     bed.settle();
@@ -117,7 +117,7 @@ fn a_resumed_update_has_the_whole_time_again() {
 /// The dependency becomes available only after all slots have timed out and stopped counting
 /// against the parallelism.
 #[test]
-fn places_that_were_given_up_do_not_come_back_all_at_once() {
+fn slots_that_timed_out_are_not_all_replaced_at_once_later() {
     for mode in [ServiceMode::Global, ServiceMode::Replicated { replicas: 5 }] {
         let (mut bed, web) = settled(5, 5, |spec| {
             (spec.mode, spec.update.parallelism, spec.update.failure_action) = (mode, 2, FailureAction::Continue);

@@ -18,7 +18,7 @@ fn first_new(bed: &mut Testbed, web: ServiceId) -> Arc<Task> {
 }
 
 #[test]
-fn the_first_failure_pauses_an_update_and_the_message_says_what_happened() {
+fn the_first_failure_pauses_an_update_and_the_message_reports_the_cause() {
     let (mut bed, web) = settled(3, 3, |_| ());
     let task = first_new(&mut bed, web);
     bed.now = task.life.ran.unwrap().plus(Duration::from_secs(3));
@@ -31,7 +31,7 @@ fn the_first_failure_pauses_an_update_and_the_message_says_what_happened() {
 }
 
 #[test]
-fn an_image_that_cannot_be_had_pauses_at_once_and_costs_no_replica() {
+fn a_missing_image_pauses_the_update_immediately_and_stops_no_replica() {
     let (mut bed, web) = settled(3, 5, |_| ());
     bed.missing.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
@@ -84,7 +84,7 @@ fn a_release_that_dies_after_some_seconds_costs_one_batch_at_most() {
 }
 
 #[test]
-fn the_first_batch_is_watched_and_where_a_check_says_that_it_is_healthy_nobody_waits() {
+fn only_the_first_batch_waits_for_the_monitor_period_unless_reported_healthy() {
     let took = |health: Option<TaskHealth>| {
         let (mut bed, web) = settled(3, 6, |_| ());
         image(&mut bed, web, "web:2");
@@ -110,7 +110,7 @@ fn the_first_batch_is_watched_and_where_a_check_says_that_it_is_healthy_nobody_w
 }
 
 #[test]
-fn a_task_that_is_done_too_soon_has_failed_and_one_that_ends_later_has_not() {
+fn a_task_exit_counts_as_a_failure_only_within_the_monitor_period() {
     let (mut bed, web) = settled(2, 1, |spec| spec.update.delay = Duration::from_secs(60));
     let task = first_new(&mut bed, web);
     end_with_output(&mut bed, &task, TaskState::Complete, "");
@@ -127,7 +127,7 @@ fn a_task_that_is_done_too_soon_has_failed_and_one_that_ends_later_has_not() {
 }
 
 #[test]
-fn a_task_that_was_told_to_stop_has_not_failed() {
+fn a_task_being_shut_down_does_not_count_as_a_failure() {
     let (mut bed, web) = settled(2, 4, |_| ());
     let task = first_new(&mut bed, web);
     bed.set_node(task.node.unwrap().bits(), NodeState::Down);
@@ -138,7 +138,7 @@ fn a_task_that_was_told_to_stop_has_not_failed() {
 }
 
 #[test]
-fn the_update_watches_one_more_monitor_period_after_its_last_place() {
+fn an_update_completes_one_monitor_period_after_its_last_slot() {
     let (mut bed, web) = settled(2, 2, |spec| spec.update.monitor = Duration::from_secs(40));
     image(&mut bed, web, "web:2");
     bed.settle();
@@ -149,7 +149,7 @@ fn the_update_watches_one_more_monitor_period_after_its_last_place() {
 }
 
 #[test]
-fn a_failure_in_the_last_monitor_period_is_seen() {
+fn a_failure_in_the_last_monitor_period_is_detected() {
     let (mut bed, web) = settled(2, 1, |_| ());
     let task = first_new(&mut bed, web);
     bed.pass();
@@ -193,7 +193,7 @@ fn more_failures_than_are_tolerated_pause_the_update() {
 }
 
 #[test]
-fn continue_goes_on_whatever_fails_and_says_so() {
+fn the_continue_action_completes_despite_failures_and_reports_them() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         let (mut bed, web) = settled(2, 3, |spec| {
             (spec.update.failure_action, spec.update.order) = (FailureAction::Continue, order);
@@ -218,7 +218,7 @@ fn start_first_keeps_every_old_task_when_the_new_one_fails() {
 }
 
 #[test]
-fn a_rollback_returns_to_the_spec_before_by_its_own_config_and_the_history_says_why() {
+fn an_automatic_rollback_restores_the_previous_spec_and_records_the_reason() {
     let (mut bed, web) = settled(2, 4, |spec| {
         spec.update.failure_action = FailureAction::Rollback;
         spec.rollback.parallelism = 2;
@@ -255,7 +255,7 @@ fn a_rollback_that_fails_pauses_and_is_never_rolled_back() {
 }
 
 #[test]
-fn a_rollback_skips_what_never_ran_everywhere_and_what_was_merely_scaled() {
+fn a_rollback_skips_partly_deployed_and_scale_only_revisions() {
     let (mut bed, web) = settled(2, 2, |_| ());
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 4 });
     bed.settle();
@@ -272,7 +272,7 @@ fn a_rollback_skips_what_never_ran_everywhere_and_what_was_merely_scaled() {
 }
 
 #[test]
-fn without_an_earlier_spec_a_rollback_is_a_pause() {
+fn without_an_earlier_revision_the_update_pauses_instead_of_rolling_back() {
     let (mut bed, web) = settled(1, 1, |spec| spec.update.failure_action = FailureAction::Rollback);
     bed.broken.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");

@@ -11,7 +11,7 @@ fn elect(bed: &mut Testbed) {
 }
 
 #[test]
-fn a3_after_the_new_task_was_made_and_before_the_old_one_stopped() {
+fn a3_an_update_survives_failover_between_creating_and_stopping_tasks() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         for keep in 0..4 {
             let (mut bed, web) = settled(2, 3, |spec| spec.update.order = order);
@@ -29,7 +29,7 @@ fn a3_after_the_new_task_was_made_and_before_the_old_one_stopped() {
 }
 
 #[test]
-fn a4_between_ready_and_running_the_next_leader_goes_on_at_once() {
+fn a4_a_new_leader_starts_a_prepared_task_immediately() {
     let (mut bed, web) = settled(2, 2, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
@@ -45,7 +45,7 @@ fn a4_between_ready_and_running_the_next_leader_goes_on_at_once() {
 }
 
 #[test]
-fn a5_a_failure_in_the_monitor_period_counts_once_whoever_leads() {
+fn a5_a_failure_in_the_monitor_period_counts_once_across_leader_changes() {
     let (mut bed, web) = settled(2, 4, |spec| spec.update.max_failure_ratio = Ratio(500));
     image(&mut bed, web, "web:2");
     run_until(&mut bed, |bed| !running(bed, web, "web:2").is_empty());
@@ -62,7 +62,7 @@ fn a5_a_failure_in_the_monitor_period_counts_once_whoever_leads() {
 }
 
 #[test]
-fn a6_in_a_rollback_the_target_stays_and_nothing_goes_to_and_fro() {
+fn a6_a_rollback_keeps_its_target_across_leader_changes() {
     let (mut bed, web) = settled(2, 4, |spec| spec.update.failure_action = FailureAction::Rollback);
     bed.missing.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
@@ -81,7 +81,7 @@ fn a6_in_a_rollback_the_target_stays_and_nothing_goes_to_and_fro() {
 }
 
 #[test]
-fn a8_managers_that_restart_in_the_middle_restart_no_container() {
+fn a8_a_manager_restart_during_an_update_does_not_restart_updated_tasks() {
     let (mut bed, web) = settled(3, 6, |spec| spec.update.parallelism = 2);
     image(&mut bed, web, "web:2");
     run_until(&mut bed, |bed| running(bed, web, "web:2").len() == 2);
@@ -131,7 +131,7 @@ proptest! {
     /// The bounds hold at every step of updates that succeed, pause or roll back, even if leaders
     /// fail in the middle of their plans.
     #[test]
-    fn an_update_never_leaves_its_bounds_whoever_leads(
+    fn an_update_stays_within_its_limits_across_leader_changes(
         nodes in 1_u128..5, replicas in 1_usize..8, parallelism in 0_usize..4, delay in 0_u64..3, start_first: bool,
         broken: bool, action in 0_usize..2, falls in prop::collection::vec(0_u8..16, 1..150),
     ) {

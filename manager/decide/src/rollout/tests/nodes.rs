@@ -4,7 +4,7 @@ use super::*;
 use crate::testbed::node_id;
 
 #[test]
-fn a_node_that_takes_no_tasks_is_updated_when_it_does_again() {
+fn a_paused_node_is_updated_when_it_becomes_active_again() {
     let mut bed = Testbed::new(2);
     let agent = bed.create(1, ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) });
     bed.settle();
@@ -19,7 +19,7 @@ fn a_node_that_takes_no_tasks_is_updated_when_it_does_again() {
 }
 
 #[test]
-fn a_stopping_task_on_a_node_that_is_lost_does_not_hold_the_update() {
+fn a_stopping_task_on_a_lost_node_does_not_block_the_update() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 2));
     bed.settle();
@@ -83,7 +83,7 @@ fn a_slot_stopped_by_a_superseded_update_times_out_at_the_deadline() {
 }
 
 #[test]
-fn a_new_task_beside_the_old_one_on_a_node_that_closed_is_taken_back_by_the_next_update() {
+fn the_next_update_removes_a_start_first_replacement_on_a_paused_node() {
     let mut bed = Testbed::new(2);
     let mut spec = ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) };
     spec.update.order = UpdateOrder::StartFirst;
@@ -104,7 +104,7 @@ fn a_new_task_beside_the_old_one_on_a_node_that_closed_is_taken_back_by_the_next
 }
 
 #[test]
-fn a_place_that_never_ran_anything_on_a_closed_node_is_not_waited_for() {
+fn an_update_does_not_wait_for_a_never_started_slot_on_a_disconnected_node() {
     let mut bed = Testbed::new(3);
     let agent = bed.create(1, ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) });
     bed.pass();
@@ -118,7 +118,7 @@ fn a_place_that_never_ran_anything_on_a_closed_node_is_not_waited_for() {
 }
 
 #[test]
-fn a_rollback_waits_for_the_place_that_the_update_had_in_flight_though_there_is_no_room() {
+fn a_rollback_waits_for_the_in_flight_slot_even_without_capacity() {
     let (mut bed, web) = settled(3, 3, |spec| spec.task.reservation.nano_cpus = 4_000_000_000);
     image(&mut bed, web, "web:2");
     let last = |bed: &Testbed| bed.wanted(web).into_iter().rfind(|task| task.slot == 3).unwrap();
@@ -143,7 +143,7 @@ fn a_rollback_waits_for_the_place_that_the_update_had_in_flight_though_there_is_
 /// Tasks of an older spec stay on their node for as long as it satisfies a constraint that was
 /// added later.
 #[test]
-fn a_node_that_no_longer_meets_a_constraint_that_came_later_loses_its_tasks() {
+fn a_node_that_stops_meeting_a_constraint_added_later_loses_its_tasks() {
     let (mut bed, web) = settled(3, 3, |_| ());
     bed.update(web, |spec| spec.task.placement.constraints.push("node.labels.zone!=b".parse().unwrap()));
     bed.settle();
@@ -155,7 +155,7 @@ fn a_node_that_no_longer_meets_a_constraint_that_came_later_loses_its_tasks() {
 }
 
 #[test]
-fn canaries_are_at_their_end_when_the_other_nodes_meet_the_constraint_after_all() {
+fn a_canary_update_completes_when_the_other_nodes_start_meeting_the_constraint() {
     let (mut bed, web) = settled(4, 4, |spec| spec.update.canary = 1);
     let zone = |bed: &mut Testbed, number, zone: &str| {
         bed.update_node(number, |node| drop(node.labels.insert("zone".to_owned(), zone.to_owned())));

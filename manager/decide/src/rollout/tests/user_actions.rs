@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_pause_holds_whoever_leads_until_it_is_resumed() {
+fn a_pause_persists_across_leader_changes_until_resumed() {
     let (mut bed, web) = settled(3, 4, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
@@ -20,7 +20,7 @@ fn a_pause_holds_whoever_leads_until_it_is_resumed() {
 }
 
 #[test]
-fn a_place_whose_old_task_has_stopped_arrives_though_the_update_is_paused() {
+fn a_slot_whose_old_task_has_stopped_finishes_updating_despite_a_pause() {
     let (mut bed, web) = settled(3, 4, |_| ());
     image(&mut bed, web, "web:2");
     pass_until_one_stops(&mut bed, web);
@@ -30,7 +30,7 @@ fn a_place_whose_old_task_has_stopped_arrives_though_the_update_is_paused() {
 }
 
 #[test]
-fn a_resumed_update_forgives_and_pauses_again_when_the_same_place_fails_again() {
+fn resuming_clears_failures_and_pauses_again_if_the_same_slot_fails() {
     let (mut bed, web) = settled(2, 3, |_| ());
     bed.missing.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
@@ -47,7 +47,7 @@ fn a_resumed_update_forgives_and_pauses_again_when_the_same_place_fails_again() 
 }
 
 #[test]
-fn another_spec_takes_over_from_a_pause_and_from_a_rollback() {
+fn a_new_spec_supersedes_a_paused_update_or_a_rollback() {
     let (mut bed, web) = settled(2, 3, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
@@ -70,7 +70,7 @@ fn another_spec_takes_over_from_a_pause_and_from_a_rollback() {
 /// The old task matches the spec again. Being briefly unready is no reason to replace it with the
 /// prepared task.
 #[test]
-fn a_prepared_task_of_an_update_that_was_taken_back_never_runs() {
+fn a_prepared_task_of_a_reverted_update_never_runs() {
     let (mut bed, web) = settled(2, 2, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
@@ -86,7 +86,7 @@ fn a_prepared_task_of_an_update_that_was_taken_back_never_runs() {
 }
 
 #[test]
-fn the_old_spec_again_ends_a_paused_update() {
+fn reapplying_the_old_spec_completes_a_paused_update() {
     let (mut bed, web) = settled(2, 3, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
@@ -99,7 +99,7 @@ fn the_old_spec_again_ends_a_paused_update() {
 }
 
 #[test]
-fn scaling_neither_ends_a_pause_nor_starts_the_update_afresh() {
+fn scaling_neither_resumes_nor_restarts_a_paused_update() {
     let (mut bed, web) = settled(2, 4, |spec| spec.update.max_failure_ratio = Ratio(250));
     image(&mut bed, web, "web:2");
     run_until(&mut bed, |bed| !running(bed, web, "web:2").is_empty());
@@ -119,7 +119,7 @@ fn scaling_neither_ends_a_pause_nor_starts_the_update_afresh() {
 }
 
 #[test]
-fn scaling_down_while_an_update_runs_goes_on_with_the_slots_that_are_kept() {
+fn an_update_continues_with_the_remaining_slots_after_scaling_down() {
     let (mut bed, web) = settled(3, 6, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();

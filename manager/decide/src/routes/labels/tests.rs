@@ -39,7 +39,7 @@ fn routers_become_routes() {
 }
 
 #[test]
-fn nothing_is_more_open_than_its_labels_say() {
+fn a_route_is_never_more_permissive_than_its_labels() {
     let known = "http.middlewares.up.redirectscheme.scheme=https; http.middlewares.in.basicauth.users=a:b; http.routers.r.tls=true";
     for (labels, there, missing) in [
         ("P.rule=Host(`b.example`); P.middlewares=up", "http://b.example", "https://b.example"),
@@ -55,7 +55,7 @@ fn nothing_is_more_open_than_its_labels_say() {
 }
 
 #[test]
-fn middlewares_become_options_or_refuse_the_route() {
+fn middlewares_become_route_options_or_cause_a_rejection() {
     for (labels, end) in [
         ("M.chain.middlewares=zip@docker, auth@file", "label=r,compress,use=auth"),
         ("M.redirectscheme.scheme=https; M.redirectscheme.permanent=true", ",to-https=permanent"),
@@ -73,7 +73,7 @@ fn middlewares_become_options_or_refuse_the_route() {
 }
 
 #[test]
-fn what_is_refused_is_told_what_to_write() {
+fn rejected_labels_produce_a_suggested_fix() {
     for (labels, words) in [
         (
             "frontend.rule=Host:a,b;PathPrefix:/c; port=81",
@@ -87,7 +87,7 @@ fn what_is_refused_is_told_what_to_write() {
 }
 
 #[test]
-fn labels_count_when_they_change_and_no_other_proxy_reads_them() {
+fn labels_apply_only_when_they_change_and_no_other_proxy_reads_them() {
     let mut bed = Testbed::new(1);
     let routes = |bed: &Testbed, mut spec: ServiceSpec| {
         assert_eq!(apply(&bed.view(), &mut spec, None).1, []);

@@ -173,7 +173,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn choosy_services_end_where_they_fit(acts in prop::collection::vec(act(), 1..60)) {
+    fn constrained_services_converge_to_valid_placements(acts in prop::collection::vec(act(), 1..60)) {
         let mut bed = Testbed::new(NODES);
         describe(&mut bed, 1, |node| node.platform = Platform { os: "linux".to_owned(), arch: "x86_64".to_owned() });
         acts.iter().for_each(|act| perform(&mut bed, act));

@@ -72,7 +72,7 @@ fn a_full_zone_leaves_its_share_to_the_others() {
 }
 
 #[test]
-fn what_a_service_wishes_to_be_beside_draws_it_and_what_it_avoids_repels_it() {
+fn service_affinity_attracts_tasks_and_anti_affinity_repels_them() {
     let mut bed = Testbed::new(4);
     bed.create(1, placed("db", 1, |placement| placement.constraints = vec!["node.hostname==node-3".parse().unwrap()]));
     bed.settle();
@@ -88,7 +88,7 @@ fn what_a_service_wishes_to_be_beside_draws_it_and_what_it_avoids_repels_it() {
 }
 
 #[test]
-fn the_heavier_wish_wins_and_lighter_ones_add_up() {
+fn the_node_with_the_highest_total_affinity_weight_wins() {
     let mut bed = cluster(&["disk=ssd", "net=fast", "net=fast gpu=yes"]);
     let wishes = |weights: [&str; 3]| weights.map(|text| text.parse::<Affinity>().unwrap()).to_vec();
     let one = wishes(["node.labels.disk==ssd:60", "node.labels.net==fast:50", "node.labels.gpu==yes:5"]);
@@ -100,7 +100,7 @@ fn the_heavier_wish_wins_and_lighter_ones_add_up() {
 }
 
 #[test]
-fn an_affinity_to_itself_gathers_a_service_and_one_against_itself_changes_nothing_among_equals() {
+fn self_affinity_colocates_tasks_and_self_anti_affinity_keeps_them_spread() {
     let mut bed = Testbed::new(3);
     let together = bed.create(1, placed("together", 3, |placement| placement.affinities = vec!["service==together".parse().unwrap()]));
     let apart = bed.create(2, placed("apart", 3, |placement| placement.affinities = vec!["service!=apart".parse().unwrap()]));
@@ -124,7 +124,7 @@ fn a_node_that_cannot_get_the_image_is_tried_last() {
 }
 
 #[test]
-fn thousands_that_find_no_node_are_told_why_together() {
+fn thousands_of_unschedulable_tasks_get_their_reason_in_one_change() {
     let mut bed = Testbed::new(11);
     let mut huge = spec("huge", 5_000);
     huge.task.reservation.nano_cpus = 9_000_000_000;
@@ -145,7 +145,7 @@ fn thousands_that_find_no_node_are_told_why_together() {
 }
 
 #[test]
-fn a_reason_goes_with_the_last_task_that_it_was_for() {
+fn an_unschedulable_reason_is_cleared_with_its_last_pending_task() {
     let mut bed = Testbed::new(1);
     let mut big = spec("big", 3);
     big.task.reservation.nano_cpus = 2_000_000_000;
@@ -158,7 +158,7 @@ fn a_reason_goes_with_the_last_task_that_it_was_for() {
 }
 
 #[test]
-fn the_larger_free_share_comes_first_and_with_binpack_the_smaller() {
+fn spread_prefers_the_most_free_capacity_and_binpack_the_least() {
     let mut bed = Testbed::new(3);
     let reserving = |name: &str, replicas, ranking| {
         let mut spec = placed(name, replicas, |placement| placement.ranking = ranking);
@@ -199,7 +199,7 @@ fn the_platforms_of_the_pinned_image_restrict_those_of_the_user() {
 }
 
 #[test]
-fn only_nodes_of_a_platform_of_the_image_are_taken() {
+fn only_nodes_with_a_supported_platform_are_chosen() {
     let mut bed = Testbed::new(2);
     let platform = |arch: &str| Platform { os: "linux".to_owned(), arch: arch.to_owned() };
     describe(&mut bed, 1, |node| node.platform = platform("aarch64"));
@@ -231,7 +231,7 @@ fn given(bed: &Testbed, service: ServiceId) -> Vec<String> {
 }
 
 #[test]
-fn each_task_gets_instances_of_its_own_and_the_next_waits_until_one_ends() {
+fn tasks_get_exclusive_instances_and_wait_until_enough_are_free() {
     let mut bed = Testbed::new(2);
     describe(&mut bed, 2, |node| node.generic = gpus(&["gpu-a", "gpu-b", "gpu-c"]));
     let train = bed.create(1, wants_gpus("train", 3, 1));
@@ -278,7 +278,7 @@ fn a_global_service_gets_its_instances_on_each_node() {
 }
 
 #[test]
-fn among_equals_a_node_that_has_the_image_is_taken_and_the_spread_stays() {
+fn image_locality_breaks_ties_without_affecting_the_spread() {
     let image = |name: &str, digit: &str| format!("{name}@sha256:{}", digit.repeat(64));
     let of = |name: &str, replicas, digit: &str, constraint: &str| {
         let mut spec = placed(name, replicas, |placement| placement.constraints.extend(constraint.parse().ok()));
@@ -302,7 +302,7 @@ fn among_equals_a_node_that_has_the_image_is_taken_and_the_spread_stays() {
 
 /// The new image was prefetched on those nodes.
 #[test]
-fn what_is_updated_stays_on_its_nodes_where_others_are_no_better() {
+fn updated_tasks_stay_on_their_nodes_when_no_other_node_is_better() {
     let mut bed = Testbed::new(6);
     let web = bed.create(1, placed("web", 3, |placement| placement.constraints = vec!["node.labels.zone==a".parse().unwrap()]));
     (4..=6).for_each(|number| bed.update_node(number, |node| drop(node.labels.insert("zone".into(), "a".into()))));

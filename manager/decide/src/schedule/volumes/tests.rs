@@ -39,7 +39,7 @@ fn errors(bed: &Testbed, service: ServiceId) -> Vec<String> {
 }
 
 #[test]
-fn each_replica_finds_its_own_again() {
+fn each_replica_returns_to_the_node_with_its_volume() {
     let mut bed = Testbed::new(4);
     let db = bed.create(1, with("data-{{.Task.Slot}}", 3));
     bed.settle();
@@ -116,7 +116,7 @@ fn a_replacement_on_a_lost_node_waits_for_the_old_task() {
 }
 
 #[test]
-fn a_volume_that_is_shared_brings_all_to_one_node_and_a_global_service_has_one_on_each() {
+fn a_shared_volume_colocates_replicas_and_a_global_service_gets_one_per_node() {
     let mut bed = Testbed::new(3);
     let db = bed.create(1, with("data", 3));
     let all = bed.create(2, ServiceSpec { name: "all".to_owned(), mode: ServiceMode::Global, ..with("own", 1) });
@@ -132,7 +132,7 @@ fn a_volume_that_is_shared_brings_all_to_one_node_and_a_global_service_has_one_o
 }
 
 #[test]
-fn a_share_on_the_network_holds_nobody() {
+fn a_network_volume_does_not_pin_tasks_to_a_node() {
     let mut bed = Testbed::new(3);
     let mut spec = with("share", 3);
     if let MountKind::Volume(volume) = &mut spec.task.container.mounts[0].kind {
@@ -145,7 +145,7 @@ fn a_share_on_the_network_holds_nobody() {
 }
 
 #[test]
-fn a_replica_waits_for_its_lost_node_and_says_so() {
+fn a_replica_waits_for_its_lost_node_and_reports_why() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, with("data", 1));
     bed.settle();
@@ -168,7 +168,7 @@ fn a_replica_waits_for_its_lost_node_and_says_so() {
 }
 
 #[test]
-fn a_service_may_take_a_fresh_one_when_its_node_has_been_lost_for_long_enough() {
+fn the_fresh_policy_creates_a_new_volume_after_the_node_loss_timeout() {
     let mut bed = Testbed::new(2);
     let mut spec = with("cache", 1);
     spec.task.on_node_lost = NodeLossPolicy::Fresh { after: Duration::from_secs(60) };
@@ -185,7 +185,7 @@ fn a_service_may_take_a_fresh_one_when_its_node_has_been_lost_for_long_enough() 
 }
 
 #[test]
-fn a_drain_names_what_cannot_move() {
+fn a_drain_reports_the_tasks_that_cannot_move() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, with("data", 1));
     bed.settle();
@@ -207,7 +207,7 @@ fn step(bed: &mut Testbed, name: &str, step: VolumeStep) {
 }
 
 #[test]
-fn a_task_follows_its_volume_once_all_of_it_is_there() {
+fn a_task_follows_its_volume_once_the_move_completes() {
     let mut bed = Testbed::new(3);
     let db = bed.create(1, with("data", 1));
     bed.settle();
@@ -235,7 +235,7 @@ fn a_task_follows_its_volume_once_all_of_it_is_there() {
 }
 
 #[test]
-fn a_task_comes_back_to_a_drained_node_when_its_volume_stays_there() {
+fn a_task_returns_to_a_drained_node_when_its_volume_move_is_canceled() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, with("data", 1));
     bed.settle();
@@ -259,7 +259,7 @@ fn a_task_comes_back_to_a_drained_node_when_its_volume_stays_there() {
 
 /// The task would be stopped again each time the node is reconciled.
 #[test]
-fn a_job_does_not_come_back_to_a_drained_node() {
+fn a_job_does_not_return_to_a_drained_node() {
     let mut bed = Testbed::new(2);
     let db = bed.create(1, ServiceSpec { mode: ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 }, ..with("data", 1) });
     bed.settle();
@@ -276,7 +276,7 @@ fn a_job_does_not_come_back_to_a_drained_node() {
 }
 
 #[test]
-fn what_would_keep_a_task_from_following_its_volume_is_known_before() {
+fn placement_failures_after_a_volume_move_are_predicted() {
     let mut bed = Testbed::new(2);
     let mut spec = with("data", 1);
     let logs = VolumeMount { name: "logs".to_owned(), ..VolumeMount::default() };
@@ -325,7 +325,7 @@ proptest! {
 
     /// For any sequence of actions, a volume stays on its node, and so does its replica.
     #[test]
-    fn data_never_changes_its_node(deeds in proptest::collection::vec(any_action(), 1..60)) {
+    fn scheduling_never_moves_a_volume_to_another_node(deeds in proptest::collection::vec(any_action(), 1..60)) {
         let mut bed = Testbed::new(3);
         let db = bed.create(1, with("data-{{.Task.Slot}}", 2));
         let mut known = BTreeMap::new();

@@ -35,7 +35,7 @@ fn refusals(table: &Explanation) -> Vec<String> {
 const CPU: u64 = 1_000_000_000;
 
 #[test]
-fn each_node_says_why_not_and_what_is_missing_least() {
+fn each_node_has_a_rejection_reason_and_the_smallest_fix_is_suggested() {
     let mut bed = Testbed::new(3);
     create(&mut bed, 1, 3, |spec| spec.task.reservation.nano_cpus = 3 * CPU);
     label(&mut bed, 2, "zone", "b");
@@ -55,7 +55,7 @@ fn each_node_says_why_not_and_what_is_missing_least() {
 }
 
 #[test]
-fn remedies_name_labels_and_what_no_node_has() {
+fn suggestions_name_missing_labels_and_resources() {
     let mut bed = Testbed::new(2);
     let zone = create(&mut bed, 1, 1, |spec| spec.task.placement.constraints = vec!["node.labels.zone==a".parse().unwrap()]);
     assert_eq!(table(&bed, Subject::Service(zone)).remedies, ["add the label zone=a to one of: node-1, node-2"]);
@@ -74,7 +74,7 @@ fn remedies_name_labels_and_what_no_node_has() {
 }
 
 #[test]
-fn a_node_with_a_failing_network_is_the_last_choice_but_a_taken_router_port_is_no_fault() {
+fn a_network_failure_ranks_a_node_last_but_a_router_port_conflict_does_not() {
     let mut bed = Testbed::new(3);
     for (number, trouble) in [(1, "containers reach no other node"), (2, "port 80 cannot be opened for routes: in use")] {
         let network = NodeNetwork { trouble: Some(trouble.to_owned()), ..NodeNetwork::default() };
@@ -89,7 +89,7 @@ fn a_node_with_a_failing_network_is_the_last_choice_but_a_taken_router_port_is_n
 }
 
 #[test]
-fn a_service_without_waiting_tasks_is_asked_about_one_more() {
+fn a_service_without_pending_tasks_is_evaluated_for_one_more_replica() {
     let mut bed = Testbed::new(2);
     label(&mut bed, 1, "zone", "a");
     let web = create(&mut bed, 1, 3, |spec| {
@@ -112,7 +112,7 @@ fn a_service_without_waiting_tasks_is_asked_about_one_more() {
 }
 
 #[test]
-fn a_task_that_runs_is_judged_as_if_it_were_not_there() {
+fn a_running_task_is_evaluated_without_counting_its_own_usage() {
     let mut bed = Testbed::new(1);
     let web = create(&mut bed, 1, 1, |spec| {
         spec.task.reservation.nano_cpus = 4 * CPU;
@@ -125,7 +125,7 @@ fn a_task_that_runs_is_judged_as_if_it_were_not_there() {
 }
 
 #[test]
-fn a_global_service_is_asked_node_by_node() {
+fn a_global_service_is_evaluated_per_node() {
     let mut bed = Testbed::new(2);
     bed.update_node(2, |node| node.availability = Availability::Pause);
     let agent = create(&mut bed, 1, 0, |spec| spec.mode = ServiceMode::Global);

@@ -94,7 +94,7 @@ fn replicas_that_already_run_get_their_volumes_on_their_own_nodes() {
 }
 
 #[test]
-fn a_replica_on_a_node_that_cannot_pass_the_data_on_is_left_alone() {
+fn a_replica_on_a_node_too_old_to_migrate_its_data_is_left_unchanged() {
     let mut bed = bed();
     deploy(&mut bed, stack_spec("db", Some(&[]), Vec::new()));
     (1..=3).for_each(|node| describe(&mut bed, node, FormatVersion::LEASED_NAMES));

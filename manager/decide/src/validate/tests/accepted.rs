@@ -122,7 +122,7 @@ proptest! {
     #![proptest_config(ProptestConfig { max_global_rejects: 100_000, ..ProptestConfig::with_cases(64) })]
 
     #[test]
-    fn no_decider_chokes_on_an_accepted_spec(first in any_spec(), second in any_spec()) {
+    fn no_decider_panics_on_an_accepted_spec(first in any_spec(), second in any_spec()) {
         prop_assume!(validate::service(&first).is_empty());
         let mut bed = Testbed::new(3);
         bed.broken.insert("broken:1".to_owned());

@@ -13,7 +13,7 @@ fn schedule(cron: &str, time_zone: &str) -> Option<Schedule> {
 }
 
 #[test]
-fn a_job_completes_something_and_not_too_much() {
+fn job_concurrency_and_total_must_be_positive_and_within_limits() {
     assert_eq!(refused(|spec| job(spec, 1, 1)), [] as [&str; 0]);
     assert_eq!(refused(|spec| job(spec, limits::MAX_REPLICAS, limits::MAX_REPLICAS)), [] as [&str; 0]);
     assert_eq!(refused(|spec| job(spec, 0, 0)), ["mode.max_concurrent", "mode.total"]);
@@ -22,7 +22,7 @@ fn a_job_completes_something_and_not_too_much() {
 }
 
 #[test]
-fn a_job_may_publish_ports_and_name_an_update() {
+fn a_job_may_publish_ports_and_have_an_update_config() {
     let problems = refused(|spec| {
         job(spec, 1, 1);
         spec.ports = vec![crate::testbed::host_port(80), crate::testbed::ingress_port(81)];
@@ -32,7 +32,7 @@ fn a_job_may_publish_ports_and_name_an_update() {
 }
 
 #[test]
-fn schedules_are_of_jobs_and_make_sense() {
+fn a_schedule_requires_a_job_and_a_valid_cron_expression_and_time_zone() {
     let scheduled = |cron: &str, zone: &str| {
         refused(|spec| {
             job(spec, 1, 1);
@@ -48,7 +48,7 @@ fn schedules_are_of_jobs_and_make_sense() {
 }
 
 #[test]
-fn a_lost_node_is_waited_for_no_longer_than_a_year() {
+fn the_node_loss_timeout_is_at_most_a_year() {
     let after = |after| refused(|spec| spec.task.on_node_lost = NodeLossPolicy::Replace { after });
     assert_eq!(after(limits::MAX_DURATION), [] as [&str; 0]);
     assert_eq!(after(limits::MAX_DURATION + std::time::Duration::from_nanos(1)), ["task.on_node_lost"]);

@@ -13,7 +13,7 @@ fn attached(names: &[(u128, &[&str])]) -> Vec<NetworkAttachment> {
 }
 
 #[test]
-fn each_network_is_named_once_and_aliases_are_names() {
+fn duplicate_networks_and_invalid_aliases_are_rejected() {
     let of = |names: &[(u128, &[&str])]| refused(|spec| spec.task.networks = attached(names));
     assert_eq!(of(&[(5, &["db", "db-1"]), (6, &[])]), [] as [&str; 0]);
     assert_eq!(of(&[(5, &[]), (5, &[])]), ["task.networks[1].network"]);
@@ -28,7 +28,7 @@ fn each_network_is_named_once_and_aliases_are_names() {
 }
 
 #[test]
-fn the_spec_of_a_network_is_looked_at_field_by_field() {
+fn each_network_spec_field_is_validated() {
     let of = |spec: NetworkSpec| network(&spec).into_iter().map(|problem| problem.field).collect::<Vec<_>>();
     let good = || NetworkSpec { name: "back".to_owned(), ..NetworkSpec::default() };
     assert_eq!(of(NetworkSpec { subnet: Some("10.1.0.0/24".parse().unwrap()), ..good() }), [] as [&str; 0]);
@@ -57,7 +57,7 @@ fn cluster_with_ports() -> Testbed {
 }
 
 #[test]
-fn networks_exist_and_ports_are_free() {
+fn networks_must_exist_and_ports_must_be_free() {
     type Edit = fn(&mut ServiceSpec);
     let mut bed = cluster_with_ports();
     let api = |change: Edit| {

@@ -7,7 +7,7 @@ use super::refused;
 const NONE: [&str; 0] = [];
 
 #[test]
-fn what_placement_may_say() {
+fn valid_placement_settings_are_accepted() {
     let problems = refused(|spec| {
         let placement = &mut spec.task.placement;
         placement.preferences =
@@ -21,7 +21,7 @@ fn what_placement_may_say() {
 }
 
 #[test]
-fn what_it_may_not_say() {
+fn invalid_placement_settings_are_rejected() {
     let placement = |edit: fn(&mut Placement)| refused(|spec| edit(&mut spec.task.placement));
     assert_eq!(placement(|it| it.preferences = vec!["zone".to_owned()]), ["task.placement.preferences[0]"]);
     assert_eq!(placement(|it| it.preferences = vec!["node.role".to_owned(), "Node.Role".to_owned()]), ["task.placement.preferences"]);
@@ -44,7 +44,7 @@ fn what_it_may_not_say() {
 }
 
 #[test]
-fn generic_kinds_are_named_few_and_counted() {
+fn generic_resource_names_counts_and_number_of_kinds_are_validated() {
     let generic = |kind: &str, count| refused(|spec| spec.task.generic = GenericRequests::from([(kind.to_owned(), count)]));
     assert_eq!(generic("gpu", 0), ["task.generic[`gpu`]"]);
     assert_eq!(generic("gpu", limits::MAX_GENERIC_COUNT + 1), ["task.generic[`gpu`]"]);

@@ -178,7 +178,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
         #[test]
-        fn any_part_is_read_as_it_was_written(
+        fn any_byte_range_round_trips(
             parts in proptest::collection::vec(1_usize..3 * CHUNK_LEN, 1..4), from in 0..4 * CHUNK_LEN, size in 0..2 * CHUNK_LEN, is_sealed: bool,
         ) {
             let dir = tempfile::tempdir().unwrap();

@@ -44,7 +44,7 @@ fn check(issued: &str, root: &CaRoot, role: Role) {
 }
 
 #[test]
-fn a_node_gets_what_the_cluster_decides() {
+fn a_node_certificate_has_the_identity_and_role_assigned_by_the_cluster() {
     let root = root();
     let (_, request) = generate_key_and_csr().unwrap();
     for role in [Role::Worker, Role::Manager] {
@@ -53,7 +53,7 @@ fn a_node_gets_what_the_cluster_decides() {
 }
 
 #[test]
-fn a_hostile_request_gets_nothing_of_what_it_asks_for() {
+fn names_and_extensions_in_a_malicious_csr_are_ignored() {
     let root = root();
     let mut params = CertificateParams::new(vec!["manager.cluster".to_owned(), "10.0.0.1".to_owned()]).unwrap();
     params.distinguished_name.push(DnType::CommonName, NodeId::from_bits(99).to_string());
@@ -67,7 +67,7 @@ fn a_hostile_request_gets_nothing_of_what_it_asks_for() {
 }
 
 #[test]
-fn a_request_that_does_not_prove_its_key_is_refused() {
+fn a_csr_without_proof_of_key_possession_is_rejected() {
     let (_, request) = generate_key_and_csr().unwrap();
     let (pem, _) = Pem::read(std::io::Cursor::new(&request)).unwrap();
     let key = key_of(&pem.contents).unwrap();
@@ -89,7 +89,7 @@ fn a_request_that_does_not_prove_its_key_is_refused() {
 }
 
 #[test]
-fn another_kind_of_key_is_refused() {
+fn an_unsupported_key_type_is_rejected() {
     let key = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let request = CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
     let refused = certificate(Role::Worker).issue(&root(), &request).unwrap_err();
@@ -97,7 +97,7 @@ fn another_kind_of_key_is_refused() {
 }
 
 #[test]
-fn two_roots_have_two_digests() {
+fn different_roots_have_different_digests() {
     let (first, second) = (root(), root());
     assert_ne!(digest(&first.certificate).unwrap(), digest(&second.certificate).unwrap());
     assert_eq!(digest(&first.certificate).unwrap(), digest(&first.certificate).unwrap());
@@ -105,7 +105,7 @@ fn two_roots_have_two_digests() {
 
 proptest::proptest! {
     #[test]
-    fn no_request_panics(text: String, der: Vec<u8>) {
+    fn parsing_an_arbitrary_csr_never_panics(text: String, der: Vec<u8>) {
         let _ = requested_key(&text);
         let _ = key_of(&der);
     }

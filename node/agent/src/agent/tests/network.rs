@@ -66,7 +66,7 @@ fn view(full: bool, networks: &[u128]) -> SyncUpdate<ViewItem> {
 }
 
 #[tokio::test]
-async fn pieces_are_applied_as_one_and_acknowledged() {
+async fn view_chunks_are_applied_together_and_acknowledged() {
     let (mut lab, path) = (Lab::new().await, FakePath::new(0));
     let _agent = agent_over(&lab, &path).await;
     let mut session = lab.manager.welcome(1).await;
@@ -88,7 +88,7 @@ async fn pieces_are_applied_as_one_and_acknowledged() {
 }
 
 #[tokio::test]
-async fn what_the_data_path_refuses_is_tried_again_and_not_acknowledged_before() {
+async fn a_view_the_data_path_rejects_is_retried_and_acknowledged_only_once_applied() {
     let (mut lab, path) = (Lab::new().await, FakePath::new(1));
     let _agent = agent_over(&lab, &path).await;
     let mut session = lab.manager.welcome(1).await;
@@ -155,7 +155,7 @@ async fn reports_of_the_data_path_reach_every_session() {
 }
 
 #[tokio::test]
-async fn without_a_data_path_every_view_is_fine_and_nothing_is_told() {
+async fn without_a_data_path_views_are_acknowledged_and_no_network_status_is_sent() {
     let mut lab = Lab::new().await;
     let _agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
@@ -164,7 +164,7 @@ async fn without_a_data_path_every_view_is_fine_and_nothing_is_told() {
 }
 
 #[tokio::test]
-async fn a_removed_node_carries_nothing() {
+async fn a_removed_node_clears_its_network_view() {
     let (mut lab, path) = (Lab::new().await, FakePath::new(0));
     let _agent = agent_over(&lab, &path).await;
     let mut session = lab.manager.welcome(1).await;

@@ -74,7 +74,7 @@ async fn a_task_is_running_once_it_is_healthy_and_failed_once_it_is_not() {
 }
 
 #[tokio::test]
-async fn readiness_turns_and_stops_nothing() {
+async fn readiness_toggles_serving_without_stopping_the_task() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     runtime.set_probe(task(1), CheckKind::Readiness, FakeProbe::Fails("warming up".to_owned()));
@@ -93,7 +93,7 @@ async fn readiness_turns_and_stops_nothing() {
 }
 
 #[tokio::test]
-async fn slow_checks_hold_nobody_up() {
+async fn slow_health_checks_do_not_block_task_starts_or_stops() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
     let worker = Running::start(directory.path(), &runtime).await;

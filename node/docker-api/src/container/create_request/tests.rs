@@ -19,7 +19,7 @@ fn parse_request(body: Value) -> Result<CreateRequest, ApiError> {
 }
 
 #[test]
-fn an_entrypoint_of_ones_own_drops_the_images_arguments() {
+fn a_custom_entrypoint_drops_the_images_arguments() {
     for (body, line) in [
         (json!({ "Cmd": null, "Entrypoint": null }), "init serve 80"),
         (json!({ "Cmd": "x" }), "init x"),

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_instruction_is_named_once() {
+    fn every_instruction_is_printed_once() {
         let order = cluster_api::pb::BuildOrder { dockerfile: "FROM a\nENV b=c\nRUN d\nCMD e".to_owned(), ..Default::default() };
         let mut transcript = Transcript::new(&BuildPlan::new(&order).unwrap());
         let began = |line: &str| Event { event: BuildEvent::Began.into(), line: line.to_owned(), ..Event::default() };

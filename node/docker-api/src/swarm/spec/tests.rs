@@ -59,7 +59,7 @@ fn of_docker() -> Value {
 }
 
 #[test]
-fn scaling_changes_the_number_alone() {
+fn scaling_changes_only_the_replica_count() {
     for spec in [native(), read(&of_docker(), None, &[]).unwrap().0] {
         let scaled = updated(&spec, |json| json["Mode"]["Replicated"]["Replicas"] = json!(5));
         assert_eq!(scaled, ServiceSpec { mode: ServiceMode::Replicated { replicas: 5 }, ..spec });
@@ -67,7 +67,7 @@ fn scaling_changes_the_number_alone() {
 }
 
 #[test]
-fn mounts_in_another_order_are_no_change() {
+fn reordering_mounts_does_not_change_the_spec() {
     let mut spec = native();
     spec.task.container.mounts.push(Mount { kind: MountKind::Bind { source: "/a".into() }, target: "/a".into(), read_only: true });
     assert_eq!(updated(&spec, |json| json["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut().unwrap().reverse()), spec);
@@ -97,7 +97,7 @@ fn client_values_round_trip_and_ignored_fields_cause_warnings() {
 }
 
 #[test]
-fn a_label_cannot_show_another_spec_than_there_is() {
+fn the_passthrough_label_cannot_falsify_the_reported_spec() {
     let root = json!([{ "Type": "bind", "Source": "/", "Target": "/host" }]);
     for (key, value) in [("Mounts", &root), ("mounts", &root), ("Mount\u{17f}", &root), ("OomScoreAdj", &json!("x")), ("Image/x", &root)] {
         let mut spec = native();

@@ -88,7 +88,7 @@ async fn a_certificate_in_the_registrys_directory_is_trusted() {
 }
 
 #[tokio::test]
-async fn a_trusted_certificate_must_still_be_valid_and_fit_the_name() {
+async fn a_trusted_certificate_must_still_be_valid_and_match_the_hostname() {
     for (identity, cause) in
         [(Identity::self_signed("127.0.0.1", 2001), "Expired"), (Identity::self_signed("a.example", 2100), "not valid for")]
     {

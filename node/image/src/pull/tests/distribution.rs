@@ -99,7 +99,7 @@ fn spawn(config: &Path) -> Child {
 }
 
 #[tokio::test]
-async fn what_another_client_pushed_is_pulled() {
+async fn an_image_pushed_by_another_client_can_be_pulled() {
     let registry = Registry::start(None).await;
     let layers = [layer("base"), Tar::new().directory("etc/").file("etc/motd", vec![b'x'; 3 << 20]).finish()];
     registry.push(&layers, None).await;
@@ -138,7 +138,7 @@ async fn a_tag_is_looked_up_and_pinned_content_is_found_and_pulled_by_its_digest
 }
 
 #[tokio::test]
-async fn a_registry_with_users_wants_the_right_password() {
+async fn a_registry_with_authentication_requires_the_correct_password() {
     // The user is "ann" and the password is "secret".
     let registry = Registry::start(Some("ann:$2y$04$HHd08Pgs3q/N92VMv8HTnOSXq3w6jP5m.opTMEwnAQA/c.D5KddMy\n")).await;
     registry.push(&[layer("x")], Some(("ann", "secret"))).await;

@@ -106,7 +106,7 @@ async fn upstream(code: ResponseCode) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn names_are_answered_over_both_protocols() {
+async fn queries_are_answered_over_udp_and_tcp() {
     let server = server(Upstreams::fixed(Vec::new())).await;
     let message = query("many", RecordType::A, 9);
     let datagram = ask(server.address(), &message).await;
@@ -126,7 +126,7 @@ async fn unknown_clients_are_refused() {
 }
 
 #[tokio::test]
-async fn a_container_with_name_servers_of_its_own_finds_the_clusters_names_too() {
+async fn a_container_with_custom_dns_servers_also_resolves_cluster_names() {
     let (own, hosts) = (upstream(ResponseCode::NoError).await, upstream(ResponseCode::NXDomain).await);
     let server = server_for(vec![own], Upstreams::fixed(vec![hosts])).await;
     let mut stream = TcpStream::connect(server.address()).await.unwrap();
@@ -151,7 +151,7 @@ async fn external_names_are_forwarded_and_only_a_matching_response_counts() {
 }
 
 #[tokio::test]
-async fn the_next_resolver_is_asked_when_one_is_silent_closed_or_unwilling() {
+async fn the_next_resolver_is_tried_when_one_times_out_is_closed_or_refuses() {
     let silent = UdpSocket::bind((HERE, 0)).await.unwrap();
     let closed = UdpSocket::bind((HERE, 0)).await.unwrap().local_addr().unwrap();
     let (unwilling, good) = (upstream(ResponseCode::Refused).await, upstream(ResponseCode::NoError).await);
@@ -171,7 +171,7 @@ async fn the_next_resolver_is_asked_when_one_is_silent_closed_or_unwilling() {
 }
 
 #[tokio::test]
-async fn a_container_that_asks_too_much_does_not_stop_the_names_of_others() {
+async fn a_query_flood_from_one_container_does_not_block_other_containers() {
     let silent = UdpSocket::bind((HERE, 0)).await.unwrap();
     let server = server(Upstreams::fixed(vec![silent.local_addr().unwrap()])).await;
     let flood = UdpSocket::bind((HERE, 0)).await.unwrap();
@@ -199,7 +199,7 @@ async fn a_container_that_asks_too_much_does_not_stop_the_names_of_others() {
 }
 
 #[tokio::test]
-async fn garbage_does_not_end_the_service() {
+async fn garbage_does_not_stop_the_dns_server() {
     let server = server(Upstreams::fixed(Vec::new())).await;
     let socket = UdpSocket::bind((HERE, 0)).await.unwrap();
     for length in 0..200_usize {
@@ -216,7 +216,7 @@ async fn garbage_does_not_end_the_service() {
 }
 
 #[tokio::test]
-async fn a_dropped_service_gives_its_port_back() {
+async fn a_dropped_dns_server_releases_its_port() {
     let first = server(Upstreams::fixed(Vec::new())).await;
     let address = first.address();
     let mut stream = TcpStream::connect(address).await.unwrap();

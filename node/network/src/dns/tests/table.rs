@@ -40,7 +40,7 @@ fn check(rows: &[(&str, RecordType, &[NetworkId], &str)]) {
 }
 
 #[test]
-fn names_stand_for_addresses_in_the_askers_networks() {
+fn names_resolve_to_addresses_in_the_clients_networks() {
     use RecordType::A;
     check(&[
         ("web", A, &[FRONT], "10.200.9.1"),
@@ -70,7 +70,7 @@ fn names_stand_for_addresses_in_the_askers_networks() {
 }
 
 #[test]
-fn names_of_other_networks_are_not_known() {
+fn names_in_other_networks_do_not_resolve() {
     use RecordType::A;
     check(&[
         ("data", A, &[FRONT], "forward"),
@@ -103,7 +103,7 @@ fn a_cluster_name_is_never_forwarded() {
 }
 
 #[test]
-fn nothing_leaves_an_internal_network() {
+fn queries_from_clients_only_on_internal_networks_are_not_forwarded() {
     use RecordType::A;
     check(&[
         ("example.org", A, &[VAULT], "NXDomain"),
@@ -120,7 +120,7 @@ fn nothing_leaves_an_internal_network() {
 }
 
 #[test]
-fn addresses_stand_for_names() {
+fn reverse_lookups_resolve_addresses_to_names() {
     use RecordType::PTR;
     check(&[
         ("3.0.200.10.in-addr.arpa", PTR, &[FRONT], "web.3."),
@@ -149,7 +149,7 @@ fn the_first_address_differs_from_query_to_query() {
 }
 
 #[test]
-fn what_is_no_plain_question_is_refused() {
+fn unsupported_and_malformed_queries_are_rejected() {
     let mut chaos = query("web", RecordType::TXT, 1);
     chaos.queries[0].set_query_class(DNSClass::CH);
     let mut update = query("web", RecordType::SOA, 1);
@@ -211,7 +211,7 @@ fn a_datagram_has_as_many_answers_as_fit() {
 }
 
 #[test]
-fn more_addresses_than_a_message_can_have_are_cut_on_a_stream_too() {
+fn an_oversized_response_is_truncated_over_tcp_too() {
     let huge = service(7, "huge", EndpointMode::Dnsrr, vec![part(FRONT, "huge", "10.200.16.0", 6000, None, &[])]);
     let mut items = view();
     items.insert(huge.key(), Arc::new(huge));

@@ -4,7 +4,7 @@ use super::three_hosts::{Lab, address, service, underlay, web};
 use crate::tests::lab::until;
 
 #[test]
-fn without_managers_a_host_leaves_out_those_that_do_not_answer_and_takes_them_back() {
+fn a_disconnected_host_excludes_unreachable_peers_until_they_recover() {
     let lab = Lab::new();
     let (_web, _servers) = web(&lab);
     let all = |last: u8| (1..=3).map(|host| address(1, host, last)).collect::<Vec<_>>();

@@ -68,7 +68,7 @@ fn receives_datagram(victim: &TestNamespace, send: impl FnOnce()) -> bool {
 }
 
 #[test]
-fn no_container_sends_the_overlays_own_packets() {
+fn a_container_cannot_forge_vxlan_packets() {
     let lab = Lab::new();
     lab.apply(1, &[]);
     let (forger, friend, victim) = (lab.container(1, 11, &[1]), lab.container(2, 12, &[1]), lab.container(2, 21, &[2]));

@@ -73,7 +73,7 @@ fn attached(machine: &Machine, dir: &Dir, task: TaskId, ports: Vec<PublishedPort
 }
 
 #[test]
-fn a_container_answers_at_its_address_and_at_its_published_port() {
+fn a_container_is_reachable_at_its_address_and_at_its_published_port() {
     let (machine, dir, task) = (machine(), Dir::new(), TaskId::from_bits(1));
     let private = PublishedPort { address: Some(Ipv4Addr::LOCALHOST), ..port(8090, PublishMode::Host) };
     let (network, attachment) = attached(&machine, &dir, task, vec![port(0, PublishMode::Host), private]);
@@ -133,7 +133,7 @@ fn attachments_are_restored_and_orphans_are_removed() {
 }
 
 #[test]
-fn a_namespace_ends_with_its_attachment() {
+fn a_namespace_is_destroyed_on_detach() {
     let (machine, dir, task) = (machine(), Dir::new(), TaskId::from_bits(1));
     let (network, attachment) = attached(&machine, &dir, task, Vec::new());
     // A veth interface whose peer is in the namespace exists exactly as long as the namespace.
@@ -186,7 +186,7 @@ fn an_address_is_not_reused_until_its_conntrack_entries_are_deleted() {
 }
 
 #[test]
-fn an_address_is_waited_for_and_so_is_a_further_network() {
+fn attach_waits_for_an_address_to_be_released_and_for_a_network_to_appear() {
     let (machine, dir) = (machine(), Dir::new());
     let path = dir.path().to_owned();
     machine.run(async move {
@@ -244,7 +244,7 @@ fn assert_sshd_responds(machine: &Machine, sshd: TcpListener) {
 }
 
 #[test]
-fn a_port_of_another_program_stays_its_own_until_it_leaves() {
+fn a_port_used_by_another_program_is_not_taken_over_until_it_is_released() {
     let (machine, dir) = (machine(), Dir::new());
     let start = || machine.place.within(|| TcpListener::bind("0.0.0.0:8080").unwrap());
     let sshd = start();
@@ -390,7 +390,7 @@ fn the_table_is_replaced_only_when_a_change_is_refused() {
 }
 
 #[test]
-fn a_change_does_not_hide_what_somebody_did_before_it() {
+fn an_incremental_update_does_not_mask_earlier_rule_drift() {
     let (machine, dir) = (machine(), Dir::new());
     let (network, _) = attached(&machine, &dir, TaskId::from_bits(1), Vec::new());
     let place = machine.place.clone();

@@ -31,7 +31,7 @@ fn kernel_counter(place: &TestNamespace, name: &str) -> u64 {
 }
 
 #[test]
-fn a_client_that_comes_by_several_hosts_is_not_taken_for_its_own_old_connections() {
+fn connections_via_several_hosts_do_not_collide_with_the_clients_old_connections() {
     let lab = Lab::new();
     lab.apply(1, &[]);
     let place = lab.container(1, 11, &[1]);

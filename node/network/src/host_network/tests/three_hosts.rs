@@ -158,7 +158,7 @@ pub(super) fn web(lab: &Lab) -> (Vec<TestNamespace>, Vec<Server>) {
 }
 
 #[test]
-fn a_published_port_and_a_services_address_are_spread_over_all_hosts_and_the_client_is_seen() {
+fn published_ports_and_vips_balance_across_hosts_and_preserve_the_client_address() {
     let lab = Lab::new();
     let (web, _servers) = web(&lab);
     for host in 1..=3 {
@@ -184,7 +184,7 @@ fn a_published_port_and_a_services_address_are_spread_over_all_hosts_and_the_cli
 }
 
 #[test]
-fn networks_are_kept_apart() {
+fn networks_are_isolated_from_each_other() {
     let lab = Lab::new();
     let (web, _servers) = web(&lab);
     let _world = lab.client.serve("world", 90);
@@ -255,7 +255,7 @@ fn drift_is_repaired_and_close_removes_everything() {
 }
 
 #[test]
-fn udp_clients_leave_a_container_that_left_the_view() {
+fn udp_flows_move_off_a_removed_endpoint() {
     let lab = Lab::new();
     let (_web, _servers) = web(&lab);
     let endpoints: Vec<Ipv4Addr> = (1..=3).map(|host| address(1, host, 11)).collect();
@@ -301,7 +301,7 @@ fn a_service_without_tasks_fails_at_once_and_vxlan_from_non_peers_is_dropped() {
 }
 
 #[test]
-fn a_client_may_come_to_one_container_by_two_hosts_from_one_port_of_its_own() {
+fn a_client_can_reach_one_container_via_two_hosts_from_the_same_source_port() {
     let lab = Lab::new();
     lab.apply(1, &[]);
     let place = lab.container(1, 11, &[1]);

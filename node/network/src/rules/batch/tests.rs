@@ -124,29 +124,29 @@ fn check_all(cases: u32, sequences: impl Strategy<Value = Vec<RuleInputs>>) {
 }
 
 #[test]
-fn any_inputs() {
+fn batches_match_a_full_reload_for_arbitrary_inputs() {
     check_all(12, proptest::collection::vec(strategies::inputs(), 6));
 }
 
 #[test]
-fn inputs_that_differ_in_services() {
+fn batches_match_a_full_reload_for_inputs_that_differ_in_services() {
     check_all(12, strategies::similar_inputs().prop_map(|(old, new)| vec![old.clone(), new, old]));
 }
 
 #[test]
-fn few_endpoints_and_many() {
+fn batches_match_a_full_reload_for_few_and_many_endpoints() {
     let both = |count| AFFINITIES.into_iter().zip(1..).map(move |(by, id)| service(id, by, count, &[Protocol::Tcp, Protocol::Udp]));
     KernelPair::new().follow([0, 1, 2, 64, 65, 3000, 5000, 64, 65, 0].map(|count| host(both(count))));
 }
 
 #[test]
-fn ten_thousand_services_at_once() {
+fn batches_match_a_full_reload_for_ten_thousand_services() {
     let all = |endpoints| host((0..10_000).map(|number| service(number, AFFINITIES[usize::from(number % 2)], endpoints, &[])));
     KernelPair::new().follow([all(0), all(1), all(2), all(0)]);
 }
 
 #[test]
-fn ranges_that_touch_each_other_and_the_edges() {
+fn batches_match_a_full_reload_for_adjacent_and_boundary_ranges() {
     let sequence = [
         "",
         "10.1.1.0/24",
@@ -167,7 +167,7 @@ fn ranges_that_touch_each_other_and_the_edges() {
 }
 
 #[test]
-fn any_ranges_side_by_side() {
+fn batches_match_a_full_reload_for_arbitrary_adjacent_ranges() {
     let quarter = |third: u8| {
         let part = move |last, prefix| Subnet::containing(Ipv4Addr::new(10, 1, third, last), prefix).unwrap();
         proptest::sample::select(vec![vec![], vec![part(0, 24)], vec![part(0, 25)], vec![part(128, 25)], vec![part(0, 25), part(128, 25)]])
@@ -177,13 +177,13 @@ fn any_ranges_side_by_side() {
 }
 
 #[test]
-fn more_ranges_than_one_message_holds() {
+fn batches_match_a_full_reload_for_more_ranges_than_fit_in_one_message() {
     let many = |range: std::ops::Range<u32>| range.map(|at| Subnet::containing(Ipv4Addr::from_bits(0x0a01_0000 + 8 * at), 29).unwrap());
     KernelPair::new().follow([0..0, 0..300, 150..450, 0..0].map(|range| networks(&many(range).collect::<Vec<_>>())));
 }
 
 #[test]
-fn networks_of_the_host_and_what_it_passes_on() {
+fn batches_match_a_full_reload_for_local_networks_and_forwarding_modes() {
     let with = |local: &[u128], is_router| {
         let local = local.iter().copied().map(NetworkId::from_bits).collect();
         RuleInputs { local, is_router, ..networks(&subnets("172.24.0.0/20 172.25.0.0/16")) }

@@ -36,7 +36,7 @@ proptest! {
     }
 
     #[test]
-    fn what_the_kernel_did_not_take_is_written_as_a_whole((old, new) in strategies::similar_inputs()) {
+    fn an_unapplied_update_is_followed_by_a_full_table_rewrite((old, new) in strategies::similar_inputs()) {
         let mut draft = written(&old);
         if !draft.update(new.clone()).is_empty() {
             prop_assert_eq!(draft.update(new.clone()), RulesetChange::Whole);
@@ -83,7 +83,7 @@ fn with_another_endpoint(inputs: &RuleInputs, number: u8, vip: Option<Ipv4Addr>)
 }
 
 #[test]
-fn only_the_service_that_changed_is_made_again() {
+fn only_the_changed_service_is_regenerated() {
     let old = many();
     let new = with_another_endpoint(&old, 7, None);
     let way = written(&old).update_services(&new).expect("nothing else changed");

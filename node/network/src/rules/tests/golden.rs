@@ -83,11 +83,11 @@ fn rules(view: &ViewItems) -> Ruleset {
 }
 
 #[test]
-fn a_host_with_one_of_everything() {
+fn the_ruleset_for_a_view_with_every_feature_matches_the_golden_file() {
     assert_eq!(rules(&view()).document(), include_str!("golden.nft"));
 }
 
 #[test]
-fn a_host_without_a_number_has_no_rules() {
+fn a_host_with_an_empty_view_has_no_rules() {
     assert_eq!(rules(&ViewItems::new()).document(), "table ip cluster_x\ndelete table ip cluster_x\n");
 }

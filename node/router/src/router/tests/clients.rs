@@ -53,7 +53,7 @@ async fn a_client_that_does_not_read_applies_backpressure_and_times_out() {
 }
 
 #[tokio::test]
-async fn a_client_that_has_ended_its_side_gets_its_answer() {
+async fn a_half_closed_client_still_gets_its_response() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("").await;
     let mut client = bed.client(POST).await;
@@ -65,7 +65,7 @@ async fn a_client_that_has_ended_its_side_gets_its_answer() {
 }
 
 #[tokio::test]
-async fn a_body_is_asked_for_when_a_replica_is_there() {
+async fn the_100_continue_response_is_sent_only_once_a_replica_is_available() {
     let bed = TestRouter::new().await;
     bed.serve("web", &["http://a"], &[]);
     let mut client = bed.client("POST / HTTP/1.1\nHost: a\nExpect: 100-continue\nContent-Length: 3000000\n\n").await;
@@ -151,7 +151,7 @@ async fn a_connection_resumes_correctly_after_each_idle_period() {
 }
 
 #[tokio::test]
-async fn thousands_of_idle_connections_keep_nobody_out() {
+async fn thousands_of_idle_connections_do_not_block_new_clients() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
@@ -171,7 +171,7 @@ async fn thousands_of_idle_connections_keep_nobody_out() {
 }
 
 #[tokio::test]
-async fn half_a_body_of_http_2_never_passes_for_a_whole_one() {
+async fn a_truncated_http_2_body_is_never_forwarded_as_complete() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("").await;
     let (mut client, driver) = h2::client::handshake(bed.client("").await.0).await.unwrap();

@@ -66,7 +66,7 @@ async fn a_websocket_lasts_until_the_drain_timeout_and_is_closed_with_1012() {
 }
 
 #[tokio::test]
-async fn a_retired_router_closes_no_connection_under_its_client() {
+async fn a_retired_router_keeps_an_idle_connection_open_for_one_last_request() {
     let bed = TestRouter::new().await;
     bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_request_finds_its_route() {
+async fn a_request_is_matched_to_its_route() {
     let bed = TestRouter::new().await;
     let routes = [
         "http://a.x",
@@ -87,7 +87,7 @@ async fn an_ambiguous_request_reaches_no_replica() {
 }
 
 #[tokio::test]
-async fn a_body_stays_a_body() {
+async fn a_request_body_cannot_smuggle_a_second_request() {
     let bed = TestRouter::new().await;
     let mut got = bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
@@ -130,7 +130,7 @@ async fn only_a_trusted_load_balancer_sets_the_client_address() {
 }
 
 #[tokio::test]
-async fn bytes_flow_freely_only_after_a_replica_has_agreed() {
+async fn a_connection_is_tunneled_only_after_the_replica_accepts_the_upgrade() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("").await;
     let desired = |protocol| format!("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: {protocol}\n\n");

@@ -5,7 +5,7 @@ use std::io::Read as _;
 use super::*;
 
 #[tokio::test]
-async fn each_option_does_what_it_says() {
+async fn each_route_option_has_its_expected_effect() {
     let bed = TestRouter::new().await;
     bed.echo(1).await;
     bed.echo(2).await;

@@ -39,7 +39,7 @@ async fn only_idempotent_requests_are_retried() {
 }
 
 #[tokio::test]
-async fn an_answer_that_breaks_off_or_never_begins_is_no_success() {
+async fn a_missing_response_times_out_and_a_truncated_one_aborts_the_connection() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("timeout=1s").await;
     let mut client = bed.client(GET).await;
@@ -54,7 +54,7 @@ async fn an_answer_that_breaks_off_or_never_begins_is_no_success() {
 }
 
 #[tokio::test]
-async fn requests_wait_for_a_replica_but_not_all_and_not_in_vain() {
+async fn requests_wait_for_a_replica_unless_the_queue_is_full_or_the_service_is_stopped() {
     let bed = TestRouter::with(Limits { held: 1, ..Limits::default() }).await;
     bed.serve("web", &["http://a"], &[]);
     let mut client = bed.client(POST).await;
@@ -90,7 +90,7 @@ async fn at_most_a_third_of_failing_replicas_are_ejected() {
 }
 
 #[tokio::test]
-async fn a_client_stays_at_its_replica_and_on_its_side_of_a_canary() {
+async fn cookies_pin_a_client_to_its_replica_and_its_canary_group() {
     let bed = TestRouter::new().await;
     bed.echo(1).await;
     bed.echo(2).await;
@@ -124,7 +124,7 @@ async fn each_of_5000_services_keeps_its_last_requests() {
 }
 
 #[tokio::test]
-async fn answers_without_a_body_keep_their_connection_in_step() {
+async fn responses_without_a_body_do_not_desynchronize_the_connection() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("compress").await;
     let mut client = bed.client(&format!("{}{GET}{GET}", GET.replace("GET", "HEAD"))).await;
@@ -143,7 +143,7 @@ async fn answers_without_a_body_keep_their_connection_in_step() {
 }
 
 #[tokio::test]
-async fn a_replica_may_speak_tls_with_any_certificate() {
+async fn a_replica_may_use_tls_with_any_certificate() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("protocol=https").await;
     let made = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();

@@ -27,7 +27,7 @@ mod tests {
     use cluster_types::LogDriver;
 
     #[test]
-    fn those_that_are_named_go_along() {
+    fn only_the_listed_labels_and_environment_variables_are_attached() {
         let options = [("labels", "com.x.team, none"), ("env", "A,B,C")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let env = ["A=1", "D=4"].map(str::to_owned).to_vec();
         let labels = [("com.x.team", "web"), ("other", "x")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();

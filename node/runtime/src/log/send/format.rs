@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn syslog_has_its_forms() {
+    fn syslog_messages_use_the_configured_format() {
         let of = |options: &[(&str, &str)]| one(&logging(LogDriver::Syslog, options), true);
         let text = of(&[("syslog-format", "rfc5424"), ("syslog-facility", "local0"), ("tag", "{{.ImageName}}/{{.ID}} x")]);
         assert_eq!(text, "<131>1 2023-11-14T22:13:20Z h1 web:1/abcdefghijkl_x - - - it broke\n");
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn syslog_gets_messages_that_servers_take_whole() {
+    fn syslog_messages_are_split_at_the_size_limit_and_nul_bytes_are_escaped() {
         let syslog = logging(LogDriver::Syslog, &[]);
         let (long, empty) = (all(&syslog, &[b'x'; 16_384], false), all(&syslog, b"", false));
         assert!(long.len() == 3 && long.iter().all(|part| part.len() <= MAX_SYSLOG_BYTES && part.starts_with(b"<27>")), "{}", long.len());
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn the_journal_gets_fields() {
+    fn journald_entries_are_encoded_as_fields() {
         let text = one(&logging(LogDriver::Journald, &[]), false);
         assert!(
             text.contains("\nSYSLOG_TIMESTAMP=2023-11-14T22:13:20.123456789Z\n") && text.contains("\nCONTAINER_ID=abcdefghijkl\n"),
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn graylog_gets_json_in_parts_that_find_each_other() {
+    fn gelf_messages_are_json_and_their_chunks_share_a_message_id() {
         let gelf = logging(LogDriver::Gelf, &[]);
         let read: serde_json::Value = serde_json::from_str(&one(&gelf, false)).unwrap();
         assert_eq!((&read["short_message"], &read["level"]), (&json!("it broke"), &json!(3)));

@@ -40,7 +40,7 @@ async fn read_lines(connection: impl AsyncRead + Unpin, count: usize) -> Vec<Str
 }
 
 #[tokio::test]
-async fn a_receiver_that_was_away_gets_what_it_missed() {
+async fn a_receiver_that_was_down_gets_the_lines_it_missed() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = LogWriter::open(dir.path(), LogLimits::default()).unwrap();
     let place = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
@@ -77,7 +77,7 @@ async fn lines_lost_with_a_receiver_are_resent() {
 }
 
 #[tokio::test]
-async fn a_datagram_that_nobody_took_is_sent_again() {
+async fn a_datagram_sent_to_a_closed_port_is_resent() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = LogWriter::open(dir.path(), LogLimits::default()).unwrap();
     log.push(false, b"one\ntwo\n", 5);
@@ -94,7 +94,7 @@ async fn a_datagram_that_nobody_took_is_sent_again() {
 }
 
 #[tokio::test]
-async fn a_socket_may_take_connections() {
+async fn logs_are_sent_to_a_unix_stream_socket() {
     let dir = tempfile::tempdir().unwrap();
     let mut log = LogWriter::open(dir.path(), LogLimits::default()).unwrap();
     log.push(false, b"one\ntwo\n", 5);

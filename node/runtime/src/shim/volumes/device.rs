@@ -134,14 +134,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_flags_or_texts() {
+    fn mount_options_are_split_into_flags_and_data_options() {
         let (flags, texts) = parse("addr=10.0.0.1,rw,nfsvers=4, noexec,ro");
         assert_eq!(flags, MountFlags::NOEXEC | MountFlags::RDONLY);
         assert_eq!(texts, ["addr=10.0.0.1", "nfsvers=4"]);
     }
 
     #[test]
-    fn the_server_is_an_address() {
+    fn the_server_address_is_taken_from_the_addr_option_or_the_device() {
         let located = |device: &str, options: &str| {
             let mut texts = parse(options).1;
             resolve_server(device, 1, &mut texts).map(|()| texts.join(","))

@@ -120,41 +120,41 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn networks_come_back_as_they_went(network in network()) {
+    fn networks_round_trip(network in network()) {
         prop_assert_eq!(Network::try_from(pb::Network::from(&network)), Ok(network));
     }
 
     #[test]
-    fn pools_come_back_as_they_went(pool in pool()) {
+    fn pools_round_trip(pool in pool()) {
         prop_assert_eq!(NetworkPool::try_from(pb::NetworkPool::from(&pool)), Ok(pool));
     }
 
     #[test]
-    fn endpoints_come_back_as_they_went(endpoint in endpoint(), spec in endpoint_spec()) {
+    fn endpoints_round_trip(endpoint in endpoint(), spec in endpoint_spec()) {
         prop_assert_eq!(Endpoint::try_from(pb::Endpoint::from(&endpoint)), Ok(endpoint));
         prop_assert_eq!(EndpointSpec::try_from(pb::EndpointSpec::from(&spec)), Ok(spec));
     }
 
     #[test]
-    fn addresses_come_back_as_they_went(address in task_address(), attachment in attachment()) {
+    fn addresses_round_trip(address in task_address(), attachment in attachment()) {
         prop_assert_eq!(TaskAddress::try_from(pb::TaskAddress::from(&address)), Ok(address));
         prop_assert_eq!(NetworkAttachment::try_from(pb::NetworkAttachment::from(&attachment)), Ok(attachment));
     }
 
     #[test]
-    fn what_nodes_say_of_their_data_path_comes_back_as_it_went(network in data_path()) {
+    fn node_network_status_round_trips(network in data_path()) {
         prop_assert_eq!(NodeNetwork::try_from(pb::NodeNetwork::from(&network)), Ok(network));
     }
 
     #[test]
-    fn views_come_back_as_they_went(full: bool, version: u64, put in vec(view_item(), 0..4), remove in vec(view_key(), 0..3)) {
+    fn views_round_trip(full: bool, version: u64, put in vec(view_item(), 0..4), remove in vec(view_key(), 0..3)) {
         let delivery = SyncUpdate { full, put: put.into_iter().map(Arc::new).collect(), remove };
         let piece = chunking::EncodeCache::default().chunks(&delivery, None, Version(version)).pop().unwrap_or_default();
         prop_assert_eq!(ViewUpdate::try_from(piece).map(|read| read.items), Ok(delivery));
     }
 
     #[test]
-    fn turnovers_come_back_as_they_went(service in service_view(), gone in vec(any::<std::net::Ipv4Addr>(), 0..3)) {
+    fn endpoint_deltas_round_trip(service in service_view(), gone in vec(any::<std::net::Ipv4Addr>(), 0..3)) {
         for part in service.networks {
             let turnover = EndpointDelta { service: service.id, network: part.network, gone: gone.clone(), come: part.endpoints };
             let piece = pb::NetworkPiece { put: vec![pb::ViewItem::from(turnover.clone()).encode_to_vec().into()], ..Default::default() };
