@@ -87,7 +87,7 @@ impl BackupFile {
         let head: Header = serde_json::from_slice(first).map_err(|_| unusable("not a backup file"))?;
         if head.format != FORMAT || head.version != VERSION {
             return Err(unusable(format!("unsupported format {} version {}", head.format, head.version))
-                .fix("use the version of cluster that wrote it, or a newer one"));
+                .fix("use the version of cluster that wrote the backup, or a newer one"));
         }
         let mut state = rest.to_vec();
         if let Some(seal) = head.sealed {

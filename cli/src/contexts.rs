@@ -169,7 +169,7 @@ fn read(path: &Path) -> Result<Option<String>, Failure> {
         let failure =
             Failure::new(code::DENIED, format!("{} is accessible by other users (mode {mode:o})", path.display())).exit(Exit::Denied);
         return Err(failure
-            .cause("they could read an access token from it, or redirect your commands to another cluster")
+            .cause("other users could read an access token from the file, or redirect your commands to another cluster")
             .fix(format!("chmod 600 {}", path.display())));
     }
     let mut text = String::new();

@@ -54,7 +54,7 @@ impl Context {
             Self::Use(UseArgs { name }) => {
                 Contexts::for_current_user()?.set_current(&name)?;
                 if *said != TargetSelection::CurrentContext {
-                    print::status("warning: CLUSTER_HOST and CLUSTER_CONTEXT override the current context; unset them to use it");
+                    print::status("warning: CLUSTER_HOST and CLUSTER_CONTEXT override the current context; unset them to switch contexts");
                 }
                 print::data(&format!("{name}\n"))
             }

@@ -118,7 +118,8 @@ fn describe_encryption(encryption: pb::Encryption) -> &'static str {
             "off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]"
         }
         pb::Encryption::KeyOnDisk => {
-            "key on disk: anyone with a manager's entire disk can decrypt it. To require an unlock key: cluster update --autolock"
+            "key on disk: anyone with a manager's entire disk can decrypt the cluster state. \
+             To require an unlock key: cluster update --autolock"
         }
         pb::Encryption::Autolock => "autolock: a restarted manager stays locked until you run `cluster unlock`",
     }

@@ -28,7 +28,7 @@ pub(crate) fn text(name: &str, previewed: &pb::PreviewServiceResponse) -> String
     lines.extend(previewed.waiting.iter().map(waiting));
     lines.extend(update(previewed).and_then(update_note).map(str::to_owned));
     if !previewed.settles {
-        lines.push("the change would not converge soon: these figures cover only its first steps".to_owned());
+        lines.push("the change has too many steps to simulate: this preview covers only the first ones".to_owned());
     }
     if previewed.version > 0 && previewed.never.is_empty() {
         lines.push(format!("to apply exactly this change, add: --check-version {}", previewed.version));

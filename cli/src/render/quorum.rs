@@ -9,7 +9,7 @@ pub(crate) fn warning(total: usize, present: usize) -> Option<String> {
         return None;
     }
     if present < needed {
-        let lost = "if the others are permanently lost, run `cluster recover` on the manager that was up last";
+        let lost = "if the other managers are permanently lost, run `cluster recover` on the manager that was online most recently";
         return Some(format!("{present} of {total} managers are reachable and a quorum needs {needed}: no changes can be made; {lost}"));
     }
     if present == needed && present < total {

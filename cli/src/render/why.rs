@@ -32,7 +32,7 @@ pub(crate) fn ejections(usage_sample: &UsageSample) -> BTreeSet<String> {
         ejected
             .map(|replica| {
                 format!(
-                    "on {}: the router has temporarily stopped sending requests to {replica} because they were failing",
+                    "on {}: the router has temporarily stopped sending requests to {replica} because recent requests failed",
                     node.node_hostname
                 )
             })

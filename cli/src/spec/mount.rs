@@ -100,7 +100,7 @@ fn parse_bool(value: Option<&str>) -> Result<bool, String> {
     match value {
         None | Some("true" | "1") => Ok(true),
         Some("false" | "0") => Ok(false),
-        Some(other) => Err(format!("`{other}` is neither true nor false")),
+        Some(other) => Err(format!("invalid value `{other}`: use true or false")),
     }
 }
 

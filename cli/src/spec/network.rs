@@ -49,7 +49,7 @@ fn parse_short(text: &str) -> Result<NetworkFlag, String> {
         return match kind {
             "service" if !name.is_empty() => Ok(NetworkFlag::Mode(NetworkMode::Service(name.to_owned()))),
             "container" => {
-                Err(format!("container:{name} is not supported because containers get replaced: name its service instead, as service:NAME"))
+                Err(format!("container:{name} is not supported because containers get replaced: specify the service as service:NAME"))
             }
             _ => Err(format!("invalid network `{text}`: use a network name, host, none, or service:NAME")),
         };
@@ -158,13 +158,14 @@ fn add_network(task: &mut TaskSpec, flag: &NetworkFlag, ids: &NetworkIds) -> Res
         }
         NetworkFlag::Mode(_) => {
             return Err(Failure::usage(
-                "--network-add host, none and service:NAME cannot be combined with other networks: remove them with --network-rm",
+                "--network-add host, none and service:NAME cannot be combined with other networks: \
+                 remove the current networks with --network-rm",
             ));
         }
         NetworkFlag::Named { name, .. } if task.network != NetworkMode::Default => {
             let word = mode_name(&task.network);
             return Err(Failure::usage(format!("the service uses --network {word}, so the network {name} cannot be added"))
-                .fix(format!("remove it in the same command: --network-rm {word}")));
+                .fix(format!("remove that network mode in the same command: --network-rm {word}")));
         }
         NetworkFlag::Named { name, aliases, address } => {
             let attachment = NetworkAttachment { network: id(ids, name)?, aliases: aliases.clone(), address: *address };
@@ -205,5 +206,5 @@ fn has_only_default(task: &TaskSpec) -> bool {
 
 fn id(ids: &NetworkIds, name: &str) -> Result<NetworkId, Failure> {
     // The commands look up every name that appears in a flag, so this error indicates a bug.
-    ids.get(name).copied().ok_or_else(|| Failure::new("E0901", format!("the network {name} was not looked up")))
+    ids.get(name).copied().ok_or_else(|| Failure::new("E0901", format!("internal error: no ID was resolved for network {name}")))
 }

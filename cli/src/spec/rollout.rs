@@ -21,7 +21,7 @@ pub(crate) struct RolloutFlags {
     /// Update order: stop-first or start-first
     #[arg(long, value_name = "ORDER", value_parser = value::update_order)]
     update_order: Option<UpdateOrder>,
-    /// Time to monitor each new task after it starts; exiting within it counts as a failure
+    /// Time to monitor each new task after it starts; an exit during this time counts as a failure
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_monitor: Option<Duration>,
     /// Action when too many new tasks fail: pause, continue or rollback
@@ -59,7 +59,8 @@ struct RollbackFlags {
     /// Rollback order: stop-first or start-first
     #[arg(long, value_name = "ORDER", value_parser = value::update_order)]
     rollback_order: Option<UpdateOrder>,
-    /// Time to monitor each rolled-back task after it starts; exiting within it counts as a failure
+    /// Time to monitor each rolled-back task after it starts; an exit during this time counts as a
+    /// failure
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     rollback_monitor: Option<Duration>,
     /// Action when too many tasks fail during a rollback: pause or continue

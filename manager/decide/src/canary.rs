@@ -62,7 +62,7 @@ pub fn analyze(service: &Service, sides: &CanaryComparison, watched: Duration) -
         Some(how) => (format!("the canaries {how}"), false),
         None if !is_over => return Vec::new(),
         None if sides.new.count().min(sides.old.count()) < MIN_REQUESTS => {
-            (format!("too few requests to analyze the canaries (each group needs {MIN_REQUESTS})"), false)
+            (format!("too few requests to analyze the canaries (the new and the old tasks each need {MIN_REQUESTS})"), false)
         }
         None => ("the canaries perform as well as the old tasks".to_owned(), true),
     };

@@ -10,7 +10,8 @@ use crate::{print, terminal};
 /// Arguments of `cluster image prune`.
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
-    /// Also remove unused images that have a tag. Imported images are not restored automatically
+    /// Also remove unused images that have a tag. This includes imported images, which you would
+    /// have to import again
     #[arg(short, long)]
     all: bool,
     /// Do not prompt for confirmation

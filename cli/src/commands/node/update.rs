@@ -151,7 +151,7 @@ async fn warn_if_even_manager_count(client: &Client) {
     let managers = nodes.iter().filter(|view| view.node.is_manager()).count();
     if managers > 0 && managers.is_multiple_of(2) {
         print::status(&format!(
-            "note: {managers} managers tolerate the loss of {}, the same as a cluster of {}; an odd number is recommended",
+            "note: {managers} managers tolerate no more manager failures ({}) than {} would; an odd number is recommended",
             (managers - 1) / 2,
             managers - 1
         ));

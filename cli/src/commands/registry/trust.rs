@@ -48,7 +48,7 @@ impl Trust {
             print::status(&format!("{who}: {directory}/HOST:PORT/ca.crt"));
         }
         print::status(&format!(
-            "Save the certificate at these paths for each registry ({}), or run: cluster registry trust --write",
+            "Save the certificate at the paths above for each registry ({}), or run: cluster registry trust --write",
             registries.join(", ")
         ));
         print::data(&found.root_pem)

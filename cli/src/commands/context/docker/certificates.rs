@@ -59,7 +59,7 @@ impl TargetHost<'_> {
     fn with_clients<T>(&self, work: impl FnOnce(&Clients) -> io::Result<T>) -> Result<T, Failure> {
         if !matches!(self.host, Host::Socket(_)) {
             return Err(Failure::usage(format!(
-                "client certificates can only be managed on their own host, but this command is directed at {}",
+                "client certificates can only be managed locally, on the host that issues them, but this command targets {}",
                 self.host
             ))
             .fix(
