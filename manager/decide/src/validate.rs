@@ -146,7 +146,7 @@ pub fn node(spec: &NodeSpec) -> Vec<Problem> {
         }
     }
     if spec.drain.max_unavailable == 0 {
-        problems.add("drain.max_unavailable", "must be at least 1, or no task could ever move");
+        problems.add("drain.max_unavailable", "must be at least 1, otherwise no task could be moved off a node");
     }
     let bytes: usize = spec.labels.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > limits::MAX_SPEC_BYTES {

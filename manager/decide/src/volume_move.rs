@@ -42,7 +42,7 @@ fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker>
     let name = &named.name;
     let obstacle = |why: String, fix: String| Some(MoveBlocker { why: format!("volume {name} {why}"), fix });
     if *each_node {
-        let fix = format!("copy it: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE");
+        let fix = format!("copy the data instead: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE");
         return obstacle("has a separate copy on each node".to_owned(), fix);
     }
     if !options.is_empty() {

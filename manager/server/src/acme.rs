@@ -98,7 +98,7 @@ impl CertificateJob<'_> {
             CertificateAction::Forget => self.remove().await,
         };
         if let Err(error) = written {
-            tracing::warn!(name = self.name, %error, "failed to store the result of a certificate action");
+            tracing::warn!(name = self.name, %error, "failed to store a certificate update");
             tokio::time::sleep(20 * MIN_SCAN_INTERVAL).await;
         }
         self.name

@@ -226,7 +226,7 @@ fn body_error(error: &(dyn std::error::Error + Send + Sync + 'static)) -> Status
         return ApiError::unavailable(format!("the request was interrupted: {error}")).into();
     }
     let (most, strangers) = (format_bytes(MAX_MESSAGE_BYTES as u64), format_bytes(MAX_ANONYMOUS_REQUEST_BYTES as u64));
-    let what = format!("the request is too large: the limit is {most}, or {strangers} without a certificate");
+    let what = format!("the request is too large: the limit is {most}, or {strangers} for clients without a certificate");
     let error = ApiError::new(ApiErrorKind::Full, code::LIMIT, what);
     error.hint("keep large data out of environment variables and arguments; mount a host file with --mount type=bind instead").into()
 }

@@ -24,7 +24,7 @@ pub(crate) fn parse(description: pb::NodeDescription) -> Result<NodeDescription,
         return Err(FieldError::new(field, format!("is {} bytes long, but the limit is {TEXT_BYTES}", text.len())));
     }
     if size > DESCRIPTION_BYTES {
-        return Err(FieldError::new("generic", format!("makes the description {size} bytes long, but the limit is {DESCRIPTION_BYTES}")));
+        return Err(FieldError::new("generic", format!("makes the node description {size} bytes, but the limit is {DESCRIPTION_BYTES}")));
     }
     Ok(description)
 }

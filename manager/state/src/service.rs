@@ -163,7 +163,7 @@ fn apply_rollout_action(service: &mut Service, steer: RolloutAction, stamp: Stam
     use UpdateState::{Canary, Paused, RollbackPaused, RollbackStarted, Updating};
     let current = service.spec_version;
     let Some(update) = service.update.as_mut().filter(|update| update.target == current) else {
-        return Err("its current spec has no update".to_owned());
+        return Err("no update has been started for its current spec".to_owned());
     };
     let state = match (steer, update.state) {
         (RolloutAction::Pause, Updating | Canary) => Paused,

@@ -49,7 +49,7 @@ impl State {
     pub(crate) fn check_task_volumes(&self, task: &Task, node: NodeId) -> Result<(), Rejection> {
         let named = self.revisions.get(task.service, task.spec_version).map_or(0, |spec| spec.task.container.volumes().count());
         if named != task.volumes.len() {
-            return Err(refusal(task.id, format!("it has {} of its {named} volumes", task.volumes.len())));
+            return Err(refusal(task.id, format!("it was assigned {} volumes, but its spec needs {named}", task.volumes.len())));
         }
         if task.volumes.iter().any(|id| self.is_moving(*id)) {
             return Err(refusal(task.id, "one of its volumes is being moved to another node".to_owned()));

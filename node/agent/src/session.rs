@@ -75,7 +75,7 @@ impl Connector {
                     self.manager_list.redirected(leader);
                 }
                 SessionEnd::Removed(reason) => {
-                    tracing::warn!(%manager, %reason, "a manager rejected this node as removed");
+                    tracing::warn!(%manager, %reason, "a manager reports that this node was removed from the cluster");
                     if self.removal.record_rejection(&manager, self.manager_list.managers(), Instant::now()) {
                         return self.handle_removal(reason).await;
                     }

@@ -135,6 +135,6 @@ fn load_or_create_tag(config: &DaemonConfig) -> Result<String, DaemonError> {
         return Ok(tag);
     }
     let tag = format!("{:05x}", rand::random::<u32>() >> 12);
-    std::fs::write(&path, &tag).map_err(DaemonError::host("failed to save this daemon's tag"))?;
+    std::fs::write(&path, &tag).map_err(DaemonError::host("failed to write the file `tag` in the data directory"))?;
     Ok(tag)
 }

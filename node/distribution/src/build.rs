@@ -176,7 +176,7 @@ async fn receive_context(mut incoming: BuildRequests, into: PathBuf, sent: Optio
         first = message.piece;
         if listing.len() > MAX_LISTING_BYTES {
             return Err(refuse(format!(
-                "the file listing exceeds {} MB: exclude some files with a .dockerignore",
+                "the list of files in the build context exceeds {} MB: exclude some files with a .dockerignore",
                 MAX_LISTING_BYTES >> 20
             )));
         }

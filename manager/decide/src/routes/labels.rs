@@ -208,7 +208,7 @@ impl LabelReader<'_> {
                 .get(name)
                 .or(usual)
                 .copied()
-                .ok_or(format!("unknown entry point `{name}`: if it may be open to all clients, run `{fix}`"))
+                .ok_or(format!("unknown entry point `{name}`: to expose its routes to all clients, run `{fix}`"))
         };
         let named: Vec<Scheme> = self.label_set.list(&key("entrypoints")).iter().map(scheme).collect::<Result<_, _>>()?;
         let is_meant = |scheme: &Scheme| if has_tls { *scheme == Scheme::Https } else { named.is_empty() || named.contains(scheme) };
@@ -227,7 +227,7 @@ impl LabelReader<'_> {
                 ));
             }
             (None, [] | [_]) => all.concat(),
-            (None, _) => return Err(format!("could point to {}: choose one with service=", all.join(" or "))),
+            (None, _) => return Err(format!("could point to {}: choose one with the router's `service` label", all.join(" or "))),
         };
         let key = |rest: &str| format!("http.services.{name}.loadbalancer.{rest}");
         route.port = label_set.number(&key("server.port"))?.unwrap_or_else(|| self.likely_port());

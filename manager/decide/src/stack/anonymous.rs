@@ -46,7 +46,8 @@ fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Optio
     let outdated = old.and_then(|old| placed(view, old).find(|(_, node)| !node.supports(FormatVersion::SERVERS)));
     let warning = match outdated {
         Some((_, node)) => format!(
-            "{service} loses the data in {paths} when a container is replaced: upgrade {} and deploy again to keep it",
+            "{service} loses the data in {paths} when a container is replaced: to keep the data, \
+             upgrade node {} and deploy again",
             node.description.hostname
         ),
         None => {

@@ -40,7 +40,7 @@ fn source(problems: &mut Problems, kind: &MountKind) {
         MountKind::Volume(volume) => volumes::mount(problems, volume),
         MountKind::Tmpfs { size, mode } => {
             if *size == Some(0) {
-                problems.add("size", "must be greater than 0: omit it to use half of the memory");
+                problems.add("size", "must be greater than 0: omit it to use half of the host's memory");
             }
             if mode.is_some_and(|mode| mode > 0o7777) {
                 problems.add("mode", "must be from 0 to 7777 (octal)");

@@ -32,7 +32,7 @@ fn config(problems: &mut Problems, config: &UpdateConfig) {
     duration(problems, "monitor", config.monitor);
     duration(problems, "judge", config.judge.unwrap_or_default());
     if config.canary_share > Some(Ratio(1000)) || (config.canary == 0 && (config.judge.is_some() || config.canary_share.is_some())) {
-        problems.add("canary", "must be at least 1 for canary analysis or a traffic share, and the share must be at most 100%");
+        problems.add("canary", "canary analysis and traffic shares need at least 1 canary, and a share cannot exceed 100%");
     }
     duration(problems, "progress_deadline", config.progress_deadline);
     if config.progress_deadline < MIN_PROGRESS_DEADLINE {

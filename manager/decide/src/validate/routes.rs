@@ -102,7 +102,7 @@ fn token(name: &str) -> Result<(), String> {
 
 fn header(name: &str, value: &str) -> Result<(), String> {
     token(name)?;
-    ensure(!FRAMING_HEADERS.contains(&name.to_lowercase().as_str()), || format!("{name} is derived from the body and cannot be set"))?;
+    ensure(!FRAMING_HEADERS.contains(&name.to_lowercase().as_str()), || format!("header {name} depends on the body and cannot be set"))?;
     ensure(!value.contains(char::is_control), || format!("the value of {name} must be a single line"))
 }
 
@@ -148,7 +148,7 @@ pub(super) fn routing(problems: &mut Problems, routing: &RoutingConfig) {
         .filter_map(|(name, chain)| Some((name, sound(name, chain).err()?)))
         .for_each(|(name, why)| problems.add(name, why));
     if routing.proxy_protocol && routing.trusted.is_empty() {
-        problems.add("proxy_protocol", "is accepted only from trusted load balancers: list them with --trusted-proxies");
+        problems.add("proxy_protocol", "requires trusted load balancers: list them with --trusted-proxies");
     }
 }
 

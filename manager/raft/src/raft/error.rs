@@ -18,7 +18,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The directory belongs to another manager.
-    #[error("the raft directory belongs to {found}, but this is {wanted}; a recreated manager needs an empty directory")]
+    #[error("the raft directory belongs to {found}, but this manager is {wanted}; a recreated manager needs an empty directory")]
     Identity {
         /// The identity stored in the directory.
         found: String,

@@ -81,7 +81,7 @@ fn peer_identity<T>(request: &Request<T>) -> Result<Identity, Status> {
     };
     let shown = shown.ok_or_else(|| Status::unauthenticated("renewal requires the node's existing certificate"))?;
     if Caller::from_request(request)?.node != Some(shown.node) {
-        return Err(ApiError::denied("a certificate can only be renewed by the node that presents it, not on that node's behalf").into());
+        return Err(ApiError::denied("a node must renew its own certificate: renewal on behalf of another node is not allowed").into());
     }
     Ok(shown)
 }

@@ -31,7 +31,7 @@ fn explain_response(view: &View, table: &Explanation, routes: Vec<String>) -> pb
     let nodes = table.rows.iter().map(|row| {
         let (rank, mut verdict) = describe_verdict(view, &row.verdict);
         if let Some(fault) = view.node(row.node).and_then(|node| node.network_fault()) {
-            let _ = write!(verdict, "; its network is failing{}: {fault}", if rank > 0 { ", so it is the last choice" } else { "" });
+            let _ = write!(verdict, "; its network is failing{}: {fault}", if rank > 0 { ", so the node is ranked last" } else { "" });
         }
         pb::NodeVerdict { node: row.node.to_string(), hostname: row.hostname.clone(), rank, verdict }
     });

@@ -21,7 +21,8 @@ pub(super) async fn inspect(core: &Core, desired: &mut StackSpec, unbuilt: &BTre
     }
     let warning = |(image, paths): (String, Result<_, String>)| {
         Some(format!(
-            "failed to inspect image {image} ({}): if it declares a new VOLUME, its data is lost whenever a container is replaced",
+            "failed to inspect image {image} ({}): if the image declares a new VOLUME, \
+             the data in that volume is lost whenever a container is replaced",
             paths.err()?
         ))
     };

@@ -27,7 +27,7 @@ impl LogBroker {
         let mut next = Some(first);
         while let Some(message) = next {
             if message.subscription != request {
-                return Err(Status::invalid_argument("a stream must respond to a single request"));
+                return Err(Status::invalid_argument("all messages in a log stream must belong to the same log request"));
             }
             if !answer.forward(core, message).await? {
                 return Ok(());

@@ -110,7 +110,7 @@ impl NewCluster {
         }
         let committed = proposed.map_err(|error| match error {
             ProposeError::Timeout | ProposeError::NotLeader { .. } => {
-                ApiError::unavailable("the cluster's first entry was not written within five minutes")
+                ApiError::unavailable("the cluster's initial state was not written to the raft log within five minutes")
                     .hint("check the load and the disk of this host, then run the command again")
             }
             error => ApiError::unavailable(error.to_string()),

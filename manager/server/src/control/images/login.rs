@@ -25,7 +25,7 @@ pub(super) async fn set(
 ) -> Result<Option<String>, ApiError> {
     let pb::SetLoginRequest { registry, user, password, helper, .. } = request;
     let helper = Some(helper).filter(|helper| !helper.is_empty());
-    by.authorize_host_access(helper.as_ref().map(|_| "a credential helper is a program that runs on the managers' hosts".to_owned()))?;
+    by.authorize_host_access(helper.as_ref().map(|_| "setting a credential helper runs a program on the managers' hosts".to_owned()))?;
     let view = core.read_current().await?;
     let known = view.named_by_name(NamedKind::Credentials, &registry).cloned();
     let login = RegistryCredentials { user: user.clone(), password: password.into_bytes().into(), helper, token_server: None };
