@@ -81,7 +81,7 @@ fn layer_sink(blob_store: Arc<BlobStore>) -> LayerSink {
             .parse()
             .map_err(|_| "invalid digest".to_owned())
             .and_then(|digest| blob_store.adopt(file, &digest, now()).map_err(|e| e.to_string()));
-        kept.unwrap_or_else(|error| tracing::warn!(%error, digest, "failed to keep a compressed layer for other nodes"));
+        kept.unwrap_or_else(|error| tracing::warn!(%error, digest, "failed to store a compressed layer for other nodes"));
     })
 }
 

@@ -88,7 +88,7 @@ pub(crate) async fn host_state(part: &SetupRole) -> Result<HostState, Failure> {
     };
     found.ok_or_else(|| {
         let failure = Failure::new("E0103", "this host already belongs to another cluster");
-        failure.fix("leave that cluster first, on that host: cluster leave").note("Nothing was changed.")
+        failure.fix("leave that cluster first by running this on the host: cluster leave").note("Nothing was changed.")
     })
 }
 
@@ -119,7 +119,7 @@ async fn check_binary() -> Result<String, Failure> {
     let Some(pid) = service::daemon_pid().await else { return Ok(format!("will be installed as {BINARY_PATH}")) };
     let runs = std::fs::read_link(format!("/proc/{pid}/exe"))?.display().to_string();
     if runs.trim_end_matches(" (deleted)") == BINARY_PATH {
-        return Ok(format!("{BINARY_PATH} is already running and is not in a cluster"));
+        return Ok(format!("{BINARY_PATH} is already running, and this host is not in a cluster"));
     }
     Err(Failure::new("E0208", format!("another daemon is already running, from {runs}")).fix(format!("stop it first: kill {pid}")))
 }

@@ -98,7 +98,7 @@ async fn leave(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
     let mut note = "Nothing was changed on that host.";
     if status.role == i32::from(pb::Role::ManagerNode) && !force {
         demote(&client, status.node_id).await.map_err(|failure| anyway(failure, note))?;
-        note = "That host was demoted to a worker, and is still installed.";
+        note = "That host was demoted to a worker, but was not uninstalled.";
         await_demotion(&client).await.map_err(|failure| anyway(failure, note))?;
         tell(ReportLine::new(StepStatus::Ok, "manager", "demoted to a worker"));
     }
@@ -114,7 +114,7 @@ fn check_leave_without_daemon(force: bool) -> Result<(), Failure> {
         return Ok(());
     }
     let failure = Failure::new("E0101", "this host is a node, but cannot leave the cluster because its daemon is not running");
-    let failure = failure.exit(Exit::Unavailable).fix("start it: systemctl start cluster     or: cluster daemon");
+    let failure = failure.exit(Exit::Unavailable).fix("start the daemon: systemctl start cluster (without systemd: cluster daemon)");
     Err(failure
         .fix("or uninstall without notifying the cluster: cluster uninstall --force, then on a manager: cluster node rm --force HOST")
         .note("Nothing was changed on that host."))

@@ -119,7 +119,7 @@ pub async fn unlock<T>(
         output = interrupt => return Ok(Some(output)),
     };
     if freed == UnlockOutcome::Abandoned {
-        tracing::warn!("the locked manager was abandoned: this host is no longer in a cluster");
+        tracing::warn!("this manager left the cluster without being unlocked; removing its cluster state");
         leave::remove_cluster_state(host).await;
     }
     Ok(None)

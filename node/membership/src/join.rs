@@ -190,7 +190,7 @@ fn check_clock(manager_ms: u64, tell: Reporter<'_>) -> Result<(), DaemonError> {
         );
         return Err(DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, reason)));
     }
-    let warning = if apart > CLOCK_SKEW_WARNING { "; timestamps in certificates and logs will differ, consider enabling NTP" } else { "" };
+    let warning = if apart > CLOCK_SKEW_WARNING { "; timestamps in certificates and logs will differ: consider enabling NTP" } else { "" };
     tell("clock", CheckResult::Passed(format!("{} ms apart{warning}", apart.as_millis())));
     Ok(())
 }
@@ -238,7 +238,7 @@ fn unreachable(address: &str, reason: &str) -> DaemonError {
 fn unresponsive(address: &str, reason: &str) -> DaemonError {
     let what = format!("{address} accepts connections, but no manager responds: {reason}");
     let error = ApiError::new(ApiErrorKind::Unavailable, code::MANAGER_UNREACHABLE, what);
-    DaemonError::Manager(error.hint("check that it is a manager's port and that neither host is overloaded, then run the command again"))
+    DaemonError::Manager(error.hint("check that this is a manager port and that neither host is overloaded, then run the command again"))
 }
 
 fn wrong_cluster(address: &str) -> DaemonError {

@@ -45,7 +45,7 @@ pub(crate) async fn require_free_port(port: u16) -> Result<(), DaemonError> {
 impl HostProber {
     async fn interface(&self, peer: Option<Ipv4Addr>) -> Result<Interface, String> {
         let found = overlay_interface(self.own, peer).await.map_err(|error| error.to_string())?;
-        found.ok_or_else(|| format!("its address {} is not assigned to any of its interfaces, and no route was found", self.own))
+        found.ok_or_else(|| format!("the host's address {} is not assigned to any interface, and no route was found", self.own))
     }
 }
 

@@ -58,7 +58,7 @@ pub async fn run(membership: Arc<Membership>) {
                 membership.notify_changed();
             }
             Err(error) => {
-                tracing::warn!(%error, "failed to renew the certificate or to apply its role; retrying");
+                tracing::warn!(%error, "failed to renew this node's certificate or to apply a role change; retrying");
                 tokio::time::sleep(backoff(failures)).await;
                 failures += 1;
             }

@@ -43,7 +43,7 @@ fn session(page: &mut Page, part: &NodeHandle) {
     let agent = part.agent.borrow().clone();
     let is_open = matches!(agent.presence, SessionState::Open { .. });
     page.gauge("cluster_agent_session_open", "Whether this node has a session with the leader.").set(u8::from(is_open));
-    page.counter("cluster_agent_sessions_total", "Total number of sessions opened.").set(agent.sessions);
+    page.counter("cluster_agent_sessions_total", "Total number of sessions opened with the leader.").set(agent.sessions);
     page.counter(
         "cluster_agent_tasks_started_total",
         "Total number of tasks started on this node, including replacements of exited containers.",

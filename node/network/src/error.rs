@@ -41,7 +41,7 @@ pub enum NetworkError {
         task: TaskId,
     },
     /// The network did not appear in the network view in time.
-    #[error("timed out waiting for the managers to send network {network} to this host", network = .0.short())]
+    #[error("timed out waiting for the managers to send the configuration of network {network}", network = .0.short())]
     UnknownNetwork(NetworkId),
     /// The host's container network has been shut down.
     #[error("the container network of this host has been shut down")]

@@ -307,7 +307,7 @@ impl HostNetworkInner {
         let Some(version) = state.unsaved.take() else { return };
         if let Err(error) = self.saved.save(version, self.underlay(), &state.told) {
             // The error is only logged, because a full disk must not block traffic.
-            tracing::warn!(%error, "failed to save the network view");
+            tracing::warn!(%error, "failed to save the cluster's network state");
         }
     }
 }

@@ -45,7 +45,7 @@ impl SavedView {
     }
 
     pub(crate) fn save(&self, version: Version, underlay: Option<Ipv4Addr>, view: &ViewItems) -> Result<(), NetworkError> {
-        let step = "saving the network view";
+        let step = "saving the cluster's network state";
         let saved = SavedViewContents { version, underlay, items: view.values().cloned().collect() };
         let bytes = serde_json::to_vec(&saved).map_err(NetworkError::kernel(step))?;
         let fresh = self.path.with_extension("new");

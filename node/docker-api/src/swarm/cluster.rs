@@ -78,10 +78,10 @@ async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, 
 pub(super) fn autolock(spec: &Fields<'_>) -> Option<bool> {
     let orchestration = spec.at("Orchestration");
     if orchestration.given("TaskHistoryRetentionLimit").is_some_and(|limit: Value| limit != limits::TASK_HISTORY) {
-        orchestration.unsupported("TaskHistoryRetentionLimit", &format!("{} tasks are always kept per slot", limits::TASK_HISTORY));
+        orchestration.unsupported("TaskHistoryRetentionLimit", &format!("the limit is fixed at {} tasks per slot", limits::TASK_HISTORY));
     }
-    spec.allow_only("Raft", &[], "the managers choose snapshot intervals and timers automatically; omit it");
-    spec.allow_only("Dispatcher", &[], "the heartbeat period depends on the number of nodes; omit it");
+    spec.allow_only("Raft", &[], "the managers choose snapshot intervals and timers automatically; omit this field");
+    spec.allow_only("Dispatcher", &[], "the heartbeat period depends on the number of nodes; omit this field");
     spec.allow_only(
         "CAConfig",
         &[],

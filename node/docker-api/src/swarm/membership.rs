@@ -84,7 +84,7 @@ fn advertise_address_of(body: &Fields<'_>) -> String {
     if !host.is_empty() && !host.parse().is_ok_and(|host: IpAddr| host.is_unspecified()) {
         body.unsupported("ListenAddr", "the listen address is set with `cluster daemon --listen-addr`; pass only --advertise-addr");
     }
-    body.allow_only("DataPathAddr", &[without_port(&advertise)], "container traffic always uses the advertised address; omit it");
+    body.allow_only("DataPathAddr", &[without_port(&advertise)], "container traffic always uses the advertised address; omit this field");
     advertise.strip_suffix(DOCKER_PORT).unwrap_or(&advertise).to_owned()
 }
 

@@ -61,7 +61,7 @@ fn spec(body: &Fields<'_>) -> NetworkSpec {
     body.allow_only("Driver", &[NETWORK_DRIVER], "cluster networks use the overlay driver");
     body.allow_only("Scope", &[NETWORK_SCOPE, "global"], "an overlay network always spans the cluster");
     body.allow_only("Ingress", &[], "published ports do not need an ingress network");
-    body.allow_only("Options", &[], "overlay networks have no options and cannot be encrypted yet; omit them");
+    body.allow_only("Options", &[], "overlay networks do not support driver options or encryption yet; omit the options");
     if body.given("EnableIPv4") == Some(false) {
         body.unsupported("EnableIPv4", "only IPv4 networks are supported");
     }

@@ -27,7 +27,7 @@ struct Spec {
 
 impl Spec {
     fn read(spec: &Fields<'_>) -> Self {
-        spec.allow_only("Driver", &[], "secret drivers are not available; pass the data, which the managers store");
+        spec.allow_only("Driver", &[], "secret drivers are not available; pass the secret's value directly instead");
         let templating = spec.at("Templating");
         templating.allow_only("Name", &["golang"], "the only templating driver is golang");
         Self {

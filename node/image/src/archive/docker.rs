@@ -29,7 +29,7 @@ pub(super) fn candidates(inner: &Inner, members: &Members, pins: &mut Pins) -> R
     let bytes = members.bytes("manifest.json", MAX_MANIFEST_BYTES)?;
     let saved: Vec<SavedImage> = serde_json::from_slice(&bytes).map_err(|error| ImageError::Archive(format!("manifest.json: {error}")))?;
     if saved.is_empty() || saved.len() > MAX_INDEX_ENTRIES {
-        return Err(ImageError::Archive(format!("manifest.json lists {} images", saved.len())));
+        return Err(ImageError::Archive(format!("manifest.json lists an unsupported number of images ({})", saved.len())));
     }
     saved.iter().map(|saved| candidate(inner, members, pins, saved)).collect()
 }

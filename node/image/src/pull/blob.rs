@@ -100,7 +100,7 @@ impl BlobReader {
         self.skip = if is_partial { 0 } else { self.offset };
         let range = self.response.headers().get(CONTENT_RANGE).and_then(|range| range.to_str().ok());
         if is_partial && !range.is_some_and(|range| range.starts_with(&format!("bytes {}-", self.offset))) {
-            return Err(self.registry.failed(format!("it did not resume {} at the requested byte {}", self.path, self.offset)));
+            return Err(self.registry.failed(format!("the download of {} did not resume at byte {} as requested", self.path, self.offset)));
         }
         Ok(())
     }

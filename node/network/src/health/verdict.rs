@@ -86,10 +86,10 @@ pub(crate) fn outbound(places: &KernelNames, outbound: Outbound) -> Check {
     match outbound {
         Outbound::Reached(address) => check(Outcome::Passed, &format!("containers reach {address}")),
         Outbound::NoRoute => check(Outcome::Skipped, "this host has no default route"),
-        Outbound::Unanswered => check(Outcome::Skipped, "the default gateway does not reply to the host's own echo requests either"),
-        Outbound::Blocked => check(Outcome::Failed, "outbound traffic of containers is dropped")
+        Outbound::Unanswered => check(Outcome::Skipped, "the default gateway does not answer pings, even from the host itself"),
+        Outbound::Blocked => check(Outcome::Failed, "outbound traffic from containers is dropped")
             .fix(firewall_fix(places, "forward"))
-            .fix(format!("if you block it on purpose, allow ICMP from the interface {}, which only this check uses", places.checker.name)),
+            .fix(format!("if the block is intentional, allow ICMP from interface {}, which only this check uses", places.checker.name)),
     }
 }
 
@@ -107,11 +107,11 @@ pub(crate) fn overlay(results: &[(Peer, Reachability)], underlay: &Underlay, por
         (0, 0, 0) => check(Outcome::Skipped, "the other nodes are down or do not reply to echo requests".to_owned()),
         (0, 0, _) => {
             let check = check(Outcome::Failed, format!("containers reach no other node through the overlay (UDP port {port})"))
-                .fix(format!("open UDP port {port} between all nodes, in their own firewalls and in those of the network or the cloud"));
+                .fix(format!("open UDP port {port} between all nodes, in both the host firewalls and any network or cloud firewall"));
             if address == local { check } else { check.fix(format!("make sure that the NAT translates {local} to {address} and back")) }
         }
         (0, ..) => check(Outcome::Failed, format!("full-size packets are lost in the overlay (the MTU of {interface} is {mtu})")).fix(
-            format!("give all nodes the same MTU, no larger than the network between them carries: ip link set {interface} mtu BYTES"),
+            format!("set the same MTU on all nodes, no larger than that of the network between them: ip link set {interface} mtu BYTES"),
         ),
         (_, 0, 0) => check(Outcome::Passed, format!("full-size packets reach {full} of {} nodes checked", results.len())),
         _ => {

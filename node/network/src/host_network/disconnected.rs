@@ -43,7 +43,7 @@ impl HostNetwork {
         tracing::warn!("peer reachability changed while disconnected from the managers; routing only to reachable nodes");
         self.shared.view.send_replace(Arc::clone(&new));
         if let Err(error) = self.reconcile(state).await {
-            tracing::warn!(%error, "failed to apply the last network view; retrying");
+            tracing::warn!(%error, "failed to apply the last known network state; retrying");
         }
         self.flush_conntrack(removed_endpoints(&old, &new), FlushScope::DnatUdp).await;
     }

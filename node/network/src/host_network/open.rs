@@ -66,7 +66,7 @@ impl HostNetwork {
             kernel::add_resolver(&network.shared.handle).await?;
             if let Err(error) = network.reconcile(&mut state).await {
                 // The interface may not be up yet. The drift check retries.
-                tracing::warn!(%error, "failed to apply the last network view; retrying");
+                tracing::warn!(%error, "failed to apply the last known network state; retrying");
             }
             network.refill(&mut state);
         }

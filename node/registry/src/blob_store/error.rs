@@ -40,7 +40,7 @@ pub enum BlobStoreError {
     #[error("unknown upload: it was completed or canceled, or it expired after a day of inactivity")]
     UnknownUpload,
     /// A chunk does not start where the previous one ended.
-    #[error("chunk is out of order: the upload continues at byte {at}")]
+    #[error("chunk is out of order: the next chunk must start at byte {at}")]
     Offset {
         /// The expected offset.
         at: u64,

@@ -62,7 +62,7 @@ impl Control {
             // `Evaluate` has nothing to do, because `Solve` always builds its result completely.
             "frontend.LLBBridge/Evaluate" => unary(request, |Empty {}| async { Ok(Empty {}) }).await,
             "frontend.LLBBridge/Return" => unary(request, |end| async move { this.job(build).finish(end).await }).await,
-            other => Status::unimplemented(unsupported(other, "it only builds images from Dockerfiles, as in `docker build .`").message)
+            other => Status::unimplemented(unsupported(other, "only Dockerfile builds are supported, as in `docker build .`").message)
                 .into_http(),
         })
     }

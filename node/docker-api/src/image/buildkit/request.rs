@@ -24,7 +24,7 @@ const UNSUPPORTED_PREFIXES: [(&str, &str, &str); 8] = [
         "build that image first and reference it in FROM or COPY --from, or move the files into the context",
     ),
     ("attest:", "attestations", "build with --provenance=false --sbom=false"),
-    ("requestid", "--check and --call", "build the image instead"),
+    ("requestid", "--check and --call", "run the build without these flags"),
     ("add-hosts", "--add-host", "pass the address as a --build-arg"),
     ("shm-size", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
     ("ulimit", "--ulimit", "call `ulimit` in the command"),

@@ -18,13 +18,13 @@ pub(super) fn mount(mount: &Fields<'_>) -> Mount {
 
 fn bind(source: String, options: &Fields<'_>) -> MountKind {
     options.ignore::<String>("Propagation", &["rprivate"]);
-    options.allow_only("NonRecursive", &[], "bind mounts are always recursive; omit it");
+    options.allow_only("NonRecursive", &[], "bind mounts are always recursive; omit this option");
     ["CreateMountpoint", "ReadOnlyNonRecursive", "ReadOnlyForceRecursive"].iter().for_each(|key| options.ignore::<bool>(key, &[]));
     MountKind::Bind { source }
 }
 
 fn volume(name: String, options: &Fields<'_>) -> VolumeMount {
-    options.allow_only("Subpath", &[], "mount the whole volume");
+    options.allow_only("Subpath", &[], "volume subpaths are not supported; mount the whole volume");
     let driver = options.at("DriverConfig");
     driver.allow_only("Name", &["local"], "the only volume driver is local, which can also mount NFS and CIFS");
     VolumeMount { name, no_copy: options.get("NoCopy"), options: driver.get("Options"), labels: options.get("Labels") }

@@ -162,7 +162,7 @@ impl Registry {
             return Ok(url);
         }
         let advice = if self.is_verified { format!("use `cluster login {registry}`, or {allow}") } else { allow };
-        Err(self.unauthorized(format!("it requires sending the password to another host, `{shown}`; to allow this, {advice}")))
+        Err(self.unauthorized(format!("the registry requires sending the password to another host, `{shown}`; to allow this, {advice}")))
     }
 
     fn may_get_password(&self, url: &Url, login: &StoredLogin) -> bool {
