@@ -74,7 +74,7 @@ pub(crate) fn parse(bytes: &[u8], digest: Digest, media_type: Option<&str>) -> R
     let media_type = validate_media_type(pushed.check(pushed_as)?)?;
     let (mut parts, mut elsewhere) = (BTreeMap::new(), Vec::new());
     for part in pushed.parts() {
-        let digest: Digest = part.digest.parse().map_err(|error| format!("one of its descriptors: {error}"))?;
+        let digest: Digest = part.digest.parse().map_err(|error| format!("cannot parse a descriptor: {error}"))?;
         if parts.insert(digest.clone(), part.size).is_some_and(|size| size != part.size) {
             return Err(format!("it lists {digest} with two different sizes"));
         }

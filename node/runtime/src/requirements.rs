@@ -55,7 +55,7 @@ fn check_system_calls() -> Result<(), MissingFeature> {
 
 fn check_cgroups() -> Result<(), MissingFeature> {
     let layout = require("cgroups in /sys/fs/cgroup", MOUNT_CGROUPS, Layout::detect())?;
-    let devices = layout.hierarchy("devices").ok_or_else(|| io::Error::other("found neither v2 nor the v1 controller `devices`"));
+    let devices = layout.hierarchy("devices").ok_or_else(|| io::Error::other("found no cgroup v2 and no v1 `devices` controller"));
     let devices = Path::new(cgroup::ROOT).join(require("cgroups in /sys/fs/cgroup", MOUNT_CGROUPS, devices)?);
     require("writable cgroups", MOUNT_CGROUPS, check_writable(&devices))?;
     if layout == Layout::Unified {
@@ -66,7 +66,7 @@ fn check_cgroups() -> Result<(), MissingFeature> {
     for controller in ["cpu", "memory", "pids"].into_iter().filter(|controller| !layout.has_controller(controller)) {
         tracing::warn!(
             controller,
-            "a cgroup controller is disabled, so containers with such a limit cannot start; check the kernel command line"
+            "a cgroup controller is disabled, so containers that limit its resource cannot start; check the kernel command line"
         );
     }
     Ok(())

@@ -55,7 +55,7 @@ impl Identity {
     /// Fails if the data is not an X.509 certificate, or its subject is not that of a cluster node.
     pub fn from_certificate(der: &[u8]) -> Result<Self, InvalidCredentials> {
         let invalid = |what: &str| InvalidCredentials(what.to_owned());
-        let (_, certificate) = X509Certificate::from_der(der).map_err(|_| invalid("the certificate is not X.509"))?;
+        let (_, certificate) = X509Certificate::from_der(der).map_err(|_| invalid("the certificate is not valid X.509"))?;
         let subject = certificate.subject();
         let node = single_attribute(subject.iter_common_name()).and_then(|name| name.parse().ok());
         let cluster = single_attribute(subject.iter_organization()).and_then(|name| name.parse().ok());
@@ -219,7 +219,7 @@ impl KeyMaterial {
     fn from_pem(certificate: &str, key: &str, root: &str) -> Result<Self, InvalidCredentials> {
         let leaf = certificate_der(certificate)?;
         let root = certificate_der(root)?;
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| InvalidCredentials("the key is not PEM".to_owned()))?;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| InvalidCredentials("the key is not valid PEM".to_owned()))?;
         let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)
             .map_err(|_| InvalidCredentials("the key type is not supported".to_owned()))?;
         let identity = Identity::from_certificate(&leaf)?;

@@ -171,7 +171,7 @@ impl ApiError {
     /// error makes the agent stop its containers.
     #[must_use]
     pub fn superseded() -> Self {
-        Self::denied("this certificate has expired, and its node has since used a newer one")
+        Self::denied("this certificate has expired, and a newer certificate is already in use for the same node")
             .hint("if this is the original node and not a copy of its disk, run `cluster leave --force` and then `cluster join`")
     }
 

@@ -124,7 +124,7 @@ impl Unpacker {
             }
             return Ok(());
         }
-        let name = path.file_name().ok_or_else(|| invalid_data("the archive has a file in place of the destination directory"))?;
+        let name = path.file_name().ok_or_else(|| invalid_data("cannot replace the destination directory with a file"))?;
         let directory = &*self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
         let read_write = Mode::RUSR | Mode::WUSR;
         match entry.kind {

@@ -86,7 +86,7 @@ impl RelayStream {
             What::Attach(_) => "the container is still running",
             What::ExportVolume(_) => "the export is incomplete",
             What::Commit(_) => "no image was created",
-            What::Talk(_) => "the operation on its daemon was canceled",
+            What::Talk(_) => "the operation on that node was canceled",
             What::ImportVolume(_) => "the volume is unchanged, unless the upload had finished",
             _ => "the remote command was terminated",
         };

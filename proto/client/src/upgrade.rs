@@ -82,7 +82,7 @@ fn choose_binaries<'b>(nodes: &[NodeView], builds: &'b Binaries) -> Result<Vec<&
     let build = |view: &NodeView| {
         let architecture = &view.node.description.platform.arch;
         builds.find(architecture).ok_or_else(|| {
-            let what = format!("the given files are for {}, but node {} is {architecture}", builds.architectures(), name(view));
+            let what = format!("the binaries are for {}, but node {} needs {architecture}", builds.architectures(), name(view));
             Failure::new("E0210", what).fix("specify one file per architecture: cluster upgrade FILE FILE").note("Nothing was changed.")
         })
     };

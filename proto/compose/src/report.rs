@@ -51,7 +51,7 @@ impl Report {
         self.values = self.values.saturating_add(count);
         let fits = self.values <= MAX_PROJECT_VALUES;
         if fitted && !fits {
-            self.error(Diagnostic::new(format!("the project has more than {MAX_PROJECT_VALUES} values")).at(node.location()));
+            self.error(Diagnostic::new(format!("the project has more than {MAX_PROJECT_VALUES} YAML values")).at(node.location()));
         }
         fits
     }

@@ -154,7 +154,7 @@ impl MountOptions {
     fn check(&self, kind: &str) -> Result<(), String> {
         match kind {
             "bind" | "cache" | "tmpfs" | "secret" => {}
-            "ssh" => return Err("ssh mounts are not supported: pass the key as a secret, or ADD the repository".to_owned()),
+            "ssh" => return Err("ssh mounts are not supported: pass the key as a secret, or fetch the repository with ADD".to_owned()),
             other => return Err(format!("unknown mount type {other}: expected bind, cache, secret or tmpfs")),
         }
         let is_known = |key: &str| OPTIONS.iter().any(|(name, kinds)| *name == key && kinds.contains(&kind));

@@ -112,7 +112,7 @@ impl FromStr for AccessToken {
         let invalid = InvalidToken::access;
         let parts: Vec<&str> = text.trim().split('-').collect();
         let ["CA1", access, digest, secret] = parts[..] else {
-            return Err(invalid("expected CA1-ROLE-DIGEST-SECRET; it may be truncated"));
+            return Err(invalid("expected the format CA1-ROLE-DIGEST-SECRET; the token may be truncated"));
         };
         Ok(Self {
             access: access.parse().map_err(|_| invalid("its role must be operator, deploy or read"))?,

@@ -82,7 +82,7 @@ impl HostNamespace {
         match self {
             Self::Pid => "the processes of its host",
             Self::Ipc => "the shared memory of its host",
-            Self::Uts => "the name of its host",
+            Self::Uts => "the UTS namespace of its host",
             Self::Cgroup => "the cgroups of its host",
         }
     }

@@ -40,7 +40,7 @@ impl RequestInfo {
                 && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b':' | b'[' | b']'))
         };
         if mirrored.as_ref().is_some_and(|host| !is_host(host)) {
-            return Err(RegistryError::new(StatusCode::BAD_REQUEST, "NAME_INVALID", "`ns` is not a valid registry host"));
+            return Err(RegistryError::new(StatusCode::BAD_REQUEST, "NAME_INVALID", "query parameter `ns` is not a valid registry host"));
         }
         if mirrored.is_some() {
             self.allow_methods(&[Method::GET, Method::HEAD])?;

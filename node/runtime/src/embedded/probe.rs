@@ -11,7 +11,7 @@ use crate::{ProbeOutcome, RuntimeError};
 pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Result<ProbeOutcome, RuntimeError> {
     let container = shared.find(task)?;
     if container.record.checks.get(check).is_none() {
-        return Err(RuntimeError::Rejected(format!("container {task} has no such check")));
+        return Err(RuntimeError::Rejected(format!("the requested probe is not configured for container {task}")));
     }
     let _one = container.probing.lock().await;
     if container.phase() != ContainerPhase::Running {

@@ -43,7 +43,7 @@ pub(super) async fn launch(
         return std::future::pending().await;
     }
     if container.record.config.beside.is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
-        let reason = "the container whose network it shares has exited".to_owned();
+        let reason = "cannot share the network of another container: that container has exited".to_owned();
         record_start_failure(shared, container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
@@ -85,7 +85,7 @@ pub(super) async fn wait_for_pending_start(directory: &ContainerDir) {
     let Ok(file) = std::fs::File::open(directory.lock()) else { return };
     let locked = tokio::task::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
     if timeout(PENDING_START_TIMEOUT, locked).await.is_err() {
-        tracing::warn!(directory = %directory.0.display(), "a container start is still in progress");
+        tracing::warn!(directory = %directory.0.display(), "timed out waiting for a container to finish starting");
     }
 }
 

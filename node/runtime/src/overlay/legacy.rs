@@ -26,7 +26,7 @@ pub(super) fn mount_at(overlay: &Overlay, target: &Path) -> io::Result<()> {
         writable.extend([dir, work]);
     }
     if options.len() >= crate::page::size() {
-        let message = format!("{} layers are too many for this kernel: merge some of them, or use Linux 6.8 or later", lower.len());
+        let message = format!("{} layers are too many for this kernel: use an image with fewer layers, or Linux 6.8+", lower.len());
         return Err(io::Error::other(message));
     }
     mount("overlay", target, "overlay", MountFlags::empty(), CString::new(options)?.as_c_str()).map_err(|error| overlay.explain(error))

@@ -33,7 +33,7 @@ pub(super) fn run(directory: &ContainerDir, check: CheckKind, reply: &OwnedFd) -
 
 fn probe(directory: &ContainerDir, check: CheckKind) -> io::Result<ProbeOutcome> {
     let Some(house) = TargetContainer::find(directory)? else { return Ok(container_exited()) };
-    let how = house.record.checks.get(check).ok_or_else(|| io::Error::other("the container has no such check"))?;
+    let how = house.record.checks.get(check).ok_or_else(|| io::Error::other("the requested probe is not configured"))?;
     nix::sys::prctl::set_name(c"cluster-probe")?;
     let credentials = house.credentials(&how.command)?;
     let group = house.record.layout.probe_group(&house.record.cgroup)?;

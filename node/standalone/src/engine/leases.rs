@@ -90,7 +90,7 @@ impl StandaloneEngine {
         timeout(LEASE_TIMEOUT, has_come)
             .await
             .map(drop)
-            .map_err(|_| late("the managers leased an address block, but this host has not received it yet"))
+            .map_err(|_| late("this host has not yet received the IP range that the managers assigned to it"))
     }
 
     /// Releases the leases that no container uses. While no manager is reachable, no new release is

@@ -93,7 +93,7 @@ impl Claim {
 /// the manager that first received the request.
 fn forwarded_caller(value: &HeaderValue, by: Caller, admit: &SharedIdentityLookup) -> Result<Caller, Status> {
     let named = value.to_str().ok().and_then(Caller::from_forwarded);
-    let named = named.ok_or_else(|| Status::permission_denied("the forwarded caller is malformed"))?;
+    let named = named.ok_or_else(|| Status::permission_denied("malformed caller identity in a forwarded request"))?;
     if let Some(token) = named.token {
         let (_, access) = admit.token(TokenRef::Id(token)).ok_or_else(unknown_token)?;
         return Ok(Caller { kind: access.into(), node: by.node, ..named });
@@ -147,7 +147,7 @@ fn denial(path: &str, caller: Caller) -> Status {
         _ if !is_known_method(path) => Status::unimplemented(format!("unknown method {path}")),
         CallerKind::Reader | CallerKind::Deployer => {
             let needed = if is_allowed(path, CallerKind::Deployer) { "deploy" } else { "operator" };
-            let error = ApiError::denied(format!("this access token is not allowed to do that: the role {needed} is required"));
+            let error = ApiError::denied(format!("this access token does not allow this operation: the role {needed} is required"));
             error.hint(format!("create a token with that role on a manager: cluster token create --role {needed} NAME")).into()
         }
         kind @ (CallerKind::Worker | CallerKind::Manager | CallerKind::Operator) => {

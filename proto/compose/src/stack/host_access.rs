@@ -37,7 +37,7 @@ impl Converter<'_> {
             self.error(
                 path,
                 format!("{whose}: sharing another container's {what} namespace is not supported yet"),
-                "tasks may run on different hosts; use host, or remove the setting",
+                "tasks may run on different hosts; set the value to `host`, or remove the setting",
             );
         }
         whose == "host"

@@ -32,7 +32,7 @@ impl Converter<'_> {
                     path,
                     format!(
                         "{name} does not exist locally: the containers get an empty volume on \
-                 their host, and nothing is written to this directory"
+                 their host, and nothing is written to the local path"
                     ),
                 );
                 self.upload_directory(path, &name, mount, false, taken);

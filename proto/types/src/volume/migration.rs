@@ -68,7 +68,7 @@ impl Volume {
 
     fn begin_move(&mut self, next: &VolumeMove) -> Result<(), String> {
         if self.moving.as_ref().is_some_and(|moving| moving != next) {
-            return Err("it is already being moved".to_owned());
+            return Err("the volume is already being moved".to_owned());
         }
         if self.each_node || !self.options.is_empty() {
             return Err("per-node volumes and volumes with mount options cannot be moved".to_owned());
@@ -77,7 +77,7 @@ impl Volume {
             return Err(format!("there is no data to move to node {}", next.to));
         }
         if self.remains.contains(&next.to) {
-            return Err(format!("node {} still has a stale copy of it, which is being deleted", next.to));
+            return Err(format!("node {} still has a stale copy of the volume, which is being deleted", next.to));
         }
         self.moving = Some(next.clone());
         Ok(())
@@ -86,7 +86,7 @@ impl Volume {
     /// Ends the move with the given id and returns its destination.
     fn end_move(&mut self, id: RequestId) -> Result<NodeId, String> {
         let ended = self.moving.take_if(|moving| moving.id == id);
-        ended.map(|moving| moving.to).ok_or_else(|| "that move has already ended".to_owned())
+        ended.map(|moving| moving.to).ok_or_else(|| "the volume move is no longer in progress".to_owned())
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeEr
         let before = stable_inode(&dir, &name)?;
         archive::pack_volume(&data, BufWriter::with_capacity(WRITE_BUFFER_BYTES, File::from(out)))?;
         let stayed = stable_inode(&dir, &name)? == before;
-        if stayed { Ok(()) } else { Err(io::Error::other("its data was removed or replaced during the export")) }
+        if stayed { Ok(()) } else { Err(io::Error::other("the volume data was removed or replaced during the export")) }
     });
     let ended = Box::pin(async move {
         let packed = packing.await.map_err(failed("read the volume"))?;
