@@ -18,20 +18,29 @@ impl Converter<'_> {
 
 /// Returns the ignored keys that are set, each with the reason.
 fn ignored_keys(service: &Service) -> Vec<(&'static str, &'static str)> {
-    let limits_disks = service.blkio_config.is_some() || !service.storage_opt.is_empty();
-    let shares =
-        [service.cpu_shares, service.cpu_quota, service.cpu_period, service.cpu_rt_period, service.cpu_rt_runtime, service.cpu_count];
-    let swap = service.memswap_limit.0 != 0 || service.mem_swappiness.0 != 0;
+    const DISK: &str = "disk limits are not supported yet";
+    const CPU: &str = "use cpus or deploy.resources instead";
+    const SWAP: &str = "memory limits do not allow swap";
+    const OOM: &str = "the kernel's default OOM handling applies";
     let all = [
-        ("blkio_config", limits_disks, "disk limits are not supported yet"),
+        ("blkio_config", service.blkio_config.is_some(), DISK),
         ("cgroup_parent", !service.cgroup_parent.is_empty(), "the cluster manages the containers' cgroups"),
-        ("cpu_shares", shares.iter().any(|share| *share != 0) || service.cpu_percent != 0.0, "use cpus or deploy.resources instead"),
+        ("cpu_count", service.cpu_count != 0, CPU),
+        ("cpu_percent", service.cpu_percent != 0.0, CPU),
+        ("cpu_period", service.cpu_period != 0, CPU),
+        ("cpu_quota", service.cpu_quota != 0, CPU),
+        ("cpu_rt_period", service.cpu_rt_period != 0, CPU),
+        ("cpu_rt_runtime", service.cpu_rt_runtime != 0, CPU),
+        ("cpu_shares", service.cpu_shares != 0, CPU),
         ("cpuset", !service.cpuset.is_empty(), "containers are not pinned to CPUs"),
         ("external_links", !service.external_links.is_empty(), "services on the same network reach each other by name"),
         ("isolation", !service.isolation.is_empty(), "it applies only to Windows"),
         ("mac_address", !service.mac_address.is_empty(), "networks are routed, so containers do not see each other's MAC addresses"),
-        ("memswap_limit", swap, "memory limits do not allow swap"),
-        ("oom_score_adj", service.oom_kill_disable || service.oom_score_adj != 0, "the kernel's default OOM handling applies"),
+        ("mem_swappiness", service.mem_swappiness.0 != 0, SWAP),
+        ("memswap_limit", service.memswap_limit.0 != 0, SWAP),
+        ("oom_kill_disable", service.oom_kill_disable, OOM),
+        ("oom_score_adj", service.oom_score_adj != 0, OOM),
+        ("storage_opt", !service.storage_opt.is_empty(), DISK),
         ("userns_mode", !service.userns_mode.is_empty(), "containers use the host's user namespace"),
     ];
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, what)| (key, what)).collect()
@@ -60,7 +69,8 @@ fn unsupported_keys(service: &Service) -> Vec<(&'static str, &'static str)> {
         ("credential_spec", credential_spec.is_some(), "Windows credential specs are"),
         ("gpus", gpus, "GPUs are"),
         ("models", !models.is_empty(), "models are"),
-        ("post_start", !post_start.is_empty() || !pre_stop.is_empty(), "post_start and pre_stop hooks are"),
+        ("post_start", !post_start.is_empty(), "lifecycle hooks are"),
+        ("pre_stop", !pre_stop.is_empty(), "lifecycle hooks are"),
         ("provider", provider.is_some(), "service providers are"),
         ("runtime", !runtime.is_empty(), "alternative runtimes are"),
         ("volumes_from", !volumes_from.is_empty(), "mounting the volumes of another container is"),

@@ -78,11 +78,16 @@ fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
         ("logging: {driver: splunk}", "the logging driver splunk is not supported"),
         ("logging: {driver: json-file, options: {compress: 'true'}}", "compress is ignored"),
         ("networks: {default: {ipv6_address: 'fd00::5'}}", "ipv6_address is ignored"),
+        ("cpu_quota: 5000", "cpu_quota is ignored"),
+        ("storage_opt: {size: 1G}", "storage_opt is ignored"),
+        ("mem_swappiness: 10", "mem_swappiness is ignored"),
+        ("oom_kill_disable: true", "oom_kill_disable is ignored"),
     ] {
         let notes = convert(keys).unwrap().notes;
         assert!(notes.len() == 1 && notes[0].what.contains(said), "{keys}: {notes:?}");
     }
     for (keys, why) in [
+        ("pre_stop: [{command: sync}]", "pre_stop: lifecycle hooks are not supported yet"),
         ("pid: 'container:x'", "sharing another container's PID namespace is not supported yet"),
         ("network_mode: 'container:x'", "the network mode container:x is not supported"),
         ("networks: {default: {ipv4_address: 10.0.0.5}}", "10.0.0.5 is not in any subnet defined for this network"),
