@@ -115,7 +115,8 @@ fn cluster_rows(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)>
 fn describe_encryption(encryption: pb::Encryption) -> &'static str {
     match encryption {
         pb::Encryption::None => {
-            "off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]"
+            "off: anyone who can read a manager's disk can join as a manager. \
+             To enable it: cluster update --autolock (with =false, restarts need no unlock key)"
         }
         pb::Encryption::KeyOnDisk => {
             "key on disk: anyone with a manager's entire disk can decrypt the cluster state. \

@@ -22,7 +22,7 @@ Examples:
   # Find out why a route is not being served
   cluster why shop.example.com")]
 pub(crate) struct Why {
-    /// Task or service, by name (web.3, web) or ID, or the hostname of a route
+    /// Task or service, by name (web.3, web) or ID, or a route as HOST[/PATH]
     #[arg(value_name = "TASK|SERVICE")]
     reference: String,
     /// Output format

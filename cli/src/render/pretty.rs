@@ -191,7 +191,7 @@ fn config(config: &UpdateConfig) -> String {
     };
     let delay = if config.delay.is_zero() { String::new() } else { format!(", delay {}", age::format_elapsed(config.delay)) };
     let monitor = age::format_elapsed(config.monitor);
-    format!("{at_once}, {order}{delay}, monitor {monitor}, on failures above {}: {action}", config.max_failure_ratio)
+    format!("{at_once}, {order}{delay}, monitor {monitor}, {action} if the failure ratio exceeds {}", config.max_failure_ratio)
 }
 
 fn update(lines: &mut Lines, view: &ServiceView, now: Timestamp) {

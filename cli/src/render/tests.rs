@@ -577,7 +577,7 @@ fn status_shows_the_host_and_its_cluster() {
     cluster      amber-fox (4567)
     resources    5 nodes (3 managers), 1 service, 5 tasks, log index 88
     warning      2 of 3 managers are reachable: one more failure would lose the quorum. Bring the others back, or add a manager with `cluster node promote NODE`
-    encryption   off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock[=false]
+    encryption   off: anyone who can read a manager's disk can join as a manager. To enable it: cluster update --autolock (with =false, restarts need no unlock key)
     ");
     let failed = Err(ApiError::no_leader("no leader").into());
     insta::assert_snapshot!(status::status_text(&pb::StatusResponse { is_leader: false, ..member }, Some(&failed), NOW), @"

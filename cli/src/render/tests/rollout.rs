@@ -144,8 +144,8 @@ fn a_service_is_pretty_printed() {
     reserves     0.5 CPUs, 64 MiB
     generic      gpu=2
     ports        *:30000->80/tcp
-    updates      1 at a time, stop-first, monitor 5.0 s, on failures above 0.25: roll back
-    rollbacks    1 at a time, stop-first, monitor 5.0 s, on failures above 0: pause
+    updates      1 at a time, stop-first, monitor 5.0 s, roll back if the failure ratio exceeds 0.25
+    rollbacks    1 at a time, stop-first, monitor 5.0 s, pause if the failure ratio exceeds 0
     update       paused, started about a minute ago
                  web.1 on n1 failed: exit code 1
                  2 of 5 replicas failed

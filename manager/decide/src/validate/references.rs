@@ -99,8 +99,10 @@ fn check_ingress_network(problems: &mut Problems, view: &View, spec: &ServiceSpe
     let Some(network) = first.filter(|network| network.spec.internal) else { return };
     if let Some(place) = spec.ports.iter().position(|port| port.mode == PublishMode::Ingress) {
         let name = &network.spec.name;
-        let reason = format!("network {name} is internal, but ingress ports use the service's first network: \
-             list a non-internal network first, or use mode=host");
+        let reason = format!(
+            "network {name} is internal, but ingress ports use the service's first network: \
+             list a non-internal network first, or use mode=host"
+        );
         problems.add(&format!("ports[{place}].mode"), reason);
     }
 }

@@ -39,8 +39,11 @@ pub(super) async fn renew(
     let known = reference::named(&view, NamedKind::Certificate, &request.reference)?;
     let mut certificate = known.content.certificate().cloned().unwrap_or_default();
     if let Some(issued) = &mut certificate.issued {
-        let hint = format!("import a new certificate, or remove this one so that the cluster requests \
-             a replacement from the ACME server: cluster certificate rm '{}'", known.name);
+        let hint = format!(
+            "import a new certificate, or remove this one so that the cluster requests \
+             a replacement from the ACME server: cluster certificate rm '{}'",
+            known.name
+        );
         let renewal = issued.renewal.as_mut().ok_or_else(|| {
             ApiError::precondition(format!("the certificate for {} was imported and cannot be renewed", known.name)).hint(hint)
         })?;

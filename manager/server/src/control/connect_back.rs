@@ -74,8 +74,11 @@ pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: p
     if sent {
         return Ok(pb::SummonResponse { reached: Some(reached) });
     }
-    let who = if reached.task.is_empty() { String::new() } else { format!("{} runs on ", reached.task_name) };
-    let what = format!("{who}{}, which is not connected", reached.node_hostname);
+    if reached.task.is_empty() {
+        let what = format!("node {} is not connected", reached.node_hostname);
+        return Err(ApiError::unavailable(what).hint("try again in a moment, or check the node with `cluster node ls`"));
+    }
+    let what = format!("{} runs on {}, which is not connected", reached.task_name, reached.node_hostname);
     Err(ApiError::unavailable(what).hint("try again in a moment, or choose another task from `cluster service ps`"))
 }
 

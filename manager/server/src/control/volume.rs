@@ -149,8 +149,10 @@ fn in_use_error(view: &View, named: &Named, task: &Task) -> ApiError {
 
 async fn delete_data(control: &ControlService, node: &Node, named: &Named) -> Result<(), ApiError> {
     let (name, hostname) = (&named.name, &node.description.hostname);
-    let forget = format!("run the command again when {hostname} is back online, or remove the volume \
-         and leave its data on that node: cluster volume rm --force {name}");
+    let forget = format!(
+        "run the command again when {hostname} is back online, or remove the volume \
+         and leave its data on that node: cluster volume rm --force {name}"
+    );
     let done = connect_back::run(control, node, What::RemoveVolume(name.clone())).await;
     done.map_err(|error| {
         ApiError { message: format!("failed to delete volume `{name}` on {hostname}: {}", error.message), ..error }.hint(forget)

@@ -115,7 +115,9 @@ pub(crate) async fn push(
     credentials: Option<Credentials>,
     outgoing: PushSource,
 ) -> Result<PushedContent, ImageError> {
-    let Document::Manifest(manifest) = manifest::parse(&outgoing.manifest)? else { return Err(invalid("it is an index")) };
+    let Document::Manifest(manifest) = manifest::parse(&outgoing.manifest)? else {
+        return Err(invalid("expected a manifest for one platform, but found an image index"));
+    };
     let diff_ids = config::parse(&inner.disk.get(&manifest.config.digest, MAX_CONFIG_BYTES)?)?.diff_ids;
     let registry = Registry::external(inner, image.clone(), credentials).await?.for_push().retrying_for(Purpose::Transfer.retry_window());
     let push = Push { inner, registry, outgoing };

@@ -106,7 +106,7 @@ pub(crate) fn overlay(results: &[(Peer, Reachability)], underlay: &Underlay, por
         (0, 0, 0) if results.is_empty() => check(Outcome::Skipped, "there is no other node".to_owned()),
         (0, 0, 0) => check(Outcome::Skipped, "the other nodes are down or do not reply to echo requests".to_owned()),
         (0, 0, _) => {
-            let check = check(Outcome::Failed, format!("containers reach no other node through the overlay (UDP port {port})"))
+            let check = check(Outcome::Failed, format!("containers cannot reach any other node through the overlay (UDP port {port})"))
                 .fix(format!("open UDP port {port} between all nodes, in both the host firewalls and any network or cloud firewall"));
             if address == local { check } else { check.fix(format!("make sure that the NAT translates {local} to {address} and back")) }
         }

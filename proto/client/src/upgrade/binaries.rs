@@ -16,7 +16,8 @@ impl Binaries {
         for file in files {
             let build = Binary::read(file)?;
             if builds.find(&build.processor).is_some() {
-                let failure = Failure::new("E0211", format!("{} is a second binary for {}", file.display(), build.processor));
+                let failure =
+                    Failure::new("E0211", format!("more than one binary was given for {}, including {}", build.processor, file.display()));
                 return Err(failure.exit(Exit::Usage).fix("pass only one file per architecture").note("Nothing was changed."));
             }
             builds.0.push(build);
@@ -63,6 +64,8 @@ mod tests {
         builds.add_if_missing(Binary::read(&elf("own", 0x3e)).unwrap());
         assert!(builds.find("aarch64").unwrap().program.ends_with(b"arm") && builds.find("x86_64").unwrap().program.ends_with(b"amd"));
         assert_eq!((builds.architectures().as_str(), builds.find("riscv64")), ("aarch64 and x86_64", None));
-        assert!(Binaries::read(&[elf("one", 0xb7), elf("two", 0xb7)]).unwrap_err().what.contains("second binary for aarch64"));
+        assert!(
+            Binaries::read(&[elf("one", 0xb7), elf("two", 0xb7)]).unwrap_err().what.contains("more than one binary was given for aarch64")
+        );
     }
 }
