@@ -170,8 +170,8 @@ fn evaluate(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Tim
             unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("no heartbeat within the node timeout"))
         }
         (NodeState::Ready, None) => unless_before(lead.plus(presence.grace / 2), now, || {
-            // Either the node never connected to this leader, so the wait began at the election, or
-            // its session has just ended.
+            // Either the node has never connected to this leader, or its session has just ended. In
+            // the first case, its grace period began at the election.
             let never_came = since <= lead && now < lead.plus(presence.grace);
             LivenessDecision::Becomes(NodeState::Disconnected, "no session with the leader", if never_came { lead } else { now })
         }),

@@ -54,8 +54,8 @@ impl View {
         self.state.departed.contains(id) && self.node(id).is_none()
     }
 
-    /// Returns the state version, which orders all states of the cluster: the incarnation and the
-    /// log index.
+    /// Returns the state version, which orders all states of the cluster. It consists of the
+    /// incarnation, which each disaster recovery increments, and the Raft log index.
     #[must_use]
     pub fn edition(&self) -> StateVersion {
         StateVersion { incarnation: self.cluster().map_or(0, |cluster| cluster.incarnation), index: self.index() }

@@ -15,7 +15,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         "t" | "tb" | "tib" => 1 << 40,
         _ => return Err(format!("`{text}` has the unknown unit `{unit}`: use b, k, m, g or t (powers of 1024)")),
     };
-    let wrong = || format!("`{text}` is not a size: write it like 512M or 2g");
+    let wrong = || format!("`{text}` is not a size: use a value such as 512M or 2g");
     let overflow = || format!("`{text}` is too large");
     if let Ok(whole) = number.parse::<u64>() {
         return whole.checked_mul(factor).ok_or_else(overflow);

@@ -11,7 +11,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     if text == "0" {
         return Ok(Duration::ZERO);
     }
-    let wrong = || format!("`{text}` is not a duration: write it like 500ms, 10s, 1m30s or 2h");
+    let wrong = || format!("`{text}` is not a duration: use a value such as 500ms, 10s, 1m30s or 2h");
     let mut rest = text;
     let mut nanoseconds = 0.0_f64;
     while !rest.is_empty() {

@@ -154,12 +154,12 @@ impl LogDestination {
             ("unix", None) => Transport::Datagram,
             ("unix", Some(_)) => Transport::Stream,
             ("tls" | "tcp+tls", _) => return Err(format!("`{text}`: TLS is not supported yet")),
-            _ => return Err(format!("`{text}` is not a valid log server address: write it like tcp://logs.example:{port}")),
+            _ => return Err(format!("`{text}` is not a valid log server address: use a value such as tcp://logs.example:{port}")),
         };
         let is_path = matches!(transport, Transport::Datagram | Transport::Stream);
         let is_place = if is_path { place.starts_with('/') } else { is_host(place) };
         if !is_place {
-            return Err(format!("`{text}` has no valid host or socket path: write it like tcp://logs.example:{port}"));
+            return Err(format!("`{text}` has no valid host or socket path: use a value such as tcp://logs.example:{port}"));
         }
         let has_port = is_path || place.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
         Ok(Self { transport, place: if has_port { place.to_owned() } else { format!("{place}:{port}") } })

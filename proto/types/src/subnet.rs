@@ -18,7 +18,7 @@ pub struct Subnet {
 
 /// An error from parsing a subnet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a valid subnet: write it like 10.210.0.0/20, with a prefix length from 8 to 29 and no host bits set")]
+#[error("`{0}` is not a valid subnet: use a value such as 10.210.0.0/20, with a prefix length from 8 to 29 and no host bits set")]
 pub struct InvalidSubnet(pub String);
 
 impl Subnet {

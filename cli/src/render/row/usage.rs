@@ -14,7 +14,7 @@ pub(crate) struct UsageRow {
     pub(crate) name: String,
     /// The hostname of the node, if the row is a task.
     pub(crate) node: String,
-    /// The number of tasks that the row sums up, or `None` if the row is a task.
+    /// The number of tasks aggregated in this row, or `None` if the row is a task.
     pub(crate) tasks: Option<u64>,
     pub(crate) load: Load,
     /// The resource limits. Zero means unlimited.

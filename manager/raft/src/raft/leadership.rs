@@ -55,7 +55,7 @@ pub(super) async fn track(raft: openraft::Raft<TypeConfig, StateMachine>, sender
 }
 
 impl Leadership {
-    /// Derives the leadership from openraft's metrics.
+    /// Derives the leadership state from openraft's metrics.
     #[must_use]
     pub fn of<P: Platform>(server: &RaftServerMetrics<TypeConfig<P>>, data: &RaftDataMetrics<TypeConfig<P>>) -> Self {
         let leader = server.current_leader.and_then(|id| {

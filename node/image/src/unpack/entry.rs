@@ -53,13 +53,18 @@ pub(super) struct UnpackBudget {
 impl UnpackBudget {
     fn charge_apparent(&mut self, bytes: u64, raw: &[u8]) -> Result<(), UnpackError> {
         let left = self.apparent.checked_sub(bytes);
-        self.apparent = left.ok_or_else(|| UnpackError::Invalid(format!("it exceeds the layer size limit at {}", sanitize(raw))))?;
+        self.apparent =
+            left.ok_or_else(|| UnpackError::Invalid(format!("it exceeds the layer size limit at the entry {}", sanitize(raw))))?;
         Ok(())
     }
 
     fn charge_written(&mut self, bytes: u64, raw: &[u8]) -> Result<(), UnpackError> {
         let refusal = || {
-            format!("it unpacks to more than {MAX_COMPRESSION_RATIO} times its size and half of the free disk space, at {}", sanitize(raw))
+            format!(
+                "the archive unpacks to more than {MAX_COMPRESSION_RATIO} times its size and would fill more than half of the free \
+                 disk space; unpacking stopped at the entry {}",
+                sanitize(raw)
+            )
         };
         self.written = self.written.checked_sub(bytes).ok_or_else(|| UnpackError::Invalid(refusal()))?;
         Ok(())

@@ -387,7 +387,7 @@ fn holes_are_counted_before_they_are_written() {
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let mut bench = Fixture::new();
     let refusal = bench.rejection(fs::read(work.path().join("layer.tar")).unwrap());
-    assert!(refusal.contains("exceeds the layer size limit at `two`"), "{refusal}");
+    assert!(refusal.contains("exceeds the layer size limit at the entry `two`"), "{refusal}");
     assert!(written(&bench.top("")) < crate::limits::RATIO_EXEMPT_BYTES);
 }
 

@@ -56,7 +56,7 @@ pub enum RuleAction {
 pub enum DnatTarget {
     /// This container.
     One(Ipv4Addr),
-    /// The container at the index that the selector yields.
+    /// The container that the selector chooses.
     Among(Selector, Vec<Ipv4Addr>),
 }
 

@@ -171,7 +171,7 @@ impl Middleware {
 pub fn parse_addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
     let read = |word: &String| {
         let single = word.parse::<IpAddr>().map(IpNet::from);
-        word.parse().or(single).map_err(|_| format!("`{word}` is not an IP address or subnet: write it like 192.0.2.7 or 10.0.0.0/8"))
+        word.parse().or(single).map_err(|_| format!("`{word}` is not an IP address or subnet: use a value such as 192.0.2.7 or 10.0.0.0/8"))
     };
     words.iter().map(read).collect()
 }
@@ -179,7 +179,7 @@ pub fn parse_addresses(words: &[String]) -> Result<Vec<IpNet>, String> {
 fn parse_status_range(word: &str) -> Result<(u16, u16), String> {
     let (from, to) = word.split_once('-').unwrap_or((word, word));
     let range = from.parse().ok().zip(to.parse().ok()).filter(|(from, to)| 400 <= *from && from <= to && *to < 600);
-    range.ok_or_else(|| format!("`{word}` is not an HTTP error status: write it like 404 or 500-599"))
+    range.ok_or_else(|| format!("`{word}` is not an HTTP error status: use a value such as 404 or 500-599"))
 }
 
 fn join_with_spaces<T: ToString>(words: impl IntoIterator<Item = T>) -> String {
