@@ -159,7 +159,7 @@ impl Core {
     pub(crate) fn caller_status(&self, node: NodeId, shown: Option<&Identity>) -> CallerStatus {
         let view = self.raft.view();
         let known = view.node(node);
-        let newer = shown.is_none_or(|certificate| certificate.edition > view.edition()) || view.cluster().is_none();
+        let newer = shown.is_none_or(|certificate| certificate.state_version > view.state_version()) || view.cluster().is_none();
         let is_ahead = newer && self.term().is_none();
         match known.map(|node| node.role()) {
             _ if view.was_removed(node) => CallerStatus::Removed,

@@ -57,7 +57,7 @@ impl View {
     /// Returns the state version, which orders all states of the cluster. It consists of the
     /// incarnation, which each disaster recovery increments, and the Raft log index.
     #[must_use]
-    pub fn edition(&self) -> StateVersion {
+    pub fn state_version(&self) -> StateVersion {
         StateVersion { incarnation: self.cluster().map_or(0, |cluster| cluster.incarnation), index: self.index() }
     }
 

@@ -85,7 +85,7 @@ mod tests {
             node: NodeId::from_bits(1),
             cluster: ClusterId::from_bits(1),
             role: Role::Worker,
-            edition: StateVersion::default(),
+            state_version: StateVersion::default(),
             not_before: 0,
             not_after: 1000,
             ended: false,

@@ -33,7 +33,7 @@ pub struct Identity {
     /// The node's role.
     pub role: Role,
     /// The state version from which the certificate was issued.
-    pub edition: StateVersion,
+    pub state_version: StateVersion,
     /// Not valid before, in seconds since the epoch.
     pub not_before: i64,
     /// Not valid after, in seconds since the epoch.
@@ -69,7 +69,7 @@ impl Identity {
             node: node.ok_or_else(|| invalid("the certificate has no valid node id"))?,
             cluster: cluster.ok_or_else(|| invalid("the certificate has no valid cluster id"))?,
             role,
-            edition: parse_state_version(certificate.raw_serial()),
+            state_version: parse_state_version(certificate.raw_serial()),
             not_before: validity.not_before.timestamp(),
             not_after: validity.not_after.timestamp(),
             ended: false,
@@ -102,10 +102,10 @@ const SERIAL_BYTES: usize = 20;
 /// Builds the serial number of a certificate from a state version. The random number `chance`
 /// distinguishes certificates that have the same state version.
 #[must_use]
-pub fn serial(edition: StateVersion, chance: u32) -> [u8; SERIAL_BYTES] {
+pub fn serial(state_version: StateVersion, chance: u32) -> [u8; SERIAL_BYTES] {
     let mut serial = [0; SERIAL_BYTES];
-    serial[..8].copy_from_slice(&edition.incarnation.to_be_bytes());
-    serial[8..16].copy_from_slice(&edition.index.0.to_be_bytes());
+    serial[..8].copy_from_slice(&state_version.incarnation.to_be_bytes());
+    serial[8..16].copy_from_slice(&state_version.index.0.to_be_bytes());
     serial[16..].copy_from_slice(&chance.to_be_bytes());
     serial
 }
@@ -180,7 +180,7 @@ impl Credentials {
     /// not send a list.
     pub fn set_managers(&self, managers: &KnownManagers) {
         let mut known = self.managers.write().unwrap_or_else(PoisonError::into_inner);
-        if managers.edition >= known.edition && !managers.nodes.is_empty() {
+        if managers.state_version >= known.state_version && !managers.nodes.is_empty() {
             known.clone_from(managers);
         }
     }
@@ -188,7 +188,7 @@ impl Credentials {
     /// Returns whether the holder of a manager certificate is still a manager, according to the
     /// latest list.
     pub(crate) fn is_current_manager(&self, manager: &Identity) -> bool {
-        self.managers.read().unwrap_or_else(PoisonError::into_inner).is_manager(manager.node, manager.edition)
+        self.managers.read().unwrap_or_else(PoisonError::into_inner).is_manager(manager.node, manager.state_version)
     }
 
     /// Returns the identity in the certificate.

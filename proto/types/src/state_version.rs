@@ -23,7 +23,8 @@ pub struct StateVersion {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct KnownManagers {
     /// The state version from which the list was taken.
-    pub edition: StateVersion,
+    #[serde(rename = "edition")]
+    pub state_version: StateVersion,
     /// The managers' node ids.
     pub nodes: BTreeSet<NodeId>,
 }
@@ -37,7 +38,7 @@ impl KnownManagers {
     /// for a node that had already been removed or demoted by then.
     #[must_use]
     pub fn is_manager(&self, node: NodeId, certificate: StateVersion) -> bool {
-        self.nodes.contains(&node) || certificate > self.edition
+        self.nodes.contains(&node) || certificate > self.state_version
     }
 }
 
@@ -47,12 +48,12 @@ mod tests {
 
     #[test]
     fn a_node_is_a_manager_if_listed_or_if_its_state_is_newer_than_the_list() {
-        let edition = |incarnation, index| StateVersion { incarnation, index: Version(index) };
+        let state_version = |incarnation, index| StateVersion { incarnation, index: Version(index) };
         let (listed, other) = (NodeId::from_bits(1), NodeId::from_bits(2));
-        let known = KnownManagers { edition: edition(1, 50), nodes: [listed].into() };
-        assert!(known.is_manager(listed, edition(1, 3)));
-        assert!(!known.is_manager(other, edition(1, 50)), "the node is no longer a manager");
-        assert!(known.is_manager(other, edition(1, 51)) && known.is_manager(other, edition(2, 0)));
-        assert!(KnownManagers::default().is_manager(other, edition(1, 0)), "no list has been received yet");
+        let known = KnownManagers { state_version: state_version(1, 50), nodes: [listed].into() };
+        assert!(known.is_manager(listed, state_version(1, 3)));
+        assert!(!known.is_manager(other, state_version(1, 50)), "the node is no longer a manager");
+        assert!(known.is_manager(other, state_version(1, 51)) && known.is_manager(other, state_version(2, 0)));
+        assert!(KnownManagers::default().is_manager(other, state_version(1, 0)), "no list has been received yet");
     }
 }

@@ -35,7 +35,7 @@ pub struct NodeCertificate {
     /// `manager.cluster`, which clients verify.
     pub role: Role,
     /// The state version that the certificate is based on. It is encoded in the serial number.
-    pub edition: StateVersion,
+    pub state_version: StateVersion,
     /// The wall-clock time of issuance.
     pub now: Timestamp,
     /// The time from `now` until the certificate expires.
@@ -59,7 +59,7 @@ impl NodeCertificate {
 
     fn params(&self) -> Result<CertificateParams, CaError> {
         let mut params = CertificateParams::default();
-        params.serial_number = Some(SerialNumber::from_slice(&serial(self.edition, rand::random())));
+        params.serial_number = Some(SerialNumber::from_slice(&serial(self.state_version, rand::random())));
         params.distinguished_name = self.subject();
         params.subject_alt_names = self.names()?;
         params.is_ca = IsCa::ExplicitNoCa;

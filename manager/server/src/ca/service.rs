@@ -195,7 +195,8 @@ fn sign(
 ) -> Result<pb::IssueResponse, ApiError> {
     let cluster = require_cluster(view)?;
     let role = node.role();
-    let certificate = NodeCertificate { cluster: cluster.id, node: node.id, role, edition: view.edition(), now, lifetime, address };
+    let certificate =
+        NodeCertificate { cluster: cluster.id, node: node.id, role, state_version: view.state_version(), now, lifetime, address };
     let leaf = certificate.issue(&cluster.ca, request_pem).map_err(api_error)?;
     Ok(pb::IssueResponse {
         node_id: node.id.to_string(),

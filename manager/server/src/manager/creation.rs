@@ -70,9 +70,9 @@ impl NewCluster {
         let now = clock.wall();
         let root = ca::generate_root(cluster, now)?;
         let (key_pem, request) = ca::generate_key_and_csr()?;
-        let edition = StateVersion { incarnation: FIRST_INCARNATION, index: Version::default() };
+        let state_version = StateVersion { incarnation: FIRST_INCARNATION, index: Version::default() };
         let (lifetime, address) = (birth.certificate_lifetime, Some(birth.address.ip()));
-        let certificate = NodeCertificate { cluster, node, role: Role::Manager, edition, now, lifetime, address };
+        let certificate = NodeCertificate { cluster, node, role: Role::Manager, state_version, now, lifetime, address };
         let certificate_pem = certificate.issue(&root, &request)?;
         Ok(Self { cluster, node, certificate_pem, key_pem, root, birth })
     }

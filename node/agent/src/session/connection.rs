@@ -162,7 +162,7 @@ impl<'a> SessionConnection<'a> {
         self.agent.status.send_modify(|status| status.managers.clone_from(&welcome.manager_addresses));
         let SessionStamp { incarnation, term, .. } = stamp;
         let nodes = welcome.managers.iter().filter_map(|node| node.parse().ok()).collect();
-        let known = KnownManagers { edition: StateVersion { incarnation, index: Version(welcome.index) }, nodes };
+        let known = KnownManagers { state_version: StateVersion { incarnation, index: Version(welcome.index) }, nodes };
         self.agent.dial.set_known_managers(&known);
         self.send_command(WorkerCommand::Opened { incarnation, term, managers: welcome.manager_addresses, known }).await
     }

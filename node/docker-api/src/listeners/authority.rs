@@ -41,8 +41,9 @@ impl Authority {
     /// Issues credentials for a new client, and returns them with the digest of its certificate.
     pub(super) fn issue_client(&self, name: &str) -> anyhow::Result<(ClientCredentials, String)> {
         let (certificate, key) = self.sign(certificate_params(name, Vec::new())?, ExtendedKeyUsagePurpose::ClientAuth)?;
-        let papers = ClientCredentials { authority: self.certificate.clone(), certificate: certificate.pem(), key: key.serialize_pem() };
-        Ok((papers, digest(certificate.der())))
+        let credentials =
+            ClientCredentials { authority: self.certificate.clone(), certificate: certificate.pem(), key: key.serialize_pem() };
+        Ok((credentials, digest(certificate.der())))
     }
 
     /// Returns the TLS server configuration, with a certificate for `hosts`. It allows only TLS 1.3

@@ -76,9 +76,9 @@ impl Clients {
             // Validate the hostname now by building the server configuration. A name that is not
             // valid in a certificate would break the port for all clients.
             list.authority.server_config(&list.hosts)?;
-            let (papers, digest) = list.authority.issue_client(&client.name)?;
+            let (credentials, digest) = list.authority.issue_client(&client.name)?;
             list.clients.insert(digest, client);
-            Ok(Some(papers))
+            Ok(Some(credentials))
         })
     }
 

@@ -55,7 +55,7 @@ struct Port {
 /// The state derived from the last read of the client list.
 struct ClientListCache {
     clients: Clients,
-    edition: Option<(u64, i64, i64)>,
+    file_version: Option<(u64, i64, i64)>,
     /// `None` while the list is missing or unreadable, in which case all connections are closed.
     acceptor: Option<TlsAcceptor>,
 }
@@ -64,7 +64,7 @@ struct ClientListCache {
 pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: Clients) {
     let port = Arc::new(Port { engine, readers: ClientLimits::default(), welcome: watch::Sender::default() });
     let mut listener = Listener::new("Docker API port", listener, LIMITS);
-    let (mut known, mut ticks) = (ClientListCache { clients, edition: None, acceptor: None }, interval(POLL_INTERVAL));
+    let (mut known, mut ticks) = (ClientListCache { clients, file_version: None, acceptor: None }, interval(POLL_INTERVAL));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let accepted = tokio::select! {
@@ -82,14 +82,14 @@ impl ClientListCache {
     /// Reloads the list if it has changed, and removes expired clients. If the list cannot be read,
     /// all clients are rejected.
     fn refresh(&mut self, welcome: &watch::Sender<BTreeMap<String, Client>>) {
-        let edition = self.clients.file_version();
-        if edition != self.edition {
+        let file_version = self.clients.file_version();
+        if file_version != self.file_version {
             let read = self
                 .read()
                 .inspect_err(|error| tracing::warn!(%error, "failed to read the list of Docker API clients: rejecting all clients"));
             // After an OS error, such as running out of file descriptors, do not record the file
             // version, so that the next poll reads the file again.
-            self.edition = edition.filter(|_| read.as_ref().err().is_none_or(|error| error.raw_os_error().is_none()));
+            self.file_version = file_version.filter(|_| read.as_ref().err().is_none_or(|error| error.raw_os_error().is_none()));
             let (acceptor, clients) = read.ok().flatten().unzip();
             self.acceptor = acceptor;
             welcome.send_replace(clients.unwrap_or_default());

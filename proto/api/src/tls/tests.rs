@@ -136,10 +136,10 @@ async fn a_former_manager_is_rejected_once_the_list_excludes_it() {
     let (former, newer) = (authority.credentials_from(1, MANAGER_UNIT, 40), authority.credentials_from(3, MANAGER_UNIT, 60));
     let (old, new) = (serve(&former).await, serve(&newer).await);
     let at = |index| StateVersion { incarnation: 1, index: Version(index) };
-    worker.set_managers(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
+    worker.set_managers(&KnownManagers { state_version: at(30), nodes: [NodeId::from_bits(1)].into() });
     assert!(observed_caller(&old, &worker).await.is_ok() && observed_caller(&new, &worker).await.is_ok());
-    worker.set_managers(&KnownManagers { edition: at(50), nodes: [NodeId::from_bits(9)].into() });
-    worker.set_managers(&KnownManagers { edition: at(30), nodes: [NodeId::from_bits(1)].into() });
+    worker.set_managers(&KnownManagers { state_version: at(50), nodes: [NodeId::from_bits(9)].into() });
+    worker.set_managers(&KnownManagers { state_version: at(30), nodes: [NodeId::from_bits(1)].into() });
     assert!(observed_caller(&old, &worker).await.is_err(), "an older list is ignored");
     assert!(observed_caller(&new, &worker).await.is_ok(), "its certificate is newer than the list");
 }

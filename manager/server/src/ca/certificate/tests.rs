@@ -12,9 +12,9 @@ use crate::ca::{digest, generate_root};
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
 fn certificate(role: Role) -> NodeCertificate {
-    let edition = StateVersion { incarnation: 1, index: Version(5) };
+    let state_version = StateVersion { incarnation: 1, index: Version(5) };
     let (cluster, node) = (ClusterId::from_bits(1), NodeId::from_bits(2));
-    NodeCertificate { cluster, node, role, edition, now: NOW, lifetime: Duration::from_secs(60), address: Some([10, 0, 0, 7].into()) }
+    NodeCertificate { cluster, node, role, state_version, now: NOW, lifetime: Duration::from_secs(60), address: Some([10, 0, 0, 7].into()) }
 }
 
 fn root() -> CaRoot {
