@@ -46,7 +46,7 @@ impl Update {
         }
         match (self.autolock, updated.unlock_key.as_str()) {
             (None, _) => {}
-            (Some(_), "") => print::status("ok  the managers encrypt their state at rest, and restart without an unlock key"),
+            (Some(_), "") => print::status("ok  the managers encrypt their state at rest; autolock is off, so restarts need no unlock key"),
             (Some(_), key) => {
                 print::status(&format!("ok  autolock is enabled: a restarted manager must be unlocked\n{}", storage_advice()));
                 print::data(&format!("{key}\n"))?;

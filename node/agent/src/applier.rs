@@ -16,7 +16,8 @@ use crate::data_path::DataPath;
 /// The delay before a view that failed to apply is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The node's latest network view. It outlives sessions, and a full view replaces it.
+/// The node's latest network view. It is kept when the session with the leader ends. The leader
+/// either sends changes to it or replaces it with a full view.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct DesiredView {
     items: Arc<ViewItems>,

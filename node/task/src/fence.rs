@@ -28,7 +28,7 @@ pub enum FenceError {
         obeyed: Fence,
     },
     /// The leader changed during the session. A session belongs to a single leader.
-    #[error("the leader changed to term {} within the session", .0.term)]
+    #[error("the leader's term changed to {} during the session", .0.term)]
     Changed(Fence),
     /// A message was lost or duplicated.
     #[error("assignment {told} is out of sequence: the previous one was {last}")]

@@ -154,7 +154,7 @@ impl Checker<'_> {
         }
         for (index, watch) in service.develop.iter().flat_map(|develop| &develop.watch).enumerate() {
             if watch.target.is_empty() && !["rebuild", "restart"].contains(&watch.action.as_str()) {
-                self.error(&format!("{path}.develop.watch[{index}]"), format!("a watch rule of {path} has no \"target\""), None);
+                self.error(&format!("{path}.develop.watch[{index}]"), format!("a watch rule in {path} has no \"target\""), None);
             }
         }
         let Some(build) = &service.build else { return };
