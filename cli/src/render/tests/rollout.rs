@@ -334,7 +334,7 @@ fn a_preview_shows_changed_fields_and_task_placement() {
     web would be created
     0 tasks stay unchanged
     ");
-    insta::assert_snapshot!(preview::object("web", &new).to_string(), @r#"{"Fields":[],"Kept":0,"Never":"no node has a gpu","Nodes":[],"Service":"web","Settles":true,"UnschedulableReason":"","Update":null,"Version":null,"Waiting":[]}"#);
+    insta::assert_snapshot!(preview::object("web", &new).to_string(), @r#"{"Converges":true,"Fields":[],"Kept":0,"Never":"no node has a gpu","Nodes":[],"Service":"web","Settles":true,"UnschedulableReason":"no node has a gpu","Update":null,"Version":null,"Waiting":[]}"#);
 }
 
 #[test]

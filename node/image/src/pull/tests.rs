@@ -463,7 +463,7 @@ fn loopback_needs_neither_the_proxy_nor_root_certificates() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let proxy = format!("http://{}", listener.local_addr().unwrap());
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    command.args(["a_name_of_the_cluster_is_the_clusters", "a_certificate_in_the_registrys_directory_is_trusted"]);
+    command.args(["the_cluster_registry_is_tried_before_the_external_registry", "a_certificate_in_the_registrys_directory_is_trusted"]);
     command.envs(["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"].map(|name| (name, &proxy)));
     command.env_remove("NO_PROXY").env_remove("no_proxy").env("SSL_CERT_FILE", "/dev/null").env("SSL_CERT_DIR", empty.path());
     let output = String::from_utf8(command.output().unwrap().stdout).unwrap();
