@@ -56,7 +56,7 @@ fn yaml_bombs_and_excessive_nesting_are_rejected() {
     assert!(layers(&[&deep(95)]).is_ok());
     assert!(problems(&deep(105)).contains("levels"));
     let ports: Vec<String> = (0..3).map(|number| format!("- 127.0.0.{number}:1-65535:1-65535")).collect();
-    assert!(problems(&service(&format!("ports:\n{}", ports.join("\n")))).contains("500000 values"));
+    assert!(problems(&service(&format!("ports:\n{}", ports.join("\n")))).contains("500000 YAML values"));
     let mut bomb = "x-0: &x0 [a, a, a, a, a, a, a, a, a, a]\n".to_owned();
     for level in 1..20 {
         let last = level - 1;
