@@ -41,7 +41,7 @@ pack_tar() {
 
 # busybox_into FOLDER: the static busybox with a link for each of its commands, and the few files that programs expect.
 busybox_into() {
-    local folder=$1 link
+    local folder=$1
     "$here/../packages" busybox:busybox-static >&2
     if ! file_is_static /bin/busybox; then
         say "/bin/busybox is not the static one: replacing the package busybox by busybox-static"
@@ -49,9 +49,9 @@ busybox_into() {
     fi
     mkdir -p "$folder"/{bin,dev,etc,proc,root,run,sbin,sys,tmp,usr/bin,usr/sbin,var}
     install -m 755 /bin/busybox "$folder/bin/busybox"
-    while read -r link; do
-        [ "$link" = bin/busybox ] || ln -sf /bin/busybox "$folder/$link"
-    done < <(/bin/busybox --list-full)
+    # One process creates all of the several hundred links, because every multi-host test builds this image.
+    /bin/busybox --list-full | grep -vx bin/busybox |
+        (cd "$folder" && perl -nle 'unlink; symlink "/bin/busybox", $_ or die "$_: $!\n"')
     chmod 1777 "$folder/tmp"
     chmod 700 "$folder/root"
     accounts_into "$folder"

@@ -294,8 +294,10 @@ impl Lab {
                 return found;
             }
             assert!(start.elapsed() < WAIT_TIMEOUT, "timed out after {} s waiting until: {what}\n{}", WAIT_TIMEOUT.as_secs(), self.logs());
+            // Most checks start a process, so a long wait polls less often to leave the CPU to the daemons.
+            let pause = (start.elapsed() / 10).clamp(Duration::from_millis(20), Duration::from_millis(250));
             #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
-            std::thread::sleep(Duration::from_millis(20));
+            std::thread::sleep(pause);
         }
     }
 
