@@ -98,7 +98,7 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
     let live: Vec<&Arc<Task>> = slot.wanted().filter(|task| is_live(task)).collect();
     let (leaving, staying): (Vec<_>, Vec<_>) = live.into_iter().partition(|task| must_move(draft, task));
     if leaving.is_empty() {
-        keep_one(draft, staleness, &staying);
+        keep_one(draft, service, staleness, &staying);
         return is_updated();
     }
     let is_replaced = staying.iter().any(|task| task.status.is_serving());
@@ -148,12 +148,12 @@ fn is_in_update(service: &Service, slot: Slot<'_>) -> bool {
 
 /// Finishes a migration that is no longer needed. The replacement is kept if it serves traffic, and
 /// canceled otherwise. Slots that have two tasks because of an update are left to the update.
-fn keep_one(draft: &mut Draft<'_>, staleness: &mut Staleness, staying: &[&Arc<Task>]) {
+fn keep_one(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness, staying: &[&Arc<Task>]) {
     let Some((newest, older @ [_, ..])) = staying.split_last() else { return };
     let is_current = !staleness.is_stale(draft, newest);
     let mut is_same = |task: &Task| task.spec_version == newest.spec_version || (is_current && !staleness.is_stale(draft, task));
     let same: Vec<_> = older.iter().filter(|task| is_same(task)).collect();
-    if same.is_empty() {
+    if same.is_empty() && (newest.status.is_serving() || is_covered_by_update(service, newest)) {
         return;
     }
     if newest.status.is_serving() {
@@ -161,6 +161,13 @@ fn keep_one(draft: &mut Draft<'_>, staleness: &mut Staleness, staying: &[&Arc<Ta
     } else {
         stop(draft, newest, "migration canceled: the original task keeps running");
     }
+}
+
+/// Returns whether an update is responsible for a replacement with a newer spec. If a migration
+/// creates that replacement before the update begins, no slot looks outdated and no update starts.
+/// Canceling the replacement lets the update start, with its progress deadline and failure action.
+fn is_covered_by_update(service: &Service, replacement: &Task) -> bool {
+    service.update.as_ref().is_some_and(|update| !update.state.is_completed() || update.target >= replacement.spec_version)
 }
 
 fn stop(draft: &mut Draft<'_>, task: &Task, why: &str) {

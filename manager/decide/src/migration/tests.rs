@@ -306,3 +306,18 @@ fn canceling_a_drain_also_stops_a_pending_replacement_with_a_newer_spec() {
         assert_eq!((bed.wanted(web).len(), serving(&bed, web)), (2, 2));
     }
 }
+
+#[test]
+fn an_update_that_arrives_with_a_drain_still_starts_if_the_drain_is_canceled() {
+    let mut bed = Testbed::new(2);
+    let web = bed.create(1, spec("web", 1));
+    bed.settle();
+    bed.update(web, |spec| spec.task.placement.constraints = vec!["node.labels.zone==a".parse().unwrap()]);
+    drain(&mut bed, 1);
+    bed.pass();
+    assert_eq!(bed.wanted(web).len(), 2, "the drain has started a replacement that cannot be scheduled");
+    bed.update_node(1, |node| node.availability = Availability::Active);
+    bed.settle();
+    assert_eq!(bed.view().service(web).unwrap().update.as_ref().map(|update| update.state), Some(UpdateState::Paused));
+    assert_eq!((bed.wanted(web).len(), serving(&bed, web)), (1, 1));
+}
