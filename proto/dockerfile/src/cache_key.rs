@@ -99,6 +99,12 @@ impl CacheKey {
         KeyHasher::default().field("made").field(&self.0).field(layer).key()
     }
 
+    /// Returns the key of a step that also depends on `settings` of the whole build.
+    #[must_use]
+    pub fn with_settings(&self, settings: &str) -> Self {
+        KeyHasher::default().field("settings").field(&self.0).field(settings).key()
+    }
+
     /// Returns the key of a `WORKDIR` step that creates `path`, owned by `user`.
     #[must_use]
     pub fn workdir(&self, path: &str, user: &str) -> Self {
@@ -178,7 +184,7 @@ impl Copy {
 fn mount_key(loan: &RunMount) -> String {
     let (kind, variable) = match &loan.what {
         RunMountKind::Cache(..) => ("cache", None),
-        RunMountKind::Bind(_) => ("bind", None),
+        RunMountKind::Bind(_) => (if loan.read_only { "bind" } else { "writable bind" }, None),
         RunMountKind::Tmpfs(_) => ("tmpfs", None),
         RunMountKind::Secret(secret) => ("secret", secret.variable.as_deref()),
     };

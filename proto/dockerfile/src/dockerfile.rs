@@ -2,20 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::budget::{Budget, size_of_strings};
 use crate::error::DockerfileError;
 use crate::instruction::{self, CopyInstruction, Instruction, Kind};
 use crate::lexer;
+use crate::limits::{MAX_PATH_BYTES, MAX_STAGES};
 use crate::network::Network;
+use crate::run_mount;
 use crate::variables::expand;
 
-/// A parsed Dockerfile.
+/// A parsed Dockerfile. It serves one build, because all evaluations of it count toward the same
+/// [limits](crate::limits).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dockerfile {
     /// The stages, in file order.
     pub stages: Vec<Stage>,
     pub(crate) escape: char,
-    /// The global `ARG` declarations, which precede the first stage.
-    arguments: Vec<(String, Option<String>)>,
+    pub(crate) budget: Budget,
+    /// The global `ARG` declarations, which precede the first stage, each with its line.
+    arguments: Vec<(usize, String, Option<String>)>,
+    /// The image that provides each named build context.
+    contexts: BTreeMap<String, String>,
 }
 
 /// A build stage: a `FROM` and the instructions that follow it.
@@ -31,7 +38,7 @@ pub struct Stage {
     platform: Option<String>,
 }
 
-/// The base of a stage.
+/// The base of a stage, or the source that `--from` names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Base {
     /// An empty file system (`FROM scratch`).
@@ -62,14 +69,19 @@ impl Dockerfile {
     /// Returns the first syntax error.
     pub fn parse(source: &str) -> Result<Self, DockerfileError> {
         let (lines, escape) = lexer::logical_lines(source)?;
-        let mut recipe = Self { stages: Vec::new(), escape, arguments: Vec::new() };
+        let mut recipe = Self { stages: Vec::new(), escape, budget: Budget::default(), arguments: Vec::new(), contexts: BTreeMap::new() };
         for line in lines {
             let instruction = instruction::parse(line, escape)?;
+            if matches!(instruction.kind, Kind::From(..)) && recipe.stages.len() == MAX_STAGES {
+                return Err(DockerfileError::new(instruction.line, format!("the Dockerfile has more than {MAX_STAGES} stages")));
+            }
             match (instruction.kind, recipe.stages.last_mut()) {
                 (Kind::From(image, name, platform), _) => {
                     recipe.stages.push(Stage { line: instruction.line, name, instructions: Vec::new(), image, platform });
                 }
-                (Kind::Arg(arguments), None) => recipe.arguments.extend(arguments),
+                (Kind::Arg(arguments), None) => {
+                    recipe.arguments.extend(arguments.into_iter().map(|(name, default)| (instruction.line, name, default)));
+                }
                 (_, None) => {
                     return Err(DockerfileError {
                         line: instruction.line,
@@ -83,6 +95,14 @@ impl Dockerfile {
             return Err(DockerfileError { line: 1, what: "the Dockerfile has no FROM instruction".to_owned() });
         }
         Ok(recipe)
+    }
+
+    /// Adds named build contexts, each with the image that provides it. A context replaces any stage
+    /// or image of that name in `FROM` and `--from`.
+    #[must_use]
+    pub fn with_contexts<'a>(mut self, contexts: impl IntoIterator<Item = (&'a String, &'a String)>) -> Self {
+        self.contexts.extend(contexts.into_iter().map(|(name, image)| (context_name(name), image.clone())));
+        self
     }
 
     /// Returns the global build arguments: those declared before the first stage, and the
@@ -99,26 +119,31 @@ impl Dockerfile {
                 known.insert(format!("{side}{part}"), value.to_owned());
             }
         }
-        for (name, usual) in &self.arguments {
-            let usual = usual.as_ref().map(|usual| expand(usual, self.escape, &|name| known.get(name).cloned())).transpose();
-            let value = options.arguments.get(name).cloned().or(usual.map_err(DockerfileError::at(1))?);
+        for (line, name, default) in &self.arguments {
+            let default = default.as_ref().map(|default| self.expand(default, &known)).transpose().map_err(DockerfileError::at(*line))?;
+            let value = options.arguments.get(name).cloned().or(default);
+            self.budget.spend(size_of_strings(value.iter().chain([name]))).map_err(DockerfileError::at(*line))?;
             known.extend(value.map(|value| (name.clone(), value)));
         }
         Ok(known)
     }
 
+    fn expand(&self, word: &str, variables: &BTreeMap<String, String>) -> Result<String, String> {
+        expand(word, self.escape, &self.budget, &|name| variables.get(name).cloned())
+    }
+
     /// Returns the index and base of each stage that the target needs, in dependency order.
     ///
     /// # Errors
-    /// Fails if the target stage does not exist or a base image name is invalid.
+    /// Fails if the target stage does not exist, a base image name is invalid, or `--from` names a
+    /// stage that is not an earlier one.
     pub fn required_stages(&self, options: &Options) -> Result<Vec<(usize, Base)>, DockerfileError> {
         let globals = self.globals(options)?;
         let last = self.stages.len() - 1;
         let target = match &options.target {
             None => last,
-            Some(name) => self.find(&name.to_ascii_lowercase(), last + 1).ok_or_else(|| DockerfileError {
-                line: self.stages[last].line,
-                what: format!("target stage {name} not found; named stages: {}", self.names()),
+            Some(name) => self.find(&name.to_ascii_lowercase(), last + 1).ok_or_else(|| {
+                DockerfileError::new(self.stages[last].line, format!("target stage {name} not found; named stages: {}", self.names()))
             })?,
         };
         let (mut needed, mut open) = (BTreeMap::new(), BTreeSet::from([target]));
@@ -128,7 +153,13 @@ impl Dockerfile {
             if let Base::Stage(other) = base {
                 open.insert(other);
             }
-            open.extend(stage.instructions.iter().flat_map(referenced_sources).filter_map(|name| self.source_stage(name, place)));
+            for instruction in &stage.instructions {
+                for name in referenced_sources(instruction) {
+                    if let Base::Stage(other) = self.source(name, place).map_err(DockerfileError::at(instruction.line))? {
+                        open.insert(other);
+                    }
+                }
+            }
             needed.insert(place, base);
         }
         Ok(needed.into_iter().collect())
@@ -136,16 +167,44 @@ impl Dockerfile {
 
     fn base(&self, place: usize, globals: &BTreeMap<String, String>) -> Result<Base, DockerfileError> {
         let stage = &self.stages[place];
-        let image = expand(&stage.image, self.escape, &|name| globals.get(name).cloned()).map_err(DockerfileError::at(stage.line))?;
+        let image = self.expand(&stage.image, globals).map_err(DockerfileError::at(stage.line))?;
         if image.is_empty() {
-            return Err(DockerfileError {
-                line: stage.line,
-                what: format!("the base image name {} expands to an empty string", stage.image),
-            });
+            return Err(DockerfileError::new(stage.line, format!("the base image name {} expands to an empty string", stage.image)));
         }
-        Ok(match image.as_str() {
-            "scratch" => Base::Scratch,
-            name => self.find(&name.to_ascii_lowercase(), place).map_or(Base::Image(image), Base::Stage),
+        // As in Docker, only earlier stages hide an image here, so that `FROM nginx AS nginx` works.
+        let earlier = self.find(&image.to_ascii_lowercase(), place).filter(|_| image != "scratch");
+        self.resolve(&image, earlier).map_err(DockerfileError::at(stage.line))
+    }
+
+    /// Resolves the `--from` value of an instruction in the stage with index `place`.
+    ///
+    /// # Errors
+    /// Fails if the value refers to that stage or a later one. It must not be taken for an image,
+    /// because anyone could publish an image with that name.
+    pub fn source(&self, name: &str, place: usize) -> Result<Base, String> {
+        if name.contains('$') {
+            return Err(format!("variable expansion is not supported for --from: add the stage `FROM {name} AS NAME` and use its name"));
+        }
+        let source = self.resolve(name, self.source_stage(name, place))?;
+        if !matches!(source, Base::Image(_)) || self.contexts.contains_key(&context_name(name)) {
+            return Ok(source);
+        }
+        match self.source_stage(name, self.stages.len()) {
+            Some(stage) if stage == place => Err(format!("--from={name} refers to the current stage: name an earlier stage or an image")),
+            Some(_) => Err(format!("cannot copy from stage {name}: it needs to be defined before the current stage")),
+            None if name.parse::<i64>().is_ok() => Err(format!("invalid stage index {name}: the stages are numbered from 0")),
+            None => Ok(source),
+        }
+    }
+
+    fn resolve(&self, name: &str, stage: Option<usize>) -> Result<Base, String> {
+        if name.len() > MAX_PATH_BYTES {
+            return Err(format!("the name {name} is longer than {MAX_PATH_BYTES} bytes"));
+        }
+        Ok(match self.contexts.get(&context_name(name)) {
+            _ if name == "scratch" && stage.is_none() => Base::Scratch,
+            Some(image) => Base::Image(image.clone()),
+            None => stage.map_or_else(|| Base::Image(name.to_owned()), Base::Stage),
         })
     }
 
@@ -172,14 +231,20 @@ impl Dockerfile {
     /// Returns an error that names the requested platform.
     pub fn check_platform(&self, place: usize, options: &Options) -> Result<(), DockerfileError> {
         let stage = &self.stages[place];
-        let (Some(platform), known) = (&stage.platform, self.globals(options)?) else { return Ok(()) };
-        let platform = expand(platform, self.escape, &|name| known.get(name).cloned()).map_err(DockerfileError::at(stage.line))?;
+        let Some(platform) = &stage.platform else { return Ok(()) };
+        let platform = self.expand(platform, &self.globals(options)?).map_err(DockerfileError::at(stage.line))?;
         if is_platform(&platform, &options.architecture) {
             return Ok(());
         }
         let what = format!("cannot build for {platform} on this linux/{} host: build the image on a matching host", options.architecture);
-        Err(DockerfileError { line: stage.line, what })
+        Err(DockerfileError::new(stage.line, what))
     }
+}
+
+/// Returns the form of a name under which it is compared with the named build contexts.
+fn context_name(name: &str) -> String {
+    let name = name.strip_prefix("docker.io/library/").or_else(|| name.strip_prefix("docker.io/")).unwrap_or(name);
+    name.strip_suffix(":latest").unwrap_or(name).to_ascii_lowercase()
 }
 
 /// Returns the stages and images from which an instruction copies or mounts files.
@@ -189,8 +254,7 @@ fn referenced_sources(instruction: &Instruction) -> Vec<&str> {
             flags.iter().filter(|(flag, _)| flag == "from").map(|(_, name)| name.as_str()).collect()
         }
         Kind::Run(flags, ..) => {
-            let mounts = flags.iter().filter(|(flag, _)| flag == "mount").flat_map(|(_, mount)| mount.split(','));
-            mounts.filter_map(|option| option.trim().strip_prefix("from=")).collect()
+            flags.iter().filter(|(flag, _)| flag == "mount").filter_map(|(_, mount)| run_mount::source_name(mount)).collect()
         }
         _ => Vec::new(),
     }

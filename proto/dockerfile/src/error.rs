@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::quote::abbreviate;
+
 /// An error in a Dockerfile, with its line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DockerfileError {
@@ -12,8 +14,13 @@ pub struct DockerfileError {
 }
 
 impl DockerfileError {
+    /// Creates an error. A long message is abbreviated, because it may quote a line of any length.
+    pub(crate) fn new(line: usize, what: impl AsRef<str>) -> Self {
+        Self { line, what: abbreviate(what.as_ref()) }
+    }
+
     pub(crate) fn at(line: usize) -> impl FnOnce(String) -> Self {
-        move |what| Self { line, what }
+        move |what| Self::new(line, what)
     }
 }
 

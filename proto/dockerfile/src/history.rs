@@ -3,6 +3,7 @@
 
 use crate::image_config::Healthcheck;
 use crate::instruction::CopyInstruction;
+use crate::quote::redact_credentials;
 
 /// The value of a build argument is masked if its name contains one of these words, because anyone
 /// with the image can read its history.
@@ -10,7 +11,7 @@ const SENSITIVE_NAME_PARTS: [&str; 5] = ["TOKEN", "PASSWORD", "PASSWD", "SECRET"
 
 /// Formats an instruction with key-value pairs, such as `ENV A=1 B=2`.
 pub(crate) fn pairs<'a>(name: &str, pairs: impl IntoIterator<Item = &'a (String, String)>) -> String {
-    pairs.into_iter().fold(name.to_owned(), |text, (key, value)| format!("{text} {key}={value}"))
+    pairs.into_iter().fold(name.to_owned(), |text, (key, value)| text + " " + key + "=" + value)
 }
 
 /// Formats an `ARG` instruction with the effective values.
@@ -59,7 +60,7 @@ pub(crate) fn transfer(
     for (flag, value) in [("--chown=", owner), ("--chmod=", mode), ("--parents", parents.as_ref())] {
         text.extend(value.map(|value| format!(" {flag}{value}")));
     }
-    format!("{text} {} {target} # buildkit", sources.join(" "))
+    format!("{text} {} {target} # buildkit", redact_credentials(&sources.join(" ")))
 }
 
 /// Formats a health check, such as `HEALTHCHECK {Test:[CMD a] Interval:5s …}`.

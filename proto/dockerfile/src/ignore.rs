@@ -1,6 +1,6 @@
 //! Parses `.dockerignore` files, which exclude files from the build context.
 
-use crate::glob::glob_matches;
+use crate::glob::Glob;
 
 /// The patterns of a `.dockerignore` file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -8,16 +8,19 @@ pub struct IgnorePatterns(Vec<IgnorePattern>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct IgnorePattern {
-    brings_back: bool,
-    parts: Vec<String>,
+    is_exception: bool,
+    /// The components before the first `**`.
+    anchored: Vec<Glob>,
+    /// The components after each `**`, which matches any number of directories.
+    floating: Vec<Vec<Glob>>,
 }
 
 impl IgnorePatterns {
     /// Parses the file, skipping comments and empty lines.
     #[must_use]
     pub fn parse(text: &str) -> Self {
-        let lines = text.strip_prefix('\u{feff}').unwrap_or(text).lines();
-        Self(lines.filter(|line| !line.starts_with('#')).filter_map(parse_pattern).collect())
+        let lines = text.strip_prefix('\u{feff}').unwrap_or(text).split(['\n', '\r']);
+        Self(lines.filter(|line| !line.starts_with('#')).filter_map(IgnorePattern::parse).collect())
     }
 
     /// Returns true if a path, relative to the context, is excluded. The last pattern that matches
@@ -25,47 +28,49 @@ impl IgnorePatterns {
     #[must_use]
     pub fn is_ignored(&self, path: &str) -> bool {
         let parts: Vec<&str> = path.split('/').collect();
-        let fits = |line: &&IgnorePattern| (1..=parts.len()).any(|length| matches_path(&line.parts, &parts[..length]));
-        self.0.iter().rfind(fits).is_some_and(|line| !line.brings_back)
+        self.0.iter().rfind(|pattern| pattern.matches_start(&parts)).is_some_and(|pattern| !pattern.is_exception)
     }
 
     /// Returns true if a `!` pattern could re-include something below an excluded directory.
     #[must_use]
     pub fn may_include_below(&self, directory: &str) -> bool {
         let parts: Vec<&str> = directory.split('/').collect();
-        let leads = |line: &IgnorePattern| {
-            let any = line.parts.iter().position(|part| part == "**");
-            let sure = &line.parts[..any.unwrap_or(line.parts.len())];
-            (any.is_some() || sure.len() > parts.len()) && sure.iter().zip(&parts).all(|(pattern, part)| glob_matches(pattern, part))
+        let leads_below = |IgnorePattern { anchored, floating, .. }: &IgnorePattern| {
+            (!floating.is_empty() || anchored.len() > parts.len()) && anchored.iter().zip(&parts).all(|(glob, part)| glob.matches(part))
         };
-        self.0.iter().any(|line| line.brings_back && leads(line))
+        self.0.iter().any(|pattern| pattern.is_exception && leads_below(pattern))
     }
 }
 
-fn parse_pattern(text: &str) -> Option<IgnorePattern> {
-    let text = text.trim();
-    let (brings_back, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest.trim()));
-    let mut parts: Vec<String> = Vec::new();
-    for part in text.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part.to_owned()),
+impl IgnorePattern {
+    fn parse(text: &str) -> Option<Self> {
+        let text = text.trim();
+        let (is_exception, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest.trim()));
+        let mut parts = Vec::new();
+        for part in text.split('/') {
+            match part {
+                "" | "." => {}
+                ".." => drop(parts.pop()),
+                part => parts.push(part),
+            }
         }
+        let mut groups = parts.split(|part| *part == "**").map(|group| group.iter().map(|part| Glob::new(part)).collect::<Vec<_>>());
+        let anchored = groups.next().filter(|_| !parts.is_empty())?;
+        Some(Self { is_exception, anchored, floating: groups.collect() })
     }
-    (!parts.is_empty()).then_some(IgnorePattern { brings_back, parts })
+
+    /// Returns true if the pattern matches the path or one of its parent directories. The earliest
+    /// match of each group leaves the most room for the others, so no backtracking is needed.
+    fn matches_start(&self, path: &[&str]) -> bool {
+        let Some(rest) = strip_group(&self.anchored, path) else { return false };
+        self.floating.iter().try_fold(rest, |rest, group| (0..=rest.len()).find_map(|at| strip_group(group, &rest[at..]))).is_some()
+    }
 }
 
-/// Matches path components against a pattern. `**` matches any number of directories; at the end of
-/// a pattern, it matches everything below.
-fn matches_path(pattern: &[String], path: &[&str]) -> bool {
-    match (pattern, path) {
-        ([], []) => true,
-        ([any], [_, ..]) if any == "**" => true,
-        ([any, rest @ ..], _) if any == "**" => (0..=path.len()).any(|from| matches_path(rest, &path[from..])),
-        ([first, rest @ ..], [part, below @ ..]) => glob_matches(first, part) && matches_path(rest, below),
-        ([], [_, ..]) | ([_, ..], []) => false,
-    }
+/// Returns the rest of `path` if its first components match `group`.
+fn strip_group<'a, 'b>(group: &[Glob], path: &'a [&'b str]) -> Option<&'a [&'b str]> {
+    let (start, rest) = path.split_at_checked(group.len())?;
+    group.iter().zip(start).all(|(glob, part)| glob.matches(part)).then_some(rest)
 }
 
 #[cfg(test)]
@@ -93,5 +98,22 @@ mod tests {
                 && !some.may_include_below("a")
                 && !some.may_include_below("d/k")
         );
+    }
+
+    #[test]
+    fn lines_may_end_with_a_carriage_return() {
+        let patterns = IgnorePatterns::parse("# comment\ra\r\nb\rc\n");
+        assert_eq!(["a", "b", "c", "d"].map(|path| patterns.is_ignored(path)), [true, true, true, false]);
+    }
+
+    /// With backtracking, the first pattern would never finish and the second would overflow the
+    /// stack.
+    #[test]
+    fn repeated_double_stars_are_matched_without_backtracking() {
+        let path = "a/".repeat(100);
+        for pattern in ["**/a/".repeat(50) + "b", "**/".repeat(100_000) + "b"] {
+            let patterns = IgnorePatterns::parse(&pattern);
+            assert_eq!(["b", "c"].map(|name| patterns.is_ignored(&format!("{path}{name}"))), [true, false]);
+        }
     }
 }

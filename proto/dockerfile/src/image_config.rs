@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::budget::size_of_strings;
+
 /// The `config` object of an image configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -44,6 +46,17 @@ pub struct ImageConfig {
     /// The `ONBUILD` triggers for builds that are based on this image.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "null_as_default")]
     pub on_build: Vec<String>,
+}
+
+impl ImageConfig {
+    /// Returns the approximate memory that the configuration occupies.
+    pub(crate) fn size(&self) -> usize {
+        let lists = [&self.env, &self.entrypoint, &self.cmd, &self.shell, &self.on_build].into_iter().flatten();
+        let keys = self.exposed_ports.keys().chain(self.volumes.keys()).chain(self.labels.keys());
+        let test = self.healthcheck.iter().flat_map(|check| &check.test);
+        let values = self.labels.values().chain([&self.working_dir, &self.user]).chain(&self.stop_signal);
+        size_of_strings(lists.chain(keys).chain(test).chain(values))
+    }
 }
 
 /// An empty JSON object. The image format represents a set as a map whose values are all `{}`.

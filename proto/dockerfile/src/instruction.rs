@@ -2,6 +2,8 @@
 
 use crate::error::DockerfileError;
 use crate::lexer::{Heredoc, Line};
+use crate::limits::{MAX_FLAGS, MAX_SOURCES};
+use crate::quote::redact_credentials;
 use crate::words;
 
 /// A parsed instruction and its location.
@@ -21,6 +23,12 @@ impl Instruction {
     #[must_use]
     pub fn is_step(&self) -> bool {
         matches!(self.kind, Kind::Run(..) | Kind::Copy(_) | Kind::Workdir(_))
+    }
+
+    /// Returns the text to show in progress output, without the credentials of URLs.
+    #[must_use]
+    pub fn title(&self) -> String {
+        redact_credentials(self.text.lines().next().unwrap_or_default())
     }
 }
 
@@ -87,7 +95,7 @@ pub struct CopyInstruction {
     pub heredocs: Vec<Heredoc>,
 }
 
-const INSTRUCTION_NAMES: [&str; 18] = [
+pub(crate) const INSTRUCTION_NAMES: [&str; 18] = [
     "ADD",
     "ARG",
     "CMD",
@@ -108,26 +116,29 @@ const INSTRUCTION_NAMES: [&str; 18] = [
     "WORKDIR",
 ];
 
-/// The instructions that accept flags.
-const INSTRUCTIONS_WITH_FLAGS: [&str; 5] = ["ADD", "COPY", "FROM", "HEALTHCHECK", "RUN"];
+/// The flags that an instruction may repeat.
+const REPEATABLE_FLAGS: [&str; 2] = ["exclude", "mount"];
 
 /// Parses a logical line as an instruction.
 pub(crate) fn parse(line: Line, escape: char) -> Result<Instruction, DockerfileError> {
     let (name, rest) = line.text.split_once(char::is_whitespace).unwrap_or((&line.text, ""));
     let (name, mut rest) = (name.to_ascii_uppercase(), rest.trim());
-    let flags = if INSTRUCTIONS_WITH_FLAGS.contains(&name.as_str()) { flags(&mut rest, escape) } else { Vec::new() };
+    if !INSTRUCTION_NAMES.contains(&name.as_str()) {
+        return Err(DockerfileError::new(line.number, unknown_instruction(&name)));
+    }
+    let flags = flags(&name, &mut rest, escape).map_err(DockerfileError::at(line.number))?;
     let kind = kind(&name, flags, rest, line.heredocs, escape).map_err(DockerfileError::at(line.number))?;
     Ok(Instruction { line: line.number, text: line.text, kind })
 }
 
 fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<Kind, String> {
-    if rest.is_empty() && INSTRUCTION_NAMES.contains(&name) {
+    if rest.is_empty() {
         return Err(format!("{name} requires at least one argument"));
     }
     let flag = |name: &str| flags.iter().find(|(flag, _)| flag == name).map(|(_, value)| value.clone());
     Ok(match name {
         "ADD" | "COPY" => transfer(name == "ADD", flags, rest, heredocs, escape)?,
-        "ARG" => Kind::Arg(words::split(rest, escape).into_iter().map(argument).collect()),
+        "ARG" => Kind::Arg(words::split(rest, escape).into_iter().map(argument).collect::<Result<_, _>>()?),
         "CMD" => Kind::Cmd(command(rest)?),
         "ENTRYPOINT" => Kind::Entrypoint(command(rest)?),
         "ENV" => Kind::Env(pairs(rest, escape)?),
@@ -136,7 +147,7 @@ fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Here
         "HEALTHCHECK" => healthcheck(flags, rest)?,
         "LABEL" => Kind::Label(pairs(rest, escape)?),
         "MAINTAINER" => Kind::Maintainer(rest.to_owned()),
-        "ONBUILD" => Kind::Onbuild(onbuild(rest)?),
+        "ONBUILD" => Kind::Onbuild(onbuild(rest, &heredocs)?),
         "RUN" => Kind::Run(flags, command(rest)?, heredocs),
         "SHELL" => match command(rest)? {
             Command::Exec(words) if !words.is_empty() => Kind::Shell(words),
@@ -151,23 +162,41 @@ fn kind(name: &str, flags: Vec<(String, String)>, rest: &str, heredocs: Vec<Here
 }
 
 fn unknown_instruction(name: &str) -> String {
-    let nearest = INSTRUCTION_NAMES.into_iter().map(|known| (strsim::damerau_levenshtein(known, name), known)).min();
+    // The edit distance is expensive for a long name, which cannot be a typo anyway.
+    let candidates = INSTRUCTION_NAMES.into_iter().filter(|known| known.len().abs_diff(name.len()) <= 2);
+    let nearest = candidates.map(|known| (strsim::damerau_levenshtein(known, name), known)).min();
     let meant = nearest.filter(|(steps, _)| *steps <= 2).map(|(_, known)| format!(": did you mean {known}?")).unwrap_or_default();
     format!("unknown instruction {name}{meant}")
 }
 
 /// Consumes the leading `--name=value` flags from `rest`. A flag without a value is `true`.
-fn flags(rest: &mut &str, escape: char) -> Vec<(String, String)> {
-    let mut flags = Vec::new();
-    while let Some(word) = words::split(rest, escape).first().and_then(|word| word.strip_prefix("--")) {
+fn flags(instruction: &str, rest: &mut &str, escape: char) -> Result<Vec<(String, String)>, String> {
+    let mut flags: Vec<(String, String)> = Vec::new();
+    for word in words::split(rest, escape).into_iter().map_while(|word| word.strip_prefix("--")) {
         *rest = rest[word.len() + 2..].trim_start();
         if word.is_empty() {
             break;
         }
         let (name, value) = word.split_once('=').unwrap_or((word, "true"));
-        flags.push((name.to_owned(), value.to_owned()));
+        // The flags of the first four instructions are checked together with their values.
+        if !matches!((instruction, name), ("ADD" | "COPY" | "HEALTHCHECK" | "RUN", _) | ("FROM", "platform")) {
+            return Err(format!("unknown flag for {instruction}: --{name}"));
+        }
+        if !REPEATABLE_FLAGS.contains(&name) && flags.iter().any(|(other, _)| other == name) {
+            return Err(format!("duplicate flag specified: --{name}"));
+        }
+        if flags.len() == MAX_FLAGS {
+            return Err(format!("{instruction} has more than {MAX_FLAGS} flags"));
+        }
+        flags.push((name.to_owned(), unquote(value).to_owned()));
     }
-    flags
+    Ok(flags)
+}
+
+/// Removes the quotes around a flag's value, unless they protect other quotes.
+fn unquote(value: &str) -> &str {
+    let inner = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    inner.filter(|inner| !inner.contains(['"', '\''])).unwrap_or(value)
 }
 
 /// Parses a JSON array as the exec form, and anything else as the shell form.
@@ -188,14 +217,18 @@ fn strings(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
-fn argument(word: &str) -> (String, Option<String>) {
-    word.split_once('=').map_or_else(|| (word.to_owned(), None), |(name, value)| (name.to_owned(), Some(value.to_owned())))
+fn argument(word: &str) -> Result<(String, Option<String>), String> {
+    match word.split_once('=') {
+        Some(("", _)) => Err("ARG names can not be blank".to_owned()),
+        Some((name, value)) => Ok((name.to_owned(), Some(value.to_owned()))),
+        None => Ok((word.to_owned(), None)),
+    }
 }
 
 /// Parses `A=1 B=2`, or the legacy form `A rest of the line`.
 fn pairs(text: &str, escape: char) -> Result<Vec<(String, String)>, String> {
     let words = words::split(text, escape);
-    if !words[0].contains('=') {
+    if !words.first().is_some_and(|word| word.contains('=')) {
         let (name, value) = text.split_once(char::is_whitespace).ok_or_else(|| format!("{text} has no value: use {text}=VALUE"))?;
         return Ok(vec![(name.to_owned(), value.trim_start().to_owned())]);
     }
@@ -227,16 +260,19 @@ fn healthcheck(flags: Vec<(String, String)>, rest: &str) -> Result<Kind, String>
     let (word, rest) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
     match word.to_ascii_uppercase().as_str() {
         "NONE" if rest.is_empty() => Ok(Kind::Healthcheck(flags, None)),
-        "CMD" if !rest.trim().is_empty() => Ok(Kind::Healthcheck(flags, Some(command(rest.trim())?))),
+        "CMD" if !rest.trim().is_empty() => match command(rest.trim())? {
+            Command::Exec(words) if words.is_empty() => Err("missing command after HEALTHCHECK CMD".to_owned()),
+            command => Ok(Kind::Healthcheck(flags, Some(command))),
+        },
         _ => Err("expected HEALTHCHECK CMD COMMAND or HEALTHCHECK NONE".to_owned()),
     }
 }
 
-fn onbuild(rest: &str) -> Result<String, String> {
+fn onbuild(rest: &str, heredocs: &[Heredoc]) -> Result<String, String> {
     let name = rest.split_whitespace().next().unwrap_or_default().to_ascii_uppercase();
     match name.as_str() {
         "ONBUILD" | "FROM" | "MAINTAINER" => Err(format!("{name} is not allowed as an ONBUILD trigger")),
-        _ => Ok(rest.to_owned()),
+        _ => Ok(heredocs.iter().fold(rest.to_owned(), |text, heredoc| text + "\n" + &heredoc.raw)),
     }
 }
 
@@ -247,5 +283,10 @@ fn transfer(is_add: bool, flags: Vec<(String, String)>, rest: &str, heredocs: Ve
     };
     let name = if is_add { "ADD" } else { "COPY" };
     let target = sources.pop().filter(|_| !sources.is_empty()).ok_or_else(|| format!("{name} requires a source and a destination"))?;
+    if sources.len() > MAX_SOURCES {
+        return Err(format!("{name} has more than {MAX_SOURCES} sources: copy a directory, or use a wildcard"));
+    }
+    // As in Docker, an empty `--from` selects the build context.
+    let flags = flags.into_iter().filter(|(flag, value)| flag != "from" || !value.is_empty()).collect();
     Ok(Kind::Copy(CopyInstruction { is_add, flags, sources, target, heredocs }))
 }

@@ -1,7 +1,9 @@
 //! Splits a Dockerfile into logical lines: joins continuation lines, removes comments and attaches
 //! heredocs to their instruction.
 
+use crate::encoding;
 use crate::error::DockerfileError;
+use crate::instruction::INSTRUCTION_NAMES;
 use crate::words;
 
 /// The instructions that accept heredocs.
@@ -31,8 +33,9 @@ pub struct Heredoc {
 
 /// Returns the logical lines of a Dockerfile and its escape character.
 pub(crate) fn logical_lines(source: &str) -> Result<(Vec<Line>, char), DockerfileError> {
-    let source = source.strip_prefix('\u{feff}').unwrap_or(source);
-    let lines: Vec<&str> = source.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).collect();
+    encoding::check_size(source.len()).map_err(|reason| DockerfileError::new(1, format!("the Dockerfile {reason}")))?;
+    let source = encoding::normalize_line_endings(source.strip_prefix('\u{feff}').unwrap_or(source));
+    let lines: Vec<&str> = source.split('\n').map(|line| line.trim_end_matches('\r')).collect();
     let escape = escape(&lines)?;
     let mut reader = Reader { lines: &lines, next: 0, escape };
     let mut found = Vec::new();
@@ -51,7 +54,7 @@ fn escape(lines: &[&str]) -> Result<char, DockerfileError> {
             ("escape", "\\") => return Ok('\\'),
             ("escape", "`") => return Ok('`'),
             ("escape", other) => {
-                return Err(DockerfileError { line: place + 1, what: format!("invalid escape character {other}: expected \\ or `") });
+                return Err(DockerfileError::new(place + 1, format!("invalid escape character {other}: expected \\ or `")));
             }
             ("syntax" | "check", _) => {}
             _ => break,
@@ -68,12 +71,12 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn line(&mut self) -> Result<Option<Line>, DockerfileError> {
-        let Some(first) = self.next_content_line() else { return Ok(None) };
+        let Some(first) = self.next_content_line()? else { return Ok(None) };
         let number = self.next;
         let mut text = first.trim_start().to_owned();
         while let Some(open) = self.continuation_offset(&text) {
             text.truncate(open);
-            match self.next_content_line() {
+            match self.next_content_line()? {
                 Some(more) => text.push_str(more),
                 None => break,
             }
@@ -84,15 +87,18 @@ impl<'a> Reader<'a> {
 
     /// Returns the next line that is neither empty nor a comment. Empty lines and comments are
     /// skipped even in the middle of a multi-line instruction.
-    fn next_content_line(&mut self) -> Option<&'a str> {
-        loop {
-            let line = *self.lines.get(self.next)?;
+    fn next_content_line(&mut self) -> Result<Option<&'a str>, DockerfileError> {
+        while let Some(&line) = self.lines.get(self.next) {
             self.next += 1;
+            if hides_instruction(line) {
+                return Err(DockerfileError::new(self.next, "the file mixes CR and LF line endings: convert all of them to LF"));
+            }
             let text = line.trim_start();
             if !text.is_empty() && !text.starts_with('#') {
-                return Some(line);
+                return Ok(Some(line));
             }
         }
+        Ok(None)
     }
 
     /// Returns the offset of the trailing escape character if the instruction continues on the next
@@ -104,6 +110,8 @@ impl<'a> Reader<'a> {
 
     fn heredocs(&mut self, text: &str) -> Result<Vec<Heredoc>, String> {
         let (name, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
+        let trigger = rest.trim_start().split_once([' ', '\t']).filter(|_| name.eq_ignore_ascii_case("onbuild"));
+        let (name, rest) = trigger.unwrap_or((name, rest));
         if !INSTRUCTIONS_WITH_HEREDOCS.contains(&name.to_ascii_lowercase().as_str()) {
             return Ok(Vec::new());
         }
@@ -125,6 +133,11 @@ impl<'a> Reader<'a> {
             content.push('\n');
         }
     }
+}
+
+/// Returns true if a bare CR inside a line is followed by what looks like another instruction.
+fn hides_instruction(line: &str) -> bool {
+    line.trim_start().split('\r').skip(1).filter_map(|part| part.split_once(' ')).any(|(word, _)| INSTRUCTION_NAMES.contains(&word))
 }
 
 /// A parsed heredoc marker, such as `<<-"EOF"`.

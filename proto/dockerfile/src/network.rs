@@ -20,7 +20,7 @@ impl FromStr for Network {
         match text {
             "default" | "host" => Ok(Self::Host),
             "none" => Ok(Self::None),
-            other => Err(format!("invalid --network={other}: expected default, host or none")),
+            other => Err(format!("invalid --network={other}: expected default, host or none, because builds cannot join other networks")),
         }
     }
 }
@@ -32,6 +32,7 @@ pub(crate) fn from_run_flags(flags: &[(String, String)], usual: Network) -> Resu
     for (flag, value) in flags {
         match (flag.as_str(), value.as_str()) {
             ("mount", _) | ("security", "sandbox") => {}
+            ("network", "default") => network = usual,
             ("network", value) => network = value.parse()?,
             ("security", _) => {
                 return Err(format!("--security={value} is not supported: build steps never run with more privileges than a service"));

@@ -91,8 +91,8 @@ const OPTIONS: [(&str, &[&str]); 14] = [
     ("target", &["bind", "cache", "tmpfs", "secret"]),
     ("from", &["bind", "cache"]),
     ("source", &["bind", "cache"]),
-    ("readonly", &["bind", "cache"]),
-    ("readwrite", &["bind", "cache"]),
+    ("readonly", &["bind", "cache", "tmpfs", "secret"]),
+    ("readwrite", &["bind", "cache", "tmpfs", "secret"]),
     ("id", &["cache", "secret"]),
     ("sharing", &["cache"]),
     ("mode", &["cache", "secret"]),
@@ -121,12 +121,12 @@ pub(crate) fn parse(text: &str, dir: &str, replaced: &dyn Fn(&str) -> Result<Str
     let given = MountOptions(options);
     let kind = given.text("type").unwrap_or("bind");
     given.check(kind)?;
-    let target = given.text("target").map(|target| resolve_path(dir, target));
+    let target = given.text("target").map(|target| resolve_path(dir, target)).transpose()?;
     let needed = || target.clone().filter(|target| target != "/").ok_or_else(|| format!("a mount of type {kind} requires target=PATH"));
-    let files = || MountSource { from: given.text("from").map(str::to_owned), source: given.text("source").unwrap_or("/").to_owned() };
-    let is_read_only = given.flag("readonly")?;
+    let files = || MountSource { from: source_name(text).map(str::to_owned), source: given.text("source").unwrap_or("/").to_owned() };
+    let is_read_only = given.read_only()?;
     Ok(match kind {
-        "bind" => RunMount { target: Some(needed()?), read_only: !given.flag("readwrite")?, what: RunMountKind::Bind(files()) },
+        "bind" => RunMount { target: Some(needed()?), read_only: is_read_only.unwrap_or(true), what: RunMountKind::Bind(files()) },
         "tmpfs" => {
             let size = given.text("size").map(parse_bytes).transpose()?.filter(|size| *size > 0);
             RunMount { target: Some(needed()?), read_only: false, what: RunMountKind::Tmpfs(size) }
@@ -136,10 +136,17 @@ pub(crate) fn parse(text: &str, dir: &str, replaced: &dyn Fn(&str) -> Result<Str
             let id = given.text("id").unwrap_or(&place).to_owned();
             let begins = (given.text("from").is_some() || given.text("source").is_some()).then(files);
             let what = RunMountKind::Cache(id, given.sharing()?, begins, given.ownership(0o755)?);
-            RunMount { target: Some(place), read_only: is_read_only, what }
+            RunMount { target: Some(place), read_only: is_read_only.unwrap_or(false), what }
         }
         _ => given.secret(target)?,
     })
+}
+
+/// Returns the stage or image that a mount takes its files from.
+pub(crate) fn source_name(mount: &str) -> Option<&str> {
+    let (_, name) =
+        mount.rsplit(',').filter_map(|option| option.trim().split_once('=')).find(|(key, _)| key.eq_ignore_ascii_case("from"))?;
+    Some(name.trim_matches(['"', '\''])).filter(|name| !name.is_empty())
 }
 
 /// The key-value options of a mount.
@@ -170,6 +177,12 @@ impl MountOptions {
             Some("true" | "1") => Ok(true),
             Some(other) => Err(format!("invalid {key}={other}: expected true or false")),
         }
+    }
+
+    /// Returns the effect of the last `readonly` or `readwrite` option.
+    fn read_only(&self) -> Result<Option<bool>, String> {
+        let last = self.0.iter().rfind(|(key, _)| key == "readonly" || key == "readwrite");
+        last.map(|(key, _)| Ok(self.flag(key)? == (key == "readonly"))).transpose()
     }
 
     fn number(&self, key: &str, radix: u32, usual: u32) -> Result<u32, String> {
@@ -226,6 +239,14 @@ mod tests {
             cache("v", Sharing::Locked, Some(files(Some("a"), "/")), owned(0o700, 5))
         );
         assert_eq!(mount("type=tmpfs,target=/t,size=1k").unwrap().what, RunMountKind::Tmpfs(Some(1024)));
+    }
+
+    #[test]
+    fn the_last_access_option_wins() {
+        let options = ["", "ro=false", "readonly=true", "rw", "rw=false", "rw,ro", "ro,rw"];
+        let read_only = |kind: &str| options.map(|option| mount(&format!("type={kind},target=/a,{option}")).unwrap().read_only);
+        assert_eq!(read_only("bind"), [true, false, true, false, true, true, false]);
+        assert_eq!(read_only("cache"), [false, false, true, false, true, true, false]);
     }
 
     #[test]

@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::duration;
-
+use crate::budget::{Budget, STRING_OVERHEAD, size_of_strings};
 use crate::dockerfile::{Dockerfile, Options};
 use crate::error::DockerfileError;
 use crate::history;
-use crate::image_config::{EmptyObject, Healthcheck, ImageConfig};
+use crate::image_config::{EmptyObject, ImageConfig};
 use crate::instruction::{self, Command, CopyInstruction, Instruction, Kind};
 use crate::lexer::{self, Heredoc};
+use crate::limits::{self, MAX_COMMAND_BYTES, MAX_FILE_BYTES, MAX_PATH_BYTES};
 use crate::network::{self, Network};
 use crate::run_mount::{self, RunMount};
+use crate::scope::Scope;
+use crate::settings;
 use crate::variables::{expand, expand_heredoc};
 
 /// The default `PATH` of a stage that starts from scratch.
@@ -20,20 +22,30 @@ const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/b
 /// The predefined proxy arguments. Commands see them without an `ARG` declaration, and they are not
 /// recorded in the image.
 const PROXY_ARGS: [&str; 5] = ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"];
+/// The approximate memory that a parsed instruction or a history entry needs besides its text.
+const ENTRY_OVERHEAD: usize = 128;
 
 /// The state of a stage during evaluation.
 #[derive(Debug, Clone)]
 pub struct StageState {
     /// The image configuration so far.
     pub settings: ImageConfig,
+    /// The author from `MAINTAINER`.
+    pub author: Option<String>,
     escape: char,
+    budget: Budget,
+    /// The approximate size of the history so far, which later stages inherit.
+    history_bytes: usize,
+    /// The index of each name in the environment of `settings`.
+    env_positions: BTreeMap<String, usize>,
     /// The `--build-arg` values, which an `ARG` instruction brings into scope.
     given: BTreeMap<String, String>,
     globals: BTreeMap<String, String>,
-    arguments: Vec<String>,
+    /// The declared build arguments. Their values are in `variables`.
+    arguments: Scope,
     /// The variables visible to instructions and commands. If `ENV` and `ARG` set the same name,
     /// the later one wins.
-    variables: Vec<(String, String)>,
+    variables: Scope,
     has_own_cmd: bool,
     network: Network,
 }
@@ -99,38 +111,65 @@ impl StageState {
     /// Starts a stage from the configuration of a base image, or from scratch if `image` is `None`.
     ///
     /// # Errors
-    /// Fails if a global build argument cannot be expanded.
+    /// Fails if a global build argument cannot be expanded, or a limit is exceeded.
     pub fn new(recipe: &Dockerfile, options: &Options, image: Option<ImageConfig>) -> Result<Self, DockerfileError> {
         let scratch = || ImageConfig { env: vec![DEFAULT_PATH.to_owned()], working_dir: "/".to_owned(), ..ImageConfig::default() };
         let settings = image.unwrap_or_else(scratch);
-        let variables =
-            settings.env.iter().filter_map(|pair| pair.split_once('=')).map(|(name, value)| (name.to_owned(), value.to_owned()));
-        Ok(Self {
+        let (mut variables, mut env_positions) = (Scope::default(), BTreeMap::new());
+        for (position, entry) in settings.env.iter().enumerate() {
+            env_positions.insert(entry.split('=').next().unwrap_or_default().to_owned(), position);
+            if let Some((name, value)) = entry.split_once('=') {
+                variables.set(name, value).map_err(DockerfileError::at(1))?;
+            }
+        }
+        let state = Self {
+            author: None,
             escape: recipe.escape,
+            budget: recipe.budget.clone(),
+            history_bytes: 0,
+            env_positions,
             given: options.arguments.clone(),
             globals: recipe.globals(options)?,
-            arguments: Vec::new(),
-            variables: variables.collect(),
+            arguments: Scope::default(),
+            variables,
             has_own_cmd: false,
             network: options.network,
             settings,
-        })
+        };
+        state.budget.spend(state.size()).map_err(DockerfileError::at(1))?;
+        Ok(state)
     }
 
-    /// Starts a stage that is based on this one.
+    /// Starts a stage that is based on this one. If the copy exceeds the limits, the new stage's
+    /// [`Self::triggers`] and [`Self::evaluate`] fail.
     #[must_use]
     pub fn next_stage(&self) -> Self {
+        self.budget.record(self.size());
         Self { has_own_cmd: false, ..self.clone() }
+    }
+
+    /// Returns the approximate memory that the state and the stage's history occupy.
+    fn size(&self) -> usize {
+        let arguments = self.given.iter().chain(&self.globals).flat_map(|(name, value)| [name, value]);
+        let strings = size_of_strings(arguments.chain(self.env_positions.keys()).chain(&self.author));
+        strings + self.settings.size() + self.variables.size() + self.arguments.size() + self.history_bytes
     }
 
     /// Removes and returns the base image's `ONBUILD` triggers, which run before the stage's own
     /// instructions.
     ///
     /// # Errors
-    /// Fails if a trigger cannot be parsed.
+    /// Fails if a trigger cannot be parsed, or a limit is exceeded.
     pub fn triggers(&mut self) -> Result<Vec<Instruction>, DockerfileError> {
+        let triggers = std::mem::take(&mut self.settings.on_build);
+        let size: usize = triggers.iter().map(String::len).sum();
+        if size > MAX_FILE_BYTES {
+            return Err(DockerfileError::new(1, format!("the ONBUILD triggers are larger than {} MiB", MAX_FILE_BYTES >> 20)));
+        }
+        // A word of one character takes two bytes of text, and becomes a string of its own.
+        self.budget.spend(size * STRING_OVERHEAD / 2).map_err(DockerfileError::at(1))?;
         let mut instructions = Vec::new();
-        for trigger in std::mem::take(&mut self.settings.on_build) {
+        for trigger in triggers {
             for line in lexer::logical_lines(&trigger)?.0 {
                 instructions.push(instruction::parse(line, self.escape)?);
             }
@@ -143,7 +182,11 @@ impl StageState {
     /// # Errors
     /// Fails if a variable cannot be expanded or a value is invalid.
     pub fn evaluate(&mut self, instruction: &Instruction) -> Result<EvaluatedInstruction, DockerfileError> {
-        self.evaluate_kind(&instruction.kind).map_err(DockerfileError::at(instruction.line))
+        let evaluated = self.evaluate_kind(&instruction.kind).map_err(DockerfileError::at(instruction.line))?;
+        let size = ENTRY_OVERHEAD + evaluated.history.as_ref().map_or(0, String::len);
+        self.history_bytes += size;
+        self.budget.spend(size).map_err(DockerfileError::at(instruction.line))?;
+        Ok(evaluated)
     }
 
     fn evaluate_kind(&mut self, kind: &Kind) -> Result<EvaluatedInstruction, String> {
@@ -156,11 +199,14 @@ impl StageState {
                 return Ok(EvaluatedInstruction { step: Step::ConfigOnly, history: None });
             }
             Kind::From(..) => return Err("FROM is not allowed inside a stage".to_owned()),
-            Kind::Maintainer(who) => format!("MAINTAINER {who}"),
+            Kind::Maintainer(who) => {
+                self.author = Some(who.clone());
+                format!("MAINTAINER {who}")
+            }
             Kind::Arg(arguments) => self.arg(arguments)?,
             Kind::Env(pairs) => self.env(pairs)?,
             Kind::Label(pairs) => {
-                let pairs = self.pairs(pairs)?;
+                let pairs = self.pairs("LABEL", pairs)?;
                 self.settings.labels.extend(pairs.iter().cloned());
                 history::pairs("LABEL", &pairs)
             }
@@ -176,13 +222,16 @@ impl StageState {
                 history::quoted("ENTRYPOINT", &self.settings.entrypoint)
             }
             Kind::Expose(ports) => self.expose(ports)?,
-            Kind::Healthcheck(flags, command) => self.healthcheck(flags, command.as_ref())?,
+            Kind::Healthcheck(flags, command) => {
+                history::healthcheck(self.settings.healthcheck.insert(settings::healthcheck(flags, command.as_ref())?))
+            }
             Kind::Shell(words) => {
                 self.settings.shell.clone_from(words);
                 history::listed("SHELL", words)
             }
             Kind::Stopsignal(signal) => {
                 let signal = self.expand(signal)?;
+                settings::check_signal(&signal)?;
                 self.settings.stop_signal = Some(signal.clone());
                 format!("STOPSIGNAL {signal}")
             }
@@ -190,33 +239,25 @@ impl StageState {
                 self.settings.user = self.expand(user)?;
                 format!("USER {}", self.settings.user)
             }
-            Kind::Volume(paths) => {
-                let paths = paths.iter().map(|path| self.expand(path)).collect::<Result<Vec<_>, _>>()?;
-                self.settings.volumes.extend(paths.iter().map(|path| (path.clone(), EmptyObject {})));
-                history::listed("VOLUME", &paths)
-            }
+            Kind::Volume(paths) => self.volume(paths)?,
         };
         Ok(EvaluatedInstruction { step: Step::ConfigOnly, history: Some(history) })
     }
 
     fn value(&self, name: &str) -> Option<String> {
-        self.variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone())
-    }
-
-    fn set(&mut self, name: &str, value: &str) {
-        match self.variables.iter_mut().find(|(known, _)| known == name) {
-            Some(known) => value.clone_into(&mut known.1),
-            None => self.variables.push((name.to_owned(), value.to_owned())),
-        }
+        self.variables.get(name).cloned()
     }
 
     fn expand(&self, word: &str) -> Result<String, String> {
-        expand(word, self.escape, &|name| self.value(name))
+        expand(word, self.escape, &self.budget, &|name| self.value(name))
     }
 
     /// Expands key-value pairs. All pairs of an instruction see the values from before that
     /// instruction.
-    fn pairs(&self, pairs: &[(String, String)]) -> Result<Vec<(String, String)>, String> {
+    fn pairs(&self, instruction: &str, pairs: &[(String, String)]) -> Result<Vec<(String, String)>, String> {
+        if pairs.iter().any(|(name, _)| name.is_empty()) {
+            return Err(format!("{instruction} names can not be blank"));
+        }
         pairs.iter().map(|(name, value)| Ok((self.expand(name)?, self.expand(value)?))).collect()
     }
 
@@ -225,11 +266,10 @@ impl StageState {
         for (name, usual) in arguments {
             let usual = usual.as_ref().map(|usual| self.expand(usual)).transpose()?;
             let value = self.given.get(name).cloned().or(usual).or_else(|| self.globals.get(name).cloned());
-            if !self.arguments.contains(name) {
-                self.arguments.push(name.clone());
-            }
+            self.budget.spend(size_of_strings(value.iter().chain([name])))?;
+            self.arguments.set(name, "")?;
             if let Some(value) = &value {
-                self.set(name, value);
+                self.variables.set(name, value)?;
             }
             known.push((name.clone(), value));
         }
@@ -237,13 +277,14 @@ impl StageState {
     }
 
     fn env(&mut self, pairs: &[(String, String)]) -> Result<String, String> {
-        let pairs = self.pairs(pairs)?;
+        let pairs = self.pairs("ENV", pairs)?;
         for (name, value) in &pairs {
-            self.set(name, value);
-            let (pair, is_it) = (format!("{name}={value}"), |known: &String| known.split('=').next() == Some(name));
-            match self.settings.env.iter_mut().find(|known| is_it(known)) {
-                Some(known) => *known = pair,
-                None => self.settings.env.push(pair),
+            self.variables.set(name, value)?;
+            let position = *self.env_positions.entry(name.clone()).or_insert(self.settings.env.len());
+            let entry = format!("{name}={value}");
+            match self.settings.env.get_mut(position) {
+                Some(known) => *known = entry,
+                None => self.settings.env.push(entry),
             }
         }
         Ok(history::pairs("ENV", &pairs))
@@ -267,47 +308,28 @@ impl StageState {
         let text = ports.iter().map(|port| self.expand(port)).collect::<Result<Vec<_>, _>>()?.join(" ");
         let mut all = Vec::new();
         for word in text.split_whitespace() {
-            let (range, protocol) = word.split_once('/').unwrap_or((word, "tcp"));
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let number = |text: &str| {
-                text.parse::<u16>().map_err(|_| format!("invalid port {word}: expected a form such as 80, 80/udp or 8000-8010"))
-            };
-            all.extend((number(first)?..=number(last)?).map(|port| format!("{port}/{}", protocol.to_lowercase())));
+            let (range, protocol) = settings::ports(word)?;
+            self.budget.spend(range.len() * ENTRY_OVERHEAD)?;
+            all.extend(range.map(|port| format!("{port}/{protocol}")));
         }
         all.sort();
         self.settings.exposed_ports.extend(all.iter().map(|port| (port.clone(), EmptyObject {})));
         Ok(history::listed("EXPOSE", &all))
     }
 
-    fn healthcheck(&mut self, flags: &[(String, String)], command: Option<&Command>) -> Result<String, String> {
-        let test = match command {
-            None => vec!["NONE".to_owned()],
-            Some(Command::Exec(words)) => [&["CMD".to_owned()], words.as_slice()].concat(),
-            Some(Command::Shell(text)) => vec!["CMD-SHELL".to_owned(), text.clone()],
-        };
-        let mut check = Healthcheck { test, ..Healthcheck::default() };
-        for (flag, value) in flags {
-            let time = || {
-                let time = duration::parse(value).map_err(|error| format!("--{flag}: {error}"))?;
-                i64::try_from(time.as_nanos()).map_err(|_| format!("--{flag}: {value} is too long"))
-            };
-            match flag.as_str() {
-                "interval" => check.interval = time()?,
-                "timeout" => check.timeout = time()?,
-                "start-period" => check.start_period = time()?,
-                "start-interval" => check.start_interval = time()?,
-                "retries" => check.retries = value.parse().map_err(|_| format!("--retries: {value} is not a number"))?,
-                other => return Err(format!("unknown flag for HEALTHCHECK: --{other}")),
-            }
+    fn volume(&mut self, paths: &[String]) -> Result<String, String> {
+        let paths = paths.iter().map(|path| self.expand(path)).collect::<Result<Vec<_>, _>>()?;
+        if paths.iter().any(|path| path.trim().is_empty()) {
+            return Err("VOLUME specified can not be an empty string".to_owned());
         }
-        let text = history::healthcheck(&check);
-        self.settings.healthcheck = Some(check);
-        Ok(text)
+        self.settings.volumes.extend(paths.iter().map(|path| (path.clone(), EmptyObject {})));
+        Ok(history::listed("VOLUME", &paths))
     }
 
     fn workdir(&mut self, path: &str) -> Result<EvaluatedInstruction, String> {
         let path = self.expand(path)?;
-        let whole = resolve_path(&self.settings.working_dir, &path);
+        self.budget.spend(self.settings.working_dir.len())?;
+        let whole = resolve_path(&self.settings.working_dir, &path)?;
         let shown = if path.starts_with('/') { path } else { whole.clone() };
         self.settings.working_dir.clone_from(&whole);
         Ok(EvaluatedInstruction { step: Step::Workdir(whole), history: Some(format!("WORKDIR {shown}")) })
@@ -316,7 +338,7 @@ impl StageState {
     fn run(&self, flags: &[(String, String)], command: &Command, heredocs: &[Heredoc]) -> Result<EvaluatedInstruction, String> {
         let read = |(_, text): &(String, String)| run_mount::parse(text, &self.settings.working_dir, &|word| self.expand(word));
         let network = network::from_run_flags(flags, self.network)?;
-        let loans = flags.iter().filter(|(flag, _)| flag == "mount").map(read).collect::<Result<_, _>>()?;
+        let loans: Vec<RunMount> = flags.iter().filter(|(flag, _)| flag == "mount").map(read).collect::<Result<_, _>>()?;
         let (command, script) = match (command, heredocs) {
             (Command::Shell(text), [only]) if text.starts_with("<<") && !text.contains(char::is_whitespace) => self.script(only),
             (Command::Shell(text), [_, ..]) => {
@@ -325,12 +347,17 @@ impl StageState {
             }
             (command, _) => (self.command(command), None),
         };
-        let known: Vec<_> = self.arguments.iter().map(|name| (name.clone(), self.value(name).unwrap_or_default())).collect();
+        let known: Vec<_> = self.arguments.iter().map(|(name, _)| (name.clone(), self.value(name).unwrap_or_default())).collect();
         let history = history::run(&known, &command);
         let proxies: Vec<_> = self.given.iter().filter(|(name, _)| PROXY_ARGS.contains(&name.to_ascii_uppercase().as_str())).collect();
         let unseen = proxies.len();
-        let env = self.variables.iter().map(|(name, value)| (name, value)).chain(proxies);
-        let env = env.map(|(name, value)| format!("{name}={value}")).collect();
+        let env: Vec<String> = self.variables.iter().chain(proxies).map(|(name, value)| format!("{name}={value}")).collect();
+        if env.iter().chain(&command).map(String::len).sum::<usize>() > MAX_COMMAND_BYTES {
+            return Err(format!("the command and its environment are larger than {} MiB", MAX_COMMAND_BYTES >> 20));
+        }
+        // The builder keeps the path of every directory above a mount point.
+        let mount_points = loans.iter().filter_map(|mount| mount.target.as_ref()).map(|path| path.len() * path.matches('/').count());
+        self.budget.spend(size_of_strings(env.iter().chain(self.given.keys())) + mount_points.sum::<usize>())?;
         Ok(EvaluatedInstruction { step: Step::Run(Run { command, env, unseen, network, loans, script }), history: Some(history) })
     }
 
@@ -361,13 +388,13 @@ impl StageState {
         let sources = transfer.sources.iter().map(source).collect::<Result<Vec<_>, _>>()?;
         let typed = self.expand(&transfer.target)?;
         let content = |one: &Heredoc| {
-            let text = one.has_variables.then(|| expand_heredoc(&one.content, self.escape, &|name| self.value(name)));
+            let text = one.has_variables.then(|| expand_heredoc(&one.content, self.escape, &self.budget, &|name| self.value(name)));
             Ok((one.name.clone(), text.transpose()?.unwrap_or_else(|| one.content.clone())))
         };
         let files = transfer.heredocs.iter().map(content).collect::<Result<Vec<_>, String>>()?;
         let history = history::transfer(transfer, owner.as_ref(), mode.as_ref(), &sources, &typed);
         let is_directory = typed.ends_with('/') || typed == "." || typed.ends_with("/.");
-        let target = resolve_path(&self.settings.working_dir, &typed);
+        let target = resolve_path(&self.settings.working_dir, &typed)?;
         let target = if is_directory && target != "/" { target + "/" } else { target };
         let sources = sources.into_iter().filter(|source| files.is_empty() || !source.starts_with("<<")).collect();
         let copy = Copy { transfer: transfer.clone(), sources, files, target, owner, mode };
@@ -376,7 +403,7 @@ impl StageState {
 }
 
 /// Resolves `path` against `directory`, and removes `.`, `..` and repeated slashes.
-pub(crate) fn resolve_path(directory: &str, path: &str) -> String {
+pub(crate) fn resolve_path(directory: &str, path: &str) -> Result<String, String> {
     let from = if path.starts_with('/') { "" } else { directory };
     let mut parts: Vec<&str> = Vec::new();
     for part in from.split('/').chain(path.split('/')) {
@@ -386,5 +413,10 @@ pub(crate) fn resolve_path(directory: &str, path: &str) -> String {
             part => parts.push(part),
         }
     }
-    format!("/{}", parts.join("/"))
+    let resolved = format!("/{}", parts.join("/"));
+    if resolved.len() > MAX_PATH_BYTES {
+        return Err(format!("the path {resolved} is longer than {MAX_PATH_BYTES} bytes"));
+    }
+    limits::check_depth(parts.len())?;
+    Ok(resolved)
 }

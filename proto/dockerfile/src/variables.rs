@@ -3,24 +3,29 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-use crate::glob;
+use crate::budget::{Budget, STRING_OVERHEAD};
+use crate::glob::Glob;
+use crate::limits::{MAX_NESTING, MAX_VALUE_BYTES};
+
+/// Returns the value of a variable.
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Expands a word, looking variables up with `value`.
 ///
 /// # Errors
-/// Fails on an unterminated quote or brace, or an unsupported modifier.
-pub(crate) fn expand(word: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
-    let failed = |error: String| format!("cannot expand \"{word}\": {error}");
-    Expander { rest: word.chars().peekable(), escape, value }.text(None).map_err(failed)
+/// Fails on an unterminated quote or brace, an unsupported modifier, or an exceeded limit.
+pub(crate) fn expand(word: &str, escape: char, budget: &Budget, value: Lookup<'_>) -> Result<String, String> {
+    let expanded = Expander::new(word, escape, budget, value)?.text(None);
+    expanded.map_err(|error| format!("cannot expand \"{word}\": {error}"))
 }
 
 /// Expands the content of a heredoc, in which quotes are literal.
-pub(crate) fn expand_heredoc(text: &str, escape: char, value: &dyn Fn(&str) -> Option<String>) -> Result<String, String> {
-    let mut reader = Expander { rest: text.chars().peekable(), escape, value };
+pub(crate) fn expand_heredoc(text: &str, escape: char, budget: &Budget, value: Lookup<'_>) -> Result<String, String> {
+    let mut reader = Expander::new(text, escape, budget, value)?;
     let mut out = String::new();
     while let Some(character) = reader.rest.next() {
         match character {
-            '$' => out.push_str(&reader.variable()?),
+            '$' => reader.append_variable(&mut out)?,
             character if character == escape => reader.escaped(&mut out),
             character => out.push(character),
         }
@@ -31,10 +36,18 @@ pub(crate) fn expand_heredoc(text: &str, escape: char, value: &dyn Fn(&str) -> O
 struct Expander<'a> {
     rest: Peekable<Chars<'a>>,
     escape: char,
-    value: &'a dyn Fn(&str) -> Option<String>,
+    budget: &'a Budget,
+    value: Lookup<'a>,
+    /// The number of enclosing `${...}` expressions.
+    depth: usize,
 }
 
-impl Expander<'_> {
+impl<'a> Expander<'a> {
+    fn new(text: &'a str, escape: char, budget: &'a Budget, value: Lookup<'a>) -> Result<Self, String> {
+        budget.spend(text.len() + STRING_OVERHEAD)?;
+        Ok(Self { rest: text.chars().peekable(), escape, budget, value, depth: 0 })
+    }
+
     /// Expands text up to and including the `end` character, or to the end of the input.
     fn text(&mut self, end: Option<char>) -> Result<String, String> {
         let mut out = String::new();
@@ -43,12 +56,27 @@ impl Expander<'_> {
                 character if Some(character) == end => return Ok(out),
                 '\'' => self.single_quoted(&mut out)?,
                 '"' => self.double_quoted(&mut out)?,
-                '$' => out.push_str(&self.variable()?),
+                '$' => self.append_variable(&mut out)?,
                 character if character == self.escape => out.extend(self.rest.next()),
                 character => out.push(character),
             }
         }
         end.map_or(Ok(out), |end| Err(format!("missing {end}")))
+    }
+
+    fn append(&self, out: &mut String, text: &str) -> Result<(), String> {
+        if out.len() + text.len() > MAX_VALUE_BYTES {
+            return Err(format!("the value expands to more than {} MiB", MAX_VALUE_BYTES >> 20));
+        }
+        self.budget.spend(text.len())?;
+        out.push_str(text);
+        Ok(())
+    }
+
+    fn lookup(&self, name: &str) -> Result<Option<String>, String> {
+        let value = (self.value)(name);
+        self.budget.spend(value.as_ref().map_or(0, String::len))?;
+        Ok(value)
     }
 
     fn single_quoted(&mut self, out: &mut String) -> Result<(), String> {
@@ -65,7 +93,7 @@ impl Expander<'_> {
         while let Some(character) = self.rest.next() {
             match character {
                 '"' => return Ok(()),
-                '$' => out.push_str(&self.variable()?),
+                '$' => self.append_variable(out)?,
                 character if character == self.escape => self.escaped(out),
                 character => out.push(character),
             }
@@ -83,12 +111,20 @@ impl Expander<'_> {
     }
 
     /// Expands the variable that follows a `$`.
-    fn variable(&mut self) -> Result<String, String> {
-        if self.rest.next_if_eq(&'{').is_some() {
-            return self.braces();
-        }
-        let name = self.name();
-        if name.is_empty() { Ok("$".to_owned()) } else { Ok((self.value)(&name).unwrap_or_default()) }
+    fn append_variable(&mut self, out: &mut String) -> Result<(), String> {
+        let value = if self.rest.next_if_eq(&'{').is_some() {
+            if self.depth == MAX_NESTING {
+                return Err(format!("variables are nested more than {MAX_NESTING} levels deep"));
+            }
+            self.depth += 1;
+            let value = self.braces()?;
+            self.depth -= 1;
+            value
+        } else {
+            let name = self.name();
+            if name.is_empty() { "$".to_owned() } else { self.lookup(&name)?.unwrap_or_default() }
+        };
+        self.append(out, &value)
     }
 
     fn name(&mut self) -> String {
@@ -104,7 +140,7 @@ impl Expander<'_> {
         if name.is_empty() {
             return Err("missing variable name after ${".to_owned());
         }
-        let value = (self.value)(&name);
+        let value = self.lookup(&name)?;
         match self.rest.next() {
             None => Err("missing }".to_owned()),
             Some('}') => Ok(value.unwrap_or_default()),
@@ -135,34 +171,43 @@ impl Expander<'_> {
     /// Applies `#` or `%`, which remove the shortest matching prefix or suffix. `##` and `%%`
     /// remove the longest.
     fn trim_pattern(&mut self, value: &str, side: char) -> Result<String, String> {
-        let takes_most = self.rest.next_if_eq(&side).is_some();
-        let (pattern, value): (Vec<char>, Vec<char>) = (self.text(Some('}'))?.chars().collect(), value.chars().collect());
-        let rest = |count: usize| if side == '#' { &value[count..] } else { &value[..value.len() - count] };
-        let taken = |count: &usize| glob::matches(&pattern, if side == '#' { &value[..*count] } else { &value[value.len() - count..] });
-        let count = if takes_most { (0..=value.len()).rev().find(taken) } else { (0..=value.len()).find(taken) };
-        Ok(rest(count.unwrap_or(0)).iter().collect())
+        let is_longest = self.rest.next_if_eq(&side).is_some();
+        let pattern = self.pattern('}')?;
+        let found = self.budget.matching(|steps| match side {
+            '#' => pattern.prefixes(value.chars(), steps),
+            _ => pattern.reversed().prefixes(value.chars().rev(), steps),
+        })?;
+        let length = found.map_or(0, |found| if is_longest { found.longest } else { found.shortest });
+        Ok(if side == '#' { &value[length..] } else { &value[..value.len() - length] }.to_owned())
     }
 
     /// Applies `/pattern/replacement`, which replaces the first match. `//` replaces every match.
     fn replace_pattern(&mut self, value: &str) -> Result<String, String> {
-        let is_each = self.rest.next_if_eq(&'/').is_some();
-        let (pattern, with): (Vec<char>, String) = (self.text(Some('/'))?.chars().collect(), self.text(Some('}'))?);
-        let value: Vec<char> = value.chars().collect();
-        let (mut out, mut place, mut is_done) = (String::new(), 0, false);
-        while place < value.len() {
-            let end = (place + 1..=value.len()).rev().find(|end| !is_done && glob::matches(&pattern, &value[place..*end]));
-            match end {
-                Some(end) => {
-                    out.push_str(&with);
-                    (place, is_done) = (end, !is_each);
+        let is_global = self.rest.next_if_eq(&'/').is_some();
+        let (pattern, replacement) = (self.pattern('/')?, self.text(Some('}'))?);
+        let (mut out, mut rest) = (String::new(), value);
+        while let Some(character) = rest.chars().next() {
+            match self.budget.matching(|steps| pattern.prefixes(rest.chars(), steps))?.filter(|found| found.longest > 0) {
+                Some(found) => {
+                    self.append(&mut out, &replacement)?;
+                    rest = &rest[found.longest..];
+                    if !is_global {
+                        break;
+                    }
                 }
                 None => {
-                    out.push(value[place]);
-                    place += 1;
+                    out.push(character);
+                    rest = &rest[character.len_utf8()..];
                 }
             }
         }
-        Ok(out)
+        Ok(out + rest)
+    }
+
+    fn pattern(&mut self, end: char) -> Result<Glob, String> {
+        let text = self.text(Some(end))?;
+        self.budget.spend(text.len() * STRING_OVERHEAD)?;
+        Ok(Glob::new(&text))
     }
 }
 
@@ -186,20 +231,20 @@ mod tests {
             ("${F/ba/XX} ${F//ba/XX}", "foo_XXr_baz.tar.gz foo_XXr_XXz.tar.gz"),
             ("$ a$", "$ a$"),
         ] {
-            assert_eq!(expand(word, '\\', &value).unwrap(), meant, "{word}");
+            assert_eq!(expand(word, '\\', &Budget::default(), &value).unwrap(), meant, "{word}");
         }
         for (word, why) in
             [("${A^^}", "unsupported modifier ^"), ("${A", "missing }"), ("'a", "unterminated single quote"), ("${N:?gone}", "N: gone")]
         {
-            assert!(expand(word, '\\', &value).unwrap_err().contains(why), "{word}");
+            assert!(expand(word, '\\', &Budget::default(), &value).unwrap_err().contains(why), "{word}");
         }
-        assert_eq!(expand_heredoc("v=$A \"q\" '$A' \\$A\n", '\\', &value).unwrap(), "v=1 \"q\" '1' $A\n");
+        assert_eq!(expand_heredoc("v=$A \"q\" '$A' \\$A\n", '\\', &Budget::default(), &value).unwrap(), "v=1 \"q\" '1' $A\n");
     }
 
     proptest! {
         #[test]
         fn expansion_never_panics(word in r#"[$\{\}A-F:/#%+*?'"\\ -]{0,24}"#) {
-            let _ = expand(&word, '\\', &value);
+            let _ = expand(&word, '\\', &Budget::default(), &value);
         }
     }
 }
