@@ -20,6 +20,7 @@ pub mod overlay;
 mod page;
 mod process_id;
 pub mod record;
+mod remove_tree;
 pub mod requirements;
 pub mod runtime;
 mod seccomp;
@@ -35,6 +36,7 @@ pub use embedded::{EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource
 pub use exec::{Control, Exec, Execution, TerminalSize};
 pub use log::LogLimits;
 pub use record::LayerSubtree;
+pub use remove_tree::remove_tree;
 pub use runtime::{ContainerConfig, ContainerEvent, ImageLease, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError};
 pub use standalone::StandaloneOptions;
 pub use usage::{Counters, Usage, VolumeSize};

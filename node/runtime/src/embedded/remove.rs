@@ -78,7 +78,8 @@ pub(super) async fn kill_and_wait(shared: &Shared, container: &Container) -> Res
 /// map.
 pub(super) async fn discard(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
     detach(shared, task).await?;
-    match tokio::fs::remove_dir_all(shared.container_dir(task).0).await {
+    let directory = shared.container_dir(task).0;
+    match tokio::task::spawn_blocking(move || crate::remove_tree(&directory)).await.map_err(failed("remove the container's files"))? {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove the container's files")(error)),
         Ok(()) | Err(_) => Ok(()),
     }
