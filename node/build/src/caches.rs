@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use cluster_dockerfile::{Ownership, Sharing};
 use cluster_image::{DiskUsage, DiskUsageItem};
-use cluster_runtime::{RuntimeError, disk};
+use cluster_runtime::{RuntimeError, disk, remove_tree};
 use rustix::fs::{CWD, Mode, RenameFlags, chmod, renameat_with};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
@@ -91,7 +91,7 @@ impl Builder {
                 let turn = lock(&directory);
                 if let Ok(_alone) = turn.try_write() {
                     free += disk::size(&directory, until).bytes;
-                    fs::remove_dir_all(&directory)?;
+                    remove_tree(&directory)?;
                 }
             }
             Ok(free)

@@ -9,6 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use cluster_dockerfile::IgnorePatterns;
+use cluster_dockerfile::limits::check_depth;
 use cluster_runtime::overlay;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
 
@@ -33,6 +34,7 @@ pub fn view(directory: &Path, ignored: &str, into: &Path) -> io::Result<Vec<Path
 
 /// Collects the ignored paths in a directory. Returns whether anything in it remains visible.
 fn collect_ignored(directory: &Path, path: &Path, ignored: &IgnorePatterns, hidden: &mut Vec<PathBuf>) -> io::Result<bool> {
+    check_depth(path.components().count()).map_err(io::Error::other)?;
     let mut is_seen = false;
     for entry in fs::read_dir(directory.join(path))? {
         let (entry, before) = (entry?, hidden.len());

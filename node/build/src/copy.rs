@@ -17,7 +17,8 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use cluster_archive as archive;
-use cluster_dockerfile::{Copy, IgnorePatterns, glob_matches};
+use cluster_dockerfile::limits::{MAX_WILDCARD_BYTES, check_depth};
+use cluster_dockerfile::{Copy, Glob, IgnorePatterns};
 use cluster_image::Lease;
 use cluster_runtime::overlay;
 use rustix::fs::{
@@ -37,6 +38,8 @@ const MAX_CAPABILITY_BYTES: usize = 64;
 
 /// The maximum length of a symlink chain.
 const MAX_SYMLINKS: usize = 40;
+/// The approximate memory that a path needs in addition to its text.
+const PATH_OVERHEAD: usize = 32;
 /// Files below this size are copied with a single read.
 const SMALL_FILE_BYTES: u64 = 64 << 10;
 
@@ -85,19 +88,36 @@ impl SourceTree {
         Self { _hold: Some(hold), ..self }
     }
 
-    /// Expands a source into the paths that it matches. A wildcard pattern may match no paths.
-    fn expand_pattern(&self, source: &str) -> Result<Vec<String>, String> {
+    /// Returns the paths that the sources match, each with its source.
+    fn expand_sources<'a>(&self, sources: &'a [String]) -> Result<Vec<(&'a String, String)>, String> {
+        let (mut paths, mut budget) = (Vec::new(), MAX_WILDCARD_BYTES);
+        for source in sources {
+            paths.extend(self.expand_pattern(source, &mut budget)?.into_iter().map(|path| (source, path)));
+        }
+        Ok(paths)
+    }
+
+    /// Expands a source into the paths that it matches. A wildcard pattern may match no paths. Each
+    /// visited path is subtracted from `budget`, because symlinks to parent directories multiply
+    /// the paths at every level.
+    fn expand_pattern(&self, source: &str, budget: &mut usize) -> Result<Vec<String>, String> {
         let is_pattern = |part: &str| part.contains(['*', '?', '[']);
+        let mut visit = |directory: &str, name: &str| {
+            let remaining = budget.checked_sub(directory.len() + name.len() + PATH_OVERHEAD);
+            *budget = remaining.ok_or_else(|| format!("{source} expands to too many paths: copy a directory, or use fewer wildcards"))?;
+            Ok::<_, String>(format!("{directory}/{name}"))
+        };
         let mut paths = vec![String::new()];
         for part in parts(source) {
-            let mut next = Vec::new();
+            let (glob, mut next) = (Glob::new(part), Vec::new());
             for path in &paths {
-                let inside = |name: &str| format!("{path}/{name}");
                 if !is_pattern(part) {
-                    next.push(inside(part));
+                    next.push(visit(path, part)?);
                 } else if let Ok(directory) = self.place.open(path, OFlags::RDONLY | OFlags::DIRECTORY) {
                     let names = names(directory.as_fd()).map_err(|error| format!("{path}: {error}"))?;
-                    next.extend(names.iter().filter_map(|name| name.to_str()).filter(|name| glob_matches(part, name)).map(inside));
+                    for name in names.iter().filter_map(|name| name.to_str()) {
+                        next.extend(Some(visit(path, name)?).filter(|_| glob.matches(name)));
+                    }
                 }
             }
             paths = next;
@@ -132,10 +152,7 @@ pub(crate) fn copy(copy: &Copy, from: &SourceTree, to: &RootedDir) -> Result<(),
         excluded: flags.excluded.clone(),
         ..Copier::default()
     };
-    let mut paths = Vec::new();
-    for source in &copy.sources {
-        paths.extend(from.expand_pattern(source)?.into_iter().map(|path| (source, path)));
-    }
+    let mut paths = from.expand_sources(&copy.sources)?;
     paths.retain(|(_, path)| path.is_empty() || !flags.excluded.is_ignored(name_of(path)));
     let is_one = paths.len() + copy.files.len() == 1;
     for (source, path) in &paths {
@@ -157,7 +174,8 @@ pub(crate) fn copy(copy: &Copy, from: &SourceTree, to: &RootedDir) -> Result<(),
         }
     }
     for (name, content) in &copy.files {
-        let (directory, name) = target(to, &copy.target, name, is_one, copier.new_owner())?;
+        // The delimiter may be any path, and the kernel would resolve an absolute one on the host.
+        let (directory, name) = target(to, &copy.target, name_of(name), is_one, copier.new_owner())?;
         copier.write(content, directory.as_fd(), name.as_ref()).map_err(|error| format!("{name}: {error}"))?;
     }
     Ok(())
@@ -270,6 +288,7 @@ impl Copier {
     fn copy_by_type(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &OsStr, what: &Stat) -> io::Result<()> {
         match FileType::from_raw_mode(what.st_mode) {
             FileType::Directory => {
+                check_depth(self.path.split('/').count()).map_err(io::Error::other)?;
                 let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
                 let is_new = match mkdirat(to, name, Mode::RWXU) {
                     Ok(()) => true,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use cluster_dockerfile::{DockerfileError, Instruction};
+use cluster_dockerfile::{DockerfileError, Instruction, abbreviate};
 use cluster_image::ImageError;
 use cluster_runtime::RuntimeError;
 
@@ -61,8 +61,8 @@ pub struct StepFailure {
 
 impl StepFailure {
     pub(crate) fn new(instruction: &Instruction, reason: String, output: Vec<String>, recipe: &str) -> Box<Self> {
-        let (line, text) = (instruction.line, instruction.text.clone());
-        Box::new(Self { line, text, reason, output, excerpt: excerpt(recipe, line) })
+        let (line, text) = (instruction.line, abbreviate(&instruction.title()));
+        Box::new(Self { line, text, reason: abbreviate(&reason), output, excerpt: excerpt(recipe, line) })
     }
 }
 
@@ -82,7 +82,7 @@ impl fmt::Display for StepFailure {
 /// Formats the lines around `line`, which is marked with `>`.
 fn excerpt(text: &str, line: usize) -> String {
     let lines = text.lines().enumerate().map(|(place, text)| (place + 1, text));
-    let near = lines.filter(|(place, _)| place.abs_diff(line) <= CONTEXT_LINES);
+    let near = lines.filter(|(place, _)| place.abs_diff(line) <= CONTEXT_LINES).map(|(place, text)| (place, abbreviate(text)));
     let shown = near.map(|(place, text)| format!("{} {place:3} | {text}", if place == line { '>' } else { ' ' }).trim_end().to_owned());
     shown.collect::<Vec<_>>().join("\n")
 }

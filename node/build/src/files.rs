@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use cluster_dockerfile::limits::check_depth;
 use cluster_runtime::overlay;
 use tempfile::TempDir;
 
@@ -51,6 +52,7 @@ impl StageLayers {
 
     /// Adds the directory that a step wrote as the next layer.
     pub(crate) fn add(&mut self, written: &Path) -> std::io::Result<()> {
+        check_tree_depth(written)?;
         let place = self.create_dir("layer")?;
         std::fs::rename(written, &place)?;
         self.layers.push(place);
@@ -77,4 +79,20 @@ impl StageLayers {
     fn scratch_dir(&self, what: &str) -> Result<PathBuf, String> {
         self.create_dir(what).map_err(|error| error.to_string())
     }
+}
+
+/// Rejects a tree that is too deep for the code that packs and deletes layers, which recurses.
+fn check_tree_depth(root: &Path) -> std::io::Result<()> {
+    let mut open = vec![std::fs::read_dir(root)?];
+    while let Some(directory) = open.last_mut() {
+        match directory.next().transpose()? {
+            None => drop(open.pop()),
+            Some(entry) if entry.file_type()?.is_dir() => {
+                check_depth(open.len()).map_err(std::io::Error::other)?;
+                open.push(std::fs::read_dir(entry.path())?);
+            }
+            Some(_) => {}
+        }
+    }
+    Ok(())
 }

@@ -16,6 +16,7 @@ mod digests;
 mod error;
 mod fetch;
 mod files;
+mod isolation;
 mod progress;
 mod quota;
 mod remote_context;
@@ -31,7 +32,7 @@ use std::path::PathBuf;
 use cluster_dockerfile::Options;
 use cluster_image::{Image, ImageStore};
 use cluster_runtime::{RuntimeError, ShimCommand, kill_orphans};
-use cluster_types::{Limits, Payload};
+use cluster_types::{Limits, Payload, Ulimit};
 use tokio::sync::mpsc;
 
 pub use commit::CommitRequest;
@@ -76,6 +77,21 @@ pub struct BuildRequest {
     pub limits: Limits,
     /// Labels for the image, which override those in the Dockerfile.
     pub labels: BTreeMap<String, String>,
+    /// The settings for the containers of `RUN` commands.
+    pub containers: RunSettings,
+    /// The image that provides each named build context.
+    pub contexts: BTreeMap<String, String>,
+}
+
+/// The settings for the containers of a build's `RUN` commands.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RunSettings {
+    /// Extra lines of `/etc/hosts`, as `NAME:ADDRESS`.
+    pub hosts: Vec<String>,
+    /// The size of `/dev/shm` in bytes, or 0 for the default.
+    pub shm_size: u64,
+    /// The resource limits of the process.
+    pub ulimits: Vec<Ulimit>,
 }
 
 impl Builder {
@@ -93,7 +109,8 @@ impl Builder {
     /// # Errors
     /// Fails if the Dockerfile is invalid, a step fails, or an operation on the host fails.
     pub async fn build(&self, order: &BuildRequest, say: mpsc::Sender<ProgressEvent>) -> Result<Image, BuildError> {
-        let built = build::build(self, order, say).await;
+        let (builder, order) = (self.clone(), order.clone());
+        let built = isolation::on_own_thread(async move { build::build(&builder, &order, say).await }).await;
         // Persist the cache even if the build failed, so that completed steps are not repeated.
         if let Err(error) = self.images.flush_build_cache().await {
             tracing::warn!(%error, "failed to persist the build cache");

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use cluster_dockerfile::abbreviate;
 use tokio::sync::mpsc;
 
 /// The number of a step's last output lines that are included in its error.
@@ -28,6 +29,8 @@ pub enum ProgressKind {
     Started(String),
     /// The step wrote a line of output.
     Line(String),
+    /// The step wrote a line to standard error.
+    ErrorLine(String),
     /// The step's result was found in the cache.
     Cached,
     /// The step succeeded after this duration.
@@ -35,6 +38,9 @@ pub enum ProgressKind {
     /// The step failed. The build's result has the reason.
     Failed,
 }
+
+/// Receives a command's output, line by line.
+pub(crate) type OutputSender = mpsc::Sender<ProgressKind>;
 
 /// Sends progress events to the client.
 pub(crate) struct ProgressSender {
@@ -77,16 +83,18 @@ impl StepProgress<'_> {
     }
 
     /// Runs `work` and forwards its output. Returns its result and its last lines.
-    pub(crate) async fn forward_output<T, F: Future<Output = T>>(&self, work: impl FnOnce(mpsc::Sender<String>) -> F) -> (T, Vec<String>) {
-        let (say, mut said) = mpsc::channel::<String>(OUTPUT_CHANNEL_CAPACITY);
+    pub(crate) async fn forward_output<T, F: Future<Output = T>>(&self, work: impl FnOnce(OutputSender) -> F) -> (T, Vec<String>) {
+        let (say, mut said) = mpsc::channel::<ProgressKind>(OUTPUT_CHANNEL_CAPACITY);
         let passing = async {
             let mut last = VecDeque::with_capacity(ERROR_OUTPUT_LINES);
             while let Some(line) = said.recv().await {
                 if last.len() == ERROR_OUTPUT_LINES {
                     last.pop_front();
                 }
-                last.push_back(line.clone());
-                self.emit(ProgressKind::Line(line)).await;
+                if let ProgressKind::Line(text) | ProgressKind::ErrorLine(text) = &line {
+                    last.push_back(abbreviate(text));
+                }
+                self.emit(line).await;
             }
             last.into()
         };

@@ -8,6 +8,7 @@ use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 
+use cluster_dockerfile::limits::check_depth;
 use cluster_runtime::shim;
 use cluster_runtime::spec::Accounts;
 use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, Uid, chmodat, chownat, mkdirat, openat};
@@ -47,6 +48,7 @@ impl RootedDir {
         }
         // If the path contains a dangling symlink, create its target.
         let whole = shim::resolve_in_root(self.0.as_fd(), Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
+        check_depth(whole.components().count())?;
         let whole = whole.to_str().ok_or_else(|| format!("{path} resolves to a name that is not valid UTF-8"))?;
         let (above, name) = whole.rsplit_once('/').unwrap_or(("", whole));
         let above = self.ensure_dir(above, owner)?;

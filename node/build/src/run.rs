@@ -13,16 +13,21 @@ use cluster_runtime::{
     ContainerConfig, EmbeddedConfig, EmbeddedRuntime, ImageLease, ImageSource, LayerSubtree, LocalImage, LogLimits, LogOptions,
     Runtime as _, RuntimeError,
 };
-use cluster_types::{ContainerPhase, ContainerSpec, FileKind, FileMount, Limits, NetworkMode, Payload, ServiceId, TaskId, TaskSpec};
+use cluster_types::{
+    ContainerPhase, ContainerSpec, FileKind, FileMount, Limits, Mount, MountKind, NetworkMode, Payload, ServiceId, TaskId, TaskSpec,
+};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use tempfile::TempDir;
-use tokio::sync::mpsc;
 
-use crate::Builder;
 use crate::files::StageLayers;
+use crate::progress::{OutputSender, ProgressKind};
 use crate::run_mounts::RunMounts;
 use crate::stubs::MountStubs;
+use crate::{BuildRequest, Builder, RunSettings};
+
+/// The mount point of shared memory.
+const SHM_PATH: &str = "/dev/shm";
 
 /// Gives each build a unique runtime tag.
 static NEXT_BUILD_NUMBER: AtomicUsize = AtomicUsize::new(0);
@@ -33,6 +38,7 @@ pub(crate) struct Runner {
     stacks: Arc<StepImages>,
     /// The resource limits of each command.
     limits: Limits,
+    containers: RunSettings,
 }
 
 /// An image source that gives the runtime each command's layers and mounted file trees, looked up
@@ -61,7 +67,7 @@ impl ImageSource for StepImages {
 }
 
 impl Runner {
-    pub(crate) async fn open(builder: &Builder, workshop: &TempDir, limits: Limits) -> Result<Self, RuntimeError> {
+    pub(crate) async fn open(builder: &Builder, workshop: &TempDir, order: &BuildRequest) -> Result<Self, RuntimeError> {
         let stacks = Arc::new(StepImages::default());
         let config = EmbeddedConfig {
             data_dir: workshop.path().join("run"),
@@ -73,7 +79,7 @@ impl Runner {
             log: LogLimits::default(),
             docker: None,
         };
-        Ok(Self { runtime: EmbeddedRuntime::open(config).await?, stacks, limits })
+        Ok(Self { runtime: EmbeddedRuntime::open(config).await?, stacks, limits: order.limits, containers: order.containers.clone() })
     }
 
     /// Runs a command to completion and adds its changes as the next layer.
@@ -82,9 +88,9 @@ impl Runner {
         files: &mut StageLayers,
         settings: &ImageConfig,
         (run, lent): (&Run, &RunMounts),
-        (step, say): (usize, &mpsc::Sender<String>),
+        (step, say): (usize, &OutputSender),
     ) -> Result<(), String> {
-        let config = config(step, settings, (run, lent), self.limits);
+        let config = config(step, settings, (run, lent), self.limits, &self.containers);
         let stubs = MountStubs::of(files.layers(), lent.targets())?;
         self.stacks.lock().insert(config.spec.container.image.clone(), (files.layers().to_vec(), lent.trees.clone()));
         let ended = self.run_container(&config, (run, lent), say).await;
@@ -94,12 +100,7 @@ impl Runner {
         kept.and(removed)
     }
 
-    async fn run_container(
-        &self,
-        config: &ContainerConfig,
-        (run, lent): (&Run, &RunMounts),
-        say: &mpsc::Sender<String>,
-    ) -> Result<(), String> {
+    async fn run_container(&self, config: &ContainerConfig, (run, lent): (&Run, &RunMounts), say: &OutputSender) -> Result<(), String> {
         let script = run.script.iter().map(|(_, script)| Payload::from(script.clone().into_bytes()));
         let secrets = lent.files.iter().map(|(_, content)| content).chain(&lent.variables).cloned();
         let values: Vec<Payload> = script.chain(secrets).collect();
@@ -110,7 +111,8 @@ impl Runner {
         let mut lines = self.runtime.logs(config.task, follow).await.map_err(|error| error.to_string())?;
         while let Some(line) = lines.next().await {
             let line = line.map_err(|error| error.to_string())?;
-            let _ = say.send(lent.redact(visible_text(&String::from_utf8_lossy(&line.text)).to_owned())).await;
+            let text = lent.redact(visible_text(&String::from_utf8_lossy(&line.text)).to_owned());
+            let _ = say.send(if line.stderr { ProgressKind::ErrorLine(text) } else { ProgressKind::Line(text) }).await;
         }
         // Wait for the exit status, because the log stream can end before the exit is reported.
         let ended = loop {
@@ -145,9 +147,12 @@ fn visible_text(line: &str) -> &str {
     line.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default()
 }
 
-fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), limits: Limits) -> ContainerConfig {
+fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), limits: Limits, options: &RunSettings) -> ContainerConfig {
     let task = TaskId::from_bits(rand::random());
     let script = |(path, _): &(String, String)| FileMount { mode: 0o755, ..FileMount::newest(FileKind::Config, "script", path) };
+    let shm = Some(options.shm_size).filter(|size| *size > 0 && lent.targets().all(|target| target != SHM_PATH));
+    let shm =
+        shm.map(|size| Mount { kind: MountKind::Tmpfs { size: Some(size), mode: None }, target: SHM_PATH.to_owned(), read_only: false });
     let container = ContainerSpec {
         image: task.to_string(),
         command: Some(run.command.clone()),
@@ -155,7 +160,9 @@ fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), 
         dir: Some(settings.working_dir.clone()).filter(|dir| !dir.is_empty()),
         user: Some(settings.user.clone()).filter(|user| !user.is_empty()),
         hostname: Some("build".to_owned()),
-        mounts: lent.mounts.clone(),
+        mounts: shm.into_iter().chain(lent.mounts.iter().cloned()).collect(),
+        hosts: options.hosts.clone(),
+        ulimits: options.ulimits.clone(),
         values: run.script.iter().map(script).chain(lent.files.iter().map(|(file, _)| file.clone())).collect(),
         init: false,
         stop_grace: Duration::ZERO,

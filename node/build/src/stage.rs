@@ -3,22 +3,20 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cluster_dockerfile::limits::MAX_STAGE_LAYERS;
 use cluster_dockerfile::{Base, CacheKey, EvaluatedInstruction, Instruction, Run, RunMount, StageState, Step};
 use cluster_image::{HistoryEntry, ImageError, Layer, Lease};
-use tokio::sync::mpsc;
 
-use crate::BuildError;
 use crate::build::Build;
 use crate::caches::CacheMounts;
 use crate::copy::{self, SourceTree};
 use crate::error::StepFailure;
 use crate::fetch::RemoteSources;
 use crate::files::StageLayers;
+use crate::progress::OutputSender;
 use crate::rooted_dir::RootedDir;
 use crate::run_mounts::RunMounts;
-
-/// Receives a command's output, line by line.
-type OutputSender = mpsc::Sender<String>;
+use crate::{BuildError, RunSettings};
 
 /// The state of a stage after the steps executed so far.
 #[derive(Clone)]
@@ -86,7 +84,7 @@ impl Stage {
             Base::Scratch => (stage_state(None)?, Vec::new(), None, None),
             Base::Stage(other) => {
                 let other = build.wait_for_stage(*other).await.ok_or(BuildError::NoImage)?;
-                return Ok(Self { stage_state: other.stage_state.next_stage(), ..other });
+                return Ok(Self { stage_state: other.stage_state.next_stage(), ..Self::clone(&other) });
             }
             Base::Image(name) => {
                 let told = build.teller.begin(stand.title(1, &format!("FROM {name}"))).await;
@@ -114,7 +112,7 @@ impl Stage {
     ) -> Result<(), BuildError> {
         let EvaluatedInstruction { step, history } = self.stage_state.evaluate(instruction)?;
         if step != Step::ConfigOnly {
-            let told = build.teller.begin(stand.title(number, &instruction.text)).await;
+            let told = build.teller.begin(stand.title(number, &instruction.title())).await;
             let at = told.step();
             let (done, last) = told.forward_output(|say| self.step(build, &step, stand.place, (at, say))).await;
             told.end(done == Ok(true), done.is_ok()).await;
@@ -128,6 +126,9 @@ impl Stage {
 
     /// Executes a step or takes its layer from the cache. Returns true on a cache hit.
     async fn step(&mut self, build: &Build<'_>, step: &Step, place: usize, say: (usize, OutputSender)) -> Result<bool, String> {
+        if self.layers.len() >= MAX_STAGE_LAYERS {
+            return Err(format!("the stage has more than {MAX_STAGE_LAYERS} layers: combine instructions"));
+        }
         let (images, turns) = (&build.builder.images, &build.builder.turns);
         let mut remotes = RemoteSources::of(step)?;
         let version = if build.order.no_cache { None } else { self.remote_cache_key(step, remotes.as_mut()).await? };
@@ -135,7 +136,7 @@ impl Stage {
             self.push_layer(version, layer);
             return Ok(true);
         }
-        let fetched = self.download_sources(remotes).await?;
+        let fetched = self.download_sources(build, remotes).await?;
         let (step, directory) = fetched.as_ref().map_or((step, None), |(step, directory)| (step, Some(directory.as_path())));
         let (key, from) = self.cache_key(build, step, (place, directory)).await?;
         let _equal = if build.order.no_cache { None } else { Some(turns.lock_key(&key).await) };
@@ -180,8 +181,9 @@ impl Stage {
     }
 
     /// Downloads a step's remote sources. Returns the rewritten step and the download directory.
-    async fn download_sources(&self, remotes: Option<RemoteSources>) -> Result<Option<(Step, PathBuf)>, String> {
+    async fn download_sources(&self, build: &Build<'_>, remotes: Option<RemoteSources>) -> Result<Option<(Step, PathBuf)>, String> {
         let Some(remotes) = remotes else { return Ok(None) };
+        let _permit = build.reads.acquire().await;
         let directory = self.files.create_dir("fetched").map_err(|error| error.to_string())?;
         Ok(Some((Step::Copy(remotes.download(&directory).await?), directory)))
     }
@@ -197,11 +199,15 @@ impl Stage {
         match step {
             Step::ConfigOnly => Ok((self.key.clone(), None)),
             Step::Workdir(path) => Ok((self.key.workdir(path, &settings.user), None)),
-            Step::Run(run) => Ok((self.key.run(run, settings, &build.mount_digests(run, place).await?), None)),
+            Step::Run(run) => {
+                let (key, containers) = (self.key.run(run, settings, &build.mount_digests(run, place).await?), &build.order.containers);
+                Ok((if *containers == RunSettings::default() { key } else { key.with_settings(&format!("{containers:?}")) }, None))
+            }
             Step::Copy(copy) => {
                 let name = copy.transfer.flags.iter().find(|(flag, _)| flag == "from").map(|(_, name)| name.as_str());
                 let from = build.source(name, place).await?;
                 let from = if let Some(directory) = fetched { from.with_downloads(directory.to_owned())? } else { from };
+                let _permit = build.reads.acquire().await;
                 let (what, recipe, known) = (copy.clone(), build.order.recipe.clone(), build.builder.turns.digests.clone());
                 let (digest, from) = run_blocking(move || (from.digest(&what, &recipe, &known), from)).await?;
                 Ok((self.key.copy(copy, &digest?), Some(from)))
@@ -255,7 +261,8 @@ fn reads_context(step: &Step) -> bool {
 impl Build<'_> {
     /// Finds or pulls an image. Returns its digest and a lease that protects it from removal.
     async fn image(&self, name: &str) -> Result<(String, Lease), ImageError> {
-        if self.order.pull {
+        // An image that is named by its ID has no registry.
+        if self.order.pull && !name.starts_with("sha256:") {
             self.builder.images.pull(&name.parse()?, None, |_| {}).await?;
         }
         let (image, hold) = self.builder.images.ensure(name).await?;
@@ -265,11 +272,15 @@ impl Build<'_> {
     /// Opens the source of a copy or mount: the context, an earlier stage or an image.
     async fn source(&self, name: Option<&str>, place: usize) -> Result<SourceTree, String> {
         let Some(name) = name else { return SourceTree::context(&self.order.context) };
-        if let Some(earlier) = self.recipe.source_stage(name, place) {
-            let stage = self.wait_for_stage(earlier).await.ok_or_else(|| format!("stage {name} was not built"))?;
-            return SourceTree::files(&stage.files);
-        }
-        let (digest, hold) = self.image(name).await.map_err(|error| format!("image {name}: {error}"))?;
+        let name = match self.recipe.source(name, place)? {
+            Base::Image(image) => image,
+            Base::Scratch => return SourceTree::files(&StageLayers::new(&self.workshop, Vec::new())),
+            Base::Stage(earlier) => {
+                let stage = self.wait_for_stage(earlier).await.ok_or_else(|| format!("stage {name} was not built"))?;
+                return SourceTree::files(&stage.files);
+            }
+        };
+        let (digest, hold) = self.image(&name).await.map_err(|error| format!("image {name}: {error}"))?;
         let image = self.builder.images.base_image(&digest).map_err(|error| error.to_string())?;
         let mut files = StageLayers::new(&self.workshop, Vec::new());
         image.layers.iter().for_each(|layer| files.put(layer.path()));
@@ -281,6 +292,7 @@ impl Build<'_> {
         let mut seen = Vec::new();
         for files in run.loans.iter().filter_map(RunMount::files) {
             let (from, source) = (self.source(files.from.as_deref(), place).await?, files.source.clone());
+            let _permit = self.reads.acquire().await;
             let known = self.builder.turns.digests.clone();
             seen.push(run_blocking(move || from.digest_at(&source, &known)).await??);
         }

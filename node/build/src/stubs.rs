@@ -7,6 +7,7 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::{Path, PathBuf};
 
+use cluster_dockerfile::limits::check_depth;
 use cluster_runtime::{overlay, shim};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat, unlinkat};
 use rustix::io::Errno;
@@ -16,6 +17,9 @@ use crate::rooted_dir::is_opaque;
 /// The files that are mounted in every container. `/dev`, `/proc` and `/sys` are not listed,
 /// because Docker also leaves those directories in the layer if it had to create them.
 const DEFAULT_MOUNT_POINTS: [&str; 3] = ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+
+/// The empty file that marks a container. The runtime creates it even if the image has one.
+const CONTAINER_MARKER: &str = ".dockerenv";
 
 /// The paths that mounting will create, relative to the root.
 pub(crate) struct MountStubs {
@@ -29,9 +33,10 @@ impl MountStubs {
     /// Records which mount points do not exist yet.
     pub(crate) fn of<'a>(layers: &[PathBuf], targets: impl Iterator<Item = &'a str>) -> Result<Self, String> {
         let root = overlay::readable(layers).map_err(|error| error.to_string())?;
-        let mut stubs = Self { missing: BTreeSet::new(), above: BTreeMap::new() };
+        let mut stubs = Self { missing: BTreeSet::from([CONTAINER_MARKER.into()]), above: BTreeMap::new() };
         for target in DEFAULT_MOUNT_POINTS.into_iter().chain(targets) {
             let mut path = shim::resolve_in_root(root.as_fd(), Path::new(target)).map_err(|error| format!("{target}: {error}"))?;
+            check_depth(path.components().count())?;
             let mut is_missing = false;
             while !path.as_os_str().is_empty() {
                 match statat(&root, &path, AtFlags::SYMLINK_NOFOLLOW) {

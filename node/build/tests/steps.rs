@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use cluster_build::{BuildConcurrency, BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind};
+use cluster_build::{BuildConcurrency, BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind, RunSettings};
 use cluster_dockerfile::{Network, Options};
 use cluster_image::{Image, ImageStore};
 use cluster_runtime::ShimCommand;
-use cluster_types::Limits;
+use cluster_types::{Limits, Ulimit};
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -66,8 +66,10 @@ impl Host {
         let listen = async {
             let mut all = String::new();
             while let Some(event) = said.recv().await {
-                if let ProgressKind::Line(line) = event.what {
-                    all += &(line + "\n");
+                match event.what {
+                    ProgressKind::Line(line) => all += &format!("{line}\n"),
+                    ProgressKind::ErrorLine(line) => all += &format!("stderr: {line}\n"),
+                    _ => {}
                 }
             }
             all
@@ -280,6 +282,50 @@ async fn commands_obey_the_network_mode_and_memory_limit() {
             .is_err()
     );
     host.build(hungry, &[]).await.0.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_get_the_settings_of_the_build_and_their_primary_group() {
+    let host = Host::new("sm");
+    let steps = "USER 7:8\nRUN id; ulimit -n; grep -w db /etc/hosts; df -k /dev/shm | awk 'END {print $2}'; echo warning >&2\n";
+    let (built, _) = host.build(steps, &[]).await;
+    assert_eq!(below(built.unwrap().layers.last().unwrap(), ""), [], "the runtime's own files must not be in the layer");
+    let ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: 100, hard: 200 }];
+    let containers = RunSettings { hosts: vec!["db:192.0.2.1".to_owned()], shm_size: 8 << 20, ulimits };
+    let (built, output) = host.run_build(BuildRequest { containers, ..host.order(steps) }).await;
+    built.unwrap();
+    for line in ["uid=7 gid=8 groups=8", "100", "192.0.2.1\tdb", "8192", "stderr: warning"] {
+        assert!(output.lines().any(|found| found == line), "{line}: {output}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_context_is_a_source_and_a_heredoc_stays_in_the_image() {
+    let (host, outside) = (Host::new("sn"), tempfile::tempdir().unwrap());
+    let path = outside.path().join("f").display().to_string();
+    let image = host.build(&format!("COPY <<{path} /d/\ntext\n{path}\n"), &[]).await.0.unwrap();
+    assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+    let (contexts, recipe) = ([("files".to_owned(), image.id)].into(), "FROM scratch\nCOPY --from=files /d/f /g\n".to_owned());
+    let image = host.run_build(BuildRequest { contexts, recipe, pull: true, ..host.order("") }).await.0.unwrap();
+    assert_eq!(below(&image.layers[0], ""), [("g".to_owned(), "text\n".to_owned())]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn excessive_steps_fail_with_a_short_error_without_passwords() {
+    let host = Host::new("so");
+    for letter in ["a", "b", "c"] {
+        std::os::unix::fs::symlink(".", host.context.path().join(letter.repeat(200))).unwrap();
+    }
+    let web = serve("");
+    for (step, cause) in [
+        (format!("COPY {}x /", "*/".repeat(18)), "too many paths"),
+        (format!("RUN mkdir -p {}", "d/".repeat(1_900)), "nested more than 256 levels"),
+        (format!("ENV A={}\n{}", "a".repeat(500_000), "LABEL l=$A\n".repeat(17)), "larger than 8 MiB"),
+        (format!("ADD http://me:hunter2@{web}/r.git#v1 /"), "git fetch"),
+    ] {
+        let error = host.build(&step, &[]).await.0.unwrap_err().to_string();
+        assert!(error.contains(cause) && error.len() < 2_000 && !error.contains("hunter2"), "{error}");
+    }
 }
 
 /// Sparse files that claim to be larger than any disk.

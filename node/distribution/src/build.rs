@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use cluster_api::{ApiError, ApiErrorKind, FieldError, pb, status::code};
 use cluster_archive as archive;
-use cluster_build::{BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind, RemoteContext};
+use cluster_build::{BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind, RemoteContext, RunSettings};
 use cluster_dockerfile::{Network, Options};
 use cluster_image::Image;
-use cluster_types::{ImageRef, Limits};
+use cluster_types::{ImageRef, Limits, Ulimit};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -60,7 +60,12 @@ pub(crate) async fn build(builder: Builder, registry: Arc<NodeRegistry>, mut inc
     let (no_cache, pull) = (asked.no_cache, asked.pull);
     let place = ContextSource { directory: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
     let labels = asked.labels.into_iter().collect();
+    let accepted = asked.options.is_some().then(|| pb::BuildImageResponse { event: pb::BuildEvent::Accepted.into(), ..Default::default() });
+    let pb::BuildOptions { hosts, shm_size, ulimits, contexts } = asked.options.unwrap_or_default();
+    let ulimits = ulimits.into_iter().map(|pb::Ulimit { name, soft, hard }| Ulimit { name, soft, hard }).collect();
     let order = BuildRequest {
+        containers: RunSettings { hosts, shm_size, ulimits },
+        contexts: contexts.into_iter().collect(),
         recipe: asked.dockerfile,
         options,
         names: names.clone(),
@@ -73,6 +78,9 @@ pub(crate) async fn build(builder: Builder, registry: Arc<NodeRegistry>, mut inc
     };
     let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
     tokio::spawn(async move {
+        if let Some(accepted) = accepted {
+            let _ = tell.send(Ok(accepted)).await;
+        }
         let image = match run_build(&builder, order, (place, incoming), &tell).await {
             // An existing image may have other names. Publish only the requested ones.
             Ok(image) if offered.is_empty() => registry.publish(&[Image { names, ..image.clone() }]).await.map(|()| image),
@@ -191,16 +199,17 @@ async fn receive_context(mut incoming: BuildRequests, into: PathBuf, sent: Optio
 }
 
 fn response(ProgressEvent { step, what }: ProgressEvent) -> pb::BuildImageResponse {
+    let stderr = matches!(what, ProgressKind::ErrorLine(_));
     let (event, line, took) = match what {
         ProgressKind::Started(title) => (pb::BuildEvent::Began, title, Duration::ZERO),
-        ProgressKind::Line(line) => (pb::BuildEvent::Line, line, Duration::ZERO),
+        ProgressKind::Line(line) | ProgressKind::ErrorLine(line) => (pb::BuildEvent::Line, line, Duration::ZERO),
         ProgressKind::Cached => (pb::BuildEvent::Cached, String::new(), Duration::ZERO),
         ProgressKind::Done(took) => (pb::BuildEvent::Done, String::new(), took),
         ProgressKind::Failed => (pb::BuildEvent::Failed, String::new(), Duration::ZERO),
     };
     let milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     let step = u32::try_from(step).unwrap_or(u32::MAX);
-    pb::BuildImageResponse { line, step, event: event.into(), milliseconds, ..Default::default() }
+    pb::BuildImageResponse { line, step, event: event.into(), milliseconds, stderr, ..Default::default() }
 }
 
 pub(crate) fn to_status(error: BuildError) -> Status {

@@ -2,6 +2,7 @@
 //! builder's events.
 
 mod context;
+mod git;
 mod publish;
 
 use std::path::{Path, PathBuf};
@@ -9,11 +10,14 @@ use std::path::{Path, PathBuf};
 use cluster_api::pb;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_types::ImageRef;
+use cluster_types::limits::MAX_MESSAGE_BYTES;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{Client, Connection, Failure};
+pub use cluster_dockerfile::limits::MAX_FILE_BYTES;
+pub use git::ContextDirectory;
 pub use publish::publish;
 
 /// The number of messages that can be queued for the daemon.
@@ -62,11 +66,16 @@ pub async fn build(
     if let Ok(time) = std::env::var(SOURCE_DATE_EPOCH) {
         order.arguments.entry(SOURCE_DATE_EPOCH.to_owned()).or_insert(time);
     }
-    let order = context::complete_request(order, &directory, &file)?;
-    let ignored = order.ignored.clone();
+    let mut order = context::complete_request(order, &directory, &file)?;
+    order.options.take_if(|options| *options == pb::BuildOptions::default());
+    let (ignored, has_options) = (order.ignored.clone(), order.options.is_some());
     let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
     let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
-    let mut said = daemon.build_image(ReceiverStream::new(pieces)).await.map_err(Failure::from)?.into_inner();
+    let mut said = daemon.build_image(ReceiverStream::new(pieces)).await.map_err(explain_rejection)?.into_inner();
+    if has_options && said.message().await.map_err(Failure::from)?.is_none_or(|first| first.event() != pb::BuildEvent::Accepted) {
+        let what = "the daemon is too old to build with extra hosts, a shared memory size, ulimits or additional contexts";
+        return Err(Failure::usage(what).fix("upgrade it: cluster upgrade FILE"));
+    }
     let (mut sender, mut kept) = (Some(sender), None);
     let mut sending: Option<JoinHandle<Result<(), Failure>>> = None;
     loop {
@@ -92,6 +101,18 @@ pub async fn build(
             on_event(&message)?;
         }
     }
+}
+
+/// Returns the reason for a rejected build request if the request was too large for the daemon.
+#[must_use]
+pub fn oversized_request(status: &tonic::Status) -> Option<String> {
+    let limit = MAX_MESSAGE_BYTES >> 20;
+    (status.code() == tonic::Code::OutOfRange)
+        .then(|| format!("the Dockerfile, .dockerignore, build arguments and secrets together are larger than the limit of {limit} MiB"))
+}
+
+fn explain_rejection(status: tonic::Status) -> Failure {
+    oversized_request(&status).map_or_else(|| status.into(), Failure::usage)
 }
 
 /// Checks that `platform` matches this host, on which the RUN instructions execute.

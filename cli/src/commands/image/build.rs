@@ -8,9 +8,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::build::{BuildInput, build, build_on_node, check_platform};
+use cluster_client::build::{BuildInput, ContextDirectory, build, build_on_node, check_platform};
 use cluster_client::spec::value;
 use cluster_client::{Client, Failure};
+use cluster_types::Ulimit;
 
 use crate::print;
 pub(crate) use progress::{Progress, ProgressPrinter};
@@ -28,8 +29,8 @@ Examples:
   # Build on another node
   cluster image build --node worker1 -t web:2 .")]
 pub(crate) struct Build {
-    /// Build context directory, or - to read a Dockerfile or a tar archive of the context from
-    /// standard input
+    /// Build context directory or Git URL, or - to read a Dockerfile or a tar archive of the context
+    /// from standard input
     #[arg(value_name = "DIR|-", default_value = ".")]
     directory: PathBuf,
     /// Name and optional tag for the image
@@ -51,6 +52,15 @@ pub(crate) struct Build {
     /// networking
     #[arg(long, value_name = "MODE", default_value = "default")]
     network: String,
+    /// Add an entry to /etc/hosts for RUN instructions
+    #[arg(long, value_name = "NAME:ADDRESS", value_parser = value::host)]
+    add_host: Vec<String>,
+    /// Size of /dev/shm for RUN instructions, such as 256M
+    #[arg(long, value_name = "BYTES", value_parser = value::bytes)]
+    shm_size: Option<u64>,
+    /// Set a ulimit for RUN instructions, such as nofile=1024:4096
+    #[arg(long, value_name = "LIMIT", value_parser = value::ulimit)]
+    ulimit: Vec<Ulimit>,
     /// Build on another node, by hostname or ID, using its CPUs and build cache. Only changed files
     /// are uploaded
     #[arg(long, value_name = "NODE", conflicts_with = "platform")]
@@ -88,9 +98,10 @@ impl Build {
     /// Builds the image and prints its ID to stdout.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let input = if self.directory.as_os_str() == "-" { Some(stdin::read_context()?) } else { None };
-        let directory = input.as_ref().map_or(self.directory.as_path(), |directory| directory.path());
+        let context = ContextDirectory::open(input.as_ref().map_or(self.directory.as_path(), |directory| directory.path())).await?;
+        let directory = context.path.as_path();
         let file = match &self.file {
-            Some(file) if input.is_some() => directory.join(file),
+            Some(file) if input.is_some() || context.is_checkout() => directory.join(file),
             Some(file) => file.clone(),
             None => directory.join("Dockerfile"),
         };
@@ -123,6 +134,12 @@ impl Build {
             network: self.network.clone(),
             no_cache: self.no_cache,
             pull: self.pull,
+            options: Some(pb::BuildOptions {
+                hosts: self.add_host.clone(),
+                shm_size: self.shm_size.unwrap_or_default(),
+                ulimits: self.ulimit.iter().map(Into::into).collect(),
+                ..pb::BuildOptions::default()
+            }),
             ..pb::BuildOrder::default()
         })
     }

@@ -7,6 +7,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt as _;
 
+use cluster_dockerfile::limits::check_depth;
 use cluster_dockerfile::{Copy, FileSetHasher, HashedFile as Seen};
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fgetxattr, fstat, openat, readlinkat, statat};
 use sha2::{Digest as _, Sha256};
@@ -36,8 +37,8 @@ impl SourceTree {
     pub(crate) fn digest(&self, copy: &Copy, recipe: &str, known: &DigestCache) -> Result<String, String> {
         let has_owners = self.keeps_owners && copy.owner.is_none();
         let mut listing = FileSetHasher::default();
-        for source in copy.sources.iter().filter(|_| copy.has_parents()) {
-            self.expand_pattern(source)?.iter().for_each(|path| self.add_parent_dirs(source, path, &mut listing));
+        if copy.has_parents() {
+            self.expand_sources(&copy.sources)?.iter().for_each(|(source, path)| self.add_parent_dirs(source, path, &mut listing));
         }
         self.digest_sources(&copy.sources, recipe, (has_owners, !copy.sets_modes()), (known, listing))
     }
@@ -68,19 +69,17 @@ impl SourceTree {
         let recipe = (!self.keeps_owners).then(|| Sha256::digest(recipe).into());
         let known = Some(known).filter(|_| !self.keeps_owners);
         let mut reader = TreeHasher { known, recipe, has_owners, has_modes, listing };
-        for source in sources {
-            for path in self.expand_pattern(source)? {
-                if is_fetched(&path) {
-                    // Add a marker for a downloaded file. It needs a different digest from an
-                    // identical local file, because only local archives are extracted by default.
-                    reader.listing.add(&Seen { path: DOWNLOADS_DIR.as_bytes(), ..Seen::default() });
-                }
-                match self.place.open(&path, OFlags::PATH) {
-                    Ok(file) => reader.add_source(&path, &file).map_err(|error| format!("{path}: {error}"))?,
-                    // Hash a placeholder for the missing file, so that the digest cannot match that
-                    // of any successful copy.
-                    Err(_) => reader.listing.add(&Seen { path: path.as_bytes(), content: b"missing", ..Seen::default() }),
-                }
+        for (_, path) in self.expand_sources(sources)? {
+            if is_fetched(&path) {
+                // Add a marker for a downloaded file. It needs a different digest from an
+                // identical local file, because only local archives are extracted by default.
+                reader.listing.add(&Seen { path: DOWNLOADS_DIR.as_bytes(), ..Seen::default() });
+            }
+            match self.place.open(&path, OFlags::PATH) {
+                Ok(file) => reader.add_source(&path, &file).map_err(|error| format!("{path}: {error}"))?,
+                // Hash a placeholder for the missing file, so that the digest cannot match that
+                // of any successful copy.
+                Err(_) => reader.listing.add(&Seen { path: path.as_bytes(), content: b"missing", ..Seen::default() }),
             }
         }
         Ok(reader.listing.digest())
@@ -108,9 +107,10 @@ impl TreeHasher<'_> {
     }
 
     fn add_directory(&mut self, directory: BorrowedFd<'_>, above: &[u8]) -> io::Result<()> {
+        check_depth(above.iter().filter(|byte| **byte == b'/').count()).map_err(io::Error::other)?;
         for name in names(directory)? {
             let path = [above, b"/", name.as_bytes()].concat();
-            let failed = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", String::from_utf8_lossy(&path)));
+            let failed = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", name.display()));
             self.entry(directory, &name, &path).map_err(failed)?;
         }
         Ok(())

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use cluster_dockerfile::redact_credentials;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -73,7 +74,10 @@ impl GitSource {
         }
         let time = git(&place, &["log", "-1", "--format=%ct"]).await?.parse().unwrap_or_default();
         let failed = |error: std::io::Error| format!("{}: {error}", self.url);
-        if !keeps_git {
+        if keeps_git {
+            // The repository's configuration becomes part of the image.
+            git(&place, &["remote", "set-url", "origin", &redact_credentials(&self.url).replacen("://***@", "://", 1)]).await?;
+        } else {
             std::fs::remove_dir_all(place.join(".git")).map_err(failed)?;
         }
         super::set_times_recursively(&place, time).map_err(failed)?;

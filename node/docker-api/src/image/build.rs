@@ -12,7 +12,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use cluster_api::pb::{self, BuildEvent};
-use cluster_types::limits::MAX_SPEC_BYTES;
+use cluster_client::build::oversized_request;
+use cluster_dockerfile::limits::MAX_FILE_BYTES;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::mpsc;
 
@@ -68,7 +69,8 @@ pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, directory: &Path
     // Clear `pull`, because `BuildDependencies::resolve` has already pulled the images.
     let order = pb::BuildOrder { folder: directory.to_string_lossy().into_owned(), mark, pull: false, ..order };
     let asked = stream::iter([pb::BuildImageRequest { order: Some(order), ..Default::default() }]);
-    let mut said = engine.local()?.build_image(asked).await?.into_inner();
+    let rejected = |status: tonic::Status| oversized_request(&status).map_or_else(|| status.into(), ApiError::bad_request);
+    let mut said = engine.local()?.build_image(asked).await.map_err(rejected)?.into_inner();
     while let Some(event) = said.message().await? {
         if event.event() == BuildEvent::Files {
             return Err(ApiError::internal("cannot mount the build context as an overlay; `dmesg` on the host shows the reason"));
@@ -77,7 +79,9 @@ pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, directory: &Path
             names.iter().for_each(|name| emit_event(engine, "tag", &image.id, &name.familiar()));
             return Ok(image);
         }
-        progress.send(event).await;
+        if event.event() != BuildEvent::Accepted {
+            progress.send(event).await;
+        }
     }
     Err(ApiError::internal("the daemon ended the build without a result"))
 }
@@ -85,6 +89,12 @@ pub(super) async fn run(engine: &Engine, order: pb::BuildOrder, directory: &Path
 /// Reads a text file, such as a Dockerfile, from the build context. Returns `None` if it does not
 /// exist. Symlinks that point outside the context are rejected.
 pub(super) fn read_context_file(directory: &Path, name: &str) -> Result<Option<String>, ApiError> {
+    let decode = |bytes: Vec<u8>| cluster_dockerfile::decode(&bytes).map_err(|reason| ApiError::bad_request(format!("{name} {reason}")));
+    read_context_bytes(directory, name)?.map(decode).transpose()
+}
+
+/// Reads just enough of a file in the build context to tell whether it is too large.
+fn read_context_bytes(directory: &Path, name: &str) -> Result<Option<Vec<u8>>, ApiError> {
     let unread = |error: io::Error| ApiError::bad_request(format!("cannot read {name}: {error}"));
     let path = match fs::canonicalize(directory.join(name.trim_start_matches('/'))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -94,10 +104,8 @@ pub(super) fn read_context_file(directory: &Path, name: &str) -> Result<Option<S
         return Err(ApiError::bad_request(format!("{name} is not a regular file within the build context")));
     }
     let mut bytes = Vec::new();
-    if File::open(path).and_then(|file| file.take(MAX_SPEC_BYTES as u64).read_to_end(&mut bytes)).map_err(unread)? == MAX_SPEC_BYTES {
-        return Err(ApiError::bad_request(format!("{name} exceeds the size limit of {} KiB", MAX_SPEC_BYTES >> 10)));
-    }
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    File::open(path).and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)).map_err(unread)?;
+    Ok(Some(bytes))
 }
 
 /// Converts a CPU quota and period to billionths of a CPU.

@@ -1,14 +1,15 @@
 //! Uploads the build context as a chunked tar archive, leaving out the files that `.dockerignore`
 //! excludes.
 
-use std::fs::{self, Metadata};
-use std::io::{self, Write};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use cluster_api::pb;
 use cluster_archive::{self as archive, Listing};
 use cluster_dockerfile::IgnorePatterns;
+use cluster_dockerfile::limits::{MAX_FILE_BYTES, check_depth};
 use tar::Builder;
 use tokio::sync::mpsc;
 
@@ -19,14 +20,27 @@ const CHUNK_BYTES: usize = 512 << 10;
 
 /// Adds the Dockerfile, the ignore patterns and the location of the context to a build request.
 pub(super) fn complete_request(order: pb::BuildOrder, directory: &Path, dockerfile: &Path) -> Result<pb::BuildOrder, Failure> {
-    let text = |path: &Path| fs::read_to_string(path).map_err(|error| super::unreadable_dockerfile(path, &error));
     let ignored = read_dockerignore(directory, dockerfile)?;
-    let dockerfile = if order.dockerfile.is_empty() { text(dockerfile)? } else { order.dockerfile };
+    let dockerfile = match order.dockerfile.as_str() {
+        "" => decode(dockerfile, &read_limited(dockerfile).map_err(|error| super::unreadable_dockerfile(dockerfile, &error))?)?,
+        inline => decode(Path::new("dockerfile_inline"), inline.as_bytes())?,
+    };
     let whole = fs::canonicalize(directory).map_err(|error| Failure::usage(format!("cannot read {}: {error}", directory.display())))?;
     let mark = archive::directory_fingerprint(&whole).unwrap_or_default();
     // A path that is not valid UTF-8 cannot be sent, so the files are uploaded instead.
     let directory = whole.to_str().unwrap_or_default().to_owned();
     Ok(pb::BuildOrder { dockerfile, ignored, folder: directory, mark, compares: true, ..order })
+}
+
+/// Reads just enough of a file to tell whether it is too large.
+fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn decode(path: &Path, bytes: &[u8]) -> Result<String, Failure> {
+    cluster_dockerfile::decode(bytes).map_err(|reason| Failure::usage(format!("{} {reason}", path.display())))
 }
 
 /// Uploads the context. If `kept` lists the files that the daemon has cached, only changed files
@@ -53,8 +67,8 @@ fn read_dockerignore(directory: &Path, dockerfile: &Path) -> Result<String, Fail
     let mut own = dockerfile.as_os_str().to_owned();
     own.push(".dockerignore");
     for path in [PathBuf::from(own), directory.join(".dockerignore")] {
-        match fs::read_to_string(&path) {
-            Ok(text) => return Ok(text),
+        match read_limited(&path) {
+            Ok(bytes) => return decode(&path, &bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(Failure::usage(format!("cannot read {}: {error}", path.display()))),
         }
@@ -64,6 +78,7 @@ fn read_dockerignore(directory: &Path, dockerfile: &Path) -> Result<String, Fail
 
 /// Collects the files of the context recursively, listing each directory before its contents.
 fn collect_files(directory: &Path, path: &Path, ignored: &IgnorePatterns, files: &mut Vec<(PathBuf, Metadata)>) -> io::Result<()> {
+    check_depth(path.components().count()).map_err(io::Error::other)?;
     let mut names = fs::read_dir(directory.join(path))?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort_unstable();
     for name in names {
@@ -125,5 +140,22 @@ impl Write for ChunkWriter<'_> {
 
     fn flush(&mut self) -> io::Result<()> {
         send_message(self.to, pb::BuildImageRequest { piece: std::mem::take(&mut self.piece), ..Default::default() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_dockerfile_and_ignore_file_are_decoded_and_limited() {
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, dockerfile) = (directory.path(), directory.path().join("Dockerfile"));
+        fs::write(&dockerfile, "FROM a\rUSER b\r").unwrap();
+        fs::write(directory.join(".dockerignore"), b"\xff\xfea\0\n\0").unwrap();
+        let order = complete_request(pb::BuildOrder::default(), directory, &dockerfile).unwrap();
+        assert_eq!((order.dockerfile.as_str(), order.ignored.as_str()), ("FROM a\nUSER b\n", "a\n"));
+        let endless = complete_request(pb::BuildOrder::default(), directory, Path::new("/dev/zero")).unwrap_err();
+        assert!(format!("{endless:?}").contains("larger than the limit of 1 MiB"), "{endless:?}");
     }
 }

@@ -6,9 +6,33 @@ use std::collections::BTreeMap;
 use super::{Converter, StackBuild};
 use crate::model::{Build, Service};
 
-/// The unsupported keys and whether each is set. They are errors, because ignoring one would
-/// produce a different image.
-type UnsupportedKeys = [(&'static str, bool); 8];
+/// The source of an additional build context.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NamedContext<'a> {
+    /// An image, by reference.
+    Image(&'a str),
+    /// The image that is built for the service with this key.
+    Service(&'a str),
+    /// A local directory or a Git repository.
+    Files(&'a str),
+}
+
+impl<'a> NamedContext<'a> {
+    /// Classifies a value of `additional_contexts`.
+    #[must_use]
+    pub fn of(location: &'a str) -> Self {
+        let image = location.strip_prefix("docker-image://").map(Self::Image);
+        image.or_else(|| location.strip_prefix("service:").map(Self::Service)).unwrap_or(Self::Files(location))
+    }
+}
+
+/// Returns true if Docker takes a build context for a Git repository.
+#[must_use]
+pub fn is_git_url(location: &str) -> bool {
+    let url = location.split('#').next().unwrap_or_default();
+    let starts_with = |prefixes: &[&str]| prefixes.iter().any(|prefix| url.starts_with(prefix));
+    starts_with(&["git://", "ssh://", "git@", "github.com/"]) || (starts_with(&["http://", "https://"]) && url.ends_with(".git"))
+}
 
 impl Converter<'_> {
     pub(super) fn build(&mut self, path: &str, service: &Service) -> Option<StackBuild> {
@@ -16,18 +40,30 @@ impl Converter<'_> {
         for (key, why) in ignored_keys(build) {
             self.note(&format!("{path}.build.{key}"), format!("build.{key} is ignored: {why}"));
         }
-        for (key, _) in unsupported_keys(build).into_iter().filter(|(_, is_set)| *is_set) {
-            self.error(
-                &format!("{path}.build.{key}"),
-                format!("build.{key} is not supported yet"),
-                "remove it if the image can be built without it",
-            );
+        if !["", "default", "bridge", "host", "none"].contains(&build.network.as_str()) {
+            let what = format!("a build cannot join the network {}", build.network);
+            self.error(&format!("{path}.build.network"), what, "use default, host or none");
         }
-        if build.context.contains("://") || build.context.starts_with("git@") {
-            let help = "clone the repository and use the local directory";
-            self.error(&format!("{path}.build.context"), format!("the build context {} is not a local directory", build.context), help);
+        self.check_context_files(&format!("{path}.build.context"), &build.context);
+        for (name, location) in &build.additional_contexts {
+            let path = format!("{path}.build.additional_contexts.{name}");
+            match NamedContext::of(location) {
+                NamedContext::Files(location) => self.check_context_files(&path, location),
+                NamedContext::Service(key) if self.loaded.project.services.get(key).is_none_or(|other| other.build.is_none()) => {
+                    let what = format!("the context {name} needs the service {key}, which is not enabled or has no build section");
+                    self.error(&path, what, "enable that service, or name an image with docker-image://");
+                }
+                NamedContext::Service(_) | NamedContext::Image(_) => {}
+            }
         }
         Some(StackBuild { build: build.clone(), secrets: self.build_secrets(path, build) })
+    }
+
+    fn check_context_files(&mut self, path: &str, location: &str) {
+        if location.contains("://") && !is_git_url(location) {
+            let what = "the build context is neither a local directory nor a Git repository";
+            self.error(path, what, "download it and use the local directory, or use a Git URL that ends in .git");
+        }
     }
 
     /// Reads the build secrets, keyed by the ID that the Dockerfile uses.
@@ -58,32 +94,36 @@ impl Converter<'_> {
 }
 
 fn ignored_keys(build: &Build) -> impl Iterator<Item = (&'static str, &'static str)> {
+    #[rustfmt::skip]
+    let Build {
+        cache_from, cache_to, provenance, sbom, isolation, ssh, privileged, entitlements,
+        // These are supported.
+        context: _, dockerfile: _, dockerfile_inline: _, args: _, labels: _, no_cache: _, pull: _, target: _, secrets: _, tags: _,
+        platforms: _, additional_contexts: _, extra_hosts: _, network: _, shm_size: _, ulimits: _, extensions: _,
+    } = build;
+    // The last three keys only permit instructions, and the builder rejects those instructions.
     let all = [
-        ("cache_from", !build.cache_from.is_empty(), "builds use only the host's local cache"),
-        ("cache_to", !build.cache_to.is_empty(), "builds use only the host's local cache"),
-        ("provenance", !build.provenance.is_empty(), "attestations are not supported"),
-        ("sbom", !build.sbom.is_empty(), "attestations are not supported"),
-        ("isolation", !build.isolation.is_empty(), "it applies only to Windows"),
+        ("cache_from", !cache_from.is_empty(), "builds use only the host's local cache"),
+        ("cache_to", !cache_to.is_empty(), "builds use only the host's local cache"),
+        ("provenance", !provenance.is_empty(), "attestations are not supported"),
+        ("sbom", !sbom.is_empty(), "attestations are not supported"),
+        ("isolation", !isolation.is_empty(), "it applies only to Windows"),
+        ("ssh", !ssh.is_empty(), "the build fails if it uses RUN --mount=type=ssh"),
+        ("privileged", *privileged, "the build fails if it uses RUN --security=insecure"),
+        ("entitlements", entitlements.iter().any(|name| name != "network.host"), "the build fails if it uses RUN --security=insecure"),
     ];
     all.into_iter().filter(|(_, is_set, _)| *is_set).map(|(key, _, why)| (key, why))
 }
 
-fn unsupported_keys(build: &Build) -> UnsupportedKeys {
-    #[rustfmt::skip]
-    let Build {
-        entitlements, ssh, additional_contexts, extra_hosts, network, shm_size, ulimits, privileged,
-        // These are supported, or reported as ignored above.
-        context: _, dockerfile: _, dockerfile_inline: _, args: _, provenance: _, sbom: _, labels: _, cache_from: _, cache_to: _, no_cache: _,
-        pull: _, isolation: _, target: _, secrets: _, tags: _, platforms: _, extensions: _,
-    } = build;
-    [
-        ("entitlements", !entitlements.is_empty()),
-        ("ssh", !ssh.is_empty()),
-        ("additional_contexts", !additional_contexts.is_empty()),
-        ("extra_hosts", !extra_hosts.is_empty()),
-        ("network", !["", "default", "host"].contains(&network.as_str())),
-        ("shm_size", shm_size.0 != 0),
-        ("ulimits", !ulimits.is_empty()),
-        ("privileged", *privileged),
-    ]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contexts_are_classified() {
+        let expected = [NamedContext::Image("a:1"), NamedContext::Service("b"), NamedContext::Files("/c")];
+        assert_eq!(["docker-image://a:1", "service:b", "/c"].map(NamedContext::of), expected);
+        let urls = ["https://a.example/b.git#v1:c", "git@a.example:b", "https://a.example/b.tgz", "/srv/b.git"];
+        assert_eq!(urls.map(is_git_url), [true, true, false, false]);
+    }
 }

@@ -103,7 +103,7 @@ impl PlainProgress {
                 self.titles.insert(*step, line.clone());
                 lines.push(format!("#{step} {line}"));
             }
-            BuildEvent::Line | BuildEvent::Files | BuildEvent::Kept => lines.push(format!("#{step} {line}")),
+            BuildEvent::Line | BuildEvent::Files | BuildEvent::Kept | BuildEvent::Accepted => lines.push(format!("#{step} {line}")),
             BuildEvent::Cached => lines.push(format!("#{step} CACHED")),
             BuildEvent::Done => lines.push(format!("#{step} DONE {}", seconds(*milliseconds))),
             BuildEvent::Failed => lines.push(format!("#{step} ERROR")),
@@ -138,7 +138,7 @@ impl LiveProgress {
                 self.steps.insert(*step, (title, bar));
                 return;
             }
-            BuildEvent::Line | BuildEvent::Files | BuildEvent::Kept => {
+            BuildEvent::Line | BuildEvent::Files | BuildEvent::Kept | BuildEvent::Accepted => {
                 if let Some((_, bar)) = self.steps.get(step) {
                     bar.set_message(sanitize(line).into_owned());
                 }

@@ -4,6 +4,7 @@
 use std::io::{self, IsTerminal as _, Read};
 
 use cluster_client::Failure;
+use cluster_client::build::MAX_FILE_BYTES;
 use flate2::read::GzDecoder;
 use tar::Archive;
 use tempfile::TempDir;
@@ -29,7 +30,8 @@ fn unpack(mut input: impl Read) -> io::Result<TempDir> {
     } else if begin.get(TAR_MAGIC_RANGE) == Some(b"ustar") {
         extract_tar(whole, &directory)?;
     } else {
-        io::copy(&mut { whole }, &mut std::fs::File::create(directory.path().join("Dockerfile"))?)?;
+        // One byte more than the limit is enough for the build to reject the file.
+        io::copy(&mut whole.take(MAX_FILE_BYTES as u64 + 1), &mut std::fs::File::create(directory.path().join("Dockerfile"))?)?;
     }
     Ok(directory)
 }

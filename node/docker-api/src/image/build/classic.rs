@@ -6,14 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_api::pb;
+use cluster_client::spec::value;
 use cluster_dockerfile::IgnorePatterns;
 use futures::FutureExt as _;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::dependencies::BuildPlan;
+use super::dependencies::{BuildPlan, off_worker};
 use super::transcript::Transcript;
-use super::{BuildDependencies, Progress, nano_cpus, normalize_path, read_context_file, run, stream_from_task, unsupported};
+use super::{
+    BuildDependencies, Progress, nano_cpus, normalize_path, read_context_bytes, read_context_file, run, stream_from_task, unsupported,
+};
 use crate::engine::Engine;
 use crate::image::login::RegistryAuth;
 use crate::image::upload::UnpackedUpload;
@@ -24,13 +27,10 @@ const OMIT_HINT: &str = "build without it";
 
 /// Parameters that are rejected because ignoring them could change the image. Each has a
 /// description and a suggested alternative.
-const UNSUPPORTED_PARAMS: [(&str, &str, &str); 10] = [
+const UNSUPPORTED_PARAMS: [(&str, &str, &str); 7] = [
     ("remote", "remote build contexts", "clone or download the context, and build from the local directory"),
     ("outputs", "--output", "build an image, and extract its files with `docker create` and `docker cp`"),
     ("squash", "--squash", "copy the result into a final `FROM scratch` stage"),
-    ("extrahosts", "--add-host", "pass the address as a --build-arg"),
-    ("shmsize", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
-    ("ulimits", "--ulimit", "call `ulimit` in the command"),
     ("securityopt", "--security-opt", OMIT_HINT),
     ("cgroupparent", "--cgroup-parent", OMIT_HINT),
     ("cpusetcpus", "--cpuset-cpus", "use --cpu-quota"),
@@ -39,7 +39,7 @@ const UNSUPPORTED_PARAMS: [(&str, &str, &str); 10] = [
 
 /// Parameters that are ignored with a warning because they do not affect the image.
 const IGNORED_PARAMS: [(&str, &str); 3] = [
-    ("cachefrom", "--cache-from was ignored: only steps built on this host are cached"),
+    ("cachefrom", "--cache-from imports nothing: only steps built on this host are cached"),
     ("cpushares", "--cpu-shares was ignored: use --cpu-quota"),
     ("memswap", "--memory-swap was ignored: use --memory"),
 ];
@@ -57,8 +57,15 @@ pub(in crate::image) async fn classic(engine: &Arc<Engine>, mut call: Call) -> A
     // Read the body first, because a client that is still sending would not see an error response.
     let files = UnpackedUpload::from_tar(engine, call.body()).await;
     let (order, files) = (build_request(&call)?, files?);
-    let order = pb::BuildOrder { dockerfile: dockerfile(files.path(), call.param("dockerfile"))?, ..order };
-    let transcript = Transcript::new(&BuildPlan::new(&order)?);
+    let (directory, name) = (files.path().to_owned(), call.param("dockerfile").to_owned());
+    let order = pb::BuildOrder { no_cache: order.no_cache || lacks_cache_sources(engine, &call)?, ..order };
+    let (order, plan) = off_worker(move || {
+        let order = pb::BuildOrder { ignored: unapplied_patterns(&directory)?, dockerfile: dockerfile(&directory, &name)?, ..order };
+        BuildPlan::new(&order).map(|plan| (order, plan))
+    })
+    .await?;
+    let store = engine.image_store()?.clone();
+    let transcript = Transcript::new(&plan, &order, engine.state(), move |name| store.resolve(name).map(|image| image.id));
     let build = ClassicBuild {
         engine: Arc::clone(engine),
         order,
@@ -72,6 +79,31 @@ pub(in crate::image) async fn classic(engine: &Arc<Engine>, mut call: Call) -> A
 
 fn is_given(call: &Call, key: &str) -> bool {
     call.flag(key) && !["null", "[]", "{}"].contains(&call.param(key))
+}
+
+/// Returns true if `--cache-from` names only images that this host does not have. Docker's classic
+/// builder then has no cache to use.
+fn lacks_cache_sources(engine: &Engine, call: &Call) -> Result<bool, ApiError> {
+    let (store, names) = (engine.image_store()?, serde_json::from_str::<Vec<String>>(call.param("cachefrom")).unwrap_or_default());
+    Ok(!names.is_empty() && names.iter().all(|name| store.resolve(name).is_none()))
+}
+
+/// Returns the patterns of a `.dockerignore` file that the client cannot have applied, because
+/// Docker's clients read neither UTF-16 nor CR line endings.
+fn unapplied_patterns(directory: &Path) -> Result<String, ApiError> {
+    let bytes = read_context_bytes(directory, ".dockerignore")?.unwrap_or_default();
+    let is_misread = bytes.contains(&0) || bytes.windows(2).any(|pair| pair[0] == b'\r' && !b"\r\n".contains(&pair[1]));
+    Ok(if is_misread { read_context_file(directory, ".dockerignore")?.unwrap_or_default() } else { String::new() })
+}
+
+/// Parses the `ulimits` parameter. A negative value means unlimited.
+fn ulimits(json: &str) -> Result<Vec<pb::Ulimit>, ApiError> {
+    let invalid = || ApiError::bad_request("invalid value for ulimits: expected a list of objects with Name, Soft and Hard");
+    let ulimit = |limit: &Value| {
+        let number = |key: &str| limit[key].as_i64().map(|number| u64::try_from(number).unwrap_or(u64::MAX));
+        Some(pb::Ulimit { name: limit["Name"].as_str()?.to_owned(), soft: number("Soft")?, hard: number("Hard")? })
+    };
+    serde_json::from_str::<Vec<Value>>(json).ok().and_then(|limits| limits.iter().map(ulimit).collect()).ok_or_else(invalid)
 }
 
 fn build_request(call: &Call) -> Result<pb::BuildOrder, ApiError> {
@@ -91,7 +123,15 @@ fn build_request(call: &Call) -> Result<pb::BuildOrder, ApiError> {
         .map(|name| Ok(parse_reference(name)?.familiar()))
         .collect::<Result<_, ApiError>>()?;
     let positive = |key| Ok::<_, ApiError>(call.number::<i64>(key)?.and_then(|number| u64::try_from(number).ok()));
+    let hosts = call.params("extrahosts").iter().filter(|host| !host.is_empty()).map(|host| value::host(host)).collect::<Result<_, _>>();
+    let options = pb::BuildOptions {
+        hosts: hosts.map_err(ApiError::bad_request)?,
+        shm_size: positive("shmsize")?.unwrap_or_default(),
+        ulimits: if is_given(call, "ulimits") { ulimits(call.param("ulimits"))? } else { Vec::new() },
+        ..Default::default()
+    };
     Ok(pb::BuildOrder {
+        options: Some(options),
         names,
         arguments: string_map(call, "buildargs")?,
         labels: string_map(call, "labels")?,
@@ -178,4 +218,25 @@ fn build_error_line(fault: &ApiError) -> Value {
     let shell = if command.starts_with('[') { "" } else { "/bin/sh -c " };
     let message = format!("The command '{shell}{command}' returned a non-zero code: {code}");
     json!({ "errorDetail": { "code": code, "message": message }, "error": message })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ulimits_are_parsed() {
+        let expected = pb::Ulimit { name: "nofile".to_owned(), soft: 5, hard: u64::MAX };
+        assert_eq!(ulimits(r#"[{"Name":"nofile","Soft":5,"Hard":-1}]"#), Ok(vec![expected]));
+        assert!(ulimits(r#"[{"Name":"nofile"}]"#).is_err());
+    }
+
+    #[test]
+    fn only_patterns_that_the_client_misread_are_applied() {
+        let directory = tempfile::tempdir().unwrap();
+        for (content, expected) in [(&b"a\r\nb\r\n"[..], ""), (b"a\rb", "a\nb"), (b"\xff\xfea\0", "a")] {
+            std::fs::write(directory.path().join(".dockerignore"), content).unwrap();
+            assert_eq!(unapplied_patterns(directory.path()).unwrap(), expected);
+        }
+    }
 }

@@ -2,10 +2,11 @@
 //! client, and pulls the images that it uses with the client's credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_dockerfile::{Base, Dockerfile, DockerfileError, ImageConfig, Options, RunMount, RunMountKind, StageState, Step};
-use cluster_image::{Credentials, Lease};
+use cluster_dockerfile::{Base, Dockerfile, DockerfileError, ImageConfig, Options, RunMount, RunMountKind, StageState, Step, abbreviate};
+use cluster_image::{Credentials, ImageStore, Lease};
 use futures::future::BoxFuture;
 
 use super::Progress;
@@ -42,9 +43,31 @@ impl BuildPlan {
         let (arguments, target) =
             (order.arguments.clone().into_iter().collect(), Some(order.target.clone()).filter(|name| !name.is_empty()));
         let options = Options { arguments, target, architecture: ARCHITECTURE.to_owned(), ..Options::default() };
-        let recipe = Dockerfile::parse(&order.dockerfile).map_err(parse_error)?;
+        let contexts = order.options.iter().flat_map(|options| &options.contexts);
+        let recipe = Dockerfile::parse(&order.dockerfile).map_err(parse_error)?.with_contexts(contexts);
         Ok(Self { stages: recipe.required_stages(&options).map_err(parse_error)?, recipe, options })
     }
+
+    /// Evaluates a stage and records its needs. Returns the images that it takes files from.
+    fn evaluate(&self, place: usize, state: &mut StageState, needs: &mut BuildDependencies) -> Result<BTreeSet<String>, DockerfileError> {
+        self.recipe.check_platform(place, &self.options)?;
+        let mut images = BTreeSet::new();
+        for instruction in state.triggers()?.iter().chain(&self.recipe.stages[place].instructions) {
+            for name in needs.record_step(&state.evaluate(instruction)?.step) {
+                let source = self.recipe.source(&name, place);
+                if let Base::Image(image) = source.map_err(|what| DockerfileError { line: instruction.line, what: abbreviate(&what) })? {
+                    images.insert(image);
+                }
+            }
+        }
+        Ok(images)
+    }
+}
+
+/// Runs `work` on a blocking thread, because parsing and evaluating a large Dockerfile would stall
+/// an async worker.
+pub(super) async fn off_worker<T: Send + 'static>(work: impl FnOnce() -> Result<T, ApiError> + Send + 'static) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(work).await.map_err(ApiError::internal)?
 }
 
 /// Pulls the images that a build uses.
@@ -63,27 +86,32 @@ impl BuildDependencies {
         logins: CredentialLookup<'_>,
         progress: &Progress,
     ) -> Result<Self, ApiError> {
-        let BuildPlan { recipe, stages, options } = BuildPlan::new(order)?;
+        let request = order.clone();
+        let plan = Arc::new(off_worker(move || BuildPlan::new(&request)).await?);
         let supply = ImageFetcher { engine, catalog: Catalog::read(engine).await?, logins, progress, is_anew: order.pull };
         let (mut needs, mut scenes) = (Self::default(), BTreeMap::<usize, StageState>::new());
-        for (place, base) in stages {
-            recipe.check_platform(place, &options).map_err(parse_error)?;
-            let mut stage_state = match base {
-                Base::Scratch => StageState::new(&recipe, &options, None).map_err(parse_error)?,
+        for (place, base) in plan.stages.clone() {
+            let (parent, image) = match base {
+                Base::Scratch => (None, None),
+                Base::Stage(other) => (scenes.get(&other).map(StageState::next_stage), None),
                 Base::Image(name) => {
-                    StageState::new(&recipe, &options, Some(needs.ensure_image(&supply, &name).await?)).map_err(parse_error)?
-                }
-                Base::Stage(other) => {
-                    scenes.get(&other).ok_or_else(|| ApiError::bad_request("a build stage cannot be based on a later stage"))?.next_stage()
+                    needs.ensure_image(&supply, &name).await?;
+                    (None, Some(name))
                 }
             };
-            for instruction in stage_state.triggers().map_err(parse_error)?.iter().chain(&recipe.stages[place].instructions) {
-                let others = needs.record_step(&stage_state.evaluate(instruction).map_err(parse_error)?.step);
-                for name in others.iter().filter(|name| recipe.source_stage(name, place).is_none()) {
-                    needs.ensure_image(&supply, name).await?;
-                }
+            let (plan, store) = (Arc::clone(&plan), engine.image_store()?.clone());
+            let (state, images, extended) = off_worker(move || {
+                let settings = image.map(|name| image_config(&store, &name)).transpose()?;
+                let mut state = parent.map_or_else(|| StageState::new(&plan.recipe, &plan.options, settings), Ok).map_err(parse_error)?;
+                let images = plan.evaluate(place, &mut state, &mut needs).map_err(parse_error)?;
+                Ok((state, images, needs))
+            })
+            .await?;
+            needs = extended;
+            for name in &images {
+                needs.ensure_image(&supply, name).await?;
             }
-            scenes.insert(place, stage_state);
+            scenes.insert(place, state);
         }
         Ok(needs)
     }
@@ -109,18 +137,20 @@ impl BuildDependencies {
         taken.into_iter().filter_map(|(from, _)| from.cloned()).collect()
     }
 
-    /// Makes sure that an image is present and leased, and returns its configuration.
-    async fn ensure_image(&mut self, supply: &ImageFetcher<'_>, name: &str) -> Result<ImageConfig, ApiError> {
+    /// Makes sure that an image is present and leased.
+    async fn ensure_image(&mut self, supply: &ImageFetcher<'_>, name: &str) -> Result<(), ApiError> {
         let store = supply.engine.image_store()?;
         if !self.images.contains_key(name) {
             supply.progress.step(&format!("load metadata for {name}"), supply.fetch(name)).await?;
             self.images.insert(name.to_owned(), store.lease(name).map_err(image_error)?);
         }
-        let settings = serde_json::from_value::<Option<ImageConfig>>(store.base_image(name).map_err(image_error)?.settings);
-        Ok(settings
-            .map_err(|error| ApiError::bad_request(format!("image {name} has an invalid configuration: {error}")))?
-            .unwrap_or_default())
+        Ok(())
     }
+}
+
+fn image_config(store: &ImageStore, name: &str) -> Result<ImageConfig, ApiError> {
+    let settings = serde_json::from_value::<Option<ImageConfig>>(store.base_image(name).map_err(image_error)?.settings);
+    Ok(settings.map_err(|error| ApiError::bad_request(format!("image {name} has an invalid configuration: {error}")))?.unwrap_or_default())
 }
 
 impl ImageFetcher<'_> {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_api::pb;
+use cluster_client::spec::value as parse;
 
 use super::messages::{Exporter, GatewaySolveRequest, SolveRequest};
 use crate::image::build::{nano_cpus, unsupported};
@@ -13,21 +14,21 @@ use crate::wire::ApiError;
 const OMIT_HINT: &str = "build without it";
 const CACHE_HINT: &str = "build without them; each host uses its own build cache";
 
+/// The prefix of an additional build context that is an image.
+const IMAGE_SCHEME: &str = "docker-image://";
+
 /// The prefixes of options that do not affect the image.
 const IGNORED_PREFIXES: [&str; 6] = ["cache-", "dockerfilekey", "frontend.caps", "vcs:", "sharedkey:", "cpu"];
 
 /// The prefixes of unsupported options, each with a description and an alternative.
-const UNSUPPORTED_PREFIXES: [(&str, &str, &str); 8] = [
+const UNSUPPORTED_PREFIXES: [(&str, &str, &str); 5] = [
     (
         "context:",
-        "additional build contexts",
+        "additional build contexts other than images",
         "build that image first and reference it in FROM or COPY --from, or move the files into the context",
     ),
     ("attest:", "attestations", "build with --provenance=false --sbom=false"),
     ("requestid", "--check and --call", "run the build without these flags"),
-    ("add-hosts", "--add-host", "pass the address as a --build-arg"),
-    ("shm-size", "--shm-size", "use `RUN --mount=type=tmpfs,target=/dev/shm`"),
-    ("ulimit", "--ulimit", "call `ulimit` in the command"),
     ("cpuset", "CPU sets", "use a CPU quota"),
     ("cpushares", "CPU shares", "use a CPU quota"),
 ];
@@ -75,6 +76,12 @@ impl BuildOptions {
             ("local-sessionid", directory) => drop(self.sessions.insert(directory.to_owned(), value)),
             ("filename", "") => self.file = value,
             ("context", "") => self.upload = Some(value),
+            ("context", name) if value.starts_with(IMAGE_SCHEME) => {
+                self.extras().contexts.insert(name.to_owned(), value[IMAGE_SCHEME.len()..].to_owned());
+            }
+            ("add-hosts", "") => self.extras().hosts = parse_list(&value, parse::host)?,
+            ("shm-size", "") => self.extras().shm_size = parse::bytes(&value).map_err(ApiError::bad_request)?,
+            ("ulimit", "") => self.extras().ulimits = parse_list(&value, parse::ulimit)?.iter().map(Into::into).collect(),
             ("target", "") => self.built.target = value,
             // The value may list the stages to rebuild, but the cache is disabled for all stages
             // regardless. That reruns more steps but builds the same image.
@@ -94,6 +101,15 @@ impl BuildOptions {
         }
         Ok(())
     }
+
+    fn extras(&mut self) -> &mut pb::BuildOptions {
+        self.built.options.get_or_insert_default()
+    }
+}
+
+/// Parses the comma-separated values of an option.
+fn parse_list<T>(text: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, ApiError> {
+    text.split(',').filter(|item| !item.is_empty()).map(|item| parse(item).map_err(ApiError::bad_request)).collect()
 }
 
 fn check_supported(solve: &SolveRequest, make: &GatewaySolveRequest) -> Result<(), ApiError> {
@@ -149,5 +165,13 @@ mod tests {
         for option in [("context:base", "local:base"), ("platform", "linux/s390x"), ("cpusetcpus", "0"), ("novel", "")] {
             assert!(read("moby", &[option]).is_err(), "{option:?}");
         }
+    }
+
+    #[test]
+    fn the_settings_for_commands_are_parsed() {
+        let given = [("add-hosts", "a=192.0.2.1,b=::1"), ("shm-size", "1024"), ("ulimit", "nofile=5:6"), ("context:c", "docker-image://d")];
+        let options = read("moby", &given).unwrap().built.options.unwrap();
+        assert_eq!(options.hosts, ["a:192.0.2.1", "b:::1"]);
+        assert_eq!((options.shm_size, options.ulimits[0].hard, options.contexts["c"].as_str()), (1024, 6, "d"));
     }
 }

@@ -33,7 +33,7 @@ impl Steps {
         let time = Some(Time { seconds: now.as_second(), nanos: now.subsec_nanosecond() });
         let step = match event.event() {
             BuildEvent::Line => {
-                let line = Log { vertex: digest, time, stream: 1, text: (event.line + "\n").into_bytes() };
+                let line = Log { vertex: digest, time, stream: if event.stderr { 2 } else { 1 }, text: (event.line + "\n").into_bytes() };
                 return StatusResponse { lines: vec![line], ..StatusResponse::default() };
             }
             BuildEvent::Began => {

@@ -58,7 +58,7 @@ pub(super) struct FileSelection {
 
 impl FileSelection {
     pub(super) fn context(paths: &BTreeSet<String>, ignored: &str) -> Self {
-        let lines = ignored.trim_start_matches('\u{feff}').lines().filter(|line| !line.starts_with('#')).map(str::trim);
+        let lines = ignored.trim_start_matches('\u{feff}').split(['\n', '\r']).filter(|line| !line.starts_with('#')).map(str::trim);
         let pattern =
             |line: &str| line.strip_prefix('!').map_or_else(|| normalize_path(line), |rest| format!("!{}", normalize_path(rest.trim())));
         let left_out = lines.map(pattern).filter(|pattern| ![".", "!."].contains(&pattern.as_str())).collect();
