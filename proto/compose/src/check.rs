@@ -13,7 +13,9 @@ use crate::source_map::SourceMap;
 pub(crate) fn check(project: &Project, places: &SourceMap, report: &mut Report) {
     let mut checker = Checker { project, places, report };
     for (name, service) in &project.services {
-        checker.service(name, service);
+        if !checker.report.is_full() {
+            checker.service(name, service);
+        }
     }
     checker.container_names();
     checker.top_level_resources();

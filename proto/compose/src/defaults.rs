@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::{Config, Dependency, Network, Project, Secret, Service, StringMap, Volume};
+use crate::model::{Config, Dependency, HostEntry, Network, Project, Secret, Service, StringMap, Volume};
 use crate::source_map::SourceMap;
 
 /// Applies the defaults. The project's name must already be set.
@@ -42,15 +42,20 @@ fn apply_service_defaults(service: &mut Service, variables: &StringMap) {
     for device in devices.chain(&mut service.gpus).filter(|device| device.count == 0 && device.device_ids.is_empty()) {
         device.count = -1;
     }
-    service.extra_hosts.sort();
+    service.extra_hosts.sort_by_cached_key(host_text);
     if let Some(build) = &mut service.build {
         if build.dockerfile.is_empty() && build.dockerfile_inline.is_empty() {
             "Dockerfile".clone_into(&mut build.dockerfile);
         }
         build.args.iter_mut().filter(|(_, value)| value.is_none()).for_each(|(name, value)| *value = variables.get(name).cloned());
         build.args.retain(|_, value| value.is_some());
-        build.extra_hosts.sort();
+        build.extra_hosts.sort_by_cached_key(host_text);
     }
+}
+
+/// Returns the text by which Compose sorts `extra_hosts`.
+fn host_text(host: &HostEntry) -> String {
+    format!("{}={}", host.name, host.address)
 }
 
 /// Returns the dependencies implied by other keys: the key, the service depended on, and the

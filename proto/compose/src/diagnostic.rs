@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::limits::{MAX_MESSAGE_CHARS, MAX_QUOTED_CHARS};
+
 /// A file that was read.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SourceFile {
@@ -57,9 +59,9 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    /// Creates a diagnostic without a location.
+    /// Creates a diagnostic without a location. The middle of a very long message is omitted.
     pub fn new(what: impl Into<String>) -> Self {
-        Self { what: what.into(), help: None, place: None, path: String::new() }
+        Self { what: shorten(what.into()), help: None, place: None, path: String::new() }
     }
 
     /// Sets the location.
@@ -72,7 +74,7 @@ impl Diagnostic {
     /// Sets the hint.
     #[must_use]
     pub fn help(mut self, help: impl Into<Option<String>>) -> Self {
-        self.help = help.into();
+        self.help = help.into().map(shorten);
         self
     }
 
@@ -92,15 +94,35 @@ impl fmt::Display for Diagnostic {
             return if help.is_empty() { Ok(()) } else { write!(out, "\n  {help}") };
         };
         let line = place.line.to_string();
-        let text = place.line_text().trim_end();
-        let rest = text.chars().count().saturating_sub(place.column as usize - 1);
+        let (text, offset) = excerpt(place.line_text().trim_end(), place.column as usize - 1);
+        let rest = text.chars().count().saturating_sub(offset);
         let width = if place.width == 0 { rest } else { rest.min(place.width as usize) }.max(1);
         let margin = " ".repeat(line.len());
-        let before: String = text.chars().take(place.column as usize - 1).map(|letter| if letter == '\t' { '\t' } else { ' ' }).collect();
+        let before: String = text.chars().take(offset).map(|letter| if letter == '\t' { '\t' } else { ' ' }).collect();
         write!(out, "\n  --> {}:{line}:{}", place.source.name, place.column)?;
         write!(out, "\n  {line} | {text}")?;
         write!(out, "\n  {margin} | {}", format!("{before}{} {help}", "^".repeat(width)).trim_end())
     }
+}
+
+/// Omits the middle of a message that quotes a long value.
+fn shorten(message: String) -> String {
+    let length = message.chars().count();
+    if length <= MAX_MESSAGE_CHARS {
+        return message;
+    }
+    let (start, end) = (message.chars().take(MAX_QUOTED_CHARS), message.chars().skip(length - MAX_QUOTED_CHARS));
+    start.chain("...".chars()).chain(end).collect()
+}
+
+/// Returns the part of a line around the character at `offset`, and that character's offset in it.
+fn excerpt(line: &str, offset: usize) -> (String, usize) {
+    let length = line.chars().count();
+    let start = offset.saturating_sub(MAX_QUOTED_CHARS / 2).min(length.saturating_sub(MAX_QUOTED_CHARS));
+    let before = if start > 0 { "..." } else { "" };
+    let after = if start + MAX_QUOTED_CHARS < length { "..." } else { "" };
+    let part: String = line.chars().skip(start).take(MAX_QUOTED_CHARS).collect();
+    (format!("{before}{part}{after}"), before.len() + offset - start)
 }
 
 /// A list of diagnostics, in source order.

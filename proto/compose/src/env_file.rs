@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::diagnostic::{Diagnostic, Location, SourceFile};
 use crate::interpolate::Lookup;
+use crate::limits::Size;
 use crate::model::StringMap;
 use crate::node::{Node, Value};
 use crate::report::Report;
@@ -12,9 +13,8 @@ use crate::report::Report;
 /// Adds a file's variables to `known`. A value may refer to variables defined earlier, but such
 /// references are resolved through `lookup` first.
 pub(crate) fn read(source: &Arc<SourceFile>, known: &mut StringMap, lookup: Lookup<'_>, report: &mut Report) {
-    let rest = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
-    let mut file = EnvFileParser { rest, line: 1, source };
-    while file.next_statement() {
+    let mut file = EnvFileParser { rest: &source.text, line: 1, source };
+    while !report.is_too_large() && file.next_statement() {
         if let Err(problem) = file.statement(known, lookup, report) {
             return report.error(problem);
         }
@@ -24,8 +24,10 @@ pub(crate) fn read(source: &Arc<SourceFile>, known: &mut StringMap, lookup: Look
 /// Like [`read`], for `format: raw`: quotes and dollar signs are literal, and values are not
 /// trimmed.
 pub(crate) fn read_raw(source: &Arc<SourceFile>, known: &mut StringMap, lookup: Lookup<'_>, report: &mut Report) {
-    let text = source.text.strip_prefix('\u{feff}').unwrap_or(&source.text);
-    for (line, text) in (1..).zip(text.lines()) {
+    for (line, text) in (1..).zip(source.text.lines()) {
+        if report.is_too_large() {
+            return;
+        }
         let text = text.trim_start();
         let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value.to_owned())));
         if text.is_empty() || text.starts_with('#') {
@@ -34,8 +36,21 @@ pub(crate) fn read_raw(source: &Arc<SourceFile>, known: &mut StringMap, lookup: 
         if name.is_empty() || name.contains(char::is_whitespace) {
             report.error(Diagnostic::new(format!("invalid variable name \"{name}\"")).at(line_location(source, line)));
         } else if let Some(value) = value.or_else(|| lookup(name)) {
-            known.insert(name.to_owned(), value);
+            define(known, name, value, line_location(source, line), report);
         }
+    }
+}
+
+/// Adds a variable to `known`, and to the size of the project.
+fn define(known: &mut StringMap, name: &str, value: String, place: Location, report: &mut Report) {
+    if value.contains(char::REPLACEMENT_CHARACTER) {
+        // The warning has no location, because that would quote a value that may be a secret.
+        let warning =
+            format!("the value of {name} in {}:{} is not valid UTF-8, so some characters are lost", place.source.name, place.line);
+        report.warning(Diagnostic::new(warning).help("save the file as UTF-8".to_owned()));
+    }
+    if report.charge(Size::value(name.len() + value.len()), &Node::new(Value::Null, place)) {
+        known.insert(name.to_owned(), value);
     }
 }
 
@@ -93,7 +108,9 @@ impl<'a> EnvFileParser<'a> {
         } else {
             lookup(name)
         };
-        known.extend(value.map(|value| (name.to_owned(), value)));
+        if let Some(value) = value {
+            define(known, name, value, line_location(self.source, line), report);
+        }
         Ok(())
     }
 
@@ -193,7 +210,6 @@ mod tests {
             ("export A=x", "x"),
             ("A: x", "x"),
             ("A = x\r\n", "x"),
-            ("\u{feff}A=x", "x"),
             ("A=", ""),
             ("A=$$x", "$x"),
             ("A=\"x\\ny\\$z\" # comment", "x\ny$z"),

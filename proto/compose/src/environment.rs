@@ -2,7 +2,7 @@
 
 use crate::diagnostic::Diagnostic;
 use crate::env_file::{read, read_raw};
-use crate::file_loader::FileLoader;
+use crate::file_loader::{FileKind, FileLoader};
 use crate::model::{EnvFile, Project, Service, StringMap};
 use crate::report::Report;
 use crate::source_map::SourceMap;
@@ -22,7 +22,7 @@ pub(crate) fn read_files(project: &mut Project, variables: &StringMap, disk: &Fi
 
         let mut labels = StringMap::new();
         for (index, file) in service.label_file.iter().enumerate() {
-            match disk.open(file) {
+            match disk.open(file, FileKind::Env) {
                 Ok(source) => read(&source, &mut labels, &|_| None, report),
                 Err(problem) => report.error(locate(problem, places, &format!("services.{name}.label_file[{index}]"))),
             }
@@ -47,7 +47,7 @@ fn read_file(
     report: &mut Report,
 ) -> Result<(), Diagnostic> {
     let own = |name: &str| variables.get(name).cloned().or_else(|| service.environment.get(name).cloned().flatten());
-    let Some(source) = disk.find(&file.path)? else {
+    let Some(source) = disk.find(&file.path, FileKind::Env)? else {
         let missing = Diagnostic::new(format!("file not found: {}", disk.display_name(&file.path)));
         return if file.required { Err(missing.help("set \"required: false\" to make it optional".to_owned())) } else { Ok(()) };
     };

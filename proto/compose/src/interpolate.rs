@@ -6,11 +6,7 @@
 
 use std::collections::BTreeSet;
 
-/// The limit on the total substituted text in a project. Variables can refer to other variables, so
-/// growth can be exponential.
-const MAX_EXPANDED_BYTES: usize = 64 << 20;
-/// The maximum nesting depth of default values.
-const MAX_NESTING: usize = 50;
+use crate::limits::{MAX_DEFAULT_DEPTH, MAX_INTERPOLATED_BYTES};
 
 /// An interpolation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,30 +15,33 @@ pub(crate) enum InterpolationError {
     Syntax(String),
     /// The variable of a `${NAME:?reason}` expression has no value.
     Missing { name: String, reason: String },
-    /// The size or nesting limit was exceeded.
-    Limit,
+    /// Default values are nested too deeply.
+    TooDeep,
+    /// The substituted text of the project is too large.
+    TooLarge,
 }
 
 /// Interpolates the strings of one project.
+#[derive(Default)]
 pub(crate) struct Interpolator {
     /// The unset variables that were replaced with an empty string.
     pub(crate) unset: BTreeSet<String>,
-    room: usize,
+    /// The size of the text that was substituted or looked up so far.
+    bytes: usize,
 }
 
 /// Returns the value of a variable, if it is set.
 pub(crate) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-impl Default for Interpolator {
-    fn default() -> Self {
-        Self { unset: BTreeSet::new(), room: MAX_EXPANDED_BYTES }
-    }
-}
-
 impl Interpolator {
     /// Returns `text` with its variables substituted.
     pub(crate) fn interpolate(&mut self, text: &str, lookup: Lookup<'_>) -> Result<String, InterpolationError> {
         self.interpolate_nested(text, lookup, 0)
+    }
+
+    /// Returns whether the size limit has been exceeded.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.bytes > MAX_INTERPOLATED_BYTES
     }
 
     fn interpolate_nested(&mut self, text: &str, lookup: Lookup<'_>, level: usize) -> Result<String, InterpolationError> {
@@ -60,7 +59,10 @@ impl Interpolator {
                 let value = if name.is_empty() { "$".to_owned() } else { self.value(name, lookup) };
                 (value, behind.get(name.len()..).unwrap_or_default())
             };
-            self.room = self.room.checked_sub(value.len()).ok_or(InterpolationError::Limit)?;
+            self.bytes += value.len();
+            if self.is_exhausted() {
+                return Err(InterpolationError::TooLarge);
+            }
             filled.push_str(&value);
             rest = after;
         }
@@ -91,14 +93,17 @@ impl Interpolator {
         let operand = operator.get(1..).unwrap_or_default();
         let end = closing_brace(operand).ok_or_else(broken)?;
         let (operand, after) = (operand.get(..end).unwrap_or_default(), operand.get(end + 1..).unwrap_or_default());
-        if level == MAX_NESTING {
-            return Err(InterpolationError::Limit);
+        if level == MAX_DEFAULT_DEPTH {
+            return Err(InterpolationError::TooDeep);
         }
         // Compose evaluates the operand even if it is not used.
         let operand = self.interpolate_nested(operand, lookup, level + 1)?;
         let value = lookup(name).filter(|value| !or_empty || !value.is_empty());
         match (kind, value) {
-            ('+', Some(_)) => Ok((operand, after)),
+            ('+', Some(value)) => {
+                self.bytes += value.len();
+                Ok((operand, after))
+            }
             ('+', None) => Ok((String::new(), after)),
             (_, Some(value)) => Ok((value, after)),
             ('-', None) => Ok((operand, after)),
@@ -124,10 +129,11 @@ fn leading_name(text: &str) -> &str {
 /// Nested braces are counted, and if they are unbalanced, the last closing brace is used. As in
 /// Compose, the character after an opening brace is skipped, so `${A:-{}}` evaluates to `{}`.
 fn closing_brace(operand: &str) -> Option<usize> {
-    let line = operand.split('\n').next().unwrap_or_default();
-    let last = line.rfind('}')?;
-    let (mut open, mut skip) = (1, false);
-    for (at, letter) in line.bytes().enumerate().take(last + 1) {
+    let (mut open, mut skip, mut last) = (1, false, None);
+    for (at, letter) in operand.bytes().enumerate().take_while(|(_, letter)| *letter != b'\n') {
+        if letter == b'}' {
+            last = Some(at);
+        }
         match letter {
             _ if skip => skip = false,
             b'{' => (open, skip) = (open + 1, true),
@@ -136,7 +142,7 @@ fn closing_brace(operand: &str) -> Option<usize> {
             _ => {}
         }
     }
-    Some(last)
+    last
 }
 
 #[cfg(test)]
@@ -187,8 +193,8 @@ mod tests {
     #[test]
     fn nesting_depth_and_output_size_are_limited() {
         assert_eq!(fill(&"${A:-".repeat(100_000)), Err(InterpolationError::Syntax("${A:-".repeat(100_000))));
-        assert_eq!(fill(&format!("{}{}", "${A:-".repeat(1000), "}".repeat(1000))), Err(InterpolationError::Limit));
+        assert_eq!(fill(&format!("{}{}", "${A:-".repeat(1000), "}".repeat(1000))), Err(InterpolationError::TooDeep));
         let long = |_: &str| Some("x".repeat(1 << 20));
-        assert_eq!(Interpolator::default().interpolate(&"$A".repeat(100), &long), Err(InterpolationError::Limit));
+        assert_eq!(Interpolator::default().interpolate(&"$A".repeat(100), &long), Err(InterpolationError::TooLarge));
     }
 }

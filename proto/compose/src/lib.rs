@@ -9,16 +9,18 @@
 //! The passes, in order: `options` finds the files and variables; `yaml` parses; `read` normalizes
 //! each file using the tables in `schema`; `resolve` handles `extends`, `include` and merging;
 //! `finalize` cleans up the merged result; `defaults` adds implied values; and `check` validates
-//! consistency.
+//! consistency. `limits` lists the limits that the passes enforce.
 
 mod check;
 mod defaults;
 mod diagnostic;
+mod encoding;
 mod env_file;
 mod environment;
 mod file_loader;
 mod finalize;
 mod interpolate;
+mod limits;
 mod load;
 mod merge;
 pub mod model;
@@ -40,6 +42,7 @@ mod value;
 mod yaml;
 
 pub use diagnostic::{Diagnostic, Diagnostics, Location, SourceFile};
+pub use limits::MAX_FILE_BYTES;
 pub use load::{LoadedProject, load};
 pub use model::Project;
 pub use request::{FileSystem, LoadRequest};

@@ -1,5 +1,7 @@
 //! The entry point of the loader, which runs the passes in order.
 
+use std::sync::Arc;
+
 use crate::check::check;
 use crate::defaults::apply_defaults;
 use crate::diagnostic::{Diagnostic, Diagnostics, Location};
@@ -50,7 +52,7 @@ impl LoadedProject {
 /// Returns all the errors that can be found in one run.
 pub fn load(request: &LoadRequest, directory: &dyn FileSystem) -> Result<LoadedProject, Diagnostics> {
     let mut report = Report::default();
-    let loaded = run_passes(request, &FileLoader { files: directory, directory: request.directory.clone() }, &mut report);
+    let loaded = run_passes(request, &FileLoader::new(directory, request.directory.clone()), &mut report);
     match loaded {
         Some(loaded) if report.problems.is_empty() => Ok(LoadedProject { warnings: Diagnostics::sorted(report.warnings).0, ..loaded }),
         _ => Err(report.into_errors()),
@@ -64,13 +66,16 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     let mut variables = setting.variables;
     variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
 
-    let scope = Scope { base: setting.base, variables, asked: None, chain: Vec::new() };
+    let scope = Scope { base: setting.base, variables: Arc::new(variables), asked: None, chain: Vec::new() };
     let Some(model) = assembly.load_merged(&setting.files, &scope) else {
         if report.problems.is_empty() {
             report.error(Diagnostic::new("the Compose file is empty"));
         }
         return None;
     };
+    if report.is_too_large() {
+        return None;
+    }
     let mut places = SourceMap::of(&model);
     let mut project = to_typed_model(&model, report)?;
     project.name = name;

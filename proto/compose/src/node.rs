@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::{Number, Value as Json};
 
 use crate::diagnostic::Location;
+use crate::limits::Size;
 
 /// The entries of a map.
 pub(crate) type Map = BTreeMap<String, Node>;
@@ -113,12 +114,13 @@ impl Node {
         if let Value::Text(text) = &self.value { Some(text) } else { None }
     }
 
-    /// Returns the number of nodes in this subtree.
-    pub(crate) fn size(&self) -> usize {
-        1 + match &self.value {
-            Value::List(list) => list.iter().map(Node::size).sum(),
-            Value::Map(map) => map.values().map(Node::size).sum(),
-            _ => 0,
+    /// Returns the size of this subtree.
+    pub(crate) fn size(&self) -> Size {
+        match &self.value {
+            Value::List(list) => Size::value(0) + list.iter().map(Node::size).sum::<Size>(),
+            Value::Map(map) => Size::value(0) + map.iter().map(|(key, node)| node.size().under(key)).sum::<Size>(),
+            Value::Date(text) | Value::Text(text) => Size::value(text.len()),
+            _ => Size::value(0),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::diagnostic::{Diagnostic, Location};
 use crate::env_file;
-use crate::file_loader::FileLoader;
+use crate::file_loader::{FileKind, FileLoader};
 use crate::model::StringMap;
 use crate::path::{PathBase, parent};
 use crate::report::Report;
@@ -110,7 +110,7 @@ pub(crate) fn with_env_files(
 ) -> StringMap {
     let mut found = StringMap::new();
     for file in files {
-        match disk.open(file) {
+        match disk.open(file, FileKind::Env) {
             Ok(source) => env_file::read(&source, &mut found, &|name| variables.get(name).cloned(), report),
             Err(problem) => report.error(problem.at(asked.cloned())),
         }

@@ -9,6 +9,7 @@ mod pairs;
 use serde_json::Value as Json;
 
 use crate::diagnostic::Diagnostic;
+use crate::limits::Size;
 use crate::model::StringMap;
 use crate::node::{Map, MergeEffect, Node, Value};
 use crate::path::PathBase;
@@ -138,8 +139,12 @@ impl Reader<'_> {
     fn path(&mut self, node: Node, path: &str, may_be_address: bool) -> Node {
         let Some(text) = node.text() else { return self.reject_type(&node, "a path", "such as ./data", path) };
         let address = text.contains("://") || ["service:", "github.com/", "git@"].iter().any(|prefix| text.starts_with(prefix));
+        if self.report.is_too_large() {
+            return node.with(Value::Invalid);
+        }
         let absolute = if text.is_empty() || (may_be_address && address) { text.to_owned() } else { self.base.absolute(text) };
-        node.with(Value::Text(absolute))
+        let fits = self.report.charge(Size::text(absolute.len()), &node);
+        node.with(if fits { Value::Text(absolute) } else { Value::Invalid })
     }
 
     fn command(&mut self, node: Node, split: fn(&str) -> Result<Vec<String>, String>, path: &str) -> Node {
@@ -147,6 +152,7 @@ impl Reader<'_> {
             return self.list(node, &Schema::Scalar(&TEXT), path);
         };
         match split(text) {
+            Ok(words) if !self.report.charge(expansion(words.len(), path), &node) => node.with(Value::Invalid),
             Ok(words) => node.with(Value::List(words.into_iter().map(|word| node.child(Value::Text(word))).collect())),
             Err(reason) => self.reject(
                 &node,
@@ -191,11 +197,11 @@ impl Reader<'_> {
         let item = self.interpolate(item, path);
         let Schema::Short(expand, long) = shape else { return vec![self.read(item, shape, path)] };
         let Some(text) = text_or_number(&item.value) else { return vec![self.read(item, long, path)] };
-        if !self.report.charge_values(0, &item) {
+        if self.report.is_too_large() {
             return Vec::new();
         }
         match expand(&text) {
-            Ok(all) if !self.report.charge_values(all.len() * VALUES_PER_LONG_FORM, &item) => Vec::new(),
+            Ok(all) if !self.report.charge(long_form_size(&all, path), &item) => Vec::new(),
             Ok(all) => all.into_iter().map(|one| Node { effect: item.effect, ..self.read(item.derive(one), long, path) }).collect(),
             Err(reason) => vec![self.reject(&item, format!("{path}: {reason}"), None, path)],
         }
@@ -236,12 +242,26 @@ impl Reader<'_> {
         path: &str,
     ) -> Node {
         let mut node = self.read(node, inner, path);
+        // The change may copy the base directory into a path.
+        if !self.report.charge(Size::text(self.base.directory.len()), &node) {
+            return node.with(Value::Invalid);
+        }
         let Value::Map(map) = &mut node.value else { return node };
         match change(map, &self.base) {
             Ok(()) => node,
             Err(reason) => self.reject(&node, format!("{path}: {reason}"), None, path),
         }
     }
+}
+
+/// Returns the size of `values` new values at `path`.
+fn expansion(values: usize, path: &str) -> Size {
+    Size { values, bytes: 0 }.under(path)
+}
+
+/// Returns the approximate size of the items that short syntax expands to.
+fn long_form_size(items: &[Json], path: &str) -> Size {
+    expansion(items.len() * VALUES_PER_LONG_FORM, path) + Size::text(items.iter().map(|item| item.to_string().len()).sum())
 }
 
 /// Appends a key to a path.

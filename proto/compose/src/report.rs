@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::interpolate::{InterpolationError, Interpolator, Lookup};
+use crate::limits::{MAX_DEFAULT_DEPTH, MAX_DIAGNOSTICS, MAX_INTERPOLATED_BYTES, MAX_PROJECT_SIZE, Size};
 use crate::node::Node;
 
 /// The diagnostics and counters shared by all passes.
@@ -15,18 +16,18 @@ pub(crate) struct Report {
     unsaid: usize,
     filler: Interpolator,
     unset: BTreeSet<String>,
-    values: usize,
+    /// The size of the project so far, after expansion.
+    size: Size,
 }
-
-/// The maximum number of values in a project after expansion. Even a small file can expand to many
-/// values through port ranges or `extends`.
-const MAX_PROJECT_VALUES: usize = 500_000;
-/// The maximum number of errors, and of warnings, that are reported.
-const MAX_DIAGNOSTICS: usize = 200;
 
 impl Report {
     pub(crate) fn error(&mut self, problem: Diagnostic) {
-        if self.problems.len() < MAX_DIAGNOSTICS { self.problems.push(problem) } else { self.unsaid += 1 }
+        if self.is_full() { self.unsaid += 1 } else { self.problems.push(problem) }
+    }
+
+    /// Returns whether further errors are only counted, so that no time should be spent on hints.
+    pub(crate) fn is_full(&self) -> bool {
+        self.problems.len() >= MAX_DIAGNOSTICS
     }
 
     pub(crate) fn warning(&mut self, problem: Diagnostic) {
@@ -44,16 +45,21 @@ impl Report {
         problems
     }
 
-    /// Adds `count`, the number of values that `node` expands to, to the project's total. Returns
-    /// false if the total exceeds the limit. The error is reported only the first time.
-    pub(crate) fn charge_values(&mut self, count: usize, node: &Node) -> bool {
-        let fitted = self.values <= MAX_PROJECT_VALUES;
-        self.values = self.values.saturating_add(count);
-        let fits = self.values <= MAX_PROJECT_VALUES;
-        if fitted && !fits {
-            self.error(Diagnostic::new(format!("the project has more than {MAX_PROJECT_VALUES} YAML values")).at(node.location()));
+    /// Adds `size`, which `node` expands to, to the project's total. Returns false if the total
+    /// exceeds the limit. The error is reported only the first time.
+    pub(crate) fn charge(&mut self, size: Size, node: &Node) -> bool {
+        if self.is_too_large() {
+            return false;
         }
-        fits
+        self.size = self.size + size;
+        let Some(limit) = self.size.excess(MAX_PROJECT_SIZE) else { return true };
+        self.problems.push(Diagnostic::new(format!("the project expands to more than {limit}")).at(node.location()));
+        false
+    }
+
+    /// Returns whether the project has exceeded its size limit, in which case loading must stop.
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.size.excess(MAX_PROJECT_SIZE).is_some()
     }
 
     /// Returns whether an error was reported at or below `path`.
@@ -64,6 +70,9 @@ impl Report {
 
     /// Interpolates the variables in a string, reporting errors and unset variables.
     pub(crate) fn interpolate(&mut self, text: &str, node: &Node, lookup: Lookup<'_>, path: &str) -> Option<String> {
+        if self.filler.is_exhausted() {
+            return None;
+        }
         let filled = self.filler.interpolate(text, lookup);
         for name in std::mem::take(&mut self.filler.unset) {
             if self.warnings.len() < MAX_DIAGNOSTICS && self.unset.insert(name.clone()) {
@@ -71,7 +80,7 @@ impl Report {
                 self.warning(warning.at(node.location().narrow_to(&name)).help("write $$ for a literal dollar sign".to_owned()));
             }
         }
-        filled.map_err(|fault| self.error(to_diagnostic(fault, node).with_path(path))).ok()
+        filled.map_err(|fault| if self.is_full() { self.unsaid += 1 } else { self.error(to_diagnostic(fault, node).with_path(path)) }).ok()
     }
 }
 
@@ -86,6 +95,11 @@ fn to_diagnostic(fault: InterpolationError, node: &Node) -> Diagnostic {
         InterpolationError::Missing { name, reason } => Diagnostic::new(format!("the required variable {name} has no value"))
             .at(place.narrow_to(&name))
             .help(Some(reason).filter(|reason| !reason.is_empty())),
-        InterpolationError::Limit => Diagnostic::new("variable interpolation exceeds the size or nesting limit").at(place),
+        InterpolationError::TooDeep => {
+            Diagnostic::new(format!("default values are nested more than {MAX_DEFAULT_DEPTH} levels deep")).at(place)
+        }
+        InterpolationError::TooLarge => {
+            Diagnostic::new(format!("the project's variables expand to more than {} MiB of text", MAX_INTERPOLATED_BYTES >> 20)).at(place)
+        }
     }
 }

@@ -31,10 +31,12 @@ pub struct LoadRequest {
 /// Reads files on behalf of the loader, which does no I/O itself.
 pub trait FileSystem {
     /// Returns the contents of a file, or `None` if it does not exist. `path` is absolute or `-`.
+    /// Reading should stop one byte after [`MAX_FILE_BYTES`](crate::MAX_FILE_BYTES), because the
+    /// loader rejects a larger file.
     ///
     /// # Errors
     ///
     /// Returns the reason if the path exists but cannot be read, for example because it is a
     /// directory.
-    fn read(&self, path: &str) -> Result<Option<String>, String>;
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String>;
 }

@@ -6,6 +6,8 @@ mod port;
 
 use serde_json::{Value as Json, json};
 
+use crate::limits::{MAX_HOST_ADDRESSES, MAX_NAME_BYTES};
+
 pub(crate) use mount::mount;
 pub(crate) use port::port;
 
@@ -51,8 +53,11 @@ pub(crate) fn device(text: &str) -> Result<Vec<Json>, String> {
 /// Expands `name=address` or `name:address`. A name may have several comma-separated addresses.
 pub(crate) fn host(text: &str) -> Result<Vec<Json>, String> {
     let (name, addresses) = text.split_once('=').or_else(|| text.split_once(':')).ok_or_else(|| format!("\"{text}\" has no address"))?;
-    if name.is_empty() || name.contains(':') {
+    if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(':') {
         return Err(format!("\"{name}\" is not a valid hostname"));
+    }
+    if addresses.split(',').count() > MAX_HOST_ADDRESSES {
+        return Err(format!("\"{name}\" has more than {MAX_HOST_ADDRESSES} addresses"));
     }
     let bare = |address: &str| address.strip_prefix('[').and_then(|address| address.strip_suffix(']')).unwrap_or(address).to_owned();
     Ok(addresses.split(',').map(|address| json!({ "name": name, "address": bare(address) })).collect())

@@ -72,16 +72,16 @@ impl Project<'_> {
 }
 
 impl FileSystem for Project<'_> {
-    fn read(&self, path: &str) -> Result<Option<String>, String> {
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         let relative = path.strip_prefix(&format!("{}/", self.path())).unwrap_or(path);
         // The source of a copy is in the same directory, and may itself be a created file.
         let made = self.create.iter().find(|(name, _)| name == relative);
         let path = match made {
-            Some((_, from)) if from == "empty" => return Ok(Some(String::new())),
+            Some((_, from)) if from == "empty" => return Ok(Some(Vec::new())),
             Some((_, from)) => return self.read(&Path::new(path).with_file_name(from).to_string_lossy()),
             None => PathBuf::from(path),
         };
-        if path.exists() { fs::read_to_string(path).map(Some).map_err(|fault| fault.to_string()) } else { Ok(None) }
+        if path.exists() { fs::read(path).map(Some).map_err(|fault| fault.to_string()) } else { Ok(None) }
     }
 }
 
@@ -103,8 +103,8 @@ fn run(set: &TestCase) -> Result<LoadedProject, Diagnostics> {
 struct Printed(String);
 
 impl FileSystem for Printed {
-    fn read(&self, path: &str) -> Result<Option<String>, String> {
-        Ok((path == "/printed.yaml").then(|| self.0.clone()))
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        Ok((path == "/printed.yaml").then(|| self.0.clone().into_bytes()))
     }
 }
 

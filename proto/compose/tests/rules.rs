@@ -4,13 +4,19 @@
 
 mod rules {
     mod discovery;
+    mod encodings;
+    mod extensions;
     mod hosts;
+    mod ignored;
+    mod limits;
     mod merging;
     mod problems;
     mod properties;
     mod reuse;
     mod services;
+    mod spec_fields;
     mod stacks;
+    mod syntax;
     mod variables;
     mod writing;
 
@@ -30,8 +36,8 @@ mod rules {
     }
 
     impl FileSystem for Files {
-        fn read(&self, path: &str) -> Result<Option<String>, String> {
-            Ok(self.0.get(path).cloned())
+        fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+            Ok(self.0.get(path).cloned().map(String::into_bytes))
         }
     }
 

@@ -5,24 +5,28 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use cluster_archive::pack_directory;
-use cluster_compose::FileSystem;
 use cluster_compose::stack::{LocalEntry, LocalFiles, MAX_UPLOAD_BYTES};
+use cluster_compose::{FileSystem, MAX_FILE_BYTES};
 
 /// The local file system.
 pub(super) struct LocalDisk;
 
 impl FileSystem for LocalDisk {
-    fn read(&self, path: &str) -> Result<Option<String>, String> {
-        if path == "-" {
-            let mut text = String::new();
-            return io::stdin().read_to_string(&mut text).map(|_| Some(text)).map_err(|error| error.to_string());
-        }
-        match std::fs::read_to_string(path) {
-            Ok(text) => Ok(Some(text)),
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        let bytes = if path == "-" { read_to_limit(io::stdin()) } else { std::fs::File::open(path).and_then(read_to_limit) };
+        match bytes {
+            Ok(bytes) => Ok(Some(bytes)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.to_string()),
         }
     }
+}
+
+/// Reads just enough to detect a file that is too large. The size of a pipe or a device is not known
+/// in advance, and its data may never end.
+fn read_to_limit(file: impl io::Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
 }
 
 impl LocalFiles for LocalDisk {
@@ -64,5 +68,15 @@ impl Write for BoundedBuffer {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_file_is_read_only_up_to_the_limit() {
+        assert_eq!(LocalDisk.read("/dev/zero").unwrap().unwrap().len(), MAX_FILE_BYTES + 1);
     }
 }

@@ -45,6 +45,16 @@ impl Checker<'_> {
         let build = service.build.iter().flat_map(|build| &build.secrets).enumerate();
         uses.extend(build.map(|(index, secret)| (indexed("build.secrets", index), "secret", secret.source.as_str())));
         for (place, kind, name) in uses {
+            let is_defined = match kind {
+                "network" => project.networks.contains_key(name),
+                "volume" => project.volumes.contains_key(name),
+                "secret" => project.secrets.contains_key(name),
+                "config" => project.configs.contains_key(name),
+                _ => project.models.contains_key(name),
+            };
+            if is_defined || self.report.is_full() {
+                continue;
+            }
             let known: Vec<&str> = match kind {
                 "network" => project.networks.keys().map(String::as_str).collect(),
                 "volume" => project.volumes.keys().map(String::as_str).collect(),
@@ -52,17 +62,15 @@ impl Checker<'_> {
                 "config" => project.configs.keys().map(String::as_str).collect(),
                 _ => project.models.keys().map(String::as_str).collect(),
             };
-            if !known.contains(&name) {
-                let help = suggest::did_you_mean(name, known).unwrap_or_else(|| format!("define it under the top-level \"{kind}s\" key"));
-                self.error(&place, format!("{path} uses the {kind} \"{name}\", which is not defined"), help);
-            }
+            let help = suggest::did_you_mean(name, known).unwrap_or_else(|| format!("define it under the top-level \"{kind}s\" key"));
+            self.error(&place, format!("{path} uses the {kind} \"{name}\", which is not defined"), help);
         }
     }
 
     fn dependencies(&mut self, path: &str, service: &Service) {
         for (name, dependency) in &service.depends_on {
             let place = format!("{path}.depends_on.{name}");
-            if self.project.services.contains_key(name) {
+            if self.project.services.contains_key(name) || self.report.is_full() {
                 continue;
             }
             match self.project.disabled.get(name) {

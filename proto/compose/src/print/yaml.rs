@@ -67,5 +67,14 @@ fn scalar(text: &str) -> String {
     let letter = |letter: char| letter.is_ascii_alphanumeric() || " _./@+=,:()$-".contains(letter);
     let plain = text.chars().all(letter) && text.starts_with(|first: char| first.is_ascii_alphanumeric() || "/._$".contains(first));
     let ends = text.ends_with([' ', ':']) || text.contains(": ");
-    if plain && !ends && is_text(text) { text.to_owned() } else { Value::from(text).to_string() }
+    if plain && !ends && is_text(text) { text.to_owned() } else { quoted(text) }
+}
+
+/// Quotes a string as JSON does, and also escapes what YAML forbids or reads as a line break.
+fn quoted(text: &str) -> String {
+    let escape = |letter: char| match letter {
+        '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' => format!("\\u{:04x}", u32::from(letter)),
+        _ => letter.to_string(),
+    };
+    Value::from(text).to_string().chars().map(escape).collect()
 }

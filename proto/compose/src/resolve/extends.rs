@@ -1,35 +1,46 @@
 //! Resolves `extends`: a service inherits the configuration of another service, from the same file
 //! or another one.
 
+use std::sync::Arc;
+
 use super::{Resolver, Scope};
 use crate::diagnostic::{Diagnostic, Location};
+use crate::limits::MAX_EXTENDS_DEPTH;
 use crate::merge::merge;
 use crate::node::{Map, Node, Value};
 use crate::path::parent;
 use crate::schema::SERVICE;
 use crate::suggest;
 
-/// The maximum length of a chain of `extends`.
-const MAX_EXTENDS_DEPTH: usize = 100;
-
 /// A file's services, as candidates for `extends`.
 struct ServiceSource {
     file: String,
-    services: Map,
+    documents: Arc<Vec<Node>>,
     scope: Scope,
     /// Whether the services are already normalized. The services of a file that `extends` refers to
     /// are not: each is normalized only if it is actually extended.
     read: bool,
 }
 
+impl ServiceSource {
+    /// Returns the services of each document, the last document first.
+    fn services(&self) -> impl Iterator<Item = &Map> {
+        self.documents.iter().rev().filter_map(|document| document.get("services")?.map())
+    }
+}
+
 impl Resolver<'_> {
     /// Resolves `extends` in all services of a normalized file.
     pub(super) fn extend(&mut self, file: &mut Map, path: &str, scope: &Scope) {
-        let Some(Value::Map(services)) = file.get("services").map(|node| &node.value) else { return };
-        let extending: Vec<String> =
-            services.iter().filter(|(_, service)| service.get("extends").is_some()).map(|(name, _)| name.clone()).collect();
-        let origin = ServiceSource { file: path.to_owned(), services: services.clone(), scope: scope.clone(), read: true };
+        let Some(services) = file.get("services") else { return };
+        let extending = services.map().into_iter().flatten().filter(|(_, service)| service.get("extends").is_some());
+        let extending: Vec<String> = extending.map(|(name, _)| name.clone()).collect();
+        let document = services.child(Value::Map(Map::from([("services".to_owned(), services.clone())])));
+        let origin = ServiceSource { file: path.to_owned(), documents: Arc::new(vec![document]), scope: scope.clone(), read: true };
         for name in extending {
+            if self.report.is_too_large() || self.report.is_full() {
+                return;
+            }
             let whole = self.resolve_service(&name, &origin, &mut Vec::new());
             let Some(Value::Map(services)) = file.get_mut("services").map(|node| &mut node.value) else { return };
             services.extend(whole.map(|service| (name, service)));
@@ -38,7 +49,7 @@ impl Resolver<'_> {
 
     /// Returns a service merged over everything that it extends.
     fn resolve_service(&mut self, name: &str, origin: &ServiceSource, chain: &mut Vec<(String, String)>) -> Option<Node> {
-        let raw = origin.services.get(name)?.clone();
+        let raw = origin.services().find_map(|services| services.get(name))?.clone();
         let mut service = if origin.read { raw } else { self.reader(&origin.scope).read(raw, &SERVICE, &format!("services.{name}")) };
         let extends = service.map_mut().and_then(|service| service.remove("extends"));
         let Some((extends, base)) = extends.and_then(|extends| extends.get("service").cloned().map(|base| (extends, base))) else {
@@ -56,13 +67,13 @@ impl Resolver<'_> {
             return Some(service);
         }
         let Some(earlier) = self.resolve_service(&base, other, chain) else {
-            let help = suggest::did_you_mean(&base, other.services.keys().map(String::as_str));
+            let help = suggest::did_you_mean(&base, other.services().flat_map(Map::keys).map(String::as_str));
             let what =
                 format!("services.{name} extends the service \"{base}\", which is not defined in {}", self.disk.display_name(&other.file));
             self.report.error(Diagnostic::new(what).at(extends.location()).help(help).with_path(&format!("services.{name}.extends")));
             return Some(service);
         };
-        let fits = self.report.charge_values(earlier.size(), &extends);
+        let fits = self.report.charge(earlier.size().under(name), &extends);
         Some(if fits { merge(earlier, service, &SERVICE) } else { service })
     }
 
@@ -70,10 +81,8 @@ impl Resolver<'_> {
     /// directory.
     fn load_source(&mut self, file: &str, scope: &Scope, asked: &Location) -> Option<ServiceSource> {
         let documents = self.open(file, Some(asked))?;
-        let services = documents.iter().filter_map(|document| document.get("services")?.map()).flatten();
-        let services = services.map(|(name, service)| (name.clone(), service.clone())).collect();
         let scope = Scope { base: scope.base.with_dir(parent(file)), ..scope.clone() };
-        Some(ServiceSource { file: file.to_owned(), services, scope, read: false })
+        Some(ServiceSource { file: file.to_owned(), documents, scope, read: false })
     }
 }
 

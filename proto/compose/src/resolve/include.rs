@@ -1,22 +1,28 @@
 //! Resolves `include`: imports the services, networks and other resources of other projects. Each
 //! is loaded with its own directory and variables.
 
+use std::sync::Arc;
+
 use super::{Resolver, Scope};
 use crate::diagnostic::Diagnostic;
+use crate::limits::{MAX_INCLUDE_DEPTH, Size};
 use crate::node::{Map, Node, Value};
 use crate::options::with_env_files;
 use crate::path::parent;
 
 /// The sections imported from an included project. Its name and its `x-` keys are not imported.
 const SECTIONS: [&str; 6] = ["services", "networks", "volumes", "secrets", "configs", "models"];
-/// The maximum nesting depth of `include`.
-const MAX_INCLUDE_DEPTH: usize = 50;
+/// The approximate memory that a variable needs in addition to its name and value.
+const BYTES_PER_VARIABLE: usize = 64;
 
 impl Resolver<'_> {
     /// Adds the resources of the projects that a file includes.
     pub(super) fn include(&mut self, file: &mut Map, path: &str, scope: &Scope) {
         let Some(includes) = file.remove("include") else { return };
         for include in includes.list() {
+            if self.report.is_full() {
+                return;
+            }
             let texts = |key: &str| -> Vec<String> {
                 include.get(key).map(Node::list).unwrap_or_default().iter().filter_map(Node::text).map(ToOwned::to_owned).collect()
             };
@@ -35,7 +41,15 @@ impl Resolver<'_> {
             let beside = Some(scope.base.with_dir(directory.clone()).absolute(".env")).filter(|file| self.disk.exists(file));
             let env_files = if include.get("env_file").is_some() { texts("env_file") } else { beside.into_iter().collect() };
             let asked = Some(include.location());
-            let variables = with_env_files(&scope.variables, &env_files, asked.as_ref(), self.disk, self.report);
+            let variables = if env_files.is_empty() {
+                scope.variables.clone()
+            } else {
+                let copied = scope.variables.iter().map(|(name, value)| Size::text(name.len() + value.len() + BYTES_PER_VARIABLE));
+                if !self.report.charge(copied.sum(), include) {
+                    return;
+                }
+                Arc::new(with_env_files(&scope.variables, &env_files, asked.as_ref(), self.disk, self.report))
+            };
             let inner = Scope { base: scope.base.with_dir(directory), variables, asked, chain };
             if let Some(mut included) = self.load_merged(&files, &inner) {
                 SECTIONS.iter().for_each(|section| self.import(file, &mut included, section));

@@ -3,6 +3,7 @@
 
 use super::Resolver;
 use crate::diagnostic::Diagnostic;
+use crate::limits::MAX_NAME_BYTES;
 use crate::options::ProjectOptions;
 use crate::path::file_name;
 
@@ -21,6 +22,10 @@ impl Resolver<'_> {
             }
             None => normalize(written.as_deref().unwrap_or_else(|| file_name(&setting.base.directory))),
         };
+        if name.len() > MAX_NAME_BYTES {
+            self.report.error(Diagnostic::new(format!("the project name is longer than {MAX_NAME_BYTES} characters")));
+            return None;
+        }
         if name.is_empty() {
             self.report.error(Diagnostic::new("the project has no name").help("set one with -p".to_owned()));
         }

@@ -1,19 +1,23 @@
 //! Resolves the type of unquoted scalars. Compose uses Go's YAML library, which mixes YAML 1.1 and
 //! 1.2. Existing files depend on how that library parses numbers, so this module follows its rules.
 
-use saphyr_parser::{ScalarStyle, Tag};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 
 use crate::node::Value;
 
-/// Returns the value of a scalar. A tag such as `!!str` sets the type; otherwise an unquoted
-/// scalar's type follows from its form.
-pub(super) fn value(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Value {
-    let known = tag.filter(|tag| tag.is_yaml_core_schema()).map(|tag| tag.suffix.as_str());
-    match known {
-        Some("str" | "binary" | "merge") => Value::Text(text.to_owned()),
-        Some("float") => float(text).map_or_else(|| Value::Text(text.to_owned()), Value::Float),
-        None if style != ScalarStyle::Plain => Value::Text(text.to_owned()),
-        _ => plain(text),
+/// Returns the value of a scalar. A standard tag such as `!!int` sets the type, and any other tag
+/// makes the scalar a string. Without a tag, an unquoted scalar's type follows from its form.
+pub(super) fn value(text: &str, is_plain: bool, tag: Option<&str>) -> Value {
+    let standard = tag.and_then(|tag| tag.strip_prefix("!!").or_else(|| tag.strip_prefix("!<tag:yaml.org,2002:")?.strip_suffix('>')));
+    match standard {
+        Some("bool" | "int" | "float" | "null" | "timestamp") => plain(text),
+        Some("binary") => {
+            let bytes = STANDARD.decode(text.replace('\n', "")).unwrap_or_else(|_| text.into());
+            Value::Text(String::from_utf8_lossy(&bytes).into_owned())
+        }
+        None if is_plain && (text.is_empty() || tag.is_none_or(|tag| tag == "!")) => plain(text),
+        _ => Value::Text(text.to_owned()),
     }
 }
 
@@ -23,6 +27,7 @@ fn plain(text: &str) -> Value {
         "true" | "True" | "TRUE" => Value::Bool(true),
         "false" | "False" | "FALSE" => Value::Bool(false),
         _ if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) => Value::Text(text.to_owned()),
+        _ if text.starts_with("._") => Value::Text(text.to_owned()),
         _ if is_date(text) => Value::Date(text.to_owned()),
         _ => {
             let digits = text.replace('_', "");
@@ -37,7 +42,8 @@ fn plain(text: &str) -> Value {
 pub(crate) fn is_text(text: &str) -> bool {
     let old = ["y", "n", "yes", "no", "on", "off", "<<", "="].contains(&text.to_lowercase().as_str());
     let digits = text.chars().all(|letter| letter.is_ascii_digit() || "+-:._".contains(letter));
-    !old && !digits && matches!(plain(text), Value::Text(_))
+    let dated = text.split(['T', 't', ' ']).next().and_then(day_of_month).is_some();
+    !old && !digits && !dated && matches!(plain(text), Value::Text(_))
 }
 
 /// Parses an integer, including the non-decimal forms `0x1F`, `0b11`, `0o17` and `017`.
@@ -60,17 +66,48 @@ fn float(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| looks && number.is_finite())
 }
 
-/// Returns whether `text` is a date such as `2024-1-31`, optionally followed by a time.
+/// Returns whether `text` is a valid date such as `2024-1-31`. It may be followed by a space and a
+/// time, or by `T`, a time and a time zone.
 fn is_date(text: &str) -> bool {
-    let mut parts = text.splitn(3, '-');
-    let mut digits = |least: usize, most: usize| {
-        let part = parts.next().unwrap_or_default();
-        let count = part.chars().take_while(char::is_ascii_digit).count();
-        (least..=most).contains(&count).then(|| part.get(count..).unwrap_or_default().to_owned())
+    let (date, time) = text.split_at(text.find(['T', 't', ' ']).unwrap_or(text.len()));
+    let is_valid_time = match time.split_at_checked(1) {
+        None => true,
+        Some((" ", time)) => is_time(time.trim_start()),
+        Some((_, time)) => match time.split_once(['+', '-']) {
+            Some((time, zone)) => is_time(time) && zone.len() == 5 && matches!(fields(zone, ':').as_deref(), Some([0..=24, 0..=60])),
+            None => time.strip_suffix('Z').is_some_and(is_time),
+        },
     };
-    let (year, month, day) = (digits(4, 4), digits(1, 2), digits(1, 2));
-    let ends = |rest: String| rest.is_empty() || (rest.starts_with(['T', 't', ' ']) && rest.contains(':'));
-    year.is_some_and(|rest| rest.is_empty()) && month.is_some_and(|rest| rest.is_empty()) && day.is_some_and(ends)
+    is_valid_time && day_of_month(date).is_some()
+}
+
+/// Returns the day of a date, if that date exists.
+fn day_of_month(date: &str) -> Option<u32> {
+    let (year, rest) = date.split_once('-').filter(|(year, _)| year.len() == 4)?;
+    let year = decimal(year)?;
+    let &[month, day] = fields(rest, '-')?.as_slice() else { return None };
+    let days = match month {
+        2 => 28 + u32::from(year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))),
+        4 | 6 | 9 | 11 => 30,
+        1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
+        _ => return None,
+    };
+    (1..=days).contains(&day).then_some(day)
+}
+
+fn is_time(text: &str) -> bool {
+    let (time, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
+    let is_fraction = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
+    is_fraction && matches!(fields(time, ':').as_deref(), Some([0..=23, 0..=59, 0..=59]))
+}
+
+/// Parses numbers of one or two digits.
+fn fields(text: &str, separator: char) -> Option<Vec<u32>> {
+    text.split(separator).map(|field| decimal(field).filter(|_| field.len() <= 2)).collect()
+}
+
+fn decimal(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|_| !text.starts_with('+'))
 }
 
 /// Returns whether a number is printed differently from how it was written.
@@ -118,6 +155,11 @@ mod tests {
             ("-", text("-")),
             ("2024-01-01", Value::Date("2024-01-01".to_owned())),
             ("2024-01-01 10:00:00", Value::Date("2024-01-01 10:00:00".to_owned())),
+            ("2024-02-29T10:00:00.5+01:00", Value::Date("2024-02-29T10:00:00.5+01:00".to_owned())),
+            ("2023-02-29", text("2023-02-29")),
+            ("1234-56-78", text("1234-56-78")),
+            ("2024-01-01 10:00", text("2024-01-01 10:00")),
+            ("2024-01-01T10:00:00", text("2024-01-01T10:00:00")),
             ("2024-01", text("2024-01")),
             ("~", Value::Null),
             ("True", Value::Bool(true)),

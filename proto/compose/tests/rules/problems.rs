@@ -62,7 +62,7 @@ fn yaml_bombs_and_excessive_nesting_are_rejected() {
         let last = level - 1;
         bomb += &format!("x-{level}: &x{level} [{}]\n", vec![format!("*x{last}"); 10].join(", "));
     }
-    assert!(problems(&bomb).contains("100000 values"));
+    assert!(problems(&bomb).contains("100000 YAML values"));
     for deep in ["[", "{a: ", "- ", "? "] {
         assert!(!problems(&deep.repeat(50_000)).is_empty());
     }
