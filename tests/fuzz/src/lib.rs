@@ -5,6 +5,8 @@
 
 #![expect(clippy::expect_used, reason = "a failed setup or a violated invariant must abort the run")]
 
+mod compose;
+mod dockerfile;
 mod images;
 mod log;
 mod requests;
@@ -17,8 +19,14 @@ pub type Target = Box<dyn Fn(&[u8])>;
 type TargetConstructor = fn() -> Target;
 
 /// The targets by name. Each name is also a directory in `corpus`.
-const TARGETS: [(&str, TargetConstructor); 4] =
-    [("images", images::open), ("log", log::open), ("requests", requests::open), ("texts", texts::open)];
+const TARGETS: [(&str, TargetConstructor); 6] = [
+    ("compose", compose::open),
+    ("dockerfile", dockerfile::open),
+    ("images", images::open),
+    ("log", log::open),
+    ("requests", requests::open),
+    ("texts", texts::open),
+];
 
 /// Returns the names of all targets.
 pub fn names() -> impl Iterator<Item = &'static str> {

@@ -161,7 +161,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-lab", &[]),
     ("cluster-cli-tests", &[]),
     // The crates that parse untrusted input.
-    ("cluster-fuzz", &["cluster-types", "cluster-api", "cluster-raft", "cluster-manager", "cluster-image"]),
+    (
+        "cluster-fuzz",
+        &["cluster-types", "cluster-api", "cluster-raft", "cluster-manager", "cluster-image", "cluster-compose", "cluster-dockerfile"],
+    ),
     ("cluster-seeds", &["cluster-types"]),
     // A simulated cluster needs only the pure crates.
     ("cluster-sim", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-decide", "cluster-task"]),
