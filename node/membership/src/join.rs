@@ -92,7 +92,8 @@ pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell
         .map_err(DaemonError::host("failed to determine the advertise address"))?;
     tell("address", CheckResult::Passed(format!("{} ({})", advertise.address, advertise.reason)));
     let manager = manager.to_string();
-    let overlay = overlay::OverlayCheck { channel: &channel, manager: &manager, token: &request.token, advertise: &advertise };
+    let token = token.to_string();
+    let overlay = overlay::OverlayCheck { channel: &channel, manager: &manager, token: &token, advertise: &advertise };
     overlay.check(config.runtime, tell).await?;
     Ok(JoinTarget { channel, manager, advertise })
 }
@@ -200,7 +201,8 @@ async fn request_certificate(entrance: JoinTarget, request: &pb::JoinRequest) ->
     let JoinTarget { channel, manager, advertise } = entrance;
     let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(DaemonError::host("failed to generate this node's key"))?;
     let issue = pb::IssueRequest {
-        token: request.token.clone(),
+        // Older managers do not accept Docker's form of a token.
+        token: token(request)?.to_string(),
         csr_pem,
         description: Some(pb::NodeDescription::from(&machine::describe(address::underlay(advertise.address)))),
         advertise_address: advertise.address.to_string(),

@@ -3,11 +3,16 @@
 //! The digest is the SHA-256 hash of the cluster's root certificate (DER), so a joining node can
 //! verify the cluster before it sends the secret. The role letter is `w` for a worker and `m` for a
 //! manager. The secret is 128 random bits. Swarm's `SWMTKN` tokens have the same parts.
+//!
+//! The Docker API shows a token as `SWMTKN-1-w<digest>-<secret>`, because scripts extract tokens by
+//! that pattern. Both forms are accepted, with or without Docker's prefix.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::Role;
+
+const DOCKER_PREFIX: &str = "SWMTKN-1-";
 
 /// A token that identifies a cluster and authorizes a node to join it.
 #[derive(Clone, PartialEq, Eq)]
@@ -43,6 +48,14 @@ impl InvalidToken {
     }
 }
 
+impl JoinToken {
+    /// Returns the token in the form of Docker's tokens.
+    #[must_use]
+    pub fn docker_form(&self) -> String {
+        format!("{DOCKER_PREFIX}{}", self.to_string().trim_start_matches("CJ1-").replacen('-', "", 1))
+    }
+}
+
 impl fmt::Display for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let role = match self.role {
@@ -69,13 +82,14 @@ impl FromStr for JoinToken {
 
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let invalid = InvalidToken::join;
-        let mut parts = text.trim().split('-');
-        let (prefix, role, digest, secret) = (parts.next(), parts.next(), parts.next(), parts.next());
-        if prefix != Some("CJ1") {
-            return Err(invalid("it does not start with CJ1-"));
-        }
-        let (Some(role), Some(digest), Some(secret), None) = (role, digest, secret, parts.next()) else {
-            return Err(invalid("it must have four parts separated by -; it may be truncated"));
+        let text = text.trim();
+        let rest = text.strip_prefix(DOCKER_PREFIX).unwrap_or(text);
+        let (role, digest, secret) = match rest.split('-').collect::<Vec<_>>()[..] {
+            ["CJ1", role, digest, secret] => (role, digest, secret),
+            ["CJ1", ..] => return Err(invalid("it must have four parts separated by -; it may be truncated")),
+            [first, secret] if first.len() == 65 && first.is_ascii() => (&first[..1], &first[1..], secret),
+            _ if rest != text => return Err(invalid("it is truncated, or belongs to a Docker swarm")),
+            _ => return Err(invalid("it does not start with CJ1-")),
         };
         let role = match role {
             "w" => Role::Worker,
@@ -116,7 +130,11 @@ mod tests {
         fn printing_then_parsing_is_the_identity(manager: bool, ca_digest: [u8; 32], secret: u128) {
             let role = if manager { Role::Manager } else { Role::Worker };
             let token = JoinToken { role, ca_digest, secret };
-            prop_assert_eq!(token.to_string().parse(), Ok(token));
+            let docker = token.docker_form();
+            prop_assert!(docker.starts_with("SWMTKN-1-") && docker.split('-').count() == 4);
+            for text in [token.to_string(), format!("SWMTKN-1-{token}"), docker.replace("SWMTKN-1-", ""), docker] {
+                prop_assert_eq!(text.parse(), Ok(token.clone()));
+            }
         }
 
         #[test]

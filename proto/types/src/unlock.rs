@@ -3,6 +3,9 @@
 //!
 //! The secret is 256 random bits, so no slow key derivation is needed. The checksum distinguishes a
 //! mistyped key from an outdated one.
+//!
+//! The Docker API shows a key as `SWMKEY-1-<secret><checksum>`, because scripts extract keys by that
+//! pattern. Both forms are accepted, with or without Docker's prefix.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,6 +13,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::token::{InvalidToken, parse_digest};
+
+const DOCKER_PREFIX: &str = "SWMKEY-1-";
 
 /// The key with which operators unlock managers.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +35,12 @@ impl UnlockKey {
         let mut bits = [0; 32];
         bits.as_chunks_mut::<8>().0.iter_mut().zip(self.0).for_each(|(bytes, word)| *bytes = word.to_be_bytes());
         bits
+    }
+
+    /// Returns the key in the form of Docker's keys.
+    #[must_use]
+    pub fn docker_form(&self) -> String {
+        format!("{DOCKER_PREFIX}{}", self.to_string().trim_start_matches("CU1-").replace('-', ""))
     }
 
     /// Returns the last part of the key's text, which lets operators tell keys apart. It does not
@@ -63,8 +74,14 @@ impl FromStr for UnlockKey {
 
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
         let invalid = InvalidToken::unlock;
-        let rest = text.trim().strip_prefix("CU1-").ok_or(invalid("it does not start with CU1-"))?;
-        let (secret, checksum) = rest.split_once('-').ok_or(invalid("it is incomplete"))?;
+        let text = text.trim();
+        let rest = text.strip_prefix(DOCKER_PREFIX).unwrap_or(text);
+        let (secret, checksum) = match rest.strip_prefix("CU1-") {
+            Some(rest) => rest.split_once('-').ok_or(invalid("it is incomplete"))?,
+            None if rest.len() == 72 && rest.is_ascii() => rest.split_at(64),
+            None if rest != text => return Err(invalid("it is incomplete, or belongs to a Docker swarm")),
+            None => return Err(invalid("it does not start with CU1-")),
+        };
         let key = Self::new(parse_digest(secret).ok_or(invalid("its second part is not 64 hexadecimal digits"))?);
         if key.checksum().eq_ignore_ascii_case(checksum) {
             Ok(key)
@@ -84,7 +101,11 @@ mod tests {
         fn printing_then_parsing_is_the_identity(bits: [u8; 32]) {
             let key = UnlockKey::new(bits);
             prop_assert_eq!(key.bits(), bits);
-            prop_assert_eq!(key.to_string().parse(), Ok(key));
+            let docker = key.docker_form();
+            prop_assert!(docker.starts_with("SWMKEY-1-") && docker.split('-').count() == 3);
+            for text in [key.to_string(), format!("SWMKEY-1-{key}"), docker.replace("SWMKEY-1-", ""), docker] {
+                prop_assert_eq!(text.parse(), Ok(key));
+            }
         }
 
         #[test]
