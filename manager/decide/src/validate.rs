@@ -31,6 +31,7 @@ use std::time::Duration;
 use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, ServiceSpec, limits};
 
 pub use self::references::service_in_cluster;
+pub(crate) use self::routes::{check_route as route, host as route_host};
 use self::syntax::Quoted;
 pub use self::volumes::may_use_volume;
 
@@ -129,22 +130,12 @@ pub fn network(spec: &NetworkSpec) -> Vec<Problem> {
     problems.list
 }
 
-/// Validates a node spec. Labels must be usable in constraints. Returns an empty list if it is
-/// valid.
+/// Validates a node spec. A label may hold any text, because it need not be used in a constraint.
+/// Returns an empty list if the spec is valid.
 #[must_use]
 pub fn node(spec: &NodeSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
-    for (key, value) in &spec.labels {
-        if !syntax::is_constraint_word(key) {
-            problems.add("labels", format!("{} is not a valid label key: use letters, digits and - _ . : /", Quoted(key)));
-        }
-        if !value.is_empty() && !syntax::is_constraint_word(value) {
-            problems.add(
-                &format!("labels[{}]", Quoted(key)),
-                format!("{} is not a valid label value: use letters, digits and - _ . : /", Quoted(value)),
-            );
-        }
-    }
+    labels(&mut problems, &spec.labels);
     if spec.drain.max_unavailable == 0 {
         problems.add("drain.max_unavailable", "must be at least 1, otherwise no task could be moved off a node");
     }

@@ -16,6 +16,9 @@ pub(crate) struct Inspect {
     /// indented JSON array]
     #[arg(short, long, value_parser = parse_format, default_value = "table", hide_default_value = true)]
     format: OutputFormat,
+    /// Accepted for compatibility with Docker; services and peers are always shown
+    #[arg(short = 'v', long = "verbose", hide = true)]
+    _verbose: bool,
 }
 
 impl Inspect {
@@ -29,5 +32,15 @@ impl Inspect {
         let nodes = client.all::<NodeView>().await?;
         let objects: Vec<_> = networks.iter().map(|network| network.inspect(&nodes)).collect();
         print::data(&self.format.print(&objects))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_verbose_flag_is_accepted() {
+        assert!(Inspect::augment_args(clap::Command::new("inspect")).try_get_matches_from(["inspect", "-v", "back"]).is_ok());
     }
 }

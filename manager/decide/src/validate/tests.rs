@@ -308,12 +308,12 @@ fn name_and_mode_cannot_change() {
 }
 
 #[test]
-fn node_labels_must_be_usable_in_constraints() {
+fn node_labels_may_hold_any_text() {
     let of =
         |key: &str, value: &str| node(&NodeSpec { labels: BTreeMap::from([(key.to_owned(), value.to_owned())]), ..NodeSpec::default() });
     assert!(of("zone", "a").is_empty() && of("gpu", "").is_empty());
-    assert_eq!(of("my zone", "a")[0].field, "labels");
-    assert_eq!(of("zone", "a b")[0].field, "labels[`zone`]");
+    assert!(of("my zone", "row 1").is_empty() && of("owner", "a@b.c,d").is_empty());
+    assert_eq!(of(" ", "a")[0].field, "labels");
     assert_eq!(of("zone", &"a".repeat(limits::MAX_SPEC_BYTES)).len(), 1);
 }
 
