@@ -39,7 +39,8 @@ impl Update {
             let failure = Failure::new("E0215", "the managers are too old to support --node-timeout");
             return Err(failure.fix("upgrade them first: cluster upgrade FILE").note("Nothing was changed."));
         }
-        let request = pb::UpdateClusterRequest { autolock: self.autolock, node_timeout_ms, request_id: request_id() };
+        let request =
+            pb::UpdateClusterRequest { autolock: self.autolock, node_timeout_ms, request_id: request_id(), docker_settings: None };
         let updated = call_with_timeout(client.control().update_cluster(request)).await?;
         if node_timeout_ms.is_some() {
             print::status(&format!("ok  a node is now marked as down after {:?} without a heartbeat", node_timeout(client).await?));

@@ -170,6 +170,7 @@ fn cluster_objects() -> Vec<Change> {
         given_up: Vec::new(),
         sealing: None,
         node_timeout: None,
+        docker_settings: None,
     };
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
     let subnet = network.default_network().expect("the standard pool has one");

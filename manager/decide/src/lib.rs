@@ -35,6 +35,7 @@ mod prune;
 pub mod reap;
 pub mod rebalance;
 mod restart;
+pub mod resubmission;
 pub mod revision;
 mod rollout;
 pub mod routes;

@@ -87,6 +87,7 @@ pub(crate) fn cluster() -> Cluster {
         given_up: Vec::new(),
         sealing: None,
         node_timeout: None,
+        docker_settings: None,
     }
 }
 

@@ -47,6 +47,14 @@ fn credential_helpers_and_image_platforms_keep_their_stored_encoding() {
 }
 
 #[test]
+fn docker_settings_are_stored_with_format_16() {
+    let bytes = fs::read(cluster_golden::golden_paths("cluster-with-docker-settings").remove(0)).unwrap();
+    let (cluster, mut again) = (codec::read::<cluster_types::Cluster>(&bytes).unwrap(), Vec::new());
+    codec::write(&mut again, &cluster).unwrap();
+    assert_eq!((cluster.format(), again), (cluster_types::FormatVersion::COMPOSE, bytes));
+}
+
+#[test]
 fn a_node_timeout_is_stored_with_format_15() {
     let written = cluster_golden::golden_paths("snapshot-with-node-timeout").remove(0);
     let bytes = fs::read(&written).unwrap();
@@ -55,4 +63,11 @@ fn a_node_timeout_is_stored_with_format_15() {
     assert_eq!(view.cluster().unwrap().node_timeout, Some(std::time::Duration::from_secs(45)));
     assert_eq!(view.format(), cluster_types::FormatVersion::SERVERS);
     assert!(state.encode() == bytes, "{} is written differently now", written.display());
+}
+
+#[test]
+fn a_route_with_a_raw_path_is_readable() {
+    let bytes = fs::read(cluster_golden::golden_paths("route-with-raw-path").remove(0)).unwrap();
+    let route: cluster_types::Route = codec::read(&bytes).unwrap();
+    assert_eq!(route.to_string(), "https://shop.example,port=3000,raw-path");
 }

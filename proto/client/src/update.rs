@@ -67,6 +67,7 @@ pub async fn update_spec(
             request_id: request_id(),
             message: how.message.to_owned(),
             resolve: how.resolve.into(),
+            always_advance: false,
         };
         tries -= 1;
         let response = match call_with_timeout(client.control().update_service(request)).await {

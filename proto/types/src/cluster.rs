@@ -40,6 +40,10 @@ pub struct Cluster {
     /// on the cluster's size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_timeout: Option<Duration>,
+    /// The swarm settings that Docker clients have set and expect to read back, as JSON. They have
+    /// no effect, and only the Docker API interprets them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_settings: Option<String>,
 }
 
 /// The settings for encryption at rest. Each manager encrypts its data with its own key.

@@ -51,8 +51,10 @@ impl FormatVersion {
     /// credential helper. This version also signals two behaviors: nodes can transfer the data of
     /// running containers to new anonymous volumes, and managers can prune stacks.
     pub const SERVERS: Self = Self(15);
+    /// Services that behave like the containers of Docker Compose.
+    pub const COMPOSE: Self = Self(16);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::SERVERS;
+    pub const NEWEST: Self = Self::COMPOSE;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -135,6 +137,7 @@ impl Cluster {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match (self.node_timeout, &self.sealing) {
+            _ if self.docker_settings.is_some() => FormatVersion::COMPOSE,
             (Some(_), _) => FormatVersion::SERVERS,
             (None, Some(_)) => FormatVersion::ENCRYPTION,
             (None, None) => FormatVersion::FIRST,
@@ -150,6 +153,8 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (container.compose.is_some(), FormatVersion::COMPOSE),
+            (self.routes.iter().any(|route| route.raw_path), FormatVersion::COMPOSE),
             (!self.task.placement.image_platforms.is_empty(), FormatVersion::SERVERS),
             (!self.routes.is_empty(), FormatVersion::ROUTES),
             (asks, FormatVersion::SIDECARS),

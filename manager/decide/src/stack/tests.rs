@@ -59,6 +59,7 @@ fn cluster() -> State {
         given_up: Vec::new(),
         sealing: None,
         node_timeout: None,
+        docker_settings: None,
     };
     apply(&mut state, 0, [Change::Create(Object::Cluster(cluster.into()))]);
     state

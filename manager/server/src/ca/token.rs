@@ -91,6 +91,7 @@ mod tests {
             given_up: Vec::new(),
             sealing: None,
             node_timeout: None,
+            docker_settings: None,
         }
     }
 

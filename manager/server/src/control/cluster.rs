@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::liveness;
 use cluster_state::View;
-use cluster_types::{Change, Cluster, EncryptionConfig, JoinSecrets, Object, Role, UnlockKey};
+use cluster_types::{Change, Cluster, EncryptionConfig, JoinSecrets, Object, Role, UnlockKey, limits};
 
 use crate::ca;
 use crate::core::{Core, Freshness, ManagerPresence, manager_addresses, require_cluster};
@@ -36,6 +36,7 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         network: Some((&cluster.network).into()),
         encryption: encryption(cluster).into(),
         node_timeout_ms: u64::try_from(liveness::HeartbeatTiming::of(&view).grace.as_millis()).unwrap_or(u64::MAX),
+        docker_settings: Some(cluster.docker_settings.clone().unwrap_or_default()),
     };
     Ok((response, freshness))
 }
@@ -49,7 +50,7 @@ fn encryption(cluster: &Cluster) -> pb::Encryption {
 }
 
 /// Updates the settings that are set in the request. Every request also enables encryption at rest
-/// on the managers, except a request that sets only the node timeout.
+/// on the managers, except a request that sets only the node timeout or the Docker settings.
 pub(super) async fn update(
     core: &Core,
     key: IdempotencyKey,
@@ -60,8 +61,14 @@ pub(super) async fn update(
     if let Some(millis) = request.node_timeout_ms {
         wanted.node_timeout = node_timeout(millis)?;
     }
+    if let Some(settings) = &request.docker_settings {
+        if settings.len() > limits::MAX_SPEC_BYTES {
+            return Err(FieldError::new("docker_settings", format!("must be at most {} bytes", limits::MAX_SPEC_BYTES)).into());
+        }
+        wanted.docker_settings = Some(settings.clone()).filter(|settings| !settings.is_empty());
+    }
     let mut unlock_key = String::new();
-    if request.autolock.is_some() || request.node_timeout_ms.is_none() {
+    if request.autolock.is_some() || (request.node_timeout_ms.is_none() && request.docker_settings.is_none()) {
         let unlock = match request.autolock {
             None => current_unlock_key(&wanted),
             Some(false) => None,

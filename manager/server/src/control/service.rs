@@ -39,7 +39,7 @@ pub(super) async fn create(
     if view.service(id).is_none() {
         warnings = prepare_spec(&view, &mut spec, None)?;
         warnings.extend(pin(core, &mut spec, None, request.resolve).await);
-        warnings.extend(image_volumes::warning(core, &spec, None).await);
+        warnings.extend(image_volumes::apply(core, &mut spec, None).await);
     }
     let service = Service::new(id, spec, by.author(request.message)?);
     let view = core.propose(key, vec![Change::Create(Object::Service(Arc::new(service)))]).await?;
@@ -62,11 +62,13 @@ pub(super) async fn update(
         [&*service.spec, &spec].into_iter().try_for_each(|spec| by.authorize_spec(spec))?;
     }
     warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
-    warnings.extend(image_volumes::warning(core, &spec, Some(service)).await);
+    warnings.extend(image_volumes::apply(core, &mut spec, Some(service)).await);
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
+    let resubmitted = (request.always_advance && spec == *service.spec).then(|| cluster_decide::resubmission::step(&view, service));
     let object = Object::Service(Arc::new(Service::new(id, spec, by.author(request.message)?)));
-    let view = core.propose(key, vec![Change::Update { object, expect }]).await?;
+    let steps = resubmitted.flatten().map(|step| Change::Service(id, step));
+    let view = core.propose(key, [Change::Update { object, expect }].into_iter().chain(steps).collect()).await?;
     Ok(pb::UpdateServiceResponse { service: Some(current_message(&view, id)?), warnings })
 }
 
@@ -206,8 +208,8 @@ pub(super) fn current_message(view: &View, id: ServiceId) -> Result<pb::Service,
 /// Adds the routes defined by a spec's labels and validates the spec, either as a new service or as
 /// an update of `of`. Returns the warnings.
 pub(super) fn prepare_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
-    let (notes, mut problems) = labels::apply(view, spec, None);
-    problems.extend(of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec)));
+    let notes = labels::apply(view, spec);
+    let mut problems = of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
     problems.extend(validate::service_in_cluster(view, spec, of.map(|service| service.id)));
     reject_problems(problems)?;
     if of.is_none() {

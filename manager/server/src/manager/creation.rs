@@ -142,6 +142,7 @@ impl NewCluster {
             given_up: Vec::new(),
             sealing: self.birth.sealing.clone(),
             node_timeout: None,
+            docker_settings: None,
         }
     }
 

@@ -86,6 +86,7 @@ pub(super) fn cluster(number: u128) -> Arc<Cluster> {
     let secret = JoinSecret { words: [1, 2], expires: None };
     Arc::new(Cluster {
         node_timeout: None,
+        docker_settings: None,
         meta: Meta::default(),
         id: ClusterId::from_bits(number),
         name: "test".to_owned(),

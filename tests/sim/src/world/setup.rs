@@ -97,6 +97,7 @@ fn first_state(nodes: &[(NodeId, NodeDescription)], managers: usize) -> State {
         given_up: Vec::new(),
         sealing: None,
         node_timeout: None,
+        docker_settings: None,
     };
     let mut changes = vec![Change::Create(Object::Cluster(Arc::new(cluster)))];
     if let Some(subnet) = pool.default_network() {
