@@ -15,7 +15,7 @@ use crate::builtin_network::mode_of;
 use crate::engine::Engine;
 use crate::handler::{Endpoint, endpoints};
 use crate::swarm;
-use crate::wire::{ApiError, ApiResult, Call, Filters, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, Filters, go, reply, spelling};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/networks" Read => list,
@@ -101,13 +101,13 @@ async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
 }
 
 async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
-    let body = Value::Object(call.json().await?);
+    let body = spelling::canonical(&Value::Object(call.json().await?));
     let name = body["Name"].as_str().unwrap_or_default();
     if BUILT_IN.contains(&name) {
         return Err(ApiError::new(StatusCode::FORBIDDEN, format!("{name} is a pre-defined network and cannot be created")));
     }
     let (id, warning) = match body["Driver"].as_str().unwrap_or_default() {
-        "overlay" => (swarm::networks::create(engine, &body).await?, String::new()),
+        "overlay" => swarm::networks::create(engine, &body).await?,
         "" | BRIDGE => local::create(engine.standalone()?, &body).await?,
         other => {
             return Err(ApiError::not_found(format!(
@@ -142,12 +142,11 @@ async fn prune(engine: &Arc<Engine>, call: Call) -> ApiResult {
 }
 
 async fn connect(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
-    let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
+    let (plain, body) = (engine.standalone()?, spelling::canonical(&Value::Object(call.json().await?)));
     let container = plain.find(body["Container"].as_str().unwrap_or_default()).await?;
-    // Reject the options that would otherwise be ignored with a warning, because this response has
-    // no field for warnings.
-    if let Some(key) = endpoint::ignored_options(&body["EndpointConfig"]).next() {
-        return Err(ApiError::not_implemented(format!("{key} is not supported; omit it")));
+    // This response has no field for warnings.
+    for option in endpoint::ignored_options(&body["EndpointConfig"]) {
+        tracing::warn!(option, container = container.desired.name, "ignoring an unsupported endpoint option");
     }
     plain.connect(&container, endpoint::read(engine, &call.object, &body["EndpointConfig"]).await?).await?;
     reply::empty(StatusCode::OK)

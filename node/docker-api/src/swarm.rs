@@ -9,14 +9,18 @@ mod cluster;
 pub(crate) mod events;
 mod fields;
 mod info;
+mod ingress;
 mod logs;
 mod membership;
 pub(crate) mod networks;
 mod nodes;
+mod phrases;
 mod removal;
 mod secrets;
 mod services;
+mod settings;
 mod spec;
+mod task_status;
 mod tasks;
 
 use cluster_client::{Config, Secret};

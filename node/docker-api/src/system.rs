@@ -57,10 +57,11 @@ async fn info(engine: &Arc<Engine>, _: Call) -> ApiResult {
     let plain = engine.standalone().ok();
     let containers = futures::future::OptionFuture::from(plain.map(|plain| plain.list())).await.unwrap_or_default();
     let count = |is_so: fn(Phase) -> bool| containers.iter().filter(|container| is_so(container.state.phase)).count();
+    let swarm = swarm::info(engine).await;
     let now = json!({
         "Containers": containers.len(), "ContainersRunning": count(|phase| phase.is_up() && phase != Phase::Paused),
         "ContainersPaused": count(|phase| phase == Phase::Paused), "ContainersStopped": count(|phase| !phase.is_up()),
-        "Images": plain.map_or(0, |plain| plain.image_count()), "Swarm": swarm::info(engine).await, "SystemTime": go::time(now_ns()),
+        "Images": plain.map_or(0, |plain| plain.image_count()), "Warnings": swarm["Warnings"], "Swarm": swarm, "SystemTime": go::time(now_ns()),
         "DockerRootDir": plain.and_then(|plain| plain.runtime().volumes_dir().parent()?.to_str()).unwrap_or_default(),
     });
     reply::json(&go::overlaid(go::overlaid(now, &host()), &capabilities()))

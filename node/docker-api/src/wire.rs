@@ -14,7 +14,9 @@ pub(crate) mod frame;
 pub(crate) mod go;
 pub(crate) mod hijack;
 pub(crate) mod reply;
+pub(crate) mod spelling;
 mod version;
+pub(crate) mod wording;
 
 pub use access::Access;
 pub(crate) use call::{Call, nanoseconds};

@@ -89,6 +89,9 @@ pub struct Endpoint {
     pub links: Vec<String>,
     /// The static IP address, if one was requested.
     pub fixed: Option<Ipv4Addr>,
+    /// The requested options that have no effect, by their path in the API request.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ignored: BTreeMap<String, Value>,
 }
 
 /// The lifecycle phase of a container.

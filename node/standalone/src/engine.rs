@@ -4,6 +4,7 @@
 mod create;
 mod entry;
 mod leases;
+mod links;
 mod networks;
 mod open;
 mod remove;
@@ -11,6 +12,7 @@ mod start;
 mod stop;
 mod streams;
 mod supervise;
+mod task_events;
 mod tasks;
 mod volumes;
 

@@ -17,6 +17,7 @@ mod error;
 mod events;
 mod health;
 mod json_store;
+mod link;
 mod network;
 mod restart;
 mod view;

@@ -42,10 +42,9 @@ fn links(containers: &[Arc<Container>]) -> Links<'_> {
     let mut links = Links::new();
     for endpoint in containers.iter().flat_map(|container| &container.desired.endpoints) {
         for link in &endpoint.links {
-            let (name, alias) = link.split_once(':').unwrap_or((link, link));
-            let alias = alias.rsplit('/').next().unwrap_or(alias).to_owned();
-            let known = links.entry((endpoint.network, name.trim_start_matches('/'))).or_default();
-            known.extend(Some(alias).filter(|alias| !known.contains(alias)));
+            let (name, alias) = crate::link::parse(link);
+            let known = links.entry((endpoint.network, name)).or_default();
+            known.extend(Some(alias.to_owned()).filter(|alias| !known.contains(alias)));
         }
     }
     links
@@ -63,7 +62,7 @@ fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
         aliases.sort();
         aliases.dedup();
         let endpoints = vec![EndpointView { address: container.address(endpoint.network)?, hostname: name.clone(), replica: None }];
-        Some(ServiceNetworkView { network: endpoint.network, vip: None, aliases, endpoints })
+        Some(ServiceNetworkView { network: endpoint.network, vip: None, containers: None, aliases, endpoints })
     };
     let networks: Vec<_> = container.desired.endpoints.iter().filter_map(part).collect();
     let (id, mode, affinity) = (ServiceId::from_bits(container.task.bits()), EndpointMode::Dnsrr, EndpointAffinity::None);

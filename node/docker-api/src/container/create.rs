@@ -16,7 +16,7 @@ use super::find_container;
 use crate::engine::Engine;
 use crate::host::ARCHITECTURE;
 use crate::network::endpoint;
-use crate::wire::{ApiError, ApiResult, Call, go, reply};
+use crate::wire::{ApiError, ApiResult, Call, go, reply, spelling};
 
 pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
@@ -27,7 +27,13 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     connect(engine, &body, &host, &mut desired).await.map_err(not_of_image)?;
     mount_volumes_from(plain, &host, &mut desired).await.map_err(not_of_image)?;
     create_request::add_anonymous(&mut desired)?;
+    create_request::check_volume_driver(&desired)?;
     prepare_bind_sources(&host, &desired)?;
+    if let (Some(first), Some(address)) =
+        (desired.endpoints.first_mut(), go::field(&body, "MacAddress").as_str().filter(|it| !it.is_empty()))
+    {
+        first.ignored.insert(endpoint::MAC_ADDRESS.to_owned(), json!(address));
+    }
     let settings = endpoints_config(&body).as_object().into_iter().flat_map(Map::values).chain([&body]);
     warnings.extend(settings.flat_map(endpoint::ignored_options).map(|key| format!("{key} is not supported and was ignored.")));
     if desired.spec.network != NetworkMode::Default && !std::mem::take(&mut desired.ports).is_empty() {
@@ -38,12 +44,12 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
 
 pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
-    let mut body: Map<String, Value> = call.json().await?;
+    let mut body = spelling::canonical(&Value::Object(call.json().await?)).as_object().cloned().unwrap_or_default();
     body.retain(|key, value| go::is_set(if key == "RestartPolicy" { &value["Name"] } else { value }));
     let body = Value::Object(body);
     let (resources, warnings) = (go::read::<Resources>(&body)?, create_request::check_unsupported(&body)?);
     let change = |desired: &mut StandaloneSpec| {
-        desired.given["HostConfig"] = go::overlaid(desired.given["HostConfig"].take(), &body);
+        desired.given["HostConfig"] = go::overlaid(spelling::canonical(&desired.given["HostConfig"]), &body);
         resources.apply(desired).map_err(|fault| fault.message)
     };
     plain.update(&container, change).await?;

@@ -12,11 +12,11 @@ use cluster_types::TaskSpec;
 use serde_json::{Value, json};
 
 pub(crate) use config::CommandLine;
-pub(super) use host::{HostConfig, check_unsupported};
+pub(super) use host::{HostConfig, check_unsupported, check_volume_driver};
 pub(super) use mounts::add_anonymous;
 pub(super) use resources::Resources;
 
-use crate::wire::{ApiError, go};
+use crate::wire::{ApiError, go, spelling};
 use config::Config;
 
 /// A parsed request. It does not include networks or `--volumes-from` mounts, because the caller
@@ -29,7 +29,7 @@ pub(super) struct CreateRequest {
 
 /// Parses the request body and merges in the image's defaults.
 pub(super) fn parse(body: &Value, name: &str, image: &Image) -> Result<CreateRequest, ApiError> {
-    let given = go::field(body, "HostConfig");
+    let given = &spelling::canonical(go::field(body, "HostConfig"));
     let (config, host) = (go::read::<Config>(body)?.merge_image(&image.config)?, go::read::<HostConfig>(given)?);
     let mut warnings = check_unsupported(given)?;
     let mut desired = StandaloneSpec {

@@ -11,7 +11,7 @@ use super::exec::Execs;
 use super::{find_container, list};
 use crate::engine::Engine;
 use crate::network::endpoint;
-use crate::wire::{ApiResult, Call, go, reply};
+use crate::wire::{ApiResult, Call, go, reply, spelling};
 
 pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (plain, container) = find_container(engine, &call).await?;
@@ -77,7 +77,7 @@ fn host_config(container: &Container) -> Value {
         "Memory": desired.spec.limits.memory, "NanoCpus": 0, "CpuPeriod": 0, "CpuQuota": 0, "CpusetCpus": "", "Devices": null, "MemoryReservation": 0,
         "PidsLimit": null, "Ulimits": null,
     });
-    let mut host = go::overlaid(usual, &desired.given["HostConfig"]);
+    let mut host = go::overlaid(usual, &spelling::canonical(&desired.given["HostConfig"]));
     for (key, usual) in [("ShmSize", json!(64 << 20)), ("IpcMode", json!("private")), ("Runtime", json!("runc"))] {
         if !go::is_set(&host[key]) {
             host[key] = usual;
@@ -148,6 +148,6 @@ fn network_settings(plain: &StandaloneEngine, container: &Container) -> Value {
     let bridge = |key: &str, none: Value| networks.get(BRIDGE).map_or(none, |bridge| bridge[key].clone());
     json!({
         "Bridge": "", "SandboxID": "", "SandboxKey": "", "Ports": ports, "IPAddress": bridge("IPAddress", json!("")), "Gateway": bridge("Gateway", json!("")),
-        "IPPrefixLen": bridge("IPPrefixLen", json!(0)), "MacAddress": "", "GlobalIPv6Address": "", "Networks": networks,
+        "IPPrefixLen": bridge("IPPrefixLen", json!(0)), "MacAddress": bridge("MacAddress", json!("")), "GlobalIPv6Address": "", "Networks": networks,
     })
 }

@@ -56,7 +56,10 @@ pub(super) async fn rename(engine: &Arc<Engine>, call: Call) -> ApiResult {
 
 pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     if call.flag("link") {
-        return Err(ApiError::not_implemented("removing a link is not supported; recreate the container without it"));
+        let default_name = || ApiError::conflict("Conflict, cannot remove the default link name of the container");
+        let ((name, alias), plain) = (call.object.split_once('/').ok_or_else(default_name)?, engine.standalone()?);
+        plain.remove_link(&*plain.find(name).await?, alias).await?;
+        return reply::no_content();
     }
     let (plain, container) = find_container(engine, &call).await?;
     plain.remove(&container, call.flag("force"), call.flag("v")).await?;

@@ -37,7 +37,12 @@ pub(super) async fn logs(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let lines =
         lines.try_filter(move |line| std::future::ready(line.at_ns <= until && if line.stderr { wanted.errors } else { wanted.output }));
     let (has_times, has_details) = (call.flag("timestamps"), call.flag("details"));
-    let frames = lines.map_ok(move |line| frame::output(wanted.has_terminal, line.stderr, &format_line(&line, has_times, has_details)));
+    // A long line is stored in pieces, of which only the first gets the prefixes.
+    let mut is_continued = [false; 2];
+    let frames = lines.map_ok(move |line| {
+        let is_first = !std::mem::replace(&mut is_continued[usize::from(line.stderr)], line.partial);
+        frame::output(wanted.has_terminal, line.stderr, &format_line(&line, has_times && is_first, has_details && is_first))
+    });
     let batches = frames.map_err(io::Error::other).ready_chunks(MAX_BATCH_LINES);
     reply::stream(
         frame::media_type(spec.tty, call.version),

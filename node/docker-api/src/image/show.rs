@@ -85,7 +85,7 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let comment = config["history"].as_array().and_then(|steps| steps.last()).map(|step| text(&step["comment"]));
     let mut object = json!({
-        "Id": id, "RepoTags": names(&entry.tags), "RepoDigests": names(&entry.digests), "Parent": "", "Comment": comment.unwrap_or_default(),
+        "Id": id, "RepoTags": names(&entry.tags), "RepoDigests": names(&entry.digests), "Parent": parent(engine, &id, &config), "Comment": comment.unwrap_or_default(),
         "Created": text(&config["created"]), "DockerVersion": text(&config["docker_version"]), "Author": text(&config["author"]),
         "Config": config_section(&config["config"], call.access), "Architecture": text(&config["architecture"]), "Os": text(&config["os"]),
         "Size": entry.size, "GraphDriver": { "Name": "overlayfs", "Data": null },
@@ -98,6 +98,24 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
         (object["Container"], object["ContainerConfig"]) = (json!(""), config_section(&Value::Null, call.access));
     }
     reply::json(&object)
+}
+
+/// Returns the ID of the image on this host from which an image was made in one step, or an empty
+/// string if there is none.
+fn parent(engine: &Engine, id: &str, config: &Value) -> String {
+    let Ok(store) = engine.image_store() else { return String::new() };
+    let images = store.list();
+    let Some(child) = images.iter().find(|image| image.id == id) else { return String::new() };
+    let Some((_, history)) = config["history"].as_array().and_then(|steps| steps.split_last()) else { return String::new() };
+    let has_history = |digest: &str| {
+        let config = store.configuration(digest).ok().and_then(|(config, _)| serde_json::from_slice::<Value>(&config).ok());
+        config.is_some_and(|config| config["history"].as_array().is_some_and(|steps| steps == history))
+    };
+    images
+        .iter()
+        .find(|image| child.layers.starts_with(&image.layers) && has_history(&image.digest))
+        .map(|image| image.id.clone())
+        .unwrap_or_default()
 }
 
 /// Formats an image's `Config`, including the fields that Docker always sends. Environment

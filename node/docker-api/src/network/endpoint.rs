@@ -7,12 +7,20 @@ use serde_json::{Map, Value, json};
 
 use crate::builtin_network;
 use crate::engine::Engine;
-use crate::wire::{ApiError, go};
+use crate::wire::{ApiError, go, spelling};
+
+/// The paths of the endpoint options that have no effect, but are returned on inspection.
+const IGNORED_OPTIONS: [&str; 5] = [MAC_ADDRESS, "/DriverOpts", "/GwPriority", "/IPAMConfig/IPv6Address", "/IPAMConfig/LinkLocalIPs"];
+pub(crate) const MAC_ADDRESS: &str = "/MacAddress";
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct EndpointSettings {
     aliases: Vec<String>,
+    #[serde(rename = "MacAddress")]
+    _mac_address: String,
+    #[serde(rename = "DriverOpts")]
+    _driver_options: std::collections::BTreeMap<String, String>,
     links: Vec<String>,
     #[serde(rename = "IPAMConfig")]
     ipam: EndpointIpamConfig,
@@ -28,7 +36,7 @@ struct EndpointIpamConfig {
 /// Parses a requested endpoint. An unknown network is accepted, because it may exist by the time
 /// the container starts.
 pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> Result<Endpoint, ApiError> {
-    let EndpointSettings { aliases, links, ipam } = go::read(settings)?;
+    let EndpointSettings { aliases, links, ipam, .. } = go::read(settings)?;
     let fixed = Some(&ipam.address).filter(|text| !text.is_empty()).map(|text| text.parse()).transpose();
     let fixed = fixed.map_err(|_| ApiError::bad_request(format!("invalid IPv4 address: {}", ipam.address)))?;
     let reference = if reference == "default" { BRIDGE } else { reference };
@@ -36,7 +44,10 @@ pub(crate) async fn read(engine: &Engine, reference: &str, settings: &Value) -> 
         Ok(network) => (network.key, network.name),
         Err(_) => resolve_cluster_network(engine, reference).await?,
     };
-    Ok(Endpoint { network, name, aliases, links, fixed })
+    let settings = spelling::canonical(settings);
+    let ignored =
+        IGNORED_OPTIONS.iter().filter_map(|path| Some(((*path).to_owned(), settings.pointer(path).filter(|it| go::is_set(it))?.clone())));
+    Ok(Endpoint { network, name, aliases, links, fixed, ignored: ignored.collect() })
 }
 
 /// Returns the ID and name of a cluster network. If this host cannot resolve the reference yet, the
@@ -89,14 +100,17 @@ fn requested_settings(container: &Container, endpoint: &Endpoint) -> Value {
     let mut names = vec![container.desired.name.as_str()];
     names
         .extend(endpoint.aliases.iter().map(String::as_str).filter(|alias| *alias != container.desired.name).chain([container.short_id()]));
-    json!({
+    let mut shown = json!({
         "Aliases": given(&endpoint.aliases), "Links": given(&endpoint.links), "DNSNames": (endpoint.name != BRIDGE).then_some(names),
         "IPAMConfig": endpoint.fixed.map(|address| json!({ "IPv4Address": address })),
-    })
+    });
+    for (path, value) in &endpoint.ignored {
+        *path.split('/').skip(1).fold(&mut shown, |parent, key| &mut parent[key]) = value.clone();
+    }
+    shown
 }
 
 /// Returns the requested endpoint options that are not supported.
 pub(crate) fn ignored_options(settings: &Value) -> impl Iterator<Item = &'static str> {
-    let paths = ["/MacAddress", "/DriverOpts", "/GwPriority", "/IPAMConfig/IPv6Address", "/IPAMConfig/LinkLocalIPs"];
-    paths.into_iter().filter(|path| settings.pointer(path).is_some_and(go::is_set)).filter_map(|path| path.rsplit('/').next())
+    IGNORED_OPTIONS.into_iter().filter(|path| settings.pointer(path).is_some_and(go::is_set)).filter_map(|path| path.rsplit('/').next())
 }

@@ -142,7 +142,7 @@ fn to_json(network: &Network, containers: &[Arc<Container>]) -> Value {
     };
     json!({
         "Name": network.name, "Id": network.id(), "Created": go::time(network.created_ns), "Scope": "local", "Driver": "bridge", "EnableIPv4": true,
-        "EnableIPv6": false, "IPAM": { "Driver": "default", "Options": given["IPAM"]["Options"], "Config": pools }, "Internal": network.is_internal,
+        "EnableIPv6": given["EnableIPv6"] == true, "IPAM": { "Driver": "default", "Options": given["IPAM"]["Options"], "Config": pools }, "Internal": network.is_internal,
         "Attachable": given["Attachable"] == true, "Ingress": false, "ConfigFrom": { "Network": "" }, "ConfigOnly": false,
         "Containers": containers.iter().filter_map(member).collect::<Map<_, _>>(), "Options": go::overlaid(json!({}), &given["Options"]), "Labels": network.labels,
     })

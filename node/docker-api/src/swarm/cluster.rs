@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use cluster_api::pb;
 use cluster_client::{Client, call_with_timeout, request_id, rfc3339};
-use cluster_types::{Timestamp, limits};
+use cluster_types::{JoinToken, Timestamp, UnlockKey, limits};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::cache::{self, Snapshot};
 use super::fields::{self, Fields};
+use super::settings::Settings;
 use crate::engine::Engine;
 use crate::wire::{Access, ApiError, ApiResult, Call, reply};
 
@@ -38,9 +39,9 @@ pub(super) async fn swarm_and_tokens(moment: &Snapshot) -> Result<(Value, Value)
     // Docker's swarm object has a version, but the managers keep none for the cluster, so we use a
     // hash of the mutable fields. The hash covers the join tokens, but is too short to reveal them.
     let mut version = DefaultHasher::new();
-    (&worker, &manager, has_autolock(cluster), cluster.incarnation).hash(&mut version);
+    (&worker, &manager, has_autolock(cluster), cluster.incarnation, &cluster.docker_settings).hash(&mut version);
     let (pool, created) = (cluster.network.clone().unwrap_or_default(), rfc3339(Timestamp(cluster.created_ms)));
-    let swarm = json!({
+    let mut swarm = json!({
         "ID": cluster.id,
         "Version": { "Index": version.finish() >> 33 },
         "CreatedAt": created,
@@ -61,6 +62,7 @@ pub(super) async fn swarm_and_tokens(moment: &Snapshot) -> Result<(Value, Value)
         "SubnetSize": pool.network_prefix,
         "DataPathPort": pool.data_port,
     });
+    Settings::of(cluster).show(&mut swarm);
     Ok((swarm, json!({ "Worker": worker, "Manager": manager })))
 }
 
@@ -70,42 +72,32 @@ fn has_autolock(cluster: &pb::GetClusterResponse) -> bool {
 
 async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, ApiError> {
     let request = pb::GetJoinTokenRequest { role: role.into(), rotate, request_id: request_id() };
-    Ok(call_with_timeout(client.control().get_join_token(request)).await?.token)
+    let token = call_with_timeout(client.control().get_join_token(request)).await?.token;
+    Ok(token.parse::<JoinToken>().map_err(ApiError::internal)?.docker_form())
 }
 
-/// Returns the autolock setting of a swarm spec. The spec's other settings cannot be configured, so
-/// any attempt to change them is recorded as an error.
+/// Returns the autolock setting of a swarm spec.
 pub(super) fn autolock(spec: &Fields<'_>) -> Option<bool> {
-    let orchestration = spec.at("Orchestration");
-    if orchestration.given("TaskHistoryRetentionLimit").is_some_and(|limit: Value| limit != limits::TASK_HISTORY) {
-        orchestration.unsupported("TaskHistoryRetentionLimit", &format!("the limit is fixed at {} tasks per slot", limits::TASK_HISTORY));
-    }
-    spec.allow_only("Raft", &[], "the managers choose snapshot intervals and timers automatically; omit this field");
-    spec.allow_only("Dispatcher", &[], "the heartbeat period depends on the number of nodes; omit this field");
-    spec.allow_only(
-        "CAConfig",
-        &[],
-        "the cluster uses its own CA, which cannot be rotated, and the certificate lifetime is a daemon setting",
-    );
-    spec.allow_only("TaskDefaults", &[], "set the log driver on each service");
     spec.at("EncryptionConfig").given("AutoLockManagers")
 }
 
 pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (version, body) = (version(&call)?, call.json().await?);
     let (client, moment) = (&engine.client, cache::snapshot(engine).await?);
-    let wanted = fields::read_strict(&body, |spec| {
+    let (wanted, settings) = fields::read_strict(&body, |spec| {
         spec.allow_only("Name", &[DEFAULT_SWARM_NAME, &moment.cluster.name], "a cluster cannot be renamed");
-        autolock(spec)
+        (autolock(spec), Settings::of(&moment.cluster).merged(spec, false))
     })?;
     if swarm_and_tokens(&moment).await?.0["Version"]["Index"] != version {
         return Err(ApiError::out_of_sequence());
     }
+    settings.store(client, &moment.cluster).await?;
     if wanted.is_some_and(|wanted| wanted != has_autolock(&moment.cluster)) {
         call_with_timeout(client.control().update_cluster(pb::UpdateClusterRequest {
             autolock: wanted,
             request_id: request_id(),
             node_timeout_ms: None,
+            docker_settings: None,
         }))
         .await?;
     }
@@ -132,5 +124,6 @@ pub(super) async fn unlock_key(engine: &Arc<Engine>, _: Call) -> ApiResult {
 }
 
 async fn key(client: &Client, rotate: bool) -> Result<String, ApiError> {
-    Ok(call_with_timeout(client.control().get_unlock_key(pb::GetUnlockKeyRequest { rotate, request_id: request_id() })).await?.unlock_key)
+    let key = call_with_timeout(client.control().get_unlock_key(pb::GetUnlockKeyRequest { rotate, request_id: request_id() })).await?;
+    Ok(key.unlock_key.parse::<UnlockKey>().map_err(ApiError::internal)?.docker_form())
 }

@@ -9,6 +9,7 @@ use cluster_client::{NodeView, call_with_timeout};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::settings::Settings;
 use super::{cache, cluster};
 use crate::engine::Engine;
 use crate::wire::{ApiError, reply};
@@ -94,7 +95,10 @@ async fn cluster_info(engine: &Engine) -> Result<Value, ApiError> {
         let manager = |view: &NodeView| Some(json!({ "NodeID": view.node.id.to_string(), "Addr": view.node.manager.as_ref()?.address }));
         let managers: Value = nodes.iter().filter_map(manager).collect();
         let (cluster, _) = cluster::swarm_and_tokens(&moment).await?;
-        let told = json!({ "RemoteManagers": managers, "Nodes": nodes.len(), "Managers": moment.cluster.managers, "Cluster": cluster });
+        let mut told = json!({ "RemoteManagers": managers, "Nodes": nodes.len(), "Managers": moment.cluster.managers, "Cluster": cluster });
+        if let Some(warning) = Settings::of(&moment.cluster).warning() {
+            told["Warnings"] = json!([warning]);
+        }
         Ok(reply::line(&told))
     });
     serde_json::from_slice(&told.await?).map_err(ApiError::internal)

@@ -1,7 +1,7 @@
 //! Streams service and task logs in Docker's multiplexed format. If the stream breaks, for example
 //! on a leader change, it resumes at the same position.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
@@ -20,6 +20,9 @@ use crate::wire::{ApiError, ApiResult, Call, frame, reply};
 
 /// The maximum number of hosts and tasks whose logs are reported as missing.
 const MAX_NOTICES: usize = 16;
+/// The size of the pieces in which a long line is stored, and the size up to which they are joined.
+const PIECE_BYTES: usize = 16 << 10;
+const MAX_LINE_BYTES: usize = 1 << 20;
 /// The stream ID that the Docker daemon uses for its own errors.
 const SYSTEM_ERROR_STREAM: u8 = 3;
 
@@ -45,7 +48,16 @@ async fn send(client: &Client, call: Call, reference: String, style: LogFormat) 
     let begun_ms = Timestamp::now().as_millisecond().unsigned_abs();
     let items = Some(call_with_timeout(client.control().logs(asked.clone())).await?);
     let media_type = frame::media_type(style.has_terminal, call.version);
-    let log = LogStream { client: client.clone(), asked, begun_ms, items, printed: LogCursor::default(), notices: BTreeSet::new(), style };
+    let log = LogStream {
+        client: client.clone(),
+        asked,
+        begun_ms,
+        items,
+        printed: LogCursor::default(),
+        notices: BTreeSet::new(),
+        pieces: BTreeMap::new(),
+        style,
+    };
     reply::stream(media_type, stream::try_unfold(log, |mut log| async move { Ok(log.next().await?.map(|bytes| (bytes, log))) }).boxed())
 }
 
@@ -58,6 +70,9 @@ struct LogStream {
     printed: LogCursor,
     /// The reasons why lines are missing.
     notices: BTreeSet<String>,
+    /// The start of each unfinished long line, by task and stream. The Docker CLI expects the
+    /// prefixes in every frame, so the pieces of a line are sent in one frame.
+    pieces: BTreeMap<(String, bool), pb::LogLine>,
     style: LogFormat,
 }
 
@@ -66,7 +81,9 @@ impl LogStream {
         while let Some(items) = &mut self.items {
             match items.message().await.map(|message| message.map(|message| message.item)) {
                 Ok(Some(Some(Item::Line(line)))) if self.printed.record(&line) && self.style.includes(&line) => {
-                    return Ok(Some(self.style.write(&line)));
+                    if let Some(line) = self.join(line) {
+                        return Ok(Some(self.style.write(&line)));
+                    }
                 }
                 Ok(Some(Some(Item::Notice(notice)))) if self.notices.len() < MAX_NOTICES => {
                     self.notices.insert(format!("{}: {}", notice.node, notice.text));
@@ -76,7 +93,21 @@ impl LogStream {
                 Err(_) => Box::pin(self.reconnect()).await?,
             }
         }
-        Ok(self.incomplete_warning())
+        Ok(self.pieces.pop_first().map(|(_, line)| self.style.write(&line)).or_else(|| self.incomplete_warning()))
+    }
+
+    /// Appends a piece to its line, and returns the line if it is complete.
+    fn join(&mut self, piece: pb::LogLine) -> Option<pb::LogLine> {
+        let (key, continues) = ((piece.task.clone(), piece.stderr), piece.partial && piece.text.len() > PIECE_BYTES / 2);
+        let line = match self.pieces.remove(&key) {
+            Some(start) => pb::LogLine { text: [&start.text[..], &piece.text[..]].concat(), at_ns: start.at_ns, ..piece },
+            None => piece,
+        };
+        if !continues || line.text.len() >= MAX_LINE_BYTES {
+            return Some(line);
+        }
+        self.pieces.insert(key, line);
+        None
     }
 
     async fn reconnect(&mut self) -> io::Result<()> {

@@ -4,16 +4,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_api::status::code;
 use cluster_api::{DEFAULT_PORT, pb};
 use cluster_client::{NodeView, call_with_timeout, call_without_timeout, request_id};
-use cluster_types::{Availability, JoinToken, NodeState, Role};
+use cluster_types::{Availability, JoinToken, NodeState, Role, Subnet};
 use http::StatusCode;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::fields::{self, Fields};
 use super::info::{LocalNodeState, without_port};
-use super::{cache, cluster};
+use super::settings::Settings;
+use super::{cache, cluster, phrases};
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, reply};
 
@@ -32,8 +34,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
-    let read = |body: &Fields<'_>| (init_request(body), body.get::<bool>("ForceNewCluster"), body.non_zero("Availability"));
-    let (request, is_forced, availability) = fields::read_strict(&call.json().await?, read)?;
+    let read =
+        |body: &Fields<'_>| (init_request(body), init_settings(body), body.get::<bool>("ForceNewCluster"), body.non_zero("Availability"));
+    let (request, settings, is_forced, availability) = fields::read_strict(&call.json().await?, read)?;
     let node = match LocalNodeState::query(engine).await {
         LocalNodeState::Inactive | LocalNodeState::Pending => call_without_timeout(engine.local()?.init(request)).await?.node_id,
         LocalNodeState::Manager(host) if is_forced => recover(engine, request).await.map(|()| host.node_id)?,
@@ -43,6 +46,10 @@ pub(super) async fn init(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     set_availability(engine, &node, availability).await?;
     // Ignore a timeout, because the swarm has been created either way.
     drop(timeout(READY_TIMEOUT, wait_until_ready(engine, &node)).await);
+    if settings != Settings::default() {
+        let stored = settings.store(&engine.client, &cache::snapshot(engine).await?.cluster).await;
+        stored.map_err(|fault| fault.prefixed("the swarm was created, but its settings were not stored"))?;
+    }
     reply::json(&json!(node))
 }
 
@@ -62,18 +69,32 @@ async fn wait_until_ready(engine: &Engine, node: &str) -> Result<(), ApiError> {
 
 fn init_request(body: &Fields<'_>) -> pb::InitRequest {
     let (spec, pools) = (body.at("Spec"), body.get::<Vec<String>>("DefaultAddrPool"));
-    if pools.len() > 1 {
-        body.unsupported("DefaultAddrPool", "a cluster has only one address pool; specify one that is large enough");
-    }
     // The Docker CLI always sends a subnet size of 24 by default, so treat 24 as unset unless an
     // address pool is specified too.
     let network_prefix = body.non_zero("SubnetSize").filter(|prefix| *prefix != 24 || !pools.is_empty()).unwrap_or_default();
     pb::InitRequest {
         name: spec.non_zero("Name").filter(|name| name != "default").unwrap_or_default(),
         advertise_address: advertise_address_of(body),
-        network: Some(pb::NetworkPool { pool: pools.concat(), network_prefix, data_port: body.get("DataPathPort") }),
+        network: Some(pb::NetworkPool {
+            pool: pools.first().cloned().unwrap_or_default(),
+            network_prefix,
+            data_port: body.get("DataPathPort"),
+        }),
         autolock: body.get::<bool>("AutoLockManagers") | cluster::autolock(&spec).unwrap_or_default(),
     }
+}
+
+fn init_settings(body: &Fields<'_>) -> Settings {
+    let mut settings = Settings::default().merged(&body.at("Spec"), true);
+    settings.unused_pools = body.parsed("DefaultAddrPool", str::parse::<Subnet>).iter().skip(1).map(Subnet::to_string).collect();
+    settings.data_path_address = ignored_data_path_address(body);
+    settings
+}
+
+/// Returns `DataPathAddr` if it differs from the advertised address, which container traffic
+/// always uses.
+fn ignored_data_path_address(body: &Fields<'_>) -> Option<String> {
+    body.non_zero::<String>("DataPathAddr").filter(|address| address != without_port(&body.get::<String>("AdvertiseAddr")))
 }
 
 /// Returns the address to advertise. Rejects a specific `ListenAddr`, because the listen address is
@@ -84,7 +105,6 @@ fn advertise_address_of(body: &Fields<'_>) -> String {
     if !host.is_empty() && !host.parse().is_ok_and(|host: IpAddr| host.is_unspecified()) {
         body.unsupported("ListenAddr", "the listen address is set with `cluster daemon --listen-addr`; pass only --advertise-addr");
     }
-    body.allow_only("DataPathAddr", &[without_port(&advertise)], "container traffic always uses the advertised address; omit this field");
     advertise.strip_suffix(DOCKER_PORT).unwrap_or(&advertise).to_owned()
 }
 
@@ -110,6 +130,9 @@ async fn set_availability(engine: &Engine, node: &str, availability: Option<Avai
 
 pub(super) async fn join(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let read = |body: &Fields<'_>| {
+        if let Some(address) = ignored_data_path_address(body) {
+            tracing::warn!(address, "ignoring DataPathAddr: container traffic uses the advertised address");
+        }
         (advertise_address_of(body), body.get::<String>("JoinToken"), body.get::<Vec<String>>("RemoteAddrs"), body.non_zero("Availability"))
     };
     let (advertise_address, token, managers, availability) = fields::read_strict(&call.json().await?, read)?;
@@ -117,7 +140,9 @@ pub(super) async fn join(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
         return Err(unavailable(ALREADY_IN_SWARM));
     }
     let availability = availability.filter(|availability| *availability != Availability::Active);
-    if token.parse::<JoinToken>().map_err(ApiError::bad_request)?.role == Role::Worker && availability.is_some() {
+    if token.parse::<JoinToken>().map_err(|error| ApiError::bad_request(error).prefixed("invalid join token"))?.role == Role::Worker
+        && availability.is_some()
+    {
         return Err(ApiError::not_implemented(
             "a worker always joins as active; omit --availability and use `docker node update` on a manager",
         ));
@@ -135,8 +160,10 @@ pub(super) async fn join(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
 
 /// Joins the cluster and returns the new node's ID.
 async fn send_join(engine: &Engine, request: pb::JoinRequest) -> Result<String, ApiError> {
-    let mut checks = call_without_timeout(engine.local()?.join(request)).await?;
-    while let Some(check) = checks.message().await? {
+    let phrase = phrases::rpc("InvalidArgument", "A valid join token is necessary to join this cluster");
+    let rejected = |failure| phrases::on_code(failure, code::TOKEN, &phrase);
+    let mut checks = call_without_timeout(engine.local()?.join(request)).await.map_err(rejected)?;
+    while let Some(check) = checks.message().await.map_err(|status| rejected(status.into()))? {
         if !check.node_id.is_empty() {
             return Ok(check.node_id);
         }
@@ -166,7 +193,8 @@ pub(super) async fn unlock(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     if !matches!(LocalNodeState::query(engine).await, LocalNodeState::Locked) {
         return Err(ApiError::conflict("swarm is not locked"));
     }
-    call_with_timeout(engine.client.lock()?.unlock(pb::UnlockRequest { key })).await?;
+    let unlocked = call_with_timeout(engine.client.lock()?.unlock(pb::UnlockRequest { key })).await.map_err(ApiError::from);
+    unlocked.map_err(|fault| if fault.status.is_server_error() { fault } else { fault.prefixed("invalid key") })?;
     wait_until_started(engine).await?;
     reply::empty(StatusCode::OK)
 }

@@ -2,20 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::pb;
+use cluster_api::status::code;
 use cluster_client::{NodeView, call_with_timeout, request_id};
-use cluster_types::{Availability, Role};
+use cluster_types::{Availability, DrainSpec, Role, Timestamp};
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::info::without_port;
-use super::{cache, cluster, fields};
+use super::{cache, cluster, fields, phrases};
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
 
 /// The label that stores Docker's node name, which is separate from the host name.
 const NAME_LABEL: &str = "cluster.docker.name";
+
+/// How long the tasks of a drained node may wait for their replacements before they are stopped.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     cache::cached_response(engine, format!("nodes {}", call.param("filters")), |moment| async move {
@@ -75,15 +80,51 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
         labels_removed: node.spec.labels.into_keys().collect(),
         labels_set: labels_set.into_iter().collect(),
         request_id: request_id(),
-        drain: None,
+        drain: drain(node.spec.availability, availability, Timestamp(cluster_standalone::now_ns() / 1_000_000)).map(Into::into),
     };
-    call_with_timeout(engine.client.control().update_node(request)).await?;
+    let is_last = role == Some(Role::Worker) && cache::snapshot(engine).await?.cluster.managers == 1;
+    let phrase = if is_last { "attempting to demote the last manager of the swarm" } else { "can't remove member from the raft" };
+    let phrase = phrases::rpc("FailedPrecondition", phrase);
+    call_with_timeout(engine.client.control().update_node(request)).await.map_err(|failure| match failure.code.as_deref() {
+        Some(code::PRECONDITION | code::QUORUM) => ApiError::from(failure).prefixed(&phrase),
+        _ => failure.into(),
+    })?;
     reply::empty(StatusCode::OK)
+}
+
+/// Returns the drain settings for a change of availability. In Swarm, a drain stops all tasks even
+/// if they fit nowhere else, so it gets a deadline, which is removed when the drain ends.
+fn drain(old: Availability, new: Option<Availability>, now: Timestamp) -> Option<DrainSpec> {
+    match (old == Availability::Drain, new? == Availability::Drain) {
+        (false, true) => Some(DrainSpec { max_unavailable: u32::MAX.into(), deadline: Some(now.plus(DRAIN_TIMEOUT)) }),
+        (true, false) => Some(DrainSpec::default()),
+        (true, true) | (false, false) => None,
+    }
 }
 
 pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let node = cache::find_one::<NodeView>(&engine.client, &call.object).await?.node;
     let request = pb::RemoveNodeRequest { reference: node.id.to_string(), force: call.flag("force"), request_id: request_id() };
-    call_with_timeout(engine.client.control().remove_node(request)).await?;
+    let state = if node.manager.is_some() {
+        "is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
+    } else {
+        "is not down and can't be removed"
+    };
+    let phrase = phrases::rpc("FailedPrecondition", &format!("node {} {state}", node.id));
+    let removed = call_with_timeout(engine.client.control().remove_node(request)).await;
+    removed.map_err(|failure| phrases::on_code(failure, code::PRECONDITION, &phrase))?;
     reply::empty(StatusCode::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drain_has_a_deadline_until_it_ends() {
+        let deadline = |old, new| drain(old, Some(new), Timestamp(0)).map(|drain| drain.deadline.is_some());
+        assert_eq!(deadline(Availability::Active, Availability::Drain), Some(true));
+        assert_eq!(deadline(Availability::Drain, Availability::Drain), None);
+        assert_eq!(deadline(Availability::Drain, Availability::Pause), Some(false));
+    }
 }

@@ -8,6 +8,7 @@ use cluster_api::status::code;
 use cluster_client::Failure;
 use tokio::time::sleep;
 
+use super::phrases;
 use crate::wire::ApiError;
 
 /// How long to wait for the tasks to exit. This is several times the default stop timeout, but less
@@ -20,16 +21,16 @@ pub(super) const LEASE_RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Retries `remove` while the object is in use by exiting tasks. If a service uses it (`is_used`),
-/// fails immediately.
-pub(super) async fn retry_until_unused<T, F>(is_used: bool, remove: impl Fn() -> F) -> Result<(), ApiError>
+/// fails immediately. `in_use` is Docker's phrase for that error.
+pub(super) async fn retry_until_unused<T, F>(is_used: bool, in_use: &str, remove: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<T, Failure>>,
 {
-    retry_for(if is_used { Duration::ZERO } else { TASK_EXIT_TIMEOUT }, remove).await
+    retry_for(if is_used { Duration::ZERO } else { TASK_EXIT_TIMEOUT }, in_use, remove).await
 }
 
 /// Retries `remove` for up to `timeout` while the object is in use.
-pub(super) async fn retry_for<T, F>(timeout: Duration, remove: impl Fn() -> F) -> Result<(), ApiError>
+pub(super) async fn retry_for<T, F>(timeout: Duration, in_use: &str, remove: impl Fn() -> F) -> Result<(), ApiError>
 where
     F: Future<Output = Result<T, Failure>>,
 {
@@ -37,7 +38,7 @@ where
     loop {
         match remove().await.map(drop) {
             Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && begun.elapsed() < timeout => sleep(RETRY_INTERVAL).await,
-            removed => return Ok(removed?),
+            removed => return removed.map_err(|failure| phrases::on_code(failure, code::PRECONDITION, in_use)),
         }
     }
 }

@@ -13,7 +13,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::fields::{self, Fields};
-use super::{cache, cluster, removal};
+use super::{cache, cluster, phrases, removal};
 use crate::engine::Engine;
 use crate::wire::{Access, ApiError, ApiResult, Call, Filters, reply};
 
@@ -92,8 +92,10 @@ async fn to_json<K: VersionedFileResource>(
 pub(super) async fn create<K: VersionedFileResource>(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let Spec { name, labels, data, is_template } = fields::read_strict(&call.json().await?, Spec::read)?;
     let (labels, data) = (labels.into_iter().collect(), data.unwrap_or_default());
-    let request = pb::CreateValueRequest { kind: kind::<K>(), name, labels, data, is_template, request_id: request_id() };
-    let made = call_with_timeout(engine.client.control().create_value(request)).await?;
+    let request = pb::CreateValueRequest { kind: kind::<K>(), name: name.clone(), labels, data, is_template, request_id: request_id() };
+    let made = call_with_timeout(engine.client.control().create_value(request))
+        .await
+        .map_err(|failure| phrases::versioned_file(failure, K::NOUN, &name))?;
     reply::created(&json!({ "ID": made.value.unwrap_or_default().id }))
 }
 
@@ -123,8 +125,14 @@ pub(super) async fn update<K: VersionedFileResource>(engine: &Arc<Engine>, mut c
 pub(super) async fn remove<K: VersionedFileResource>(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let VersionedFileView::<K> { named, users, .. } = cache::find_one(&engine.client, &call.object).await?;
     let request = || pb::RemoveValueRequest { kind: kind::<K>(), reference: named.id.to_string(), request_id: request_id() };
-    removal::retry_until_unused(!users.is_empty(), || async { call_with_timeout(engine.client.control().remove_value(request())).await })
-        .await?;
+    let plural = if users.len() > 1 { "s" } else { "" };
+    let in_use = format!("{} '{}' is in use by the following service{plural}", K::NOUN, named.name);
+    let services: Vec<&str> = users.iter().map(|(service, _)| service.as_str()).collect();
+    let in_use = phrases::rpc("InvalidArgument", &format!("{in_use}: {}", services.join(", ")));
+    removal::retry_until_unused(!users.is_empty(), &in_use, || async {
+        call_with_timeout(engine.client.control().remove_value(request())).await
+    })
+    .await?;
     reply::no_content()
 }
 

@@ -10,6 +10,7 @@ use cluster_types::{Service, UpdateState, UpdateStatus};
 use serde_json::{Value, json};
 
 use super::cache::{self, Snapshot};
+use super::ingress;
 use super::spec::DockerSpec;
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
@@ -24,7 +25,9 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
                 all.push((previous(&moment, &view.service).await?, view));
             }
         }
-        Ok(cache::json_array(all.iter().map(|(previous, view)| to_json(view, previous.as_deref(), with_status, false))))
+        let ingress = ingress::id(&moment).await?;
+        let shown = all.iter().map(|(previous, view)| (to_json(view, previous.as_deref(), with_status, false), &view.service));
+        Ok(cache::json_array(shown.map(|(shown, service)| ingress::with_address(shown, service, ingress.as_deref()))))
     })
     .await
 }
@@ -42,7 +45,8 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     cache::cached_response(engine, format!("service {with_defaults} {}", call.object), |moment| async move {
         let view: ServiceView = cache::find_one(&moment.client, &call.object).await?;
         let previous = previous(&moment, &view.service).await?;
-        Ok(reply::line(&to_json(&view, previous.as_deref(), false, with_defaults)))
+        let shown = to_json(&view, previous.as_deref(), false, with_defaults);
+        Ok(reply::line(&ingress::with_address(shown, &view.service, ingress::id(&moment).await?.as_deref())))
     })
     .await
 }
@@ -84,5 +88,7 @@ fn to_json(view: &ServiceView, previous: Option<&DockerSpec>, with_status: bool,
 fn is_of_last_change(update: &UpdateStatus, service: &Service) -> bool {
     let scaled = service.history.last().and_then(|revision| revision.scaled.as_ref());
     let is_scaled_since = scaled.zip(update.completed).is_some_and(|(scaled, completed)| scaled.at >= completed);
-    update.target == service.spec_version && !(update.state.is_completed() && is_scaled_since)
+    // The managers record that the same spec was submitted again as progress after completion.
+    let is_resubmitted = update.completed.is_some_and(|completed| update.progressed > completed);
+    update.target == service.spec_version && !(update.state.is_completed() && (is_scaled_since || is_resubmitted))
 }

@@ -71,7 +71,7 @@ impl DockerSpec {
 /// Parses a new spec, or one that replaces `old`. Also returns warnings for the client.
 pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkView]) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let Parsed { made: mut spec, idle, unknown } = translate(body, networks)?;
-    if let Some(label) = passthrough::label(body, &spec) {
+    if let Some(label) = passthrough::label(&with_network_ids(body, networks), &spec) {
         spec.labels.insert(passthrough::LABEL.to_owned(), label);
     }
     if let Some(old) = old {
@@ -80,6 +80,21 @@ pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkV
     extensions::apply_labels(old, &mut spec)?;
     let warnings = [("kept in the spec but ignored", idle), ("unknown fields were dropped", unknown)];
     Ok((spec, warnings.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", list_fields(all))).collect()))
+}
+
+/// Replaces the names in the deprecated top-level `Networks` with IDs, which Docker returns.
+fn with_network_ids(body: &Value, networks: &[NetworkView]) -> Value {
+    fn field<'a>(object: &'a mut Value, name: &str) -> Option<&'a mut Value> {
+        object.as_object_mut()?.iter_mut().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+    }
+    let mut body = body.clone();
+    let attachments = field(&mut body, "Networks").and_then(Value::as_array_mut).into_iter().flatten();
+    for target in attachments.filter_map(|attachment| field(attachment, "Target")) {
+        if let Some(id) = target.as_str().and_then(|name| service::find(name, networks)) {
+            *target = json!(id.to_string());
+        }
+    }
+    body
 }
 
 /// Converts Docker's fields to a spec.

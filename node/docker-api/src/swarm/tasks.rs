@@ -11,8 +11,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 
 use super::cache::{self, Snapshot};
-use super::networks;
 use super::spec::DockerSpec;
+use super::{networks, task_status};
 use crate::engine::Engine;
 use crate::wire::{ApiError, ApiResult, Call, Filters, reply};
 
@@ -79,7 +79,7 @@ fn matches_filters(view: &TaskView, spec: Option<&ServiceSpec>, filters: &Filter
     let task = &view.task;
     filters.allows("id", |id| task.id.to_string().starts_with(id))
         && filters.allows("name", |name| format!("{}.{}", view.name(), task.id).starts_with(name))
-        && filters.allows("desired-state", |state| state.eq_ignore_ascii_case(task.desired.as_str()))
+        && filters.allows("desired-state", |state| state.eq_ignore_ascii_case(task_status::desired(task).as_str()))
         && filters.allows("runtime", |runtime| runtime == "container")
         && filters.allows_labels(spec.map_or(&BTreeMap::new(), |spec| &spec.labels))
 }
@@ -160,6 +160,11 @@ impl<'a> TaskContext<'a> {
         let image_alone = || json!({ "ContainerSpec": { "Image": view.image } });
         shown["Spec"] = self.docker_spec(task).map_or_else(image_alone, |written| written.json["TaskTemplate"].clone());
         shown["Labels"] = json!({});
+        shown["DesiredState"] = json!(task_status::desired(task));
+        shown["Status"]["Message"] = json!(task_status::message(task));
+        if let Some(error) = task_status::error(task, &view.image) {
+            shown["Status"]["Err"] = json!(error);
+        }
         // Omit the task name, because clients build it themselves. Docker's form of the name also
         // differs from ours by including the task ID.
         shown.as_object_mut().and_then(|shown| shown.remove("Name"));

@@ -7,9 +7,14 @@ use cluster_client::{Cause, Exit, Failure};
 use cluster_standalone::StandaloneError;
 use http::StatusCode;
 
+use super::wording;
+
 /// Docker's error on a host that is not a manager. Clients match this text.
 const NOT_A_MANAGER: &str =
     "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.";
+
+/// Docker's error while the managers have no quorum.
+const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not have a leader. It's possible that too few managers are online";
 
 /// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +29,12 @@ impl ApiError {
         "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
 
     pub(crate) fn new(status: StatusCode, message: impl ToString) -> Self {
-        Self { status, message: message.to_string() }
+        Self { status, message: wording::with_docker_commands(&message.to_string()) }
+    }
+
+    /// Puts Docker's phrase before the explanation.
+    pub(crate) fn prefixed(self, phrase: &str) -> Self {
+        Self { message: format!("{phrase}: {}", self.message), ..self }
     }
 
     /// Returns a 400 error for an invalid request.
@@ -72,6 +82,7 @@ impl From<Failure> for ApiError {
         let status = match failure.exit {
             _ if code == code::NO_CLUSTER => return Self::new(StatusCode::SERVICE_UNAVAILABLE, NOT_A_MANAGER),
             Exit::Error if code == code::LOCKED => return Self::new(StatusCode::SERVICE_UNAVAILABLE, Self::LOCKED),
+            _ if code == code::NO_LEADER => return Self::new(StatusCode::SERVICE_UNAVAILABLE, explain(&failure)).prefixed(NO_LEADER),
             _ if code == code::CHANGED => return Self::out_of_sequence(),
             _ if [code::AMBIGUOUS, code::PRECONDITION].contains(&code) => StatusCode::BAD_REQUEST,
             Exit::Usage => StatusCode::BAD_REQUEST,
@@ -82,15 +93,23 @@ impl From<Failure> for ApiError {
             _ if failure.causes.iter().any(|cause| matches!(cause, Cause::Field(_))) => StatusCode::BAD_REQUEST,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        // Skip field errors that the main message already includes.
-        let causes = failure.causes.iter().filter_map(|cause| match cause {
-            Cause::Message(words) => Some(words.clone()),
-            Cause::Field(field) => Some(field.to_string()).filter(|field| !failure.what.contains(field)),
-        });
-        let said: Vec<String> = std::iter::once(failure.what.clone()).chain(causes).collect();
-        let fixes: String = failure.fixes.iter().map(|fix| format!("\nfix: {fix}")).collect();
-        Self::new(status, said.join(": ") + &fixes)
+        Self::new(status, explain(&failure))
     }
+}
+
+/// Returns a failure's message, causes and fixes, with Docker's names for invalid fields.
+fn explain(failure: &Failure) -> String {
+    let (mut fields, mut causes) = (Vec::new(), Vec::new());
+    for cause in &failure.causes {
+        match cause {
+            Cause::Message(message) => causes.push(message.clone()),
+            Cause::Field(field) => fields.push(format!("{}: {}", wording::docker_field(&field.field), field.reason)),
+        }
+    }
+    // The main message of an error with fields only repeats them under their internal names.
+    let what = if fields.is_empty() { failure.what.clone() } else { fields.join("; ") };
+    let fixes: String = failure.fixes.iter().map(|fix| format!("\nfix: {fix}")).collect();
+    [vec![what], causes].concat().join(": ") + &fixes
 }
 
 impl From<tonic::Status> for ApiError {

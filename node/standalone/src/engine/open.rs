@@ -47,6 +47,7 @@ impl StandaloneEngine {
         for entry in entries {
             tokio::spawn(Arc::clone(&plain).resume(entry));
         }
+        tokio::spawn(super::task_events::follow(Arc::downgrade(&plain)));
         Ok(plain)
     }
 

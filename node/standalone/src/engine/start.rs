@@ -1,11 +1,13 @@
 //! Starts a container: allocates its addresses, DNS names and ports, launches its process and
 //! starts supervising it.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use cluster_network::NetworkError;
 use cluster_runtime::record::Record;
 use cluster_runtime::{ContainerConfig, Runtime as _};
-use cluster_types::{NetworkMode, ObservedContainer, ServiceId, TaskId, TaskSpec};
+use cluster_types::{NetworkMode, ObservedContainer, PublishedPort, ServiceId, TaskId, TaskSpec};
 
 use super::StandaloneEngine;
 use super::entry::Entry;
@@ -38,7 +40,7 @@ impl StandaloneEngine {
 
     /// Starts a container. The caller must hold its operation lock.
     pub(super) async fn launch(self: &Arc<Self>, entry: &Arc<Entry>) -> Result<(), StandaloneError> {
-        let outcome = self.run(entry).await;
+        let outcome = self.run(entry).await.map_err(|error| with_port_phrase(error, &entry.current().desired.ports));
         match &outcome {
             Ok(()) => {
                 let now = entry.current();
@@ -56,7 +58,10 @@ impl StandaloneEngine {
         let beside = self.network_parent(&entry.current()).await?;
         let now = self.allocate_addresses(entry).await?;
         now.desired.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
-        self.runtime().prepare_again(&now.config(beside)).await?;
+        let mut config = now.config(beside);
+        // The container's own variables come last, so that they take precedence.
+        Arc::make_mut(&mut config.spec).container.env.splice(..0, self.link_variables(&now));
+        self.runtime().prepare_again(&config).await?;
         // Read the clock before starting the container. Clients request the logs since the start
         // time, and a later timestamp could make them miss the first line.
         let started_ns = now_ns();
@@ -99,7 +104,21 @@ impl StandaloneEngine {
     }
 }
 
-/// Returns the exit code for a start error, following shell conventions.
+/// Puts Docker's phrase before the error for a host port that is in use. The runtime reports that
+/// error only as text, so the text is compared with the error that each port would cause.
+fn with_port_phrase(error: StandaloneError, ports: &[PublishedPort]) -> StandaloneError {
+    let message = error.to_string();
+    let is_taken =
+        |port: &&PublishedPort| message.contains(&NetworkError::PortTaken { port: port.published, protocol: port.protocol }.to_string());
+    let Some(port) = ports.iter().find(is_taken) else { return error };
+    let address = port.address.unwrap_or(Ipv4Addr::UNSPECIFIED);
+    StandaloneError::Failed(format!(
+        "driver failed programming external connectivity: Bind for {address}:{} failed: port is already allocated: {message}",
+        port.published
+    ))
+}
+
+/// Returns the exit code for a start error. Docker and its CLI also derive it from these words.
 #[must_use]
 pub fn start_failure_exit_code(error: &str) -> i32 {
     let codes =

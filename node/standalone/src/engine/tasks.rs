@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_runtime::Runtime as _;
 use cluster_runtime::record::Record;
-use cluster_types::{ContainerPhase, ObservedContainer, TaskSpec};
+use cluster_types::{ContainerPhase, ObservedContainer, TaskId, TaskSpec};
 
 use super::StandaloneEngine;
 use crate::{Container, Phase, StandaloneSpec, State, container_id};
@@ -14,11 +14,15 @@ impl StandaloneEngine {
     pub(super) async fn tasks(&self) -> Vec<Arc<Container>> {
         let mut all = Vec::new();
         for task in self.runtime().list().await.unwrap_or_default() {
-            if let (Ok(record), Ok(observed)) = (self.runtime().record(task), self.runtime().observe(task).await) {
-                all.push(Arc::new(task_container(record, &observed)));
-            }
+            all.extend(self.task(task).await);
         }
         all
+    }
+
+    /// Returns the container of a task, or `None` if it does not exist or is standalone.
+    pub(super) async fn task(&self, task: TaskId) -> Option<Arc<Container>> {
+        let record = self.runtime().record(task).ok().filter(|record| record.config.standalone.is_none())?;
+        Some(Arc::new(task_container(record, &self.runtime().observe(task).await.ok()?)))
     }
 }
 

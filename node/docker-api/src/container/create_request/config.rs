@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::container::lifecycle::{signal, stop_timeout};
-use crate::wire::{ApiError, go};
+use crate::wire::{ApiError, go, spelling};
 
 /// A command line. Clients may send a single string instead of a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -84,7 +84,7 @@ impl Config {
                 own.clone_from(theirs);
             }
         }
-        self.healthcheck = merge_healthcheck(self.healthcheck, image.healthcheck.as_ref());
+        self.healthcheck = merge_healthcheck(self.healthcheck.as_ref().map(spelling::canonical), image.healthcheck.as_ref());
         self.merge_command(image)
     }
 

@@ -17,10 +17,9 @@ use crate::wire::{ApiError, go};
 
 /// Options that are rejected, each with an explanation. Ignoring them would leave a container less
 /// confined than requested, or without something it needs.
-const UNSUPPORTED_OPTIONS: [(&str, &str); 3] = [
+const UNSUPPORTED_OPTIONS: [(&str, &str); 2] = [
     ("CgroupParent", "containers always run in the daemon's cgroup"),
     ("StorageOpt", "the size of the writable layer cannot be limited; use a volume on a disk of that size"),
-    ("VolumeDriver", "volume plugins are not available; the `local` driver can mount NFS and CIFS with `--opt`"),
 ];
 
 /// Tuning options that are ignored with a warning.
@@ -126,7 +125,7 @@ struct UlimitConfig {
 /// Rejects unsupported options, and returns warnings for ignored ones.
 pub(in crate::container) fn check_unsupported(given: &Value) -> Result<Vec<String>, ApiError> {
     let given = |key| go::field(given, key);
-    if let Some((key, why)) = UNSUPPORTED_OPTIONS.iter().find(|(key, _)| go::is_set(given(key)) && given(key) != "local") {
+    if let Some((key, why)) = UNSUPPORTED_OPTIONS.iter().find(|(key, _)| go::is_set(given(key))) {
         return Err(ApiError::not_implemented(format!("HostConfig.{key} is not supported: {why}")));
     }
     if let Some((key, words)) = ALLOWED_VALUES.iter().find(|(key, words)| given(key).as_str().is_some_and(|word| !words.contains(&word))) {
@@ -136,9 +135,26 @@ pub(in crate::container) fn check_unsupported(given: &Value) -> Result<Vec<Strin
             words[1..].join(" or ")
         )));
     }
+    // The runtime protects a fixed set of kernel paths. Ignoring any other path would expose data.
+    for key in ["MaskedPaths", "ReadonlyPaths"] {
+        let mut paths = given(key).as_array().into_iter().flatten().filter_map(Value::as_str);
+        if let Some(path) = paths.find(|path| !path.starts_with("/proc/") && !path.starts_with("/sys/")) {
+            return Err(ApiError::not_implemented(format!("HostConfig.{key} cannot protect {path}: use a read-only mount at that path")));
+        }
+    }
     let swappiness = Some("MemorySwappiness").filter(|key| given(key).as_i64().is_some_and(|value| value >= 0));
     let keys = IGNORED_OPTIONS.into_iter().filter(|key| go::is_set(given(key))).chain(swappiness);
     Ok(keys.map(|key| format!("HostConfig.{key} is not supported and was ignored.")).collect())
+}
+
+/// Rejects a volume driver other than `local` if the container has a volume that would use it.
+pub(in crate::container) fn check_volume_driver(desired: &StandaloneSpec) -> Result<(), ApiError> {
+    match desired.given["HostConfig"]["VolumeDriver"].as_str().filter(|_| desired.spec.container.volumes().next().is_some()) {
+        None | Some("" | "local") => Ok(()),
+        Some(driver) => Err(ApiError::not_implemented(format!(
+            "plugin {driver:?} not found: volume plugins are not available; the `local` driver can mount NFS and CIFS with `--opt`"
+        ))),
+    }
 }
 
 impl HostConfig {
@@ -242,12 +258,8 @@ impl Device {
 impl LogConfig {
     fn logging(&self, warnings: &mut Vec<String>) -> Result<Logging, ApiError> {
         let word = if self.r#type.is_empty() { LogDriver::JsonFile.as_str() } else { &self.r#type };
-        let unknown = || {
-            ApiError::bad_request(format!(
-                "logger: no log driver named '{word}' is registered: use one of {}",
-                LogDriver::ALL.map(LogDriver::as_str).join(", ")
-            ))
-        };
+        // Clients compare this whole message, so it has no explanation.
+        let unknown = || ApiError::bad_request(format!("logger: no log driver named '{word}' is registered"));
         let driver = LogDriver::from_name(word).ok_or_else(unknown)?;
         let (options, others): (BTreeMap<_, _>, BTreeMap<_, _>) =
             self.config.clone().into_iter().partition(|(option, _)| driver.supports_option(option));

@@ -78,6 +78,7 @@ fn unsupported_options_cause_a_warning_or_an_error() {
         json!({ "Binds": ["/a:/"] }),
         json!({ "AutoRemove": true, "RestartPolicy": { "Name": "always" } }),
         json!({ "Memory": "much" }),
+        json!({ "MaskedPaths": ["/proc/kcore", "/etc/shadow"] }),
     ] {
         assert!(with(host.clone()).is_err(), "{host}");
     }

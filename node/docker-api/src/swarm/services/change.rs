@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_client::{Client, ServiceView, call_with_timeout, request_id, service_from_response};
-use cluster_types::{PublishMode, Service};
+use cluster_client::{Client, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
+use cluster_types::{PublishMode, Service, ServiceSpec};
 use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::login;
 use crate::engine::Engine;
-use crate::swarm::{cache, cluster, spec};
-use crate::wire::{ApiError, ApiResult, Call, reply};
+use crate::swarm::{cache, cluster, phrases, spec};
+use crate::wire::{ApiError, ApiResult, Call, reply, wording};
 
 /// How long to wait for the leader to act on a new spec, and the polling interval.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,10 +30,10 @@ pub(in crate::swarm) async fn create(engine: &Arc<Engine>, mut call: Call) -> Ap
         warnings.push("the job only runs on its schedule, so without --detach the docker command waits indefinitely".to_owned());
     }
     let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), ..Default::default() };
-    let made = call_with_timeout(client.control().create_service(request)).await?;
+    let made = with_phrase(client, call_with_timeout(client.control().create_service(request)).await, &spec, None).await?;
     let service = service_from_response(made.service)?.service;
     wait_until_reconciled(client, &service).await;
-    reply::created(&json!({ "ID": service.id.to_string(), "Warnings": warnings_json(warnings, made.warnings) }))
+    reply::created(&json!({ "ID": service.id.to_string(), "Warnings": warnings_json(&warnings, &made.warnings) }))
 }
 
 pub(in crate::swarm) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
@@ -56,11 +56,25 @@ async fn replace(engine: &Engine, service: &Service, body: &Value, credentials: 
     let client = &engine.client;
     let (spec, mut warnings) = spec::read(body, Some(&service.spec), cache::snapshot(engine).await?.networks().await?)?;
     warnings.extend(login::store_credentials(client, credentials, &spec.task.container.image).await);
-    let (reference, expect, spec) = (service.id.to_string(), service.meta.version.0, Some((&spec).into()));
-    let request = pb::UpdateServiceRequest { reference, expect, spec, request_id: request_id(), ..Default::default() };
-    let changed = call_with_timeout(client.control().update_service(request)).await?;
+    let (reference, expect, request_id) = (service.id.to_string(), service.meta.version.0, request_id());
+    let request =
+        pb::UpdateServiceRequest { reference, expect, spec: Some((&spec).into()), request_id, always_advance: true, ..Default::default() };
+    let changed = call_with_timeout(client.control().update_service(request)).await;
+    let changed = with_phrase(client, changed, &spec, Some(&service.spec)).await?;
     wait_until_reconciled(client, &service_from_response(changed.service)?.service).await;
-    Ok(warnings_json(warnings, changed.warnings))
+    Ok(warnings_json(&warnings, &changed.warnings))
+}
+
+/// Puts Docker's phrase before the error with which the managers rejected a spec.
+async fn with_phrase<T>(client: &Client, result: Result<T, Failure>, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<T, ApiError> {
+    let failure = match result {
+        Ok(response) => return Ok(response),
+        Err(failure) => failure,
+    };
+    // The phrase for a port conflict names the other service.
+    let may_conflict = !spec.ports.is_empty() && !failure.causes.is_empty();
+    let others = if may_conflict { client.all::<ServiceView>().await.unwrap_or_default() } else { Vec::new() };
+    Err(phrases::service(failure, spec, old, &others))
 }
 
 async fn roll_back(client: &Client, service: &Service) -> Result<Value, ApiError> {
@@ -97,8 +111,9 @@ fn is_reconciled(service: &Service) -> bool {
     has_run && (service.endpoint.ports.len() == ports || service.endpoint.error.is_some())
 }
 
-fn warnings_json(ours: Vec<String>, managers: Vec<String>) -> Value {
-    json!(Some([ours, managers].concat()).filter(|all| !all.is_empty()))
+fn warnings_json(ours: &[String], managers: &[String]) -> Value {
+    let all: Vec<String> = ours.iter().chain(managers).map(|warning| wording::with_docker_commands(warning)).collect();
+    json!(Some(all).filter(|all| !all.is_empty()))
 }
 
 pub(in crate::swarm) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {

@@ -55,7 +55,8 @@ fn differences(theirs: &Value, ours: &Value, path: &str, kept: &mut Overrides) {
                 differences(theirs, &ours[&key], &format!("{path}/{}", key.replace('~', "~0").replace('/', "~1")), kept);
             }
         }
-        (Value::Array(theirs), Value::Array(ours)) if theirs.len() == ours.len() => {
+        // A named generic resource replaces a counted one, so that list is stored as a whole.
+        (Value::Array(theirs), Value::Array(ours)) if theirs.len() == ours.len() && !path.ends_with("/GenericResources") => {
             theirs.iter().zip(ours).enumerate().for_each(|(at, (theirs, ours))| differences(theirs, ours, &format!("{path}/{at}"), kept));
         }
         _ => drop(kept.insert(path.to_owned(), theirs.clone())),

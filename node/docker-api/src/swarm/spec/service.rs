@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use cluster_client::NetworkView;
 use cluster_types::{
-    EndpointSpec, Limits, NetworkAttachment, NetworkId, NetworkMode, Placement, Platform, PublishedPort, Ratio, Reservation, RestartPolicy,
-    ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, limits,
+    EndpointSpec, GenericRequests, Limits, NetworkAttachment, NetworkId, NetworkMode, Placement, Platform, PublishedPort, Ratio,
+    Reservation, RestartPolicy, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, limits,
 };
 
 use super::{container, passthrough};
@@ -92,10 +92,6 @@ fn task(template: &Fields<'_>) -> TaskSpec {
     let resources = template.at("Resources");
     ["SwapBytes", "MemorySwappiness"].iter().for_each(|key| resources.ignore::<i64>(key, &[]));
     let (most, least) = (resources.at("Limits"), resources.at("Reservations"));
-    let need = |need: Fields<'_>| {
-        need.allow_only("NamedResourceSpec", &[], "request a count with DiscreteResourceSpec");
-        (need.at("DiscreteResourceSpec").get("Kind"), need.at("DiscreteResourceSpec").get("Value"))
-    };
     TaskSpec {
         container: container::read(&template.at("ContainerSpec"), &template.at("LogDriver")),
         reservation: Reservation { nano_cpus: least.get("NanoCPUs"), memory: least.get("MemoryBytes") },
@@ -107,9 +103,26 @@ fn task(template: &Fields<'_>) -> TaskSpec {
         restart: restart(&template.at("RestartPolicy")),
         placement: placement(&template.at("Placement")),
         force_update: template.get("ForceUpdate"),
-        generic: least.each("GenericResources").map(need).collect(),
+        generic: generic_resources(&least),
         ..TaskSpec::default()
     }
+}
+
+/// Returns the requested count of each kind. The scheduler chooses the instances, so a named
+/// resource requests any one instance of its kind.
+fn generic_resources(reservations: &Fields<'_>) -> GenericRequests {
+    let (mut counts, mut named) = (GenericRequests::new(), GenericRequests::new());
+    for resource in reservations.each("GenericResources") {
+        let (by_name, by_count) = (resource.at("NamedResourceSpec"), resource.at("DiscreteResourceSpec"));
+        if by_name.is_present() {
+            by_name.ignore::<String>("Value", &[]);
+            *named.entry(by_name.get("Kind")).or_default() += 1;
+        }
+        if by_count.is_present() {
+            counts.insert(by_count.get("Kind"), by_count.get("Value"));
+        }
+    }
+    named.into_iter().chain(counts).collect()
 }
 
 fn restart(policy: &Fields<'_>) -> RestartPolicy {
@@ -159,7 +172,7 @@ fn attach(task: &mut TaskSpec, attachment: &Fields<'_>, networks: &[NetworkView]
 }
 
 /// Finds a network by name, ID or unique ID prefix.
-fn find(target: &str, networks: &[NetworkView]) -> Option<NetworkId> {
+pub(super) fn find(target: &str, networks: &[NetworkView]) -> Option<NetworkId> {
     let by_name = networks.iter().find(|view| view.name() == target).map(|view| view.network.id);
     let mut alike = networks.iter().map(|view| view.network.id).filter(|id| !target.is_empty() && id.to_string().starts_with(target));
     by_name.or_else(|| target.parse().ok()).or_else(|| alike.next().filter(|_| alike.next().is_none()))

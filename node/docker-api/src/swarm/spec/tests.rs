@@ -124,3 +124,13 @@ fn unsupported_settings_are_rejected() {
         assert_eq!(read(&json!({ "TaskTemplate": template }), None, &[]).unwrap_err().status, 501, "{template}");
     }
 }
+
+#[test]
+fn a_named_generic_resource_counts_as_one_and_is_returned_as_sent() {
+    let resources =
+        json!([{ "DiscreteResourceSpec": { "Kind": "gpu", "Value": 2 } }, { "NamedResourceSpec": { "Kind": "mpi", "Value": "a" } }]);
+    let body = json!({ "TaskTemplate": { "Resources": { "Reservations": { "GenericResources": resources } } } });
+    let (spec, warnings) = read(&body, None, &[]).unwrap();
+    assert_eq!((spec.task.generic["gpu"], spec.task.generic["mpi"], warnings.len()), (2, 1, 1));
+    assert_eq!(to_json(&spec)["TaskTemplate"]["Resources"]["Reservations"]["GenericResources"], resources);
+}
