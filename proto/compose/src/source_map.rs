@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::diagnostic::Location;
 use crate::node::{Node, Value};
-use crate::read::join;
+use crate::read::{EXTENSIONS, join};
 
 /// Source locations by path, such as `services.web.ports[0]`.
 #[derive(Debug, Clone, Default)]
@@ -19,7 +19,10 @@ impl SourceMap {
 
     fn add(&mut self, node: &Node, path: String) {
         match &node.value {
-            Value::Map(map) => map.iter().for_each(|(key, node)| self.add(node, join(&path, key))),
+            // The path of an `x-` key is the one that the user wrote, without the internal key.
+            Value::Map(map) => {
+                map.iter().for_each(|(key, node)| self.add(node, if key == EXTENSIONS { path.clone() } else { join(&path, key) }));
+            }
             Value::List(list) => list.iter().enumerate().for_each(|(index, node)| self.add(node, format!("{path}[{index}]"))),
             _ => {}
         }

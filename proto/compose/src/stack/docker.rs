@@ -30,9 +30,11 @@ impl Converter<'_> {
         };
         let (path, access) = (format!("{path}.{KEY}"), given.as_str().filter(|access| ["none", "read", "full"].contains(access)));
         if access.is_none() {
-            self.error(&path, format!("invalid value {given} for {KEY}"), "use none, read or full");
+            self.error(&path, format!("invalid value {given:.60} for {KEY}", given = given.to_string()), "use none, read or full");
         } else if mount.or(api).is_none() {
             self.note(&path, format!("{KEY} has no effect: the service does not mount {SOCKET}"));
+        } else if service.labels.get(DOCKER_ACCESS_LABEL).is_some_and(|label| Some(label.as_str()) != access) {
+            self.note(&path, format!("the label {DOCKER_ACCESS_LABEL} is ignored: {KEY} takes precedence"));
         }
         access.map(|access| (DOCKER_ACCESS_LABEL.to_owned(), access.to_owned()))
     }
