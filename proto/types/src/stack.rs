@@ -22,3 +22,7 @@ pub const OBSOLETE_LABEL: &str = "cluster.stack.obsolete";
 pub fn obsolete_in(labels: &BTreeMap<String, String>) -> Option<&str> {
     stack_of(labels).filter(|_| labels.contains_key(OBSOLETE_LABEL))
 }
+
+/// The label of a one-off container and its job. It holds the name of the service that they were
+/// derived from. The node runs the command of such a container only once a client has attached.
+pub const ONE_OFF_LABEL: &str = "cluster.one-off";

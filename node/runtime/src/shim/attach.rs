@@ -10,6 +10,8 @@
 //! columns, as little-endian 16-bit integers; 0 for none), and carries three pipes when a client
 //! attaches.
 
+mod first_client;
+
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
@@ -41,6 +43,8 @@ pub(super) struct AttachedClients {
     /// Client input that has not been written to the container yet.
     waiting: Vec<u8>,
     callers: Vec<AttachedClient>,
+    /// Whether the container's input ends with that of its clients.
+    closes_input: bool,
 }
 
 struct AttachedClient {
@@ -56,7 +60,7 @@ struct AttachedClient {
 impl AttachedClients {
     /// Opens the attach socket. Requests are queued until the monitor handles them.
     pub(super) fn new(directory: &ContainerDir) -> Self {
-        Self { door: listen(directory).ok(), input: None, waiting: Vec::new(), callers: Vec::new() }
+        Self { door: listen(directory).ok(), input: None, waiting: Vec::new(), callers: Vec::new(), closes_input: false }
     }
 
     /// Adds the client that was attached at the start.
@@ -113,6 +117,7 @@ impl AttachedClients {
         if !self.waiting.is_empty() {
             self.write_input();
         }
+        self.close_finished_input();
     }
 
     /// Writes as much input as the container accepts. Input is discarded if the container has

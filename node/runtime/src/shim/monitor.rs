@@ -3,6 +3,8 @@
 //!
 //! A host can run thousands of monitors, so each allocates little and blocks only on its container.
 
+mod one_off;
+
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
@@ -76,6 +78,10 @@ pub(super) fn start(directory: &ContainerDir, void: &EmptyMountNamespace, given:
             Default::default()
         }
     };
+    if one_off::awaits_client(&record) {
+        let launch = Launch { directory, record: &record, void, values, streams };
+        return one_off::start(launch, (ours, terminal), attached, &children, (lock, reply));
+    }
     let (init, answer) = launch(Launch { directory, record: &record, void, values, streams });
     message::reply(&reply, &answer);
     drop((lock, reply));
