@@ -5,24 +5,34 @@
 //! [`Deployment::wait`] and [`Deployment::prune`], or [`Deployment::detach`]. Once the plan is
 //! applied, the managers finish the deploy on their own.
 
+mod aftermath;
 mod build;
 mod files;
 mod health;
 mod prune;
 mod remove;
+mod rollback;
+mod select;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_compose::stack::{Stack, StackFile, StackService};
-use cluster_types::stack_of;
+use cluster_types::{ServiceSpec, stack_of};
 
+use crate::mask::mask_fields;
+use crate::update::{UpdateOptions, scale, update_spec};
 use crate::wait::WaitObserver;
 use crate::{Client, Failure, ServiceView, call_with_timeout, request_id};
 pub use build::{StackBuildEvent, build_images};
 use health::Changed;
+pub(crate) use health::now;
 use prune::Leftover;
 pub use remove::{plan_removal, remove_stack, remove_volumes};
+use rollback::DEPLOY_LABEL;
+pub use rollback::{StackRollback, plan_rollback};
+pub use select::{retain_services, with_dependencies};
 
 /// The progress of a deploy or a removal.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +72,8 @@ pub struct PlanOptions {
     pub prune: bool,
     /// When to resolve image tags in external registries.
     pub resolve: pb::Resolve,
+    /// Whether the stack comes from [`plan_rollback`], and so does not count as a new deploy.
+    pub is_rollback: bool,
 }
 
 /// The changes that a deploy would make.
@@ -73,6 +85,8 @@ pub struct DeployPlan<'a> {
     /// The secrets and configs to write. The flag is true if the object already exists.
     files: Vec<(&'a StackFile, bool)>,
     response: pb::DeployStackResponse,
+    /// The services of the stack that existed when the plan was made, by name.
+    deployed: BTreeMap<String, ServiceView>,
 }
 
 /// A deploy that the managers have accepted.
@@ -81,6 +95,8 @@ pub struct Deployment<'a> {
     client: &'a Client,
     stack: &'a Stack,
     changed: Changed,
+    /// The services that get new containers.
+    replaced: BTreeSet<String>,
     has_steps: bool,
     /// The objects to prune, or `None` if pruning is disabled.
     leftovers: Option<Vec<Leftover>>,
@@ -91,14 +107,39 @@ impl<'a> DeployPlan<'a> {
     pub async fn new(client: &'a Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
         let files = files::changed(client, stack, observer).await?;
         let values = files.iter().map(|(file, _)| file_name(file)).collect();
-        let request = pb::DeployStackRequest { plan_only: true, values, ..request(stack, options) };
-        let response = call_with_timeout(client.control().deploy_stack(request)).await?;
-        Ok(Self { client, stack, options, files, response })
+        let services = client.all::<ServiceView>().await?.into_iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name));
+        let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
+        let mut plan = Self { client, stack, options, files, response: pb::DeployStackResponse::default(), deployed };
+        let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
+        plan.response = call_with_timeout(client.control().deploy_stack(request)).await?;
+        Ok(plan)
     }
 
-    /// Returns the steps and warnings of the plan.
-    pub fn response(&self) -> &pb::DeployStackResponse {
-        &self.response
+    /// Returns the steps and warnings of the plan, with secret values masked. `is_private` takes
+    /// the names of a service and of a variable, and selects further values to mask.
+    pub fn response(&self, is_private: impl Fn(&str, &str) -> bool) -> pb::DeployStackResponse {
+        let mut response = self.response.clone();
+        for step in response.steps.iter_mut().filter(|step| step.noun == "service") {
+            let Some(new) = self.stack.services.iter().find(|service| service.spec.name == step.name) else { continue };
+            let old = self.deployed.get(&step.name).map(|view| &**view.spec());
+            step.fields.retain(|change| !change.field.contains(DEPLOY_LABEL));
+            mask_fields(&mut step.fields, old, &new.spec, |variable| is_private(&new.spec.name, variable));
+        }
+        response
+    }
+
+    /// Builds the request. Once there is a plan, the services that it changes get a new deploy
+    /// number. A service that is only restarted keeps its number.
+    fn request(&self) -> pb::DeployStackRequest {
+        let mut request = request(self.stack, self.options);
+        for spec in request.services.iter_mut().filter_map(|service| service.spec.as_mut()).filter(|_| !self.options.is_rollback) {
+            let step = self.response.steps.iter().find(|step| step.noun == "service" && step.name == spec.name);
+            let is_changed = step.is_some_and(|step| !matches!(&step.fields[..], [only] if only.field == "task.force_update"));
+            let previous = self.deployed.get(&spec.name).and_then(|view| view.spec().labels.get(DEPLOY_LABEL)).cloned();
+            let number = if is_changed { Some(self.response.index.to_string()) } else { previous };
+            spec.labels.extend(number.map(|number| (DEPLOY_LABEL.to_owned(), number)));
+        }
+        request
     }
 
     /// Writes the secrets and configs, then updates all services and networks in one step. Fails if
@@ -107,21 +148,22 @@ impl<'a> DeployPlan<'a> {
         let (client, stack, has_steps) = (self.client, self.stack, !self.response.steps.is_empty());
         let leftovers = if self.options.prune { Some(prune::leftovers(client, stack).await?) } else { None };
         let changed = if has_steps || self.response.changes_pruning { self.send(message, observer).await? } else { Changed::new() };
-        Ok(Deployment { client, stack, changed, has_steps, leftovers })
+        let replaces = |step: &&pb::StackStep| step.fields.is_empty() || step.fields.iter().any(|change| change.field.starts_with("task."));
+        let steps = self.response.steps.iter().filter(|step| step.noun == "service");
+        let replaced = steps.filter(replaces).map(|step| step.name.clone()).collect();
+        Ok(Deployment { client, stack, changed, replaced, has_steps, leftovers })
     }
 
     async fn send(&self, message: &str, observer: DeployObserver<'_>) -> Result<Changed, Failure> {
         let (client, stack, planned) = (self.client, self.stack, &self.response);
-        let mut services = client.all::<ServiceView>().await?;
-        services.retain(|view| stack_of(&view.spec().labels) == Some(&stack.name));
         let mut ended = Changed::new();
-        for view in &services {
+        for view in self.deployed.values() {
             ended.insert(view.name().to_owned(), client.ended_task_ids(view).await?);
         }
         for (file, exists) in &self.files {
             files::write(client, &stack.name, file, *exists, message).await?;
         }
-        let request = pb::DeployStackRequest { seen: planned.index, message: message.to_owned(), ..request(stack, self.options) };
+        let request = pb::DeployStackRequest { seen: planned.index, message: message.to_owned(), ..self.request() };
         let done = call_with_timeout(client.control().deploy_stack(request)).await?;
         done.warnings
             .iter()
@@ -134,6 +176,28 @@ impl<'a> DeployPlan<'a> {
 }
 
 impl Deployment<'_> {
+    /// Replaces the containers of the services whose containers the deploy has kept.
+    pub async fn recreate(&mut self, message: &str) -> Result<(), Failure> {
+        let options = UpdateOptions { message, check: None, resolve: pb::Resolve::Changed };
+        let force = |old: &ServiceSpec| {
+            let mut spec = old.clone();
+            spec.task.force_update += 1;
+            Ok(spec)
+        };
+        for name in self.stack.services.iter().map(|service| &service.spec.name).filter(|name| !self.replaced.contains(*name)) {
+            self.changed.insert(name.clone(), update_spec(self.client, name, options, force).await?.goal.ended);
+        }
+        Ok(())
+    }
+
+    /// Sets the number of replicas of a service, even if it was scaled manually before.
+    pub async fn scale(&self, name: &str, replicas: u64, message: &str) -> Result<(), Failure> {
+        if self.client.one::<ServiceView>(name).await?.spec().mode.tasks() == Some(replicas) {
+            return Ok(());
+        }
+        scale(self.client, name, replicas, message, None).await.map(drop)
+    }
+
     /// Waits until all services of the stack are healthy.
     pub async fn wait(&self, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
         health::await_healthy(self.client, self.stack, self.changed.clone(), timeout, observer).await
@@ -177,5 +241,7 @@ fn service(service: &StackService) -> pb::StackService {
         networks: service.networks.iter().map(Into::into).collect(),
         keep_scale: service.keeps_scale,
         is_built: service.build.is_some(),
+        default_update: service.has_default_update,
+        volumes_from: service.volumes_from.clone().into_iter().collect(),
     }
 }

@@ -29,7 +29,10 @@ pub fn similar_names<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -
 /// Replaces the fixes of `failure` with the names similar to `reference`, or with `otherwise` if
 /// there are none.
 pub fn with_suggestions(failure: Failure, reference: &str, names: Vec<String>, otherwise: &str) -> Failure {
-    let close = similar_names(reference, names.iter().map(String::as_str));
+    let mut close = prefixed_names(reference, &names);
+    if close.is_empty() {
+        close = similar_names(reference, names.iter().map(String::as_str)).into_iter().map(str::to_owned).collect();
+    }
     let mut failure = failure;
     failure.fixes.clear();
     if close.is_empty() {
@@ -37,6 +40,18 @@ pub fn with_suggestions(failure: Failure, reference: &str, names: Vec<String>, o
     }
     let quoted = close.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(" or ");
     failure.fix(format!("did you mean {quoted}?"))
+}
+
+/// Returns up to three names that are `reference` with a stack's prefix, such as `shop-db` for `db`
+/// and `shop-db.2` for `db.2`.
+fn prefixed_names(reference: &str, names: &[String]) -> Vec<String> {
+    let is_slot = |(_, slot): &(&str, &str)| slot.parse::<u64>().is_ok();
+    let key = reference.rsplit_once('.').filter(is_slot).map_or(reference, |(key, _)| key);
+    let plain = |text: &str| text.to_lowercase().replace(['_', '.'], "-");
+    let suffix = format!("-{}", plain(key));
+    let mut found: Vec<&String> = names.iter().filter(|name| plain(name).ends_with(&suffix)).collect();
+    found.sort_by_key(|name| (name.len(), *name));
+    found.into_iter().take(3).map(|name| format!("{name}{}", &reference[key.len()..])).collect()
 }
 
 #[cfg(test)]

@@ -2,13 +2,15 @@
 //! the deploy did not change.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compose::stack::Stack;
-use cluster_types::{TaskId, Timestamp};
+use cluster_types::{TaskId, TaskState, Timestamp};
 
-use crate::wait::progress::WaitGoal;
-use crate::wait::{WaitObserver, wait};
+use super::aftermath;
+use crate::wait::progress::{BACKGROUND_PERIOD, WaitGoal};
+use crate::wait::{WaitEvent, WaitObserver, wait};
 use crate::{Client, Exit, Failure, ServiceView, TaskView};
 
 /// How long the replacement for a failed task must run before it counts as healthy.
@@ -44,31 +46,57 @@ async fn await_tasks(
     timeout: Option<Duration>,
     observer: WaitObserver<'_>,
 ) -> Result<(), Failure> {
-    let first = goals(client, stack, changed).await?;
+    let first = goals(client, stack, changed, &BTreeSet::new()).await?;
     if first.is_empty() {
         return Ok(());
     }
     let awaited: BTreeSet<String> = first.iter().map(|goal| goal.name.clone()).collect();
-    wait(client, first, timeout, observer).await?;
-    let mut second = goals(client, stack, Changed::new()).await?;
+    wait_and_explain(client, first, timeout, observer).await?;
+    let mut second = goals(client, stack, Changed::new(), &awaited).await?;
     // Do not wait out the probation period again for services that the first wait already covered.
     second.retain(|goal| !awaited.contains(&goal.name) || goal.settle.is_zero());
-    if second.is_empty() { Ok(()) } else { wait(client, second, timeout, observer).await }
+    if second.is_empty() { Ok(()) } else { wait_and_explain(client, second, timeout, observer).await }
 }
 
-async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<Vec<WaitGoal>, Failure> {
+/// Waits for the goals. If that fails, adds the state of the failed services to the error.
+async fn wait_and_explain(
+    client: &Client,
+    goals: Vec<WaitGoal>,
+    timeout: Option<Duration>,
+    observer: WaitObserver<'_>,
+) -> Result<(), Failure> {
+    let failed = Mutex::new(Vec::new());
+    let record = |event: WaitEvent<'_>| {
+        if let WaitEvent::Failed(name, _) = event {
+            failed.lock().unwrap_or_else(PoisonError::into_inner).extend(goals.iter().find(|goal| goal.name == name).cloned());
+        }
+        observer(event);
+    };
+    let Err(failure) = wait(client, goals.clone(), timeout, &record).await else { return Ok(()) };
+    let failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
+    Err(aftermath::explain(client, failure, &failed).await)
+}
+
+async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &BTreeSet<String>) -> Result<Vec<WaitGoal>, Failure> {
     let mut goals = Vec::new();
     let mut views: BTreeMap<String, ServiceView> =
         client.all::<ServiceView>().await?.into_iter().map(|view| (view.name().to_owned(), view)).collect();
-    for name in stack.services.iter().map(|service| service.spec.name.clone()) {
+    for service in &stack.services {
+        let (name, background) = (service.spec.name.clone(), service.is_background_job);
         let view = match views.remove(&name) {
             Some(view) => view,
             None => client.one::<ServiceView>(&name).await?,
         };
         let version = view.service.spec_version;
         if let Some(ended) = changed.remove(&name) {
-            goals.push(WaitGoal { name, version, floor: Some(version), ended, ..WaitGoal::default() });
+            goals.push(WaitGoal { name, version, floor: Some(version), ended, background, ..WaitGoal::default() });
             continue;
+        }
+        if background && view.running > 0 {
+            let started = view.service.job.as_ref().map(|job| job.started).unwrap_or_default();
+            if awaited.contains(&name) || now().since(started) >= BACKGROUND_PERIOD {
+                continue;
+            }
         }
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
         let is_on_probation = tasks.iter().any(|task| is_on_probation(task, now()));
@@ -79,30 +107,31 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed) -> Result<V
             let update = view.service.update.as_ref();
             let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
             let settle = if is_on_probation { PROBATION } else { Duration::ZERO };
-            goals.push(WaitGoal { name, version, floor, rollback, settle, ..WaitGoal::default() });
+            goals.push(WaitGoal { name, version, floor, rollback, settle, background, ..WaitGoal::default() });
         }
     }
     Ok(goals)
 }
 
 /// Returns true if a job has completed, or if all replicas of a service run its current spec and
-/// receive traffic.
+/// receive traffic or have completed.
 fn is_healthy(view: &ServiceView) -> bool {
     if view.spec().mode.is_job() {
         let (completed, wanted) = view.completions;
         return view.spec().schedule.is_some() || completed >= wanted && view.service.job.as_ref().is_some_and(|job| job.ended.is_some());
     }
-    let is_rolled_out =
-        view.service.update.as_ref().is_none_or(|update| update.state.is_completed() || view.updated >= view.desired_tasks());
-    is_rolled_out && view.running >= view.desired_tasks()
+    let missing = view.desired_tasks().saturating_sub(view.completions.0);
+    let is_rolled_out = view.service.update.as_ref().is_none_or(|update| update.state.is_completed() || view.updated >= missing);
+    is_rolled_out && view.running >= missing
 }
 
 /// Returns true if a task replaces a failed one and has not run for long. Such a task does not
 /// prove that the service is healthy, because each task in a crash loop also runs briefly.
 fn is_on_probation(view: &TaskView, now: Timestamp) -> bool {
-    view.task.should_run() && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
+    let is_active = view.task.should_run() && view.task.status.state != TaskState::Complete;
+    is_active && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
 }
 
-fn now() -> Timestamp {
+pub(crate) fn now() -> Timestamp {
     Timestamp::default().plus(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }

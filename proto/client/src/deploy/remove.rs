@@ -6,7 +6,7 @@ use cluster_types::stack_of;
 
 use super::prune::{leftovers, prune, retry_while_in_use};
 use super::{DeployEvent, DeployObserver};
-use crate::{Client, Failure, Resource as _, VolumeView, call_with_timeout, request_id};
+use crate::{Client, Failure, Resource as _, ServiceView, VolumeView, call_with_timeout, one_off, request_id};
 
 /// Returns the steps of removing a stack, without changing anything.
 pub async fn plan_removal(client: &Client, name: &str) -> Result<pb::DeployStackResponse, Failure> {
@@ -18,6 +18,10 @@ pub async fn remove_stack(client: &Client, name: &str, observer: DeployObserver<
     let stack = Stack { name: name.to_owned(), ..Stack::default() };
     let before = leftovers(client, &stack).await?;
     deploy_empty_stack(client, name, false).await?;
+    for view in client.all::<ServiceView>().await?.iter().filter(|view| one_off::stack_of(view) == Some(name)) {
+        one_off::remove(client, view.name()).await?;
+        observer(DeployEvent::Removed { noun: "one-off container", name: view.name() });
+    }
     prune(client, &stack, &before, observer).await
 }
 

@@ -12,6 +12,8 @@ use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
 
 /// How long tasks may stay unschedulable before the wait fails.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a background job must run before the wait for it ends.
+pub const BACKGROUND_PERIOD: Duration = Duration::from_secs(10);
 /// Above this number of tasks, only errors and counts are reported.
 const MAX_TASKS_WITH_DETAIL: u64 = 20;
 
@@ -36,6 +38,8 @@ pub struct WaitGoal {
     /// How long the goal must remain reached before the wait succeeds. It applies only if it is
     /// longer than the default period.
     pub settle: Duration,
+    /// Whether the service is a job that nothing waits for, and that may never exit.
+    pub background: bool,
 }
 
 /// The progress observed so far.
@@ -58,6 +62,10 @@ pub struct Progress {
     idle: Option<Duration>,
     /// The last reported count, or `None` before the first poll.
     counted: Option<(u64, u64)>,
+    /// The elapsed time since which all unfinished tasks of a background job have been serving.
+    in_background: Option<Duration>,
+    /// The descriptions of the tasks that were seen unhealthy, which outlast a rollback.
+    unhealthy: BTreeMap<TaskId, String>,
     blind: bool,
     /// The last reported update state.
     update: Option<UpdateState>,
@@ -103,7 +111,8 @@ impl ProgressUpdate {
 
     /// Formats the final line, such as `web is at 5/5 after 1.2 s`, followed by any remark.
     pub fn success_message(&self, name: &str, after: Duration) -> String {
-        format!("{name} is at {}/{} after {}{}", self.running, self.goal, format_elapsed(after), self.remark)
+        let verb = if self.unit == "completed" { "has completed" } else { "is at" };
+        format!("{name} {verb} {}/{} after {}{}", self.running, self.goal, format_elapsed(after), self.remark)
     }
 
     /// Describes the count: `is at 3/5`, or `has 3/5 updated, with 2 old tasks still serving`.
@@ -147,6 +156,8 @@ impl Progress {
             waits: false,
             idle: None,
             counted: None,
+            in_background: None,
+            unhealthy: BTreeMap::new(),
             blind: false,
             update: None,
             troubles: BTreeSet::new(),
@@ -205,14 +216,18 @@ impl Progress {
         self.idle = scope.is_idle(&service.service, running + old, goal).then(|| self.idle.unwrap_or(elapsed));
         let unit = match old {
             _ if service.spec().mode.is_job() => "completed",
+            0 if goal > 0 && service.completions.0 >= goal => "completed",
             0 => "running",
             _ => "updated",
         };
         let lines = self.changes(service, tasks, &scope, (running, goal), (unit, old));
         let warnings = self.warnings(service);
-        let (pending, ended) = (summary::pending(&wanted), summary::ended(tasks, &self.failures));
+        self.record_health(tasks, &scope);
+        self.record_background(&wanted, elapsed);
+        let (pending, mut ended) = (summary::pending(&wanted), summary::ended(tasks, &self.failures));
+        ended.extend(self.unhealthy.values().cloned());
         let (now, remark) = (summary::current_activity(&wanted, &pending), summary::remark(&service.service, &scope));
-        let wrote = summary::may_have_logs(tasks, &self.failures);
+        let wrote = summary::may_have_logs(tasks, &self.failures) || !self.unhealthy.is_empty();
         let mut step =
             ProgressUpdate { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..ProgressUpdate::default() };
         let is_stuck = report.outcome == RolloutOutcome::Unschedulable && !self.waits;
@@ -222,11 +237,36 @@ impl Progress {
         step
     }
 
+    /// Records the tasks of the change that are unhealthy without having failed.
+    fn record_health(&mut self, tasks: &[TaskView], scope: &RolloutScope) {
+        for view in tasks.iter().filter(|view| !scope.ended_earlier(&view.task)) {
+            let (task, is_ours) = (&view.task, scope.floor.is_none_or(|floor| view.task.spec_version >= floor));
+            if task.status.is_serving() || task.status.state == TaskState::Failed {
+                self.unhealthy.remove(&task.id);
+            } else if let Some(description) = summary::unhealthy(view).filter(|_| is_ours) {
+                self.unhealthy.insert(task.id, description);
+            }
+        }
+    }
+
+    fn record_background(&mut self, wanted: &[&TaskView], elapsed: Duration) {
+        let mut unfinished = wanted.iter().map(|view| &view.task).filter(|task| task.status.state != TaskState::Complete).peekable();
+        let is_current = |task: &Task| task.status.is_serving() && self.goal.floor.is_none_or(|floor| task.spec_version >= floor);
+        let is_running = self.goal.background && unfinished.peek().is_some() && unfinished.all(is_current);
+        self.in_background = is_running.then(|| self.in_background.unwrap_or(elapsed));
+    }
+
     /// Returns the result of the wait with its message, or `None` if the wait continues.
     fn verdict(&self, view: &ServiceView, report: &RolloutReport, step: &ProgressUpdate, elapsed: Duration) -> Option<WaitOutcome> {
         let (name, service) = (&self.goal.name, &view.service);
         Some(match report.outcome {
-            RolloutOutcome::InProgress => return None,
+            RolloutOutcome::InProgress => {
+                self.in_background.filter(|since| elapsed.saturating_sub(*since) >= BACKGROUND_PERIOD)?;
+                WaitOutcome::Finished(
+                    format!("{name} is still running, and continues in the background"),
+                    Some("note: it is not restarted when it exits; to keep it running, set `restart: always`".to_owned()),
+                )
+            }
             RolloutOutcome::Succeeded => WaitOutcome::Reached,
             RolloutOutcome::Failing => WaitOutcome::Failed(summary::failing(name, step)),
             RolloutOutcome::Unschedulable => {

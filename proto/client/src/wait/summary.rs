@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_types::{RolloutScope, Service, TaskId, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_types::{HealthState, RolloutScope, Service, TaskId, TaskState, UpdateState, UpdateStatus, Version};
 
 use super::progress::{ProgressUpdate, WaitGoal};
 use crate::format_elapsed;
@@ -83,6 +83,12 @@ pub(super) fn ended(tasks: &[TaskView], failures: &BTreeMap<String, Vec<TaskId>>
         format!("{way}{times}{}", output.map(quoted).unwrap_or_default())
     };
     ways.into_iter().map(text).collect()
+}
+
+/// Describes an unhealthy task, with the last output of its health check.
+pub(super) fn unhealthy(view: &TaskView) -> Option<String> {
+    let health = view.task.status.health.as_ref().filter(|health| health.state == HealthState::Unhealthy)?;
+    Some(format!("{}: unhealthy{}", task_on_node(view), quoted(&health.output)))
 }
 
 /// Indents a container's output for display below a message.

@@ -1,0 +1,113 @@
+//! Masks the secret values in plans and previews, which often end up in the logs of CI systems.
+//!
+//! The managers send a changed list as one text, which cannot be split reliably. The change of the
+//! environment is therefore computed again from the two specs.
+
+use cluster_api::pb;
+use cluster_types::ServiceSpec;
+
+const MASK: &str = "***";
+const ENV_FIELD: &str = "task.container.env";
+/// The parts of a name that mark its value as secret.
+const SECRET_PARTS: [&str; 7] = ["TOKEN", "PASS", "SECRET", "KEY", "CREDENTIAL", "PRIVATE", "WEBHOOK"];
+/// Like [`SECRET_PARTS`], but only as whole words, because they also occur in harmless names.
+const SECRET_WORDS: [&str; 7] = ["PW", "PWD", "AUTH", "SALT", "DSN", "PAT", "JWT"];
+/// A shorter secret is not searched for in other fields, where it would match by chance.
+const MIN_SEARCHED_LENGTH: usize = 4;
+
+/// Masks the changes from `old` to `new`. `is_private` selects further variables by name.
+pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, new: &ServiceSpec, is_private: impl Fn(&str) -> bool) {
+    let (old, new) = (old.map_or(&[][..], |old| &old.task.container.env[..]), &new.task.container.env[..]);
+    let variables = old.iter().chain(new).filter_map(|variable| variable.split_once('='));
+    let mut secrets: Vec<&str> =
+        variables.filter(|(name, value)| is_secret_name(name) && value.len() >= MIN_SEARCHED_LENGTH).map(|(_, value)| value).collect();
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    for change in fields {
+        if change.field == ENV_FIELD {
+            (change.before, change.after) = env_change(old, new, &is_private);
+        } else if ["args", "command", "health", "readiness", "labels", "logging", "mounts"].iter().any(|part| change.field.contains(part)) {
+            let hide = |text: &String| mask_urls(&secrets.iter().fold(text.clone(), |text, secret| text.replace(secret, MASK)));
+            (change.before, change.after) = (change.before.as_ref().map(hide), change.after.as_ref().map(hide));
+            if change.before == change.after {
+                change.after = change.after.take().map(|after| after + " (changed)");
+            }
+        }
+    }
+}
+
+/// Returns the variables that only the old list has, and those that only the new one has.
+fn env_change(old: &[String], new: &[String], is_private: &impl Fn(&str) -> bool) -> (Option<String>, Option<String>) {
+    let only = |list: &[String], other: &[String]| -> Vec<String> {
+        list.iter().filter(|variable| !other.contains(variable)).map(|variable| mask_variable(variable, is_private)).collect()
+    };
+    let (removed, added) = (only(old, new), only(new, old));
+    if removed.is_empty() && added.is_empty() {
+        return (Some("(the same variables)".to_owned()), Some("(in another order)".to_owned()));
+    }
+    let added = added.into_iter().map(|variable| if removed.contains(&variable) { variable + " (changed)" } else { variable }).collect();
+    let join = |list: Vec<String>| (!list.is_empty()).then(|| list.join(", "));
+    (join(removed), join(added))
+}
+
+fn mask_variable(variable: &str, is_private: &impl Fn(&str) -> bool) -> String {
+    let Some((name, value)) = variable.split_once('=').filter(|(_, value)| !value.is_empty()) else { return variable.to_owned() };
+    // A connection string names its secret, as in `host=db password=x` or `?token=x`.
+    let has_secret_parameter =
+        value.split(['?', '&', ';', ' ', ',']).filter_map(|part| part.split_once('=')).any(|(name, _)| is_secret_name(name));
+    let is_secret = is_private(name) || is_secret_name(name) || has_secret_parameter || value.contains("PRIVATE KEY");
+    format!("{name}={}", if is_secret { MASK.to_owned() } else { mask_urls(value) })
+}
+
+fn is_secret_name(name: &str) -> bool {
+    let name = name.to_uppercase();
+    SECRET_PARTS.iter().any(|part| name.contains(part))
+        || name.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| SECRET_WORDS.contains(&word))
+}
+
+/// Masks the credentials in all URLs of a text. A password may contain `/` and `@`, so everything
+/// up to the last `@` is masked.
+fn mask_urls(text: &str) -> String {
+    let mask_word = |word: &str| {
+        let (scheme, rest) = word.split_once("://")?;
+        let (credentials, host) = rest.rsplit_once('@')?;
+        let user = credentials.split_once(':').map(|(user, _)| format!("{user}:")).unwrap_or_default();
+        Some(format!("{scheme}://{user}{MASK}@{host}"))
+    };
+    text.split(' ').map(|word| mask_word(word).unwrap_or_else(|| word.to_owned())).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn masked(field: &str, old: &[&str], new: &[&str], texts: [&str; 2]) -> String {
+        let spec = |env: &[&str]| {
+            let mut spec = ServiceSpec::default();
+            spec.task.container.env = env.iter().map(ToString::to_string).collect();
+            spec
+        };
+        let mut fields = [pb::FieldChange { field: field.to_owned(), before: Some(texts[0].to_owned()), after: Some(texts[1].to_owned()) }];
+        mask_fields(&mut fields, Some(&spec(old)), &spec(new), |name| name == "FROM_FILE");
+        let [change] = fields;
+        format!("{} -> {}", change.before.unwrap_or_default(), change.after.unwrap_or_default())
+    }
+
+    #[test]
+    fn secret_values_are_masked_and_their_change_is_visible() {
+        for (old, new, expected) in [
+            ("LEVEL=1", "LEVEL=2", "LEVEL=1 -> LEVEL=2"),
+            ("AUTHOR=a", "AUTHOR=b", "AUTHOR=a -> AUTHOR=b"),
+            ("db_password=a, B=c", "db_password=b", "db_password=*** -> db_password=*** (changed)"),
+            ("FROM_FILE=a", "FROM_FILE=b", "FROM_FILE=*** -> FROM_FILE=*** (changed)"),
+            ("URL=pg://u:a/@b@db/1", "URL=pg://u:c@db/2", "URL=pg://u:***@db/1 -> URL=pg://u:***@db/2"),
+            ("DB=Server=db;Pwd=a", "DB=", "DB=*** -> DB="),
+        ] {
+            assert_eq!(masked(ENV_FIELD, &["SAME=1", old], &["SAME=1", new], [old, new]), expected);
+        }
+    }
+
+    #[test]
+    fn a_secret_is_also_masked_in_the_command() {
+        assert_eq!(masked("task.container.args", &["PASS=hunter2"], &["PASS=hunter3"], ["hunter2", "hunter3"]), "*** -> *** (changed)");
+    }
+}
