@@ -1,15 +1,17 @@
 //! The top-level command-line definition: global options and subcommands.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
     attach, backup, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init, join, join_token,
-    leave, login, logout, logs, network, node, port_forward, rebalance, recover, registry, rollout, route, secret, service, stack, stats,
-    status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    leave, login, logout, logs, network, node, port_forward, ps, rebalance, recover, registry, restart, rollout, route, run, secret,
+    service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
+use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
 
 /// The version that `--version` prints. `deploy/package` uses the suffix to recognize a client-only
@@ -58,11 +60,14 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// Parses the command line of this process.
-    pub(crate) fn from_command_line() -> Result<Self, clap::Error> {
-        let mut command = crate::help::with_groups(Self::command());
-        let mut matches = command.try_get_matches_from_mut(std::env::args_os())?;
-        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+    /// Parses the command line of this process. `names` maps short service names to full ones.
+    /// Also returns the parser and its raw result.
+    pub(crate) fn from_command_line(names: &BTreeMap<String, String>) -> Result<(Self, clap::Command, ArgMatches), clap::Error> {
+        let command = crate::help::with_groups(Self::command());
+        let mut command = if names.is_empty() { command } else { with_full_names(command, names) };
+        let matches = command.try_get_matches_from_mut(std::env::args_os())?;
+        let arguments = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+        Ok((arguments, command, matches))
     }
 
     /// Returns an error if an unsupported flag was given. Does not contact the daemon.
@@ -155,6 +160,14 @@ pub(crate) enum Command {
     Certificate(certificate::Certificate),
     /// Deploy or update an application from a Compose file
     Deploy(stack::deploy::Deploy),
+    /// Deploy, with the flags of `docker compose up`
+    Up(stack::up::Up),
+    /// List the tasks of an application or of its services
+    Ps(ps::Ps),
+    /// Restart an application or some of its services
+    Restart(restart::Restart),
+    /// Run a one-off command in a new container of a service
+    Run(Box<run::Run>),
     /// Preview the changes that `deploy` would make
     Plan(stack::plan::Plan),
     /// Remove an application that was deployed from a Compose file

@@ -7,9 +7,9 @@ use clap::Command;
 
 /// The groups with their commands, the most used first.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Application commands", &["deploy", "plan", "down", "stack", "service", "scale", "rollout"]),
+    ("Application commands", &["deploy", "up", "plan", "down", "ps", "restart", "stack", "service", "scale", "rollout"]),
     ("Diagnostic commands", &["status", "logs", "why", "events", "top", "stats", "doctor", "system"]),
-    ("Container commands", &["exec", "cp", "port-forward", "attach", "commit"]),
+    ("Container commands", &["exec", "run", "cp", "port-forward", "attach", "commit"]),
     ("Resource commands", &["secret", "config", "volume", "network", "route", "certificate"]),
     ("Image commands", &["image", "login", "logout", "registry"]),
     (

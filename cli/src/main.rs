@@ -11,6 +11,7 @@ mod docker;
 mod help;
 mod live;
 mod print;
+mod project;
 mod render;
 mod setup;
 mod spec;
@@ -22,12 +23,14 @@ mod usage;
 mod watch;
 
 use std::alloc::System;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use cluster_client::{Client, Exit, Failure};
 use zeroizing_alloc::ZeroAlloc;
 
 use crate::arguments::{Arguments, Command};
+use crate::project::Project;
 use crate::target::TargetSelection;
 
 /// Zeroes memory when it is freed, including memory that libraries allocate, so that secrets do not
@@ -39,11 +42,11 @@ fn main() -> ExitCode {
     if let Some(code) = commands::host::run_helper_process() {
         return code;
     }
-    let arguments = match Arguments::from_command_line() {
-        Ok(arguments) => arguments,
+    let (arguments, parser, matches) = match Arguments::from_command_line(&BTreeMap::new()) {
+        Ok(parsed) => parsed,
         Err(error) => return usage::report(&error),
     };
-    match run(arguments) {
+    match run(arguments, (parser, matches)) {
         Ok(exit) => ExitCode::from(exit.code()),
         Err(failure) => report_failure(&failure),
     }
@@ -59,12 +62,16 @@ fn report_failure(failure: &Failure) -> ExitCode {
 }
 
 /// Runs the command. Connects to the daemon or manager first if the command needs a client.
-fn run(arguments: Arguments) -> Result<Exit, Failure> {
+fn run(arguments: Arguments, parsed: (clap::Command, clap::ArgMatches)) -> Result<Exit, Failure> {
     arguments.check()?;
     let (selection, identity) = (arguments.target_selection()?, arguments.identity);
     let target = |selection: TargetSelection| selection.target(identity.as_deref());
     match arguments.command {
-        Command::Host(command) => command.run(|| target(selection))?,
+        Command::Host(command) => {
+            // The daemon runs for a long time, and should not keep the parser in memory.
+            drop(parsed);
+            command.run(|| target(selection))?;
+        }
         Command::Completions(completions) => completions.run()?,
         Command::Context(context) => context.run(&selection, identity.as_deref())?,
         Command::Config(config) if config.prints_compose_file() => config.print()?,
@@ -74,6 +81,9 @@ fn run(arguments: Arguments) -> Result<Exit, Failure> {
         command => {
             return runtime()?.block_on(async {
                 let client = Client::open(&target(selection)?, print::status).await?;
+                let names = Project::default().expand_arguments(&client, &parsed.0, &parsed.1).await;
+                let parse_again = || Arguments::from_command_line(&names).map_err(|error| Failure::usage(error.to_string()));
+                let command = if names.is_empty() { command } else { parse_again()?.0.command };
                 match run_with_client(command, &client).await {
                     Ok(()) => Ok(client.exit()),
                     Err(failure) => Err(client.add_worker_hint(failure).await),
@@ -120,6 +130,10 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Route(route) => route.run(client).await,
         Command::Certificate(certificate) => certificate.run(client).await,
         Command::Deploy(deploy) => deploy.run(client).await,
+        Command::Up(up) => up.run(client).await,
+        Command::Ps(ps) => ps.run(client).await,
+        Command::Restart(restart) => restart.run(client).await,
+        Command::Run(run) => run.run(client).await,
         Command::Plan(plan) => plan.run(client).await,
         Command::Down(down) => down.run(client).await,
         Command::Logs(logs) => logs.run(client).await,

@@ -76,7 +76,11 @@ fn docker_command_with_same_name(line: &CommandLine) -> Option<Failure> {
         let Equivalent::Renamed(path) = here else { return None };
         let meant = line.with_command(count, &path.split(' ').collect::<Vec<_>>());
         let what = format!("`cluster {}` does not take these arguments. Did you mean \"{path}\"?", words.join(" "));
-        matches!(meant.validate(), ParseOutcome::Valid).then(|| Failure::usage(what).fix(meant.to_string()))
+        match meant.validate() {
+            ParseOutcome::Valid => Some(Failure::usage(what).fix(meant.to_string())),
+            ParseOutcome::Unsupported(failure) => Some(failure),
+            ParseOutcome::Invalid(_) => None,
+        }
     })
 }
 

@@ -34,6 +34,11 @@ pub(crate) struct WaitFlags {
 }
 
 impl WaitFlags {
+    /// Returns the flags of a command that always waits.
+    pub(crate) fn with_timeout(timeout: Duration) -> Self {
+        Self { detach: None, timeout, quiet: false }
+    }
+
     /// Returns whether the command should return without waiting.
     pub(crate) fn detached(&self) -> bool {
         self.detach.unwrap_or(false)

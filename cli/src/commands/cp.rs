@@ -15,6 +15,7 @@ use cluster_client::{Client, Failure, MAX_CHUNK_BYTES, RelayMessage, RelayStream
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
+use crate::project::Project;
 use crate::{print, terminal};
 use pipe::{ChunkReader, ChunkWriter};
 
@@ -80,7 +81,12 @@ fn base_name(path: &Path) -> PathBuf {
 
 impl Cp {
     /// Copies the files and reports which container was used.
-    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, client: &Client) -> Result<(), Failure> {
+        for location in [&mut self.from, &mut self.to] {
+            if let CopyLocation::Container { reference, .. } = location {
+                *reference = Project::default().expand(client, reference).await;
+            }
+        }
         match (self.from, self.to) {
             (CopyLocation::Container { reference, path }, to @ (CopyLocation::Local(_) | CopyLocation::Stream)) => {
                 copy_from_container(client, &reference, &path, self.follow_link, to).await

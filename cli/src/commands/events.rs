@@ -10,6 +10,7 @@ use cluster_client::spec::value;
 use cluster_client::{Client, Events as Stream, Failure, event_json, parse_event_cursor};
 
 use crate::print;
+use crate::project::Project;
 use crate::render::age;
 use crate::render::output::filters;
 use crate::render::sanitize::sanitize;
@@ -62,7 +63,11 @@ fn parse_since(text: &str) -> Result<Since, String> {
 
 impl Events {
     /// Prints events as they arrive.
-    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, client: &Client) -> Result<(), Failure> {
+        let project = Project::default();
+        for (_, reference) in self.filter.iter_mut().filter(|(key, _)| key == "service" || key == "task") {
+            *reference = project.expand(client, reference).await;
+        }
         if let OutputFormat::Template(template) = &self.format {
             template.check(&event_json(&pb::Event::default()))?;
             if template.is_table() {

@@ -11,8 +11,8 @@ use cluster_types::Timestamp;
 use futures::StreamExt;
 use tonic::Streaming;
 
-use super::stack::files::ComposeFiles;
 use crate::print;
+use crate::project::Project;
 use crate::render::age;
 use style::{PartialLine, Style};
 
@@ -40,7 +40,7 @@ pub(crate) struct Logs {
 impl Logs {
     /// Prints the merged logs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let here = || ComposeFiles::default().load().map(|loaded| vec![loaded.project.name]);
+        let here = || Project::default().name().map(|name| vec![name]);
         let references = if self.references.is_empty() {
             here().map_err(|failure| failure.fix("specify a stack or service: cluster logs NAME"))?
         } else {

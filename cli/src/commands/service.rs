@@ -9,7 +9,7 @@ pub(crate) mod message;
 mod networks;
 mod preview;
 pub(crate) mod ps;
-mod restart;
+pub(crate) mod restart;
 mod rm;
 mod rollback;
 pub(crate) mod scale;

@@ -8,7 +8,10 @@ pub(crate) mod files;
 pub(crate) mod plan;
 pub(crate) mod print;
 mod resolve;
-mod table;
+mod rollback;
+pub(crate) mod selection;
+pub(crate) mod table;
+pub(crate) mod up;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +20,9 @@ use cluster_client::{Client, Failure, ServiceView};
 use cluster_types::stack_of;
 
 use self::files::ComposeFiles;
+use super::batch::BatchResults;
+use super::ps::StackPs;
+use super::service::ls::has_label;
 use crate::render::output::ListFlags;
 use crate::render::row::StackRow;
 
@@ -31,6 +37,10 @@ pub(crate) enum Stack {
     Ls(Ls),
     /// List the services of a stack
     Services(Services),
+    /// List the tasks of a stack
+    Ps(StackPs),
+    /// Undo the last deploy of a stack
+    Rollback(rollback::Rollback),
     /// Remove stacks
     #[command(visible_aliases = ["remove", "down"])]
     Rm(Rm),
@@ -93,15 +103,18 @@ impl Stack {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Deploy(Deploy { compose_file, how, name }) => {
-                deploy::deploy(client, ComposeFiles::new(compose_file, Some(name)).stack()?, &how).await
+                deploy::deploy(client, ComposeFiles::new(compose_file, Some(name)).application(&[])?, &how.into()).await
             }
             Self::Ls(ls) => ls.run(client).await,
             Self::Services(Services { name, list }) => table::show(client, &name, &list).await,
+            Self::Ps(ps) => ps.run(client).await,
+            Self::Rollback(rollback) => rollback.run(client).await,
             Self::Rm(Rm { names }) => {
+                let mut each = BatchResults::default();
                 for name in names {
-                    down::remove(client, name, true).await?;
+                    each.record(down::remove(client, name, true).await);
                 }
-                Ok(())
+                each.finish()
             }
             Self::Config(Config { compose_file }) => print::Print::new(ComposeFiles::new(compose_file, None)).run(),
         }
@@ -111,11 +124,19 @@ impl Stack {
 impl Ls {
     async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut stacks: BTreeMap<String, usize> = BTreeMap::new();
-        for view in client.allow_stale().all::<ServiceView>().await? {
+        let filters = self.list.filters(&["name", "label"])?;
+        let services = client.allow_stale().all::<ServiceView>().await?;
+        for view in &services {
             if let Some(name) = stack_of(&view.spec().labels) {
                 *stacks.entry(name.to_owned()).or_default() += 1;
             }
         }
+        // A stack has the labels of all its services.
+        let matches = |name: &str, key: &str, value: &str| match key {
+            "name" => name.starts_with(value),
+            _ => services.iter().map(|view| &view.spec().labels).any(|labels| stack_of(labels) == Some(name) && has_label(labels, value)),
+        };
+        stacks.retain(|name, _| filters.iter().all(|(key, values)| values.iter().any(|value| matches(name, key, value))));
         self.list.show(&stacks.into_iter().map(|(name, services)| StackRow { name, services }).collect::<Vec<_>>())
     }
 }

@@ -15,8 +15,8 @@ pub(crate) fn error(failure: &Failure, paint: Colors) -> String {
     what.for_each(|line| text.push_str(&format!("  {}\n", sanitize(line))));
     push_section(&mut text, "cause:", &causes);
     push_section(&mut text, "fix:", &failure.fixes);
-    if let Some(note) = &failure.note {
-        text.push_str(&format!("  {}\n", sanitize(note)));
+    for line in failure.note.iter().flat_map(|note| note.lines()) {
+        text.push_str(&format!("  {}\n", sanitize(line)));
     }
     text
 }

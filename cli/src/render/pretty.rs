@@ -72,9 +72,10 @@ fn text(lines: &Lines) -> String {
     let mut last = "";
     for (label, value) in lines {
         // When consecutive lines have the same label, only the first line shows it.
-        for line in value.lines() {
+        // A line end in a value is escaped, so that the value cannot imitate another line.
+        if !value.is_empty() {
             let shown = if *label == last { "" } else { label };
-            text.push_str(&format!("{shown:<12} {}\n", sanitize(line)));
+            text.push_str(&format!("{shown:<12} {}\n", sanitize(value)));
             last = label;
         }
     }

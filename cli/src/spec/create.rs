@@ -104,6 +104,11 @@ pub(crate) struct CreateFlags {
 }
 
 impl CreateFlags {
+    /// Returns the names of the variables that are set with `--env`, rather than in a file.
+    pub(crate) fn inline_variables(&self) -> Vec<String> {
+        self.env.iter().map(|variable| env::key(variable).to_owned()).collect()
+    }
+
     /// Fails if an unsupported flag was given.
     pub(crate) fn check(&self) -> Result<(), Failure> {
         self.shared.check()

@@ -31,14 +31,12 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("swarm unlock", "unlock"),
     ("swarm unlock-key --rotate", "unlock-key --rotate"),
     ("swarm update --autolock=true", "update --autolock=true"),
-    ("ps web", "service ps web"),
-    ("ps", "node ps"),
-    ("ps --no-trunc", "node ps --no-trunc"),
+    ("compose up -d --build", "up -d --build"),
+    ("compose run --rm web sh -c true", "run --rm web sh -c true"),
     ("inspect web", "service inspect web"),
     ("rm web api", "service rm web api"),
-    ("restart web", "service restart web"),
     ("update --image nginx:2 web", "service update --image nginx:2 web"),
-    ("run -d -p 8080:80 nginx", "service create -d -p 8080:80 nginx"),
+    ("run -d --name web nginx", "service create -d --name web nginx"),
     ("images -q", "image ls -q"),
     ("pull nginx:1.27", "image pull nginx:1.27"),
     ("load -i web.tar", "image load -i web.tar"),
@@ -67,7 +65,7 @@ const SUGGESTIONS: &[(&str, &str)] = &[
 
 /// Unsupported command lines and a part of the expected explanation.
 const UNSUPPORTED: &[(&str, &str)] = &[
-    ("compose up", "cluster deploy, plan and down"),
+    ("compose pause", "cluster deploy, plan and down"),
     ("volume update data", "a volume's options cannot be changed"),
     ("container top", "a container's processes"),
     ("swarm update --task-history-limit 3", "the task history limit"),

@@ -548,3 +548,32 @@ fn the_timeout_error_names_a_task_that_is_not_ready() {
     let late = error(&follow.progress.timeout_failure(&step, Duration::from_secs(9)), Colors(false));
     assert!(late.contains("web.1 on n1: running, not ready") && late.contains("no database yet"), "{late}");
 }
+
+#[test]
+fn the_wait_for_a_background_job_ends_once_it_has_run_for_a_while() {
+    let view = job(1, JobStatus { iteration: 1, ..JobStatus::default() });
+    let tasks = [with_spec_version(8, of_run(1, task(1, 1, TaskState::Running, None)))];
+    for background in [false, true] {
+        let mut progress = Progress::new(WaitGoal { background, ..goal() });
+        let verdicts = [30, 39, 40].map(|seconds| progress.observe(&view, &tasks, Duration::from_secs(seconds)).verdict);
+        assert_eq!(verdicts.map(|verdict| matches!(verdict, WaitOutcome::Finished(..))), [false, false, background]);
+    }
+}
+
+#[test]
+fn the_error_for_an_unhealthy_task_quotes_its_health_check() {
+    let (view, mut unhealthy) = (service("web", ServiceMode::Replicated { replicas: 1 }, 0), task(1, 1, TaskState::Running, None));
+    unhealthy.task.status.health = Some(TaskHealth { state: HealthState::Unhealthy, ready: false, output: "no database".into() });
+    let report = RolloutReport { outcome: RolloutOutcome::Failing, reason: String::new(), done: 0, goal: 1, old: 0 };
+    let step = Watcher::new(1, None).progress.observe_report(&view, &[unhealthy], &report, Duration::ZERO);
+    let WaitOutcome::Failed(failure) = step.verdict else { panic!("{step:?}") };
+    assert!(error(&failure, Colors(false)).contains("| no database"), "{failure:?}");
+}
+
+#[test]
+fn a_service_whose_replicas_have_all_exited_successfully_has_completed() {
+    let view = ServiceView { completions: (1, 0), ..service("web", ServiceMode::Replicated { replicas: 1 }, 0) };
+    let report = RolloutReport { outcome: RolloutOutcome::Succeeded, reason: String::new(), done: 1, goal: 1, old: 0 };
+    let step = Watcher::new(1, None).progress.observe_report(&view, &[], &report, Duration::ZERO);
+    assert!(step.success_message("web", Duration::ZERO).starts_with("web has completed 1/1"), "{step:?}");
+}

@@ -76,6 +76,13 @@ impl Daemon {
         run(&[&["-H", &socket], arguments].concat())
     }
 
+    /// Returns a command against the daemon, for a test that sets its directory or environment.
+    #[must_use]
+    pub fn command(&self, arguments: &[&str]) -> std::process::Command {
+        let socket = format!("unix://{}", self.directory.path().join("s").display());
+        command(&[&["-H", &socket], arguments].concat())
+    }
+
     /// Runs a command against the daemon, and asserts that it succeeds.
     pub fn ok(&self, arguments: &[&str]) -> CommandOutput {
         let said = self.try_run(arguments);

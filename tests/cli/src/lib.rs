@@ -56,9 +56,14 @@ pub fn command(arguments: &[&str]) -> Command {
 #[must_use]
 #[expect(clippy::expect_used, reason = "a test that cannot run the binary has failed")]
 pub fn run(arguments: &[&str]) -> CommandOutput {
-    let Output { status, stdout, stderr } = command(arguments).output().expect("the binary starts");
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    CommandOutput { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
+    command(arguments).output().expect("the binary starts").into()
+}
+
+impl From<Output> for CommandOutput {
+    fn from(Output { status, stdout, stderr }: Output) -> Self {
+        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        Self { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
+    }
 }
 
 /// Returns the binary under test: `CLUSTER_BIN`, or one built in the tests' target directory.

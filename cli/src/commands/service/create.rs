@@ -49,9 +49,10 @@ impl Create {
         let request_id = request_id();
         let networks = look_up(client, self.spec.networks()).await?;
         let resolve = self.spec.resolve();
+        let inline = self.spec.inline_variables();
         let spec = self.spec.spec(&request_id[..6], &networks)?;
         if self.dry.dry_run {
-            return preview(client, None, &spec, resolve, self.dry.format).await;
+            return preview(client, None, &spec, resolve, self.dry.format, |name| inline.iter().all(|other| other != name)).await;
         }
         let resolve = resolve.into();
         let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id, message: self.note.message, resolve };

@@ -28,14 +28,18 @@ const FILTERS: &[&str] = &["id", "name", "label", "mode"];
 impl Ls {
     /// Prints the services, sorted by name.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let client = &client.allow_stale();
-        let filters = self.list.filters(FILTERS)?;
-        let mut services = client.all::<ServiceView>().await?;
-        services.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
-        services.sort_by(|a, b| a.name().cmp(b.name()));
-        let rows: Vec<ServiceRow> = services.into_iter().map(ServiceRow).collect();
-        self.list.show(&rows)
+        self.list.filters(FILTERS)?;
+        print_services(client.allow_stale().all().await?, &self.list)
     }
+}
+
+/// Prints the services that match the filters, sorted by name.
+pub(crate) fn print_services(mut services: Vec<ServiceView>, list: &ListFlags) -> Result<(), Failure> {
+    let filters = list.filters(FILTERS)?;
+    services.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
+    services.sort_by(|a, b| a.name().cmp(b.name()));
+    let rows: Vec<ServiceRow> = services.into_iter().map(ServiceRow).collect();
+    list.show(&rows)
 }
 
 fn matches(view: &ServiceView, key: &str, value: &str) -> bool {

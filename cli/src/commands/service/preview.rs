@@ -4,6 +4,7 @@
 
 use clap::Args;
 use cluster_api::pb;
+use cluster_client::mask::mask_fields;
 use cluster_client::{Client, Exit, Failure, ServiceView};
 use cluster_types::ServiceSpec;
 
@@ -33,17 +34,19 @@ pub(crate) struct CheckedUpdateFlags {
 }
 
 /// Prints the effect of applying `spec` to a service, or of creating the service if `service` is
-/// `None`.
+/// `None`. `is_private` selects variables to mask besides those that look secret.
 pub(super) async fn preview(
     client: &Client,
     service: Option<&ServiceView>,
     spec: &ServiceSpec,
     resolve: pb::Resolve,
     format: Format,
+    is_private: impl Fn(&str) -> bool,
 ) -> Result<(), Failure> {
     let reference = service.map(|service| service.service.id.to_string()).unwrap_or_default();
     let request = pb::PreviewServiceRequest { reference, spec: Some(spec.into()), resolve: resolve.into() };
-    let previewed = client.read(client.control().preview_service(request)).await?;
+    let mut previewed = client.read(client.control().preview_service(request)).await?;
+    mask_fields(&mut previewed.fields, service.map(|view| &**view.spec()), spec, is_private);
     print::data(&match format {
         Format::Table => preview::text(&spec.name, &previewed),
         Format::Json => format!("{}\n", preview::object(&spec.name, &previewed)),

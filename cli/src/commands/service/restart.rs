@@ -27,11 +27,16 @@ pub(crate) struct Restart {
 impl Restart {
     /// Submits all updates, then waits concurrently for the accepted ones.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let how = UpdateOptions { message: &self.note.message, check: None, resolve: pb::Resolve::Changed };
-        let (mut each, mut goals) = (BatchResults::default(), Vec::with_capacity(self.services.len()));
-        for reference in &self.services {
-            goals.extend(each.record(submit(client, reference, how, |old| Ok(forced(old))).await));
-        }
-        wait_for_each(client, goals, each, &self.wait).await
+        restart(client, &self.services, &self.note.message, &self.wait).await
     }
+}
+
+/// Restarts each service, even if others fail.
+pub(crate) async fn restart(client: &Client, services: &[String], message: &str, wait: &WaitFlags) -> Result<(), Failure> {
+    let how = UpdateOptions { message, check: None, resolve: pb::Resolve::Changed };
+    let (mut each, mut goals) = (BatchResults::default(), Vec::with_capacity(services.len()));
+    for reference in services {
+        goals.extend(each.record(submit(client, reference, how, |old| Ok(forced(old))).await));
+    }
+    wait_for_each(client, goals, each, wait).await
 }

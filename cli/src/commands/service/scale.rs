@@ -11,6 +11,7 @@ use super::preview::{CheckedUpdateFlags, preview};
 use super::update::print_warnings;
 use crate::commands::batch::BatchResults;
 use crate::print;
+use crate::project::Project;
 use crate::watch::{WaitFlags, wait_for_each};
 
 /// Arguments of `cluster service scale`.
@@ -35,7 +36,7 @@ pub(crate) struct Scale {
 }
 
 /// Parses `SERVICE=REPLICAS`.
-fn parse_target(text: &str) -> Result<(String, u64), String> {
+pub(crate) fn parse_target(text: &str) -> Result<(String, u64), String> {
     let wrong = || format!("expected SERVICE=REPLICAS, such as web=5, got `{text}`");
     let (service, replicas) = text.rsplit_once('=').filter(|(service, _)| !service.is_empty()).ok_or_else(wrong)?;
     Ok((service.to_owned(), replicas.parse().map_err(|_| wrong())?))
@@ -43,7 +44,11 @@ fn parse_target(text: &str) -> Result<(String, u64), String> {
 
 impl Scale {
     /// Submits all updates, then waits concurrently for the accepted ones.
-    pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+    pub(crate) async fn run(mut self, client: &Client) -> Result<(), Failure> {
+        let project = Project::default();
+        for (reference, _) in &mut self.targets {
+            *reference = project.expand(client, reference).await;
+        }
         if self.checked.check_version.is_some() && self.targets.len() > 1 {
             return Err(Failure::usage("--check-version cannot be used with more than one service"));
         }
@@ -66,7 +71,7 @@ impl Scale {
         for (reference, replicas) in &self.targets {
             let service = client.one::<ServiceView>(reference).await?;
             let spec = ServiceSpec { mode: scaled(service.spec(), *replicas)?, ..(**service.spec()).clone() };
-            preview(client, Some(&service), &spec, pb::Resolve::Changed, self.checked.dry.format).await?;
+            preview(client, Some(&service), &spec, pb::Resolve::Changed, self.checked.dry.format, |_| false).await?;
         }
         Ok(())
     }

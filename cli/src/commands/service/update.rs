@@ -62,7 +62,7 @@ impl Update {
         if self.checked.dry.dry_run {
             let service = client.one::<ServiceView>(&self.service).await?;
             let spec = edit(&self.flags, &networks, service.spec())?;
-            return preview(client, Some(&service), &spec, self.flags.resolve(), self.checked.dry.format).await;
+            return preview(client, Some(&service), &spec, self.flags.resolve(), self.checked.dry.format, |_| false).await;
         }
         let how = UpdateOptions { message: &self.note.message, check: self.checked.check_version, resolve: self.flags.resolve() };
         let goal = submit(client, &self.service, how, |old| edit(&self.flags, &networks, old)).await?;

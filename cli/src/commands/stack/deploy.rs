@@ -2,14 +2,17 @@
 //! the progress of `cluster_client::deploy`.
 
 use clap::Args;
+use cluster_api::pb::Resolve;
 use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images};
 use cluster_client::{Client, Exit, Failure};
 use cluster_compose::stack::Stack;
 
 use super::files::ComposeFiles;
 use super::resolve::ResolveImage;
+use super::selection::{Application, Selection};
 use super::table;
 use crate::commands::image::build::{Progress, ProgressPrinter};
+use crate::render::output::ListFlags;
 use crate::render::stack as render;
 use crate::watch::{WaitDisplay, WaitFlags};
 use crate::{print, terminal};
@@ -21,6 +24,9 @@ Examples:
   # Deploy the Compose file in the current directory
   cluster deploy
 
+  # Deploy one service and its dependencies
+  cluster deploy web
+
   # Deploy with an override file, without a confirmation prompt
   cluster deploy -f compose.yaml -f compose.prod.yaml --yes
 
@@ -29,6 +35,8 @@ Examples:
 pub(crate) struct Deploy {
     #[command(flatten)]
     files: ComposeFiles,
+    #[command(flatten)]
+    selection: Selection,
     #[command(flatten)]
     how: DeployOptions,
 }
@@ -54,36 +62,81 @@ pub(crate) struct DeployOptions {
     wait: WaitFlags,
 }
 
+/// The settings of a deploy, whichever command started it.
+#[derive(Debug)]
+pub(crate) struct Settings {
+    pub(crate) prune: bool,
+    pub(crate) no_build: bool,
+    pub(crate) resolve: Resolve,
+    pub(crate) yes: bool,
+    pub(crate) message: String,
+    /// Whether to replace the containers of unchanged services too.
+    pub(crate) recreate: bool,
+    /// The replica counts that override manual scaling, by service name.
+    pub(crate) scale: Vec<(String, u64)>,
+    pub(crate) is_rollback: bool,
+    pub(crate) wait: WaitFlags,
+}
+
+impl Settings {
+    /// Returns the settings of a deploy that prunes nothing.
+    pub(crate) fn new(wait: WaitFlags) -> Self {
+        let (resolve, message, scale) = (Resolve::Always, String::new(), Vec::new());
+        Self { prune: false, no_build: false, resolve, yes: false, message, recreate: false, scale, is_rollback: false, wait }
+    }
+}
+
+impl From<DeployOptions> for Settings {
+    fn from(DeployOptions { no_prune, no_build, resolve, yes, message, wait }: DeployOptions) -> Self {
+        Self { prune: !no_prune, no_build, resolve: resolve.mode(), yes, message, ..Self::new(wait) }
+    }
+}
+
 impl Deploy {
-    /// Deploys the stack that the Compose files define.
+    /// Deploys the selected services of the Compose files.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        deploy(client, self.files.stack()?, &self.how).await
+        deploy(client, self.selection.load(client, self.files).await?, &self.how.into()).await
     }
 }
 
 /// Builds the images, shows the plan, asks for confirmation on a terminal, applies the plan and
 /// waits for the services.
-pub(crate) async fn deploy(client: &Client, mut stack: Stack, how: &DeployOptions) -> Result<(), Failure> {
+pub(crate) async fn deploy(client: &Client, mut application: Application, how: &Settings) -> Result<(), Failure> {
     if how.no_build {
-        stack.services.iter_mut().for_each(|service| service.build = None);
+        application.stack.services.iter_mut().for_each(|service| service.build = None);
     }
-    let mut printer = ProgressPrinter::new(Progress::Auto, false);
-    build_images(client, &mut stack, |event| show_build(&mut printer, event)).await?;
-    let plan = DeployPlan::new(client, &stack, PlanOptions { prune: !how.no_prune, resolve: how.resolve.mode() }, &show).await?;
-    print::status(render::plan(&stack.name, plan.response()).trim_end());
-    plan.response().warnings.iter().for_each(|warning| show(DeployEvent::Warning(warning)));
-    let has_steps = !plan.response().steps.is_empty();
+    build(client, &mut application.stack).await?;
+    let stack = &application.stack;
+    let options = PlanOptions { prune: how.prune && !application.is_partial, resolve: how.resolve, is_rollback: how.is_rollback };
+    let plan = DeployPlan::new(client, stack, options, &show).await?;
+    let planned = application.masked(&plan);
+    print::status(render::plan(&stack.name, &planned).trim_end());
+    planned.warnings.iter().for_each(|warning| show(DeployEvent::Warning(warning)));
+    let has_steps = !planned.steps.is_empty();
     if has_steps && !how.yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
-        return Err(Failure::usage("deploy canceled").exit(Exit::Error).note("Nothing was changed."));
+        let what = if how.is_rollback { "rollback canceled" } else { "deploy canceled" };
+        return Err(Failure::usage(what).exit(Exit::Error).note("Nothing was changed."));
     }
-    let deployment = plan.apply(&how.message, &show).await?;
+    let mut deployment = plan.apply(&how.message, &show).await?;
+    for (name, replicas) in &how.scale {
+        deployment.scale(name, *replicas, &how.message).await?;
+    }
+    if how.recreate {
+        deployment.recreate(&how.message).await?;
+    }
     if how.wait.detached() {
         return deployment.detach(&show).await;
     }
     let display = WaitDisplay::new(&how.wait);
     display.until_interrupted(deployment.wait(how.wait.timeout(), &|event| display.show(event))).await?;
     deployment.prune(&show).await?;
-    if has_steps { table::services(client, &stack.name).await } else { Ok(()) }
+    if has_steps { table::show(client, &stack.name, &ListFlags::default()).await } else { Ok(()) }
+}
+
+/// Builds the images of the services that have a `build` section, and shows the progress.
+pub(crate) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
+    let mut printer = ProgressPrinter::new(Progress::Auto, false);
+    build_images(client, stack, |event| show_build(&mut printer, event)).await
 }
 
 fn show_build(printer: &mut ProgressPrinter, event: StackBuildEvent<'_>) -> Result<(), Failure> {
@@ -96,7 +149,7 @@ fn show_build(printer: &mut ProgressPrinter, event: StackBuildEvent<'_>) -> Resu
 }
 
 /// Prints an event of a deploy or a removal.
-pub(super) fn show(event: DeployEvent<'_>) {
+pub(crate) fn show(event: DeployEvent<'_>) {
     print::status(&match event {
         DeployEvent::Warning(warning) => format!("warning: {warning}"),
         DeployEvent::VolumeNotInitialized(volume) => format!(

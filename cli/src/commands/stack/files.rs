@@ -1,14 +1,17 @@
 //! The flags that select Compose files, and the loading of those files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use cluster_client::Failure;
-use cluster_compose::stack::{Stack, stack};
-use cluster_compose::{Diagnostic, Diagnostics, LoadRequest, LoadedProject, load};
+use cluster_compose::model::Service;
+use cluster_compose::stack::{service_name, stack};
+use cluster_compose::{Diagnostic, Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
 
 use super::disk::LocalDisk;
+use super::selection::Application;
 use crate::print;
+use crate::project::Outline;
 
 /// The Compose files to load, and the options for loading them.
 #[derive(Debug, Clone, Default, Args)]
@@ -29,6 +32,9 @@ pub(crate) struct ComposeFiles {
     /// Base directory for relative paths
     #[arg(long, value_name = "DIR")]
     project_directory: Option<String>,
+    /// Whether to omit the notes about the conversion.
+    #[arg(skip)]
+    is_quiet: bool,
 }
 
 impl ComposeFiles {
@@ -37,8 +43,30 @@ impl ComposeFiles {
         Self { file, project_name: name, ..Self::default() }
     }
 
+    /// Omits the notes about the conversion, which concern a deploy.
+    pub(crate) fn quiet(self) -> Self {
+        Self { is_quiet: true, ..self }
+    }
+
+    /// Returns whether a flag selects the project.
+    pub(crate) fn is_explicit(&self) -> bool {
+        !self.file.is_empty() || !self.env_file.is_empty() || self.project_name.is_some() || self.project_directory.is_some()
+    }
+
+    /// Loads the project of the current directory, without printing anything or reading stdin.
+    pub(crate) fn outline() -> Result<Outline, Failure> {
+        let project = Self::default().read(Vec::new(), &WithoutStdin)?.project;
+        Ok(Outline { keys: project.services.keys().chain(project.disabled.keys()).cloned().collect(), name: project.name })
+    }
+
     /// Loads the files and prints any warnings to stderr.
     pub(crate) fn load(self) -> Result<LoadedProject, Failure> {
+        let loaded = self.read(Vec::new(), &LocalDisk)?;
+        loaded.warnings.iter().for_each(warn);
+        Ok(loaded)
+    }
+
+    fn read(self, services: Vec<String>, disk: &dyn FileSystem) -> Result<LoadedProject, Failure> {
         let directory = std::env::current_dir()?.to_string_lossy().into_owned();
         let variables: BTreeMap<String, String> =
             std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?))).collect();
@@ -49,22 +77,59 @@ impl ComposeFiles {
             name: self.project_name,
             env_files: self.env_file,
             profiles: self.profile,
+            services,
             home: variables.get("HOME").cloned(),
             variables,
-            ..LoadRequest::default()
         };
-        let loaded = load(&request, &LocalDisk).map_err(|problems| failure(&problems))?;
-        loaded.warnings.iter().for_each(warn);
-        Ok(loaded)
+        load(&request, disk).map_err(|problems| failure(&problems))
     }
 
-    /// Loads the files and converts them to a stack.
-    pub(crate) fn stack(self) -> Result<Stack, Failure> {
-        let loaded = self.load()?;
+    /// Loads the files and converts them to a stack. The profiles of the `wanted` services are
+    /// activated. The other services are loaded too, because they affect how a service is converted.
+    pub(crate) fn application(self, wanted: &[String]) -> Result<Application, Failure> {
+        let mut loaded = self.clone().load()?;
+        let project = &loaded.project;
+        let keys = project.services.keys().chain(project.disabled.keys()).cloned().collect();
+        let is_wanted = |key: &&String| wanted.contains(key) || wanted.contains(&service_name(&project.name, key));
+        let inactive: Vec<&String> = project.disabled.keys().filter(is_wanted).collect();
+        if !inactive.is_empty() {
+            let services = project.services.keys().chain(inactive).cloned().collect();
+            loaded = self.clone().read(services, &WithoutStdin)?;
+        }
         let stack = stack(&loaded, &LocalDisk).map_err(|problems| failure(&problems))?;
-        stack.notes.iter().for_each(note);
-        Ok(stack)
+        stack.notes.iter().filter(|_| !self.is_quiet).for_each(note);
+        let services = loaded.project.services.iter();
+        let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();
+        Ok(Application { stack, keys, is_partial: false, public_variables })
     }
+}
+
+/// The local file system without standard input, which has been read or belongs to a container.
+struct WithoutStdin;
+
+impl FileSystem for WithoutStdin {
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        if path == "-" { Err("standard input cannot be used here; pass the path of a file".to_owned()) } else { LocalDisk.read(path) }
+    }
+}
+
+/// Returns the names of a service's variables that none of its `env_file`s sets.
+fn inline_variables(service: &Service) -> BTreeSet<String> {
+    let mut names: BTreeSet<String> = service.environment.keys().cloned().collect();
+    for file in &service.env_file {
+        // A pipe, for example, cannot be read a second time.
+        let path = std::path::Path::new(&file.path);
+        if path.exists() && !path.is_file() {
+            return BTreeSet::new();
+        }
+        let Ok(bytes) = LocalDisk.read(&file.path) else { return BTreeSet::new() };
+        // Dropping the zero bytes is enough to find the names in a UTF-16 file.
+        let text = String::from_utf8_lossy(&bytes.unwrap_or_default()).replace(['\0', '\u{feff}', '\u{fffd}'], "");
+        for line in text.split(['\n', '\r']) {
+            line.split(['=', ':']).next().unwrap_or_default().split_whitespace().for_each(|word| _ = names.remove(word));
+        }
+    }
+    names
 }
 
 fn warn(problem: &Diagnostic) {

@@ -7,6 +7,7 @@ use cluster_client::{Client, Failure};
 use super::deploy::show;
 use super::files::ComposeFiles;
 use super::resolve::ResolveImage;
+use super::selection::Selection;
 use crate::print;
 use crate::render::stack as render;
 
@@ -22,6 +23,8 @@ Examples:
 pub(crate) struct Plan {
     #[command(flatten)]
     files: ComposeFiles,
+    #[command(flatten)]
+    selection: Selection,
     /// Keep services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     no_prune: bool,
@@ -32,9 +35,10 @@ pub(crate) struct Plan {
 impl Plan {
     /// Prints the plan without changing anything.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let stack = self.files.stack()?;
-        let plan = DeployPlan::new(client, &stack, PlanOptions { prune: !self.no_prune, resolve: self.resolve.mode() }, &show).await?;
-        let planned = plan.response();
+        let application = self.selection.load(client, self.files).await?;
+        let options = PlanOptions { prune: !self.no_prune && !application.is_partial, resolve: self.resolve.mode(), is_rollback: false };
+        let stack = &application.stack;
+        let planned = &application.masked(&DeployPlan::new(client, stack, options, &show).await?);
         planned.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
         for service in stack.services.iter().filter(|service| service.build.is_some()) {
             print::status(&format!("note: {} would be built first; this plan assumes that its image does not change", service.key));

@@ -1,19 +1,19 @@
-//! Prints the services of a stack as a table.
+//! Lists the services of a stack.
 
 use cluster_client::{Client, Failure, ServiceView};
 use cluster_types::stack_of;
 
+use crate::commands::service::ls::print_services;
 use crate::render::output::ListFlags;
-use crate::render::row::ServiceRow;
 
-/// Prints the services of a stack, sorted by name.
-pub(crate) async fn services(client: &Client, stack: &str) -> Result<(), Failure> {
-    show(client, stack, &ListFlags::default()).await
+/// Returns the services of a stack.
+pub(crate) async fn stack_services(client: &Client, stack: &str) -> Result<Vec<ServiceView>, Failure> {
+    let mut services = client.all::<ServiceView>().await?;
+    services.retain(|view| stack_of(&view.spec().labels) == Some(stack));
+    Ok(services)
 }
 
+/// Prints the services of a stack that match the filters, sorted by name.
 pub(super) async fn show(client: &Client, stack: &str, list: &ListFlags) -> Result<(), Failure> {
-    let mut services = client.allow_stale().all::<ServiceView>().await?;
-    services.retain(|view| stack_of(&view.spec().labels) == Some(stack));
-    services.sort_by(|one, other| one.name().cmp(other.name()));
-    list.show(&services.into_iter().map(ServiceRow).collect::<Vec<_>>())
+    print_services(stack_services(&client.allow_stale(), stack).await?, list)
 }

@@ -28,6 +28,9 @@ impl ServiceRow {
         let running = self.0.running;
         let (completed, wanted) = self.0.completions;
         match self.0.spec().mode {
+            ServiceMode::Replicated { .. } | ServiceMode::Global if completed > 0 => {
+                format!("{running}/{0} ({completed}/{0} completed)", self.0.desired_tasks())
+            }
             ServiceMode::Replicated { .. } | ServiceMode::Global => format!("{running}/{}", self.0.desired_tasks()),
             ServiceMode::ReplicatedJob { max_concurrent, .. } => format!("{running}/{max_concurrent} ({completed}/{wanted} completed)"),
             ServiceMode::GlobalJob => format!("{running}/{wanted} ({completed}/{wanted} completed)"),

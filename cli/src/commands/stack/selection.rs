@@ -1,0 +1,84 @@
+//! The stack that a deploy or a plan works on: all services of the Compose files, or some of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use cluster_api::pb;
+use cluster_client::deploy::{DeployPlan, retain_services, with_dependencies};
+use cluster_client::{Client, Exit, Failure, ServiceView, suggest};
+use cluster_compose::stack::{Stack, StackService};
+
+use super::files::ComposeFiles;
+
+/// The arguments that select services of the Compose files.
+#[derive(Debug, Default, Args)]
+pub(crate) struct Selection {
+    /// Leave out the services that the named ones depend on
+    #[arg(long)]
+    no_deps: bool,
+    /// Services to deploy, with their dependencies; nothing else is changed or removed [default:
+    /// all]
+    #[arg(value_name = "NAME")]
+    services: Vec<String>,
+}
+
+/// A stack from Compose files.
+#[derive(Debug)]
+pub(crate) struct Application {
+    pub(crate) stack: Stack,
+    /// The keys of all services of the files, including those of inactive profiles.
+    pub(crate) keys: Vec<String>,
+    /// Whether the stack lacks some services of the files, so that nothing may be pruned.
+    pub(crate) is_partial: bool,
+    /// The variables whose values plans may show, by service name.
+    pub(crate) public_variables: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Selection {
+    /// Loads the files and keeps the selected services.
+    pub(crate) async fn load(&self, client: &Client, files: ComposeFiles) -> Result<Application, Failure> {
+        let mut application = files.application(&self.services)?;
+        if self.services.is_empty() {
+            return Ok(application);
+        }
+        let names =
+            self.services.iter().map(|name| Ok(application.service(name)?.spec.name.clone())).collect::<Result<Vec<_>, Failure>>()?;
+        let names = if self.no_deps { names.into_iter().collect() } else { with_dependencies(&application.stack, &names) };
+        application.retain(&names);
+        if self.no_deps {
+            // The scheduler would wait forever for a dependency that is not deployed.
+            let deployed = client.all::<ServiceView>().await?;
+            let exists = |name: &String| names.contains(name) || deployed.iter().any(|view| view.name() == name);
+            application.stack.services.iter_mut().for_each(|service| service.spec.depends_on.retain(|other| exists(&other.service)));
+        }
+        Ok(application)
+    }
+}
+
+impl Application {
+    /// Finds a service by its key or by its name in the cluster.
+    pub(crate) fn service(&self, name: &str) -> Result<&StackService, Failure> {
+        let services = &self.stack.services;
+        services
+            .iter()
+            .find(|service| service.key == name)
+            .or_else(|| services.iter().find(|service| service.spec.name == name))
+            .ok_or_else(|| {
+                let failure = Failure::new("E0401", format!("the Compose file has no service `{name}`")).exit(Exit::NotFound);
+                let keys = services.iter().map(|service| service.key.clone()).collect();
+                suggest::with_suggestions(failure, name, keys, "print the file: cluster config").note("Nothing was changed.")
+            })
+    }
+
+    /// Keeps only the named services.
+    pub(crate) fn retain(&mut self, names: &BTreeSet<String>) {
+        retain_services(&mut self.stack, names);
+        self.is_partial = true;
+    }
+
+    /// Returns the steps of a plan without secrets. A variable that is no longer in the files is
+    /// masked too, because it may have come from an `env_file`.
+    pub(crate) fn masked(&self, plan: &DeployPlan<'_>) -> pb::DeployStackResponse {
+        plan.response(|service, variable| self.public_variables.get(service).is_none_or(|names| !names.contains(variable)))
+    }
+}
