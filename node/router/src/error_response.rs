@@ -25,6 +25,8 @@ impl ErrorResponse {
     pub(crate) const NO_REPLICAS: Self = Self { status: 503, why: "no replica of the service is available" };
     pub(crate) const MISSING_DEPENDENCY: Self =
         Self { status: 503, why: "this route depends on a middleware or service that is unavailable; run `cluster why` for details" };
+    pub(crate) const CLOSED: Self =
+        Self { status: 503, why: "this route is closed because its Traefik labels cannot be applied; run `cluster why` for details" };
     pub(crate) const NO_CERTIFICATE: Self =
         Self { status: 503, why: "this host name has no certificate yet; run `cluster why` for details" };
     pub(crate) const UPSTREAM_TIMEOUT: Self = Self { status: 504, why: "timed out waiting for a response from the service" };

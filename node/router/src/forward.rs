@@ -110,13 +110,16 @@ impl Forwarder<'_> {
 
     /// Waits until a replica is available, for example while the only replica is being replaced or
     /// a new one is not listening yet. Fails without waiting if all replicas have been failing for
-    /// a long time.
+    /// a long time, or if nothing listens on the port.
     async fn wait_for_replica(&mut self, begun: Instant, held: &mut Option<QueuedRequest>) -> Result<InFlightRequest, ErrorResponse> {
         let limits = self.router.limits;
         loop {
             let changed = self.router.changes.notified();
             let service = self.router.table.load().services.get(&self.entry.service.view.id).cloned();
             let service = service.filter(|service| !service.routes.is_stopped).ok_or(ErrorResponse::NO_REPLICAS)?;
+            if service.refuses(self.port, limits.hold) {
+                return Err(ErrorResponse::UPSTREAM_UNREACHABLE);
+            }
             let failing = service.replicas.iter().map(|replica| replica.failing_for()).min();
             let refusal = if failing.is_some() { ErrorResponse::UPSTREAM_UNREACHABLE } else { ErrorResponse::NO_REPLICAS };
             let left = self.queue_timeout().checked_sub(begun.elapsed()).filter(|_| failing < Some(limits.hold)).ok_or(refusal)?;

@@ -2,7 +2,7 @@
 //! request is rebuilt from the validated parts, so a replica cannot see a different host, path or
 //! length than the router did.
 
-mod path;
+pub(crate) mod path;
 
 use std::net::IpAddr;
 
@@ -42,6 +42,10 @@ pub(crate) struct RequestHead {
     pub(crate) client: IpAddr,
     /// The scheme that the client used. A load balancer may have terminated TLS.
     pub(crate) scheme: Scheme,
+    /// The target that the replica receives, if it differs from the normalized one in `parts`.
+    pub(crate) raw_target: Option<PathAndQuery>,
+    /// Whether a server could interpret the raw target as containing a `..` segment.
+    pub(crate) has_parent_segment: bool,
 }
 
 impl RequestHead {
@@ -53,7 +57,13 @@ impl RequestHead {
             return Err(ErrorResponse::bad_request("unsupported Transfer-Encoding: only chunked is allowed"));
         }
         let target = parts.uri.path_and_query().filter(|_| parts.method != Method::CONNECT);
-        parts.uri = path::normalize(target.cloned().ok_or(ErrorResponse::bad_request("the request target must be a path"))?)?.into();
+        let target = target.cloned().ok_or(ErrorResponse::bad_request("the request target must be a path"))?;
+        let (normalized, has_parent_segment) = match path::normalize(target.clone()) {
+            Ok(normalized) => (normalized, false),
+            Err(error) => (path::resolve_parents(&target).ok_or(error)?, true),
+        };
+        let raw_target = (target != normalized).then_some(target);
+        parts.uri = normalized.into();
         let is_trusted = !routing.proxy_protocol && routing.trusts(peer.address);
         let may_upgrade = parts.version == Version::HTTP_11 && !has_body;
         sanitize_headers(&mut parts.headers, is_trusted, may_upgrade);
@@ -62,7 +72,7 @@ impl RequestHead {
         parts.headers.insert(header::HOST, named);
         parts.headers.insert(&X_CLUSTER_ROUNDS, rounds);
         parts.headers.entry(&REQUEST_ID).or_insert_with(|| header_value(&format!("{:016x}", rand::random::<u64>())));
-        let mut head = Self { parts, host, client: peer.address, scheme: peer.scheme };
+        let mut head = Self { parts, host, client: peer.address, scheme: peer.scheme, raw_target, has_parent_segment };
         let (way, client) = if is_trusted { head.apply_forwarded_headers(routing) } else { (peer.text.clone(), peer.text.clone()) };
         for (name, value) in
             [(&X_FORWARDED_FOR, way), (&X_REAL_IP, client), (&X_FORWARDED_PROTO, HeaderValue::from_static(head.scheme.word()))]
@@ -88,13 +98,25 @@ impl RequestHead {
         (header_value(&way), header_value(&self.client.to_string()))
     }
 
+    /// Adds the forwarding headers that only Traefik sets. The port that a trusted load balancer has
+    /// reported is kept.
+    pub(crate) fn add_traefik_headers(&mut self, server: &HeaderValue) {
+        let host = self.parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let port = host.and_then(|host| host.rsplit_once(':')?.1.parse().ok()).unwrap_or(self.scheme.port());
+        self.parts.headers.entry("x-forwarded-port").or_insert(port.into());
+        self.parts.headers.insert("x-forwarded-server", server.clone());
+    }
+
     pub(crate) fn request<B: Body>(&self, protocol: AppProtocol, body: B) -> Request<B> {
         let mut parts = self.parts.clone();
         parts.version = Version::HTTP_11;
+        if let Some(raw) = &self.raw_target {
+            parts.uri = raw.clone().into();
+        }
         if protocol == AppProtocol::H2c {
             let authority = parts.headers.remove(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
             let uri = Uri::builder().scheme("http").authority(authority.unwrap_or(Authority::from_static("localhost")));
-            (parts.uri, parts.version) = (uri.path_and_query(self.target()).build().unwrap_or_default(), Version::HTTP_2);
+            (parts.uri, parts.version) = (uri.path_and_query(self.upstream_target()).build().unwrap_or_default(), Version::HTTP_2);
         } else if !body.is_end_stream() && !parts.headers.contains_key(header::CONTENT_LENGTH) {
             parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
@@ -103,7 +125,7 @@ impl RequestHead {
 
     /// Builds a GET request without a body to another service on behalf of the same client.
     pub(crate) fn subrequest(&self, host: &str, target: &str) -> Result<Self, ErrorResponse> {
-        let mut aside = self.clone();
+        let mut aside = Self { raw_target: None, ..self.clone() };
         (aside.parts.method, aside.parts.uri) = (Method::GET, target.parse().map_err(|_| ErrorResponse::MISSING_DEPENDENCY)?);
         strip_hop_by_hop(&mut aside.parts.headers, |name| name.starts_with("content-") || name.starts_with("if-") || name == "range");
         for (name, said) in [("host", host), ("x-forwarded-method", self.parts.method.as_str()), ("x-forwarded-uri", self.target())] {
@@ -112,30 +134,65 @@ impl RequestHead {
         Ok(aside)
     }
 
-    /// Returns the path and query.
+    /// Returns the path and query that the replica receives.
+    pub(crate) fn upstream_target(&self) -> &str {
+        self.raw_target.as_ref().map_or_else(|| self.target(), PathAndQuery::as_str)
+    }
+
+    /// Returns the normalized path and the query.
     pub(crate) fn target(&self) -> &str {
         self.parts.uri.path_and_query().map_or("/", PathAndQuery::as_str)
     }
 
     /// Replaces the path and keeps the query. A path from a middleware is normalized and validated
     /// like one from a client.
-    pub(crate) fn set_path(&mut self, path: &str) -> Result<(), ErrorResponse> {
+    fn set_path(&mut self, path: &str) -> Result<(), ErrorResponse> {
+        let target = self.with_query(path).ok_or(ErrorResponse::bad_request("the request path is too long"))?;
+        path::normalize(target).map(|plain| (self.parts.uri, self.raw_target) = (plain.into(), None))
+    }
+
+    fn with_query(&self, path: &str) -> Option<PathAndQuery> {
         let query =
             self.parts.uri.query().map(|query| format!("{}{query}", if path.contains('?') { '&' } else { '?' })).unwrap_or_default();
-        let target = format!("/{path}{query}").try_into().map_err(|_| ErrorResponse::bad_request("the request path is too long"))?;
-        path::normalize(target).map(|plain| self.parts.uri = plain.into())
+        format!("/{}{query}", path.strip_prefix('/').unwrap_or(path)).try_into().ok()
+    }
+
+    /// Applies a middleware's `edit` to the path. The raw path is edited as well, and is kept only if
+    /// it still normalizes to the same path and cannot be mistaken for a URL with a host.
+    pub(crate) fn edit_path(&mut self, edit: impl Fn(&str) -> Option<String>) -> Result<(), ErrorResponse> {
+        let Some(path) = edit(self.parts.uri.path()) else { return Ok(()) };
+        let raw = self.raw_target.as_ref().and_then(|raw| self.with_query(&edit(raw.path())?));
+        self.set_path(&path)?;
+        let is_equivalent = |raw: &PathAndQuery| path::normalize(raw.clone()).is_ok_and(|normalized| normalized.as_str() == self.target());
+        self.raw_target = raw.filter(|raw| is_equivalent(raw) && path::without_authority(raw.path()).is_none());
+        Ok(())
+    }
+
+    /// Returns a copy of the request with exactly this path, which is not normalized.
+    pub(crate) fn with_literal_path(&self, path: &str) -> Option<Self> {
+        let mut copy = self.clone();
+        copy.parts.uri = self.with_query(path)?.into();
+        Some(copy)
+    }
+
+    /// Returns a copy of the request with the normalized form of this path.
+    pub(crate) fn with_path(&self, path: &str) -> Result<Self, ErrorResponse> {
+        let mut copy = self.clone();
+        copy.set_path(path).map(|()| copy)
     }
 
     /// Returns a copy of the request with the path as a lenient server would interpret it, or
     /// `None` if the path has no characters that such a server treats differently.
     pub(crate) fn with_lenient_path(&self) -> Result<Option<Self>, ErrorResponse> {
-        let Some(path) = path::lenient_path(self.parts.uri.path()) else { return Ok(None) };
-        let mut loose = self.clone();
-        loose.set_path(&path).map(|()| Some(loose))
+        path::lenient_path(self.parts.uri.path()).map(|path| self.with_path(&path)).transpose()
     }
 
     pub(crate) fn url(&self, scheme: Scheme) -> String {
-        format!("{}://{}{}", scheme.word(), self.host, self.target())
+        format!("{}://{}{}", scheme.word(), self.host, self.upstream_target())
+    }
+
+    pub(crate) fn normalized_url(&self) -> String {
+        format!("{}://{}{}", self.scheme.word(), self.host, self.target())
     }
 
     pub(crate) fn cookie(&self, name: &str) -> Option<&str> {

@@ -5,7 +5,7 @@ mod basic_auth;
 mod gzip;
 
 use cluster_types::Scheme;
-use cluster_types::route::{Middleware, ServiceUrl};
+use cluster_types::route::{CLOSED_MIDDLEWARE, Middleware, ServiceUrl};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use ipnet::IpNet;
@@ -45,6 +45,8 @@ pub(crate) enum CompiledMiddleware {
     /// A middleware that could not be resolved. It rejects all requests, because it may have been
     /// an access check.
     Unresolved,
+    /// Rejects all requests of a route whose Traefik labels cannot be applied.
+    Closed,
 }
 
 impl CompiledMiddleware {
@@ -66,35 +68,29 @@ impl CompiledMiddleware {
             Middleware::MaxBody(bytes) => Self::MaxBody(bytes),
             Middleware::Compress => Self::Compress,
             Middleware::ErrorPage(target, statuses) => Self::ErrorPage(target, statuses),
+            Middleware::Use(name) if name == CLOSED_MIDDLEWARE => Self::Closed,
             Middleware::Use(_) => Self::Unresolved,
         })
     }
 
+    /// Returns whether the middleware changes the path or makes a decision based on it.
+    pub(crate) fn uses_path(&self) -> bool {
+        matches!(self, Self::Redirect { .. } | Self::Rewrite(..) | Self::Strip(_) | Self::Prefix(_) | Self::ForwardAuth(..))
+    }
+
     /// Processes a request. Returns a response if the request must not be forwarded.
     pub(crate) async fn on_request(&self, visit: &mut RequestContext<'_>) -> Result<Option<Response<ResponseBody>>, ErrorResponse> {
-        let (path, head) = (visit.head.parts.uri.clone(), &mut visit.head);
-        let path = path.path();
+        let (follows_traefik, head) = (visit.follows_traefik(), &mut visit.head);
         match self {
             Self::ToHttps { is_permanent } => {
                 return Ok((head.scheme == Scheme::Http).then(|| redirect(head, &head.url(Scheme::Https), *is_permanent)));
             }
             Self::Redirect { pattern, to, is_permanent } => {
-                let url = head.url(head.scheme);
-                return Ok(Some(pattern.replace(&url, to))
-                    .filter(|other| *other != url)
-                    .map(|other| redirect(head, &other, *is_permanent)));
+                return Ok(redirect_target(head, pattern, to).map(|other| redirect(head, &other, *is_permanent)));
             }
-            Self::Rewrite(pattern, to) => head.set_path(&pattern.replace_all(path, to))?,
-            Self::Strip(fronts) => {
-                // Only whole segments are stripped. Otherwise `/apiadmin` would bypass a route for
-                // `/api/admin`.
-                let is_whole = |(front, rest): &(&String, &str)| front.ends_with('/') || rest.is_empty() || rest.starts_with('/');
-                if let Some((front, rest)) = fronts.iter().filter_map(|front| Some((front, path.strip_prefix(front)?))).find(is_whole) {
-                    head.set_path(rest)?;
-                    head.parts.headers.insert("x-forwarded-prefix", header_value(front));
-                }
-            }
-            Self::Prefix(front) => head.set_path(&format!("{front}{path}"))?,
+            Self::Rewrite(pattern, to) => rewrite(head, pattern, to, follows_traefik)?,
+            Self::Strip(prefixes) => strip(head, prefixes)?,
+            Self::Prefix(prefix) => head.edit_path(|path| Some(format!("{}{path}", prefix.trim_end_matches('/'))))?,
             Self::BasicAuth(users) => users.authenticate(&head.parts.headers).await.ok_or(ErrorResponse::UNAUTHORIZED)?,
             Self::ForwardAuth(target, names) => return forward_auth(visit, target, names).await,
             Self::Addresses { list, get_in } if list.iter().any(|range| range.contains(&head.client)) != *get_in => {
@@ -103,6 +99,7 @@ impl CompiledMiddleware {
             Self::RequestHeader(name, text) => set_header(&mut head.parts.headers, name, text),
             Self::MaxBody(bytes) => visit.upload.limit(*bytes)?,
             Self::Unresolved => return Err(ErrorResponse::MISSING_DEPENDENCY),
+            Self::Closed => return Err(ErrorResponse::CLOSED),
             Self::Addresses { .. } | Self::ResponseHeader(..) | Self::Compress | Self::ErrorPage(..) => {}
         }
         Ok(None)
@@ -122,6 +119,41 @@ impl CompiledMiddleware {
             _ => {}
         }
     }
+}
+
+/// Returns the URL to redirect to. The normalized URL decides whether to redirect, and the raw URL
+/// provides the replacement if it matches too.
+fn redirect_target(head: &RequestHead, pattern: &Regex, to: &str) -> Option<String> {
+    let replaced = |url: String| Some(pattern.replace(&url, to).into_owned()).filter(|other| *other != url);
+    let normalized = replaced(head.normalized_url())?;
+    Some(replaced(head.url(head.scheme)).unwrap_or(normalized))
+}
+
+/// Rewrites the path. Like Traefik, a route from labels tells the service what was replaced.
+fn rewrite(head: &mut RequestHead, pattern: &Regex, to: &str, follows_traefik: bool) -> Result<(), ErrorResponse> {
+    if let Some(found) = pattern.find(head.parts.uri.path()).filter(|_| follows_traefik) {
+        // This is the form to which `stripprefixregex` is converted.
+        let (name, value) = if to == "/" && pattern.as_str().ends_with(")/?") {
+            ("x-forwarded-prefix", header_value(found.as_str().trim_end_matches('/')))
+        } else {
+            ("x-replaced-path", header_value(head.parts.uri.path()))
+        };
+        head.parts.headers.insert(name, value);
+    }
+    head.edit_path(|path| Some(pattern.replace_all(path, to).into_owned()))
+}
+
+/// Removes the first matching prefix. Only whole segments are stripped. Otherwise `/apiadmin` would
+/// bypass a route for `/api/admin`.
+fn strip(head: &mut RequestHead, prefixes: &[String]) -> Result<(), ErrorResponse> {
+    let rest = |prefix: &str, path: &str| {
+        path.strip_prefix(prefix).filter(|rest| prefix.ends_with('/') || rest.is_empty() || rest.starts_with('/')).map(ToOwned::to_owned)
+    };
+    if let Some(prefix) = prefixes.iter().find(|prefix| rest(prefix, head.parts.uri.path()).is_some()) {
+        head.edit_path(|path| rest(prefix, path))?;
+        head.parts.headers.insert("x-forwarded-prefix", header_value(prefix));
+    }
+    Ok(())
 }
 
 /// Builds a redirect. Unsafe methods get 307 or 308, so that the client repeats the method and

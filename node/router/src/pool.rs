@@ -23,6 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 pub(crate) use self::abortable::AbortableConnections;
+use crate::refusal::PortHistory;
 use crate::tls;
 use crate::upload::AttemptBody;
 
@@ -44,6 +45,7 @@ pub(crate) struct ConnectionPool {
     pub(crate) protocol: AppProtocol,
     cords: Arc<AbortableConnections>,
     free: Mutex<IdleConnections>,
+    history: Mutex<PortHistory>,
 }
 
 #[derive(Default)]
@@ -71,7 +73,18 @@ enum RequestSender {
 
 impl ConnectionPool {
     pub(crate) fn new(address: SocketAddrV4, protocol: AppProtocol, cords: Arc<AbortableConnections>) -> Self {
-        Self { address, protocol, cords, free: Mutex::default() }
+        Self { address, protocol, cords, free: Mutex::default(), history: Mutex::default() }
+    }
+
+    pub(crate) fn history(&self) -> PortHistory {
+        *self.history.lock()
+    }
+
+    fn record_dial(&self, error: Option<io::ErrorKind>) {
+        let mut history = self.history.lock();
+        history.has_accepted |= error.is_none();
+        history.refusing_since =
+            (error == Some(io::ErrorKind::ConnectionRefused)).then(|| history.refusing_since.unwrap_or_else(Instant::now));
     }
 
     pub(crate) fn take(&self, may_repeat: bool, now: Instant) -> Option<UpstreamConnection> {
@@ -103,7 +116,9 @@ impl ConnectionPool {
     }
 
     pub(crate) async fn connect(self: &Arc<Self>, host: &str) -> io::Result<UpstreamConnection> {
-        let stream = dial(self.address).await?;
+        let stream = dial(self.address).await;
+        self.record_dial(stream.as_ref().err().map(io::Error::kind));
+        let stream = stream?;
         stream.set_nodelay(true)?;
         let stream = self.cords.register(stream)?;
         let sender = match self.protocol {

@@ -16,6 +16,7 @@ use tokio::time::{sleep, sleep_until};
 
 use crate::balance::{ReplicaLoad, decayed_latency, update_latency};
 use crate::pool::{self, AbortableConnections, ConnectionPool};
+use crate::refusal::{PortHistory, Refusal};
 
 /// A replica is ejected after this many consecutive failures. The next two constants are the
 /// initial and the maximum ejection time.
@@ -36,6 +37,8 @@ pub(crate) struct Replica {
     cords: Arc<AbortableConnections>,
     revision: AtomicU64,
     since: Instant,
+    /// The ports that earlier replicas of the service are assumed to have served.
+    inherited_ports: Vec<u16>,
     open: AtomicUsize,
     is_gone: AtomicBool,
     /// The time at which the replica left the view, and its drain timeout.
@@ -58,12 +61,12 @@ struct ReplicaHealth {
 pub(crate) struct InFlightRequest(pub(crate) Arc<Replica>);
 
 impl Replica {
-    pub(crate) fn new(service: ServiceId, view: EndpointView) -> Self {
+    pub(crate) fn new(service: ServiceId, view: EndpointView, inherited_ports: Vec<u16>) -> Self {
         let sum = digest(&SHA256, format!("{service}{}", view.address).as_bytes());
         let mark = sum.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
         let (cords, open, is_gone, notice, record, pools) = Default::default();
         let revision = view.replica.map_or(0, |replica| replica.revision).into();
-        Self { view, mark, cords, revision, since: Instant::now(), open, is_gone, notice, record, pools }
+        Self { view, mark, cords, revision, since: Instant::now(), inherited_ports, open, is_gone, notice, record, pools }
     }
 
     pub(crate) fn revision(&self) -> u64 {
@@ -124,6 +127,27 @@ impl Replica {
     /// Returns how long the replica has been failing without a success.
     pub(crate) fn failing_for(&self) -> Duration {
         self.record.lock().failing_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Describes the replica's state if the last connection to `port` was refused.
+    pub(crate) fn refusal(&self, port: u16, is_updating: bool) -> Option<Refusal> {
+        let PortHistory { has_accepted, refusing_since } = self.history(port);
+        let (age, is_successor) = (self.since.elapsed(), self.inherited_ports.contains(&port));
+        Some(Refusal { refusing_for: refusing_since?.elapsed(), has_accepted, age, is_successor, is_updating })
+    }
+
+    /// Returns whether `port` has only ever refused connections, on this replica and on those before
+    /// it.
+    pub(crate) fn has_never_served(&self, port: u16) -> bool {
+        let history = self.history(port);
+        history.refusing_since.is_some() && !history.has_accepted && !self.inherited_ports.contains(&port)
+    }
+
+    fn history(&self, port: u16) -> PortHistory {
+        let pools = self.pools.lock();
+        pools.iter().filter(|pool| pool.address.port() == port).map(|pool| pool.history()).fold(PortHistory::default(), |all, one| {
+            PortHistory { has_accepted: all.has_accepted || one.has_accepted, refusing_since: all.refusing_since.max(one.refusing_since) }
+        })
     }
 
     pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {

@@ -17,6 +17,7 @@ use crate::forward::Forwarder;
 use crate::head::{RequestHead, has_token, header_value};
 use crate::listener::Peer;
 use crate::middleware::redirect;
+use crate::path_guard;
 use crate::response_body::ResponseBody;
 use crate::router::Router;
 use crate::service::ReplicaPreference;
@@ -75,7 +76,7 @@ impl<'a> RequestContext<'a> {
     /// request itself.
     fn begin(router: &'a Router, peer: &Peer, request: Request<Incoming>) -> Result<Self, Box<Response<ResponseBody>>> {
         let ((parts, body), table) = (request.into_parts(), router.table.load());
-        let head = RequestHead::parse(parts, !body.is_end_stream(), peer, &table.all.routing).map_err(ErrorResponse::response)?;
+        let mut head = RequestHead::parse(parts, !body.is_end_stream(), peer, &table.all.routing).map_err(ErrorResponse::response)?;
         if let Some(proof) = acme_challenge_response(&table, &head) {
             return Err(ResponseBody::text(StatusCode::OK, proof).into());
         }
@@ -84,27 +85,29 @@ impl<'a> RequestContext<'a> {
         // A wildcard HTTP route does not match requests for a host that has an HTTPS route.
         if head.scheme == Scheme::Http
             && !found.is_some_and(is_named)
-            && table.find(Scheme::Https, &head).is_some_and(|it| found.is_none() || is_named(it))
+            && let Some(secure) = table.find(Scheme::Https, &head).filter(|it| found.is_none() || is_named(it))
         {
+            if !secure.way.route.raw_path {
+                path_guard::use_normalized(&mut head).map_err(ErrorResponse::response)?;
+            }
             let is_served = router.certificates.find(&head.host).is_some();
             return Err(
                 if is_served { redirect(&head, &head.url(Scheme::Https), true) } else { ErrorResponse::NO_CERTIFICATE.response() }.into()
             );
         }
-        let entry = found.ok_or_else(|| ErrorResponse::NO_ROUTE.response())?.clone();
-        let is_barred = |loose: RequestHead| match table.find(head.scheme, &loose) {
-            Some(other) if Arc::ptr_eq(&other.way, &entry.way) => false,
-            other => {
-                other.is_some_and(|other| !other.way.steps.is_empty())
-                    || entry.way.route.rule.as_ref().is_some_and(|rule| rule.contains('!'))
-            }
+        let Some(entry) = found.cloned() else {
+            return Err(path_guard::use_normalized(&mut head).err().unwrap_or(ErrorResponse::NO_ROUTE).response().into());
         };
-        if head.with_lenient_path().map_err(ErrorResponse::response)?.is_some_and(is_barred) {
-            return Err(ErrorResponse::bad_request("ambiguous request path: a server could interpret it as the path of another route")
-                .response()
-                .into());
+        path_guard::check(&table, &entry, &mut head).map_err(ErrorResponse::response)?;
+        if entry.way.route.label.is_some() {
+            head.add_traefik_headers(&router.hostname);
         }
         Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })
+    }
+
+    /// Returns whether the route was converted from Traefik labels.
+    pub(crate) fn follows_traefik(&self) -> bool {
+        self.entry.way.route.label.is_some()
     }
 
     async fn run_middleware(&mut self, tries: &mut Attempts) -> Response<ResponseBody> {

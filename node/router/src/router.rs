@@ -9,11 +9,13 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use cluster_types::route::{RouteTraffic, drain_timeout};
 use cluster_types::{SyncUpdate, ViewItem, ViewItems};
+use http::HeaderValue;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use crate::control_socket::{AccessLogPage, AccessLogQuery};
+use crate::head::header_value;
 use crate::limits::Limits;
 use crate::listener::ConnectionLimiter;
 use crate::replica::Replica;
@@ -29,6 +31,8 @@ const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 /// The state shared by all connections of a router.
 pub(crate) struct Router {
     pub(crate) limits: Limits,
+    /// The name of this host, for `X-Forwarded-Server`.
+    pub(crate) hostname: HeaderValue,
     pub(crate) table: ArcSwap<RoutingTable>,
     /// Notified when the table is replaced.
     pub(crate) changes: Notify,
@@ -48,7 +52,8 @@ struct RoutingState {
 impl Router {
     pub(crate) fn new(limits: Limits) -> Result<Arc<Self>, rustls::Error> {
         let (table, changes, crowd, retired, known) = Default::default();
-        Ok(Arc::new(Self { limits, table, changes, certificates: Certificates::new()?, crowd, retired, known }))
+        let hostname = header_value(std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().unwrap_or("localhost").trim());
+        Ok(Arc::new(Self { limits, hostname, table, changes, certificates: Certificates::new()?, crowd, retired, known }))
     }
 
     /// Applies a view update. Returns the addresses of draining replicas, which get no new requests

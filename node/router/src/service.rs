@@ -1,10 +1,10 @@
 //! The router's state for one service, and the selection of a replica for a request. A sticky
 //! cookie takes precedence, followed by the client's side of a canary split.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use cluster_types::route::RouteTraffic;
 use cluster_types::{EndpointView, NodeId, RoutesView, ServiceView};
@@ -22,6 +22,10 @@ pub(crate) struct UpstreamService {
     /// The replicas, sorted by revision.
     pub(crate) replicas: Vec<Arc<Replica>>,
     pub(crate) book: Arc<ServiceStats>,
+    /// The ports that the replicas before the current view are assumed to have served.
+    served_ports: Vec<u16>,
+    /// Whether the service is past its first replicas, because one has left or an update has begun.
+    replaces_replicas: bool,
 }
 
 /// The properties of a request that affect the choice of a replica.
@@ -39,16 +43,42 @@ impl UpstreamService {
     pub(crate) fn new(view: &ServiceView, ways: Vec<Arc<CompiledRoute>>, old: Option<&Self>, leaving: &[Arc<Replica>]) -> Self {
         let known = leaving.iter().chain(old.into_iter().flat_map(|old| &old.replicas));
         let known: BTreeMap<_, _> = known.map(|replica| ((replica.view.address, &replica.view.hostname), replica)).collect();
+        let served_ports = old.map(|old| old.ports_served(&ways)).unwrap_or_default();
+        // A service's containers are reached through its first network.
+        let endpoints = || view.networks.iter().take(1).flat_map(|network| &network.endpoints);
+        let staying: BTreeSet<Ipv4Addr> = endpoints().map(|endpoint| endpoint.address).collect();
+        let replaces_replicas = view.routes.as_ref().is_some_and(|routes| routes.is_updating)
+            || old.is_some_and(|old| old.replaces_replicas || old.replicas.iter().any(|replica| !staying.contains(&replica.view.address)));
+        let inherited_ports = if replaces_replicas { served_ports.as_slice() } else { &[] };
         let replica = |endpoint: &EndpointView| {
             let same = known.get(&(endpoint.address, &endpoint.hostname)).filter(|known| known.cancel_drain(endpoint));
-            same.map_or_else(|| Arc::new(Replica::new(view.id, endpoint.clone())), |same| Arc::clone(same))
+            same.map_or_else(|| Arc::new(Replica::new(view.id, endpoint.clone(), inherited_ports.to_vec())), |same| Arc::clone(same))
         };
-        // A service's containers are reached through its first network.
-        let mut replicas: Vec<_> = view.networks.iter().take(1).flat_map(|network| &network.endpoints).map(replica).collect();
+        let mut replicas: Vec<_> = endpoints().map(replica).collect();
         replicas.sort_by_key(|replica| replica.revision());
         let book = old.map(|old| Arc::clone(&old.book)).unwrap_or_default();
         book.keep_only(&ways, replicas.last().map_or(0, |newest| newest.revision()));
-        Self { view: view.clone(), routes: view.routes.clone().unwrap_or_default(), ways, replicas, book }
+        Self { view: view.clone(), routes: view.routes.clone().unwrap_or_default(), ways, replicas, book, served_ports, replaces_replicas }
+    }
+
+    /// Returns the ports of the routes in `next` that the service is assumed to serve, which are all
+    /// except those that have only refused connections. It remembers them while it has no replicas.
+    fn ports_served(&self, next: &[Arc<CompiledRoute>]) -> Vec<u16> {
+        if self.replicas.is_empty() {
+            return self.served_ports.clone();
+        }
+        let is_served = |port: &u16| {
+            self.ways.iter().all(|way| way.route.port != *port) || !self.replicas.iter().all(|replica| replica.has_never_served(*port))
+        };
+        let ports: BTreeSet<u16> = next.iter().map(|way| way.route.port).collect();
+        ports.into_iter().filter(is_served).collect()
+    }
+
+    /// Returns whether every replica refuses connections to `port` and is not expected to accept
+    /// them soon.
+    pub(crate) fn refuses(&self, port: u16, hold: Duration) -> bool {
+        let refuses = |replica: &Arc<Replica>| replica.refusal(port, self.routes.is_updating).is_some_and(|it| !it.may_end_soon(hold));
+        !self.replicas.is_empty() && self.replicas.iter().all(refuses)
     }
 
     /// Chooses a replica, or returns `None` if all have been tried.

@@ -43,8 +43,10 @@ pub(crate) struct CompiledRoute {
     pub(crate) route: Route,
     pub(crate) name: Arc<str>,
     pub(crate) steps: Vec<CompiledMiddleware>,
+    /// Whether the route matches only some paths.
+    pub(crate) tests_path: bool,
     rule: Option<Rule<Regex>>,
-    rank: usize,
+    rank: u32,
 }
 
 impl RoutingTable {
@@ -96,6 +98,12 @@ impl RoutingTable {
         self.best(scheme, &head.host, head.parts.uri.path(), takes)
     }
 
+    /// Returns the routes that external requests with the scheme and host of `head` may match.
+    pub(crate) fn routes_of_host<'a>(&'a self, head: &'a RequestHead) -> impl Iterator<Item = &'a RouteEntry> {
+        let entries = host_keys(&head.host).filter_map(|key| self.hosts.get(key)).flatten();
+        entries.filter(|entry| entry.way.route.scheme == head.scheme && !entry.way.route.is_internal)
+    }
+
     /// Resolves the target of a middleware in one of the routes of the service `requester`. Two stacks
     /// may use the same alias, so an alias resolves only if it is in the same network as `requester` or
     /// is unique.
@@ -115,9 +123,8 @@ impl RoutingTable {
     }
 
     fn best(&self, scheme: Scheme, host: &str, path: &str, takes: impl Fn(&CompiledRoute) -> bool) -> Option<&RouteEntry> {
-        let keys = [Some(host), host.find('.').map(|dot| &host[dot..]), Some("")];
         let fits = |it: &&RouteEntry| it.way.route.scheme == scheme && has_path_prefix(&it.way.route.path, path) && takes(&it.way);
-        let found = keys.into_iter().flatten().filter_map(|key| self.hosts.get(key)?.iter().find(fits));
+        let found = host_keys(host).filter_map(|key| self.hosts.get(key)?.iter().find(fits));
         found.reduce(|best, next| if next.way.route.priority.is_some() && next.way.rank > best.way.rank { next } else { best })
     }
 }
@@ -126,14 +133,18 @@ impl CompiledRoute {
     /// Compiles a route. The managers have validated the route, so compilation should not fail. If
     /// it does, the route still matches requests but rejects them all.
     fn of(route: &Route, routing: &RoutingConfig) -> Self {
-        let rule = route.rule.as_ref().map(|rule| rule.parse::<Rule>().ok()?.compile(&Regex::new).ok());
+        let rule = route.rule.as_ref().map(|rule| rule.parse::<Rule>().ok());
+        let tests_path = route.path != "/" || rule.iter().flatten().any(Rule::tests_path);
+        let rule = rule.map(|rule| rule?.compile(&Regex::new).ok());
         let steps: Option<Vec<CompiledMiddleware>> = routing.expand(&route.chain).map(CompiledMiddleware::compile).collect();
         let steps = steps.filter(|_| !matches!(rule, Some(None))).unwrap_or_else(|| vec![CompiledMiddleware::Unresolved]);
-        let path = if route.path == "/" { 0 } else { " && PathPrefix(``)".len() + route.path.len() };
-        let length = "Host(``)".len() + route.host.len() + path + route.rule.as_ref().map_or(0, |rule| " && ".len() + rule.len());
-        let rank = route.priority.map_or(length, |priority| priority as usize);
-        Self { route: route.clone(), name: route.name().into(), steps, rule: rule.flatten(), rank }
+        Self { route: route.clone(), name: route.name().into(), steps, tests_path, rule: rule.flatten(), rank: route.rank() }
     }
+}
+
+/// Returns the keys under which the routes for `host` are stored, the most specific first.
+fn host_keys(host: &str) -> impl Iterator<Item = &str> {
+    [Some(host), host.find('.').map(|dot| &host[dot..]), Some("")].into_iter().flatten()
 }
 
 /// Returns whether `above` is a prefix of `path` in whole segments.

@@ -30,6 +30,12 @@ pub const STICKY_COOKIE: &str = "cluster-replica";
 /// The label that tells the managers a Compose service's `expose` port. That port is used when the
 /// service's Traefik labels specify no port.
 pub const EXPOSED_LABEL: &str = "cluster.exposed-port";
+/// The label that lists the positions of a Compose service's routes that specify no port, separated
+/// by commas. The managers choose those ports and remove the label.
+pub const PORTLESS_ROUTES_LABEL: &str = "cluster.routes-without-port";
+/// The reserved name of the middleware that closes a route. It can never be defined, so routers of
+/// every version reject the requests of a route that uses it.
+pub const CLOSED_MIDDLEWARE: &str = "cluster.closed";
 /// The user and group id of router processes. Neither Debian nor systemd allocates this number.
 pub const ROUTER_USER: u32 = 60_750;
 /// The maximum size of a compiled regular expression.
@@ -72,6 +78,9 @@ pub struct Route {
     /// If the route was generated from the service's `traefik.*` labels, the name of the Traefik
     /// router that those labels define.
     pub label: Option<String>,
+    /// Whether the containers receive the path as the client sent it, instead of its normalized form.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub raw_path: bool,
 }
 
 /// The scheme on which a route accepts requests.
@@ -159,6 +168,7 @@ impl Route {
             certificates: Vec::new(),
             chain: Chain::default(),
             label: None,
+            raw_path: false,
         }
     }
 
@@ -182,6 +192,20 @@ impl Route {
         (self.scheme, &self.host, &self.path, self.rule.as_deref())
     }
 
+    /// Returns the route's priority or, if it has none, the length of the equivalent Traefik rule.
+    #[must_use]
+    pub fn rank(&self) -> u32 {
+        let path = if self.path == "/" { 0 } else { " && PathPrefix(``)".len() + self.path.len() };
+        let length = "Host(``)".len() + self.host.len() + path + self.rule.as_ref().map_or(0, |rule| " && ".len() + rule.len());
+        self.priority.unwrap_or(length.try_into().unwrap_or(u32::MAX))
+    }
+
+    /// Returns whether the route rejects all requests, because its Traefik labels cannot be applied.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.chain.uses().any(|name| name == CLOSED_MIDDLEWARE)
+    }
+
     /// Returns the domain names for which the route needs certificates.
     pub fn certificate_names(&self) -> impl Iterator<Item = &str> {
         let needs = self.scheme == Scheme::Https && !self.is_internal;
@@ -195,6 +219,8 @@ impl Route {
             ("rule", _) => self.rule = Some(value.to_owned()),
             ("priority", _) => self.priority = Some(value.parse().map_err(|_| format!("`{value}` is not a valid priority: use a number"))?),
             ("internal", "") => self.is_internal = true,
+            ("raw-path", "" | "true" | "false") => self.raw_path = value != "false",
+            ("raw-path", _) => return Err("write raw-path or raw-path=false".to_owned()),
             ("sticky", "") => self.sticky = Some(STICKY_COOKIE.to_owned()),
             ("sticky", _) => self.sticky = Some(value.to_owned()),
             ("timeout", _) => self.timeout = Some(duration::parse(value)?),
@@ -218,6 +244,7 @@ impl Route {
             ("sticky", self.sticky.clone()),
             ("timeout", self.timeout.map(seconds)),
             ("drain", self.drain.map(seconds)),
+            ("raw-path", self.raw_path.then(String::new)),
             ("label", self.label.clone()),
         ];
         let certificates = self.certificates.iter().map(|name| ("certificate", name.clone()));
@@ -278,7 +305,7 @@ mod tests {
     use super::*;
 
     const ALL: &str = "https://*.shop.example/api,port=8080,protocol=h2c,rule=\"Header(`a`, `b`)\",priority=7,internal,sticky=id,timeout=0s,\
-        drain=0.5s,label=web,certificate=shop.example,to-https=permanent,redirect=^/a /b,rewrite=^/a(.*) /b$1,strip=/a /b,prefix=/c,\
+        drain=0.5s,raw-path,label=web,certificate=shop.example,to-https=permanent,redirect=^/a /b,rewrite=^/a(.*) /b$1,strip=/a /b,prefix=/c,\
         basic-auth=ann:{SHA}x,forward-auth=http://auth:9091/verify?a=b remote-user,allow=10.0.0.0/8 ::1/128,deny=1.2.3.4/32,\
         request-header=a:,response-header=\"b: \"\"c\"\", d\",max-body=1024,compress,error-page=http://pages/{status}.html 404 500-599,use=staff";
 
@@ -288,6 +315,7 @@ mod tests {
             ("http://Shop.example./", "http://shop.example"),
             ("https://shop.example/Api/, strip, port=80", "https://shop.example/Api,strip=/Api"),
             ("http://a,sticky,max-body=1k,allow=1.2.3.4", "http://a,sticky=cluster-replica,max-body=1024,allow=1.2.3.4/32"),
+            ("http://a,raw-path,raw-path=false", "http://a"),
             (ALL, ALL),
         ] {
             let route: Route = text.parse().unwrap();

@@ -1,24 +1,24 @@
-//! Pure path normalization. The normalized path both selects the route and is sent to the replica.
-//! Otherwise `/%61dmin` or `//admin` could bypass a route that protects `/admin`.
+//! Pure path normalization, and the other ways in which servers interpret a path. The normalized
+//! path selects the route. Otherwise `/%61dmin` or `//admin` could bypass a route that protects
+//! `/admin`.
 
 use http::uri::PathAndQuery;
 
 use crate::error_response::ErrorResponse;
 
+pub(crate) const INVALID_PATH: &str =
+    "invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding";
+const UNRESERVED_SIGNS: &str = "-._~";
+
 /// Decodes percent-encoded unreserved characters and removes empty and `.` segments. `%2F` is kept.
 /// A path that any server could interpret as containing `..` is rejected.
 pub(super) fn normalize(target: PathAndQuery) -> Result<PathAndQuery, ErrorResponse> {
-    let (path, refusal) = (
-        target.path(),
-        ErrorResponse::bad_request(
-            "invalid request path: it must start with / and must not contain .. segments or malformed percent-encoding",
-        ),
-    );
+    let (path, refusal) = (target.path(), ErrorResponse::bad_request(INVALID_PATH));
     let is_odd = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
     if path.starts_with('/') && !path.as_bytes().windows(2).any(is_odd) {
         return Ok(target);
     }
-    let decoded = percent_decode(path, "-._~").filter(|path| path.starts_with('/')).ok_or(refusal)?;
+    let decoded = percent_decode(path, UNRESERVED_SIGNS).filter(|path| path.starts_with('/')).ok_or(refusal)?;
     let loose = decoded.replace("%2F", "/").replace("%5C", "/");
     if loose.split(['/', '\\']).any(|segment| segment.split(';').next() == Some("..")) {
         return Err(refusal);
@@ -29,6 +29,37 @@ pub(super) fn normalize(target: PathAndQuery) -> Result<PathAndQuery, ErrorRespo
     }
     plain.extend(target.query().into_iter().flat_map(|query| ["?", query]));
     plain.try_into().map_err(|_| refusal)
+}
+
+/// Normalizes a target after resolving everything that a server could interpret as a `..` segment.
+/// Returns `None` if the path is malformed or climbs above the root.
+pub(super) fn resolve_parents(target: &PathAndQuery) -> Option<PathAndQuery> {
+    let decoded = percent_decode(target.path().strip_prefix('/')?, "-._~/\\;")?;
+    let mut segments = Vec::new();
+    for segment in decoded.split(['/', '\\']) {
+        match segment.split(';').next() {
+            Some("..") => _ = segments.pop()?,
+            Some("" | ".") => {}
+            _ => segments.push(segment),
+        }
+    }
+    let query = target.query().map(|query| format!("?{query}")).unwrap_or_default();
+    normalize(format!("/{}{query}", segments.join("/")).try_into().ok()?).ok()
+}
+
+/// Returns a path as servers see it that do not normalize it, or that only decode it, or that only
+/// remove its empty and `.` segments.
+pub(crate) fn partly_normalized(path: &str) -> [String; 3] {
+    let merged = path.split('/').filter(|segment| !["", "."].contains(segment)).flat_map(|segment| ["/", segment]);
+    let merged = merged.chain(path.ends_with('/').then_some("/")).collect();
+    [path.to_owned(), percent_decode(path, UNRESERVED_SIGNS).unwrap_or_default(), merged]
+}
+
+/// Returns what remains of a path such as `//a/b` if a server parses it as a URL with the host `a`,
+/// or `None` if the path does not start with two slashes.
+pub(crate) fn without_authority(path: &str) -> Option<&str> {
+    let rest = path.strip_prefix('/')?.strip_prefix(['/', '\\'])?.trim_start_matches(['/', '\\']);
+    Some(rest.find(['/', '\\']).map_or("", |end| &rest[end..]))
 }
 
 /// Returns a normalized path as lenient servers interpret it: they decode reserved characters,

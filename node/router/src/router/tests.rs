@@ -4,6 +4,7 @@ mod clients;
 mod drain;
 mod framing;
 mod middleware;
+mod paths;
 mod replicas;
 
 use std::net::SocketAddr;
@@ -101,7 +102,13 @@ impl TestRouter {
             name: name.to_owned(),
             mode: Default::default(),
             affinity: Default::default(),
-            networks: vec![ServiceNetworkView { network: NetworkId::from_bits(1), vip: None, aliases: Vec::new(), endpoints }],
+            networks: vec![ServiceNetworkView {
+                network: NetworkId::from_bits(1),
+                vip: None,
+                containers: None,
+                aliases: Vec::new(),
+                endpoints,
+            }],
             ports: Vec::new(),
             routes: Some(RoutesView { list, ..RoutesView::default() }),
         }

@@ -35,6 +35,8 @@ pub(super) struct RouterHandle {
     pub(super) answering: BTreeSet<Ipv4Addr>,
     /// Whether the router runs a different binary or has asked to be replaced.
     is_stale: Arc<AtomicBool>,
+    /// Whether the router runs a different binary, which may be older.
+    is_other_build: bool,
     is_retired: bool,
     has_ended: Arc<AtomicBool>,
     ports: Vec<Scheme>,
@@ -64,7 +66,8 @@ impl RouterHandle {
         let (hello, sockets) =
             call::<HelloResponse>(&member.socket, &ControlRequest::Hello, &[]).await.inspect_err(|error| member.kill(error)).ok()?;
         ports.extend(hello.ports.iter().copied().zip(sockets));
-        member.is_stale.store(binary_id().ok() != Some(hello.build), Ordering::Relaxed);
+        member.is_other_build = binary_id().ok() != Some(hello.build);
+        member.is_stale.store(member.is_other_build, Ordering::Relaxed);
         member.ports = hello.ports;
         member.watch(wake);
         Some(member)
@@ -103,7 +106,10 @@ impl RouterHandle {
         if let Some(news) = certificates.map(|certificates| delta(&mut self.certificates, certificates)).filter(|news| !news.is_empty()) {
             call::<()>(&self.socket, &ControlRequest::Certificates(news), &[]).await?;
         }
-        let news = delta(&mut self.view, view);
+        let mut news = delta(&mut self.view, view);
+        if self.is_other_build {
+            news.put.iter_mut().for_each(remove_raw_paths);
+        }
         if !news.is_empty() || !self.answering.is_empty() || self.has_ended.load(Ordering::Relaxed) {
             (self.answering, _) = call(&self.socket, &ControlRequest::View(news), &[]).await?;
         }
@@ -186,4 +192,12 @@ async fn call_without_timeout<T: DeserializeOwned>(
     let mut line = UnixStream::connect(socket).await?;
     control_socket::send(&mut line, call, sockets).await?;
     control_socket::receive(&mut line).await
+}
+
+/// Removes the option `raw-path`. An older router would reject the view and be killed, along with the
+/// connections that it still serves.
+fn remove_raw_paths(item: &mut Arc<cluster_types::ViewItem>) {
+    if let cluster_types::ViewItem::Service(service) = Arc::make_mut(item) {
+        service.routes.iter_mut().flat_map(|routes| &mut routes.list).for_each(|route| route.raw_path = false);
+    }
 }

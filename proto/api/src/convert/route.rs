@@ -2,7 +2,7 @@
 //! form.
 
 use cluster_types::route::{ResponseStats, RouteTraffic};
-use cluster_types::{Canary, Ratio, ReplicaInfo, RoutesView, RoutingConfig, RoutingView};
+use cluster_types::{Canary, Ratio, ReplicaInfo, Route, RoutesView, RoutingConfig, RoutingView};
 
 use super::{FieldError, parsed, required, to_map};
 use crate::pb;
@@ -13,6 +13,25 @@ pub(super) fn to_strings<T: ToString>(list: &[T]) -> Vec<String> {
 
 pub(super) fn parse_all<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &[String]) -> Result<Vec<T>, FieldError> {
     texts.iter().enumerate().map(|(place, text)| parsed(&format!("{field}[{place}]"), text)).collect()
+}
+
+/// Returns the text forms of a spec's routes without `raw-path`, which older clients cannot parse.
+pub(super) fn route_texts(routes: &[Route]) -> Vec<String> {
+    routes.iter().map(|route| Route { raw_path: false, ..route.clone() }.to_string()).collect()
+}
+
+pub(super) fn raw_path_positions(routes: &[Route]) -> Vec<u32> {
+    (0..).zip(routes).filter(|(_, route)| route.raw_path).map(|(position, _)| position).collect()
+}
+
+/// Reverses [`route_texts`] and [`raw_path_positions`].
+pub(super) fn parse_routes(texts: &[String], raw_paths: &[u32]) -> Result<Vec<Route>, FieldError> {
+    let mut routes: Vec<Route> = parse_all("routes", texts)?;
+    for position in raw_paths {
+        let route = routes.get_mut(*position as usize).ok_or_else(|| FieldError::new("raw_path_routes", "refers to a missing route"))?;
+        route.raw_path = true;
+    }
+    Ok(routes)
 }
 
 impl From<&RoutingConfig> for pb::Routing {
@@ -58,7 +77,7 @@ impl TryFrom<pb::RoutingView> for RoutingView {
 impl From<&RoutesView> for pb::RoutesView {
     fn from(view: &RoutesView) -> Self {
         let canary = view.canary.map(|canary| pb::CanaryView { revision: canary.revision, share: canary.share.0 });
-        Self { list: to_strings(&view.list), is_stopped: view.is_stopped, canary }
+        Self { list: to_strings(&view.list), is_stopped: view.is_stopped, is_updating: view.is_updating, canary }
     }
 }
 
@@ -67,7 +86,7 @@ impl TryFrom<pb::RoutesView> for RoutesView {
 
     fn try_from(view: pb::RoutesView) -> Result<Self, FieldError> {
         let canary = view.canary.map(|canary| Canary { revision: canary.revision, share: Ratio(canary.share) });
-        Ok(Self { list: parse_all("list", &view.list)?, is_stopped: view.is_stopped, canary })
+        Ok(Self { list: parse_all("list", &view.list)?, is_stopped: view.is_stopped, is_updating: view.is_updating, canary })
     }
 }
 
@@ -102,5 +121,19 @@ impl From<&pb::RouteTraffic> for ResponseStats {
             times: traffic.times[..].try_into().unwrap_or_default(),
             time: traffic.time_us,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn raw_paths_are_sent_outside_the_text_form() {
+        let routes: Vec<Route> = ["http://a", "http://b,raw-path,compress"].map(|text| text.parse().unwrap()).into();
+        let (texts, positions) = (route_texts(&routes), raw_path_positions(&routes));
+        assert_eq!(texts, ["http://a", "http://b,compress"]);
+        assert_eq!(parse_routes(&texts, &positions).unwrap(), routes);
+        assert!(parse_routes(&texts, &[2]).is_err());
     }
 }

@@ -192,7 +192,7 @@ fn syntax_error(key: &str) -> String {
         Some(place) => format!("write {}", SYNTAX[place]),
         None => format!(
             "unknown option `{key}`: the middleware options are {}; the route options are port, \
-             protocol, sticky, timeout, drain, certificate, rule, priority, internal",
+             protocol, sticky, timeout, drain, certificate, rule, priority, internal, raw-path",
             keys.join(", ")
         ),
     }

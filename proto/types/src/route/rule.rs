@@ -75,6 +75,18 @@ impl Rule {
         matches!(self, Self::Equals(Matcher::Host, _)) || matches!(self, Self::Any(rules) if rules.iter().all(Self::is_only_hosts))
     }
 
+    /// Returns whether the result can depend on the request's path.
+    #[must_use]
+    pub fn tests_path(&self) -> bool {
+        match self {
+            Self::All(rules) | Self::Any(rules) => rules.iter().any(Self::tests_path),
+            Self::Not(rule) => rule.tests_path(),
+            Self::Equals(part, _) | Self::Regex(part, _) => *part == Matcher::Path,
+            Self::PathPrefix(prefix) => prefix != "/",
+            Self::ClientIp(_) => false,
+        }
+    }
+
     /// Compiles the rule's regular expressions with `pattern`.
     ///
     /// # Errors

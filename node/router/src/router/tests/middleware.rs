@@ -85,3 +85,22 @@ async fn responses_are_compressed_where_appropriate() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_route_from_labels_sends_the_headers_of_traefik() {
+    let bed = TestRouter::new().await;
+    bed.echo(1).await;
+    for (options, place, name, expected) in [
+        ("label=r", "a", "x-forwarded-port", Some("80")),
+        ("label=r", "a:8080", "x-forwarded-port", Some("8080")),
+        ("label=r", "a", "x-forwarded-server", bed.router.hostname.to_str().ok()),
+        ("label=r,rewrite=^/b /c", "a/b/d", "x-replaced-path", Some("/b/d")),
+        ("label=r,rewrite=^(?:/v[0-9])/? /", "a/v1/d", "x-forwarded-prefix", Some("/v1")),
+        ("compress", "a", "x-forwarded-port", None),
+    ] {
+        bed.serve("web", &[&format!("http://a,{options}")], &[1]);
+        assert_eq!(header(&bed.get(place, "X-Forwarded-Port: 1\n").await, name), expected, "{options} {place}");
+    }
+    bed.serve("web", &["http://a,use=cluster.closed"], &[1]);
+    assert!(bed.get("a", "").await.contains("this route is closed"));
+}

@@ -155,3 +155,23 @@ async fn a_replica_may_use_tls_with_any_certificate() {
     replica.write_all(b"HTTP/1.1 204 X\r\n\r\n").await.unwrap();
     assert_eq!(status(&client.receive().await), 204);
 }
+
+#[tokio::test]
+async fn a_wrong_port_fails_without_waiting_but_a_replacement_is_awaited() {
+    // With this limit, a request that is held for a starting replica outlasts the test's timeout.
+    let bed = TestRouter::with(Limits { hold: 10 * TEST_TIMEOUT, ..Limits::default() }).await;
+    bed.serve("wrong", &["http://b"], &[3]);
+    bed.serve("wrong", &["http://b"], &[3, 4]);
+    bed.serve("web", &["http://a"], &[1]);
+    bed.serve("web", &["http://a"], &[]);
+    bed.serve("web", &["http://a"], &[2]);
+    let mut client = bed.client(POST).await;
+    assert_eq!(status(&bed.get("b", "").await), 502);
+    let retries = || bed.router.traffic(&["wrong".to_owned()]).iter().map(|it| it.retries).sum::<u64>();
+    let before = retries();
+    assert_eq!((status(&bed.get("b", "").await), retries() - before), (502, 2));
+    sleep(10 * MOMENT).await;
+    assert!(client.is_silent().await);
+    bed.echo(2).await;
+    assert_eq!(status(&client.receive().await), 200);
+}
