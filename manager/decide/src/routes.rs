@@ -2,12 +2,14 @@
 //! Called by validation and for `cluster why`. [`labels`] converts Traefik labels to routes.
 
 pub mod labels;
+pub mod ports;
+mod stack;
 
 use std::collections::BTreeMap;
 
 use cluster_state::View;
-use cluster_types::route::{Middleware, ServiceUrl, covers};
-use cluster_types::{Event, NamedKind, Object, Protocol, Route, RoutingConfig, Scheme, Service, ServiceSpec, Timestamp};
+use cluster_types::route::{CLOSED_MIDDLEWARE, Middleware, ServiceUrl, covers};
+use cluster_types::{Event, NamedKind, Object, Protocol, Route, RoutingConfig, Scheme, Service, ServiceSpec, Timestamp, UpdateState};
 
 use crate::certificates;
 
@@ -32,6 +34,11 @@ pub fn are_changed_by(event: &Event) -> bool {
     before != after
 }
 
+/// Returns whether an update or rollback is replacing a service's replicas.
+pub(crate) fn is_updating(service: &Service) -> bool {
+    service.update.as_ref().is_some_and(|update| matches!(update.state, UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
 /// Returns the index of the spec's first published port that conflicts with the routers, which
 /// listen on ports 80 and 443.
 pub(crate) fn conflicting_port(spec: &ServiceSpec) -> Option<usize> {
@@ -51,8 +58,15 @@ pub fn service_for<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
 /// error. `now` is the wall-clock time.
 #[must_use]
 pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
+    let label_problems = label_problems(view, &service.spec);
     let of_route = |route: &Route| {
-        let obstacles = problems(view, service, route, now);
+        let mut obstacles = problems(view, service, route, now);
+        if route.is_closed() {
+            // A route may also be closed because of another router's problem.
+            let prefix = format!("traefik.http.routers.{}: ", route.label.as_deref().unwrap_or_default());
+            let has_own = label_problems.iter().any(|problem| problem.starts_with(&prefix));
+            obstacles.extend(label_problems.iter().filter(|problem| !has_own || problem.starts_with(&prefix)).cloned());
+        }
         format!(
             "{}: {}",
             route.name(),
@@ -61,7 +75,22 @@ pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
     };
     let hosts = view.nodes().filter(|node| node.spec.serves_routes() && !service.spec.routes.is_empty());
     let troubles = hosts.filter_map(|node| Some(format!("on {}: {}", node.description.hostname, node.network.trouble.as_ref()?)));
-    service.spec.routes.iter().map(of_route).chain(troubles).collect()
+    service.spec.routes.iter().map(of_route).chain(label_problems.clone()).chain(troubles).collect()
+}
+
+/// Describes the Traefik labels of a service that cannot be applied.
+fn label_problems(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    let all: Vec<&ServiceSpec> = view.services().map(|service| &*service.spec).collect();
+    if all.iter().any(|other| conflicting_port(other).is_some()) {
+        return Vec::new();
+    }
+    let labels::LabelRoutes { routes, problems, .. } = labels::read_among(spec, &all, routing(view));
+    let lost = routes.iter().filter_map(|route| {
+        let has_route = |other: &&&ServiceSpec| other.routes.iter().any(|theirs| theirs.match_key() == route.match_key());
+        let owner = all.iter().find(has_route).filter(|owner| owner.name != spec.name)?;
+        Some(format!("{}: service {} has the same route and receives its requests", route.name(), owner.name))
+    });
+    problems.iter().map(|problem| format!("{}: {}", problem.field, problem.reason)).chain(lost).collect()
 }
 
 /// Lists the reasons why a route does not work. These include conflicts that validation normally
@@ -77,6 +106,9 @@ fn problems(view: &View, service: &Service, route: &Route, now: Timestamp) -> Ve
     let nobody = (!serves).then(|| format!("no replica is ready for requests: see `cluster service ps {name}`"));
     let uncertified = route.certificate_names().filter_map(|host| certificates::problem(view, host, now));
     let broken = routing(view).expand(&route.chain).filter_map(|middleware| match middleware {
+        Middleware::Use(name) if name == CLOSED_MIDDLEWARE => {
+            Some("the route is closed because of the service's Traefik labels".to_owned())
+        }
         Middleware::Use(name) => Some(undefined_middleware_message(name)),
         other => other.target().filter(|target| !is_routable(view, target)).map(unroutable_message),
     });

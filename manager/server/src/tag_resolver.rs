@@ -16,13 +16,12 @@ pub trait TagResolver: Send + Sync + 'static {
     /// Returns a message for users that explains why the registry did not provide it.
     async fn fetch_manifest(&self, image: &ImageRef) -> Result<Manifest, String>;
 
-    /// Returns the paths that an image declares with `VOLUME`. The default implementation reports
-    /// none.
+    /// Returns the volumes and ports that an image declares. The default implementation reports none.
     ///
     /// # Errors
     /// Returns the reason why the image's configuration cannot be read.
-    async fn volumes(&self, _image: &ImageRef) -> Result<Vec<String>, String> {
-        Ok(Vec::new())
+    async fn declarations(&self, _image: &ImageRef) -> Result<ImageDeclarations, String> {
+        Ok(ImageDeclarations::default())
     }
 
     /// Returns the platforms of an image that is referenced by digest, or none if they cannot be
@@ -37,6 +36,15 @@ pub trait TagResolver: Send + Sync + 'static {
     /// # Errors
     /// Returns a message for users that explains why the login failed.
     async fn verify_login(&self, registry: &str, login: &RegistryCredentials) -> Result<Option<String>, String>;
+}
+
+/// The parts of an image's configuration that affect a service's spec.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImageDeclarations {
+    /// The paths that the image declares with `VOLUME`.
+    pub volumes: Vec<String>,
+    /// The TCP ports that the image declares with `EXPOSE`, in ascending order.
+    pub ports: Vec<u16>,
 }
 
 /// The result of resolving a tag.

@@ -1,49 +1,49 @@
-//! Reads which volumes an image declares, without pulling its layers.
+//! Reads which volumes and ports an image declares, without pulling its layers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cluster_image::{ImageError, ImageStore};
+use cluster_manager::ImageDeclarations;
 use cluster_oci::{Descriptor, Document};
 use cluster_types::ImageRef;
 use serde_json::Value;
 
-/// The maximum number of images whose volumes are cached.
+/// The maximum number of images whose declarations are cached.
 const MAX_CACHED_IMAGES: usize = 1_024;
 /// The maximum number of manifests to read when resolving an index to an image.
 const MAX_INDEX_DEPTH: usize = 4;
 
-/// The declared volumes of images, cached by digest.
+/// The declared volumes and ports of images, cached by digest.
 #[derive(Default)]
-pub(crate) struct ImageVolumes(Mutex<BTreeMap<String, Vec<String>>>);
+pub(crate) struct ImageVolumes(Mutex<BTreeMap<String, ImageDeclarations>>);
 
 impl ImageVolumes {
-    /// Returns the volume paths that `image` declares. A reference without a digest is looked up
-    /// only on this host, because a missing digest means that the registry could not resolve the
-    /// tag.
-    pub(crate) async fn get(&self, store: &ImageStore, image: &ImageRef) -> Result<Vec<String>, ImageError> {
+    /// Returns what `image` declares. A reference without a digest is looked up only on this host,
+    /// because a missing digest means that the registry could not resolve the tag.
+    pub(crate) async fn get(&self, store: &ImageStore, image: &ImageRef) -> Result<ImageDeclarations, ImageError> {
         if let Some(local) = store.resolve(&image.to_string()) {
-            return Ok(local.config.volumes);
+            return Ok(ImageDeclarations { ports: tcp_ports(&local.config.exposed_ports), volumes: local.config.volumes });
         }
         let digest = image.digest.clone().ok_or_else(|| ImageError::Missing(image.familiar()))?;
-        if let Some(paths) = self.cache().get(&digest) {
-            return Ok(paths.clone());
+        if let Some(declared) = self.cache().get(&digest) {
+            return Ok(declared.clone());
         }
-        let paths = fetch(store, image.clone()).await?;
+        let declared = fetch(store, image.clone()).await?;
         let mut cache = self.cache();
         if cache.len() >= MAX_CACHED_IMAGES {
             cache.pop_first();
         }
-        cache.insert(digest, paths.clone());
-        Ok(paths)
+        cache.insert(digest, declared.clone());
+        Ok(declared)
     }
 
-    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, Vec<String>>> {
+    fn cache(&self) -> MutexGuard<'_, BTreeMap<String, ImageDeclarations>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn fetch(store: &ImageStore, mut image: ImageRef) -> Result<Vec<String>, ImageError> {
+async fn fetch(store: &ImageStore, mut image: ImageRef) -> Result<ImageDeclarations, ImageError> {
     for _ in 0..MAX_INDEX_DEPTH {
         let survey = store.resolve_remote(&image, None).await?;
         if let Some(config) = survey.config {
@@ -55,10 +55,18 @@ async fn fetch(store: &ImageStore, mut image: ImageRef) -> Result<Vec<String>, I
     Err(ImageError::Manifest { what: "index", reason: "it lists no image for Linux".to_owned() })
 }
 
-/// Returns the keys of `config.Volumes` in an image configuration.
-fn declared(config: &[u8]) -> Vec<String> {
+/// Reads `config.Volumes` and `config.ExposedPorts` of an image configuration.
+fn declared(config: &[u8]) -> ImageDeclarations {
     let config: Value = serde_json::from_slice(config).unwrap_or_default();
-    config["config"]["Volumes"].as_object().into_iter().flat_map(|volumes| volumes.keys().cloned()).collect()
+    let keys =
+        |field: &str| -> Vec<String> { config["config"][field].as_object().into_iter().flat_map(|map| map.keys().cloned()).collect() };
+    ImageDeclarations { volumes: keys("Volumes"), ports: tcp_ports(&keys("ExposedPorts")) }
+}
+
+/// Returns the TCP ports among entries such as `80/tcp`, `80` and `53/udp`, in ascending order.
+fn tcp_ports(exposed: &[String]) -> Vec<u16> {
+    let ports: BTreeSet<u16> = exposed.iter().filter_map(|port| port.trim_end_matches("/tcp").parse().ok()).collect();
+    ports.into_iter().collect()
 }
 
 /// Selects the index entry to inspect: the one for this host's architecture, which is likely to be
@@ -95,8 +103,11 @@ mod tests {
     }
 
     #[test]
-    fn volumes_may_be_absent_or_null() {
-        assert_eq!(declared(br#"{"config": {"Volumes": {"/a": {}, "/b": {}}}}"#), ["/a", "/b"]);
-        assert!(declared(br#"{"config": {"Volumes": null}}"#).is_empty() && declared(b"{}").is_empty());
+    fn volumes_and_ports_may_be_absent_or_null() {
+        let all = declared(br#"{"config": {"Volumes": {"/a": {}, "/b": {}}, "ExposedPorts": {"3000/tcp": {}, "53/udp": {}, "443": {}}}}"#);
+        assert_eq!(all.volumes, ["/a", "/b"]);
+        assert_eq!(all.ports, [443, 3000]);
+        assert_eq!(declared(br#"{"config": {"Volumes": null, "ExposedPorts": null}}"#), ImageDeclarations::default());
+        assert_eq!(declared(b"{}"), ImageDeclarations::default());
     }
 }

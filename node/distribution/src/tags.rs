@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_image::{ImageError, ImageStore, helper_credentials};
-use cluster_manager::{LookupFailure, TagResolution, TagResolver};
+use cluster_manager::{ImageDeclarations, LookupFailure, TagResolution, TagResolver};
 use cluster_types::{ImageRef, Manifest, Platform, RegistryCredentials};
 
 use crate::image_volumes::ImageVolumes;
@@ -49,7 +49,7 @@ impl TagResolver for HostTagResolver {
         Ok(self.registry.store_manifest(bytes).await?.into())
     }
 
-    async fn volumes(&self, image: &ImageRef) -> Result<Vec<String>, String> {
+    async fn declarations(&self, image: &ImageRef) -> Result<ImageDeclarations, String> {
         with_timeout(REGISTRY_TIMEOUT, &image.registry, self.volumes.get(&self.images, image)).await.map_err(|error| error.to_string())
     }
 

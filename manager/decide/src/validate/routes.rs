@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::route::{ANY_HOST, Chain, MAX_REGEX_BYTES, Middleware, Rule};
+use cluster_types::route::{ANY_HOST, CLOSED_MIDDLEWARE, Chain, MAX_REGEX_BYTES, Middleware, Rule};
 use cluster_types::{Issuer, NetworkMode, Route, RoutingConfig, ServiceId, ServiceSpec, certificate::ChallengeType};
 
 use super::syntax::{Quoted, is_dns_label};
@@ -46,7 +46,8 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     }
 }
 
-fn check_route(route: &Route) -> Result<(), String> {
+/// Checks that a router can serve a route.
+pub(crate) fn check_route(route: &Route) -> Result<(), String> {
     [&route.host].into_iter().filter(|host| *host != ANY_HOST).chain(&route.certificates).try_for_each(|name| host(name))?;
     path(&route.path)?;
     let is_whole = route.path == "/" || route.path.split('/').skip(1).all(|part| !["", ".", ".."].contains(&part));
@@ -77,7 +78,7 @@ fn middleware(middleware: &Middleware) -> Result<(), String> {
     }
 }
 
-pub(super) fn host(host: &str) -> Result<(), String> {
+pub(crate) fn host(host: &str) -> Result<(), String> {
     let is_host = host.len() <= MAX_HOST_CHARS && host.strip_prefix("*.").unwrap_or(host).split('.').all(is_dns_label);
     ensure(is_host, || format!("{} is not a valid DNS name: use a-z, 0-9 and -, with `*` only as the first label", Quoted(host)))
 }
@@ -140,6 +141,7 @@ pub(super) fn routing(problems: &mut Problems, routing: &RoutingConfig) {
     }
     let sound = |name: &str, chain: &Chain| {
         ensure(chain.uses().next().is_none(), || "cannot refer to another named set: list its options instead".to_owned())?;
+        ensure(name != CLOSED_MIDDLEWARE, || "this name is reserved: choose another".to_owned())?;
         token(name).and_then(|()| chain.0.iter().try_for_each(middleware))
     };
     routing
@@ -169,8 +171,9 @@ pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpe
     for (place, route) in spec.routes.iter().enumerate() {
         let rival = others().find(|(_, other)| other.match_key() == route.match_key());
         let rival = rival.map(|(other, _)| format!("{} is already routed to service {}", route.name(), other.spec.name));
-        let unknown =
-            route.chain.uses().filter(|name| !routes::routing(view).chains.contains_key(*name)).map(routes::undefined_middleware_message);
+        // A route from labels stays closed until its middleware is defined.
+        let is_undefined = |name: &&str| route.label.is_none() && !routes::routing(view).chains.contains_key(*name);
+        let unknown = route.chain.uses().filter(is_undefined).map(routes::undefined_middleware_message);
         unknown.chain(rival).for_each(|why| problems.add(&format!("routes[{place}]"), why));
     }
     if let Some(place) = conflicting_port(spec) {

@@ -1,5 +1,5 @@
 //! A web application for the route tests. It serves pages, form posts, uploads, server-sent events,
-//! WebSockets and gRPC on port 80.
+//! WebSockets and gRPC on the port in `PORT`, or else 80.
 //!
 //! Like many real applications, it exits immediately on SIGTERM and drops its connections. If
 //! `FAIL` is set in its environment, every fifth page is an error. If `MUTE` is set, it closes the
@@ -27,7 +27,8 @@ use tonic_prost::ProstCodec;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let (listener, mut ends) = (tokio::net::TcpListener::bind("0.0.0.0:80").await?, signal(SignalKind::terminate())?);
+    let address = format!("0.0.0.0:{}", std::env::var("PORT").as_deref().unwrap_or("80"));
+    let (listener, mut ends) = (tokio::net::TcpListener::bind(address).await?, signal(SignalKind::terminate())?);
     loop {
         let (stream, _) = tokio::select! {
             accepted = listener.accept() => accepted?,
@@ -57,6 +58,7 @@ async fn handle_request(request: Request<Incoming>) -> anyhow::Result<Response<B
             tokio::spawn(echo(request));
             Ok(agreed)
         }
+        path if path.starts_with("/path/") => Ok(Response::new(Body::new(path.to_owned()))),
         "/site/Echo" => {
             let echo = tower::service_fn(async |call: tonic::Request<Streaming<String>>| {
                 Ok(tonic::Response::new(

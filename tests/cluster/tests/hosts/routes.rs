@@ -25,10 +25,10 @@ fn stack_routes_are_served_monitored_and_cleaned_up() {
     let file = lab.world_path("compose.yaml");
     std::fs::write(&file, FILE).unwrap();
     let deploy = ["deploy", "--yes", "-f", &file];
-    assert!(lab.try_run("m1", &deploy).err.contains("cluster route define staff"));
-    lab.run_ok("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
     lab.shell("w1", "busybox httpd -p 80 -h /run/lock");
-    assert!(lab.run_ok("m1", &deploy).err.contains("forwarding requests to port 80"));
+    let warnings = lab.run_ok("m1", &deploy).err;
+    assert!(warnings.contains("cluster route define staff") && warnings.contains("forwarding requests to port 80"), "{warnings}");
+    lab.run_ok("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
     assert!(lab.try_run("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
     lab.until("`why` reports the port conflict", || {
         lab.run_ok("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(())
@@ -66,6 +66,48 @@ fn stack_routes_are_served_monitored_and_cleaned_up() {
     lab.until("w1 no longer serves routes", || is_closed("w1"));
     lab.run_ok("m1", &["service", "rm", "shop-web", "shop-admin"]);
     lab.until("nothing is left", || is_closed("m1"));
+}
+
+const BUILT_FILE: &str = "
+name: app
+services:
+  web:
+    build: .
+    x-route: [http://web.test, 'http://wrong.test,port=80']
+    labels:
+      traefik.http.routers.paste.rule: Host(`paste.test`)
+      traefik.http.routers.paste.entrypoints: web
+      traefik.http.routers.admin.rule: Host(`paste.test`) && PathPrefix(`/admin`)
+      traefik.http.routers.admin.entrypoints: web
+      traefik.http.routers.admin.middlewares: staff
+      traefik.http.middlewares.staff.basicauth.users: ann:secret
+";
+
+#[test]
+fn routes_follow_the_port_of_a_built_image_and_keep_the_path() {
+    let lab = Lab::with_world(&["m1"], &["w1"], &[]);
+    let file = lab.world_path("app/compose.yaml");
+    std::fs::create_dir(lab.world_path("app")).unwrap();
+    std::fs::write(&file, BUILT_FILE).unwrap();
+    std::fs::write(lab.world_path("app/Dockerfile"), "FROM site\nENV PORT=3000\nEXPOSE 3000\n").unwrap();
+    let warnings = lab.run_ok("m1", &["deploy", "--yes", "-f", &file]).err;
+    assert!(warnings.contains("the route is closed") && warnings.contains("htpasswd"), "{warnings}");
+    let plan = lab.run_ok("m1", &["plan", "-f", &file]);
+    assert!(!(plan.out + &plan.err).contains("routes:"));
+    for host in ["web.test", "paste.test"] {
+        lab.until_served(&["w1"], &format!("http://{host}"));
+        assert_eq!(lab.fetch("w1", &format!("--path-as-is http://{host}/path/https://a.test/%7E")).out, "/path/https://a.test/%7E");
+    }
+    assert!(lab.fetch("w1", "--path-as-is http://paste.test//admin").out.contains("this route is closed"));
+    assert!(lab.fetch("w1", "http://wrong.test").out.contains("accepts connections on this route's port"));
+    let why = lab.try_run("m1", &["why", "app-web"]).out;
+    assert!(why.contains("htpasswd"), "{why}");
+
+    let label = "traefik.http.routers.solo.rule=Host(`solo.test`)";
+    let create = ["service", "create", "--detach", "--name", "solo", "--route", "http://plain.test", "--label", label, "app-web"];
+    assert!(lab.run_ok("m1", &create).err.contains("add `,port=3000`"));
+    let port = |host: &str| lab.list("m1", &["route", "ls", "--filter", &format!("host={host}")])[0]["Port"].clone();
+    assert_eq!([port("plain.test"), port("solo.test")], [80, 3000]);
 }
 
 #[test]

@@ -36,6 +36,22 @@ impl LabelSet {
         Some(value)
     }
 
+    /// Returns the value of `traefik.enable` if it disables the other labels.
+    pub(super) fn disabling_value(&self) -> Option<&str> {
+        self.get("enable").filter(|word| !["true", "t", "1"].contains(&word.to_lowercase().as_str()))
+    }
+
+    /// Returns the keys and values that define a middleware. Does not mark any label as read.
+    pub(super) fn middleware(&self, name: &str) -> Vec<(&str, &str)> {
+        self.keys(&format!("http.middlewares.{name}.")).map(|key| (key, self.labels[key].0.as_str())).collect()
+    }
+
+    /// Returns the names of the middlewares that routers and chains expect to find in labels.
+    pub(super) fn used_middlewares(&self) -> Vec<String> {
+        let names = self.keys("http.").filter(|key| key.ends_with(".middlewares")).flat_map(|key| self.list(key));
+        names.filter(|name| !name.ends_with("@file")).map(|name| super::without_provider(&name).to_lowercase()).collect()
+    }
+
     pub(super) fn flag(&self, key: &str) -> Option<bool> {
         self.get(key).map(|value| !["false", "f", "0"].contains(&value.to_lowercase().as_str()))
     }

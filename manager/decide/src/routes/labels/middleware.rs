@@ -34,13 +34,29 @@ const UNSUPPORTED_SECURITY_OPTIONS: [(&str, &str); 5] = [
 /// Route options as keys and values.
 type Options = Vec<(&'static str, String)>;
 
-impl LabelReader<'_> {
-    /// Appends a named middleware to `chain`. A definition in the stack's labels takes precedence
-    /// over a cluster-wide one.
+impl<'a> LabelReader<'a> {
+    /// Finds the labels that define a middleware. The stack's own labels come first, then the
+    /// cluster-wide sets, for which this returns `None`, and then the labels of other services.
+    fn definition(&mut self, name: &str) -> Result<Option<&'a LabelSet>, String> {
+        let key = without_provider(name).to_lowercase();
+        let defines = |label_set: &&LabelSet| !name.ends_with("@file") && !label_set.middleware(&key).is_empty();
+        let own = [self.label_set].into_iter().chain(self.siblings).find(defines);
+        if own.is_some() || self.routing.chains.contains_key(without_provider(name)) {
+            return Ok(own);
+        }
+        let mut foreign = self.strangers.iter().filter(defines).filter(|label_set| label_set.disabling_value().is_none());
+        let Some(first) = foreign.next() else { return Ok(None) };
+        if let Some(other) = foreign.find(|other| other.middleware(&key) != first.middleware(&key)) {
+            return Err(format!("{} and {} define middleware {name} differently: rename one of them", first.service, other.service));
+        }
+        self.read.notes.push(format!("middleware {name} is copied from service {}: deploy again after it changes", first.service));
+        Ok(Some(first))
+    }
+
+    /// Appends a named middleware to `chain`.
     pub(super) fn middleware(&mut self, name: &str, chain: &mut Vec<Middleware>, met: &mut Vec<String>) -> Result<(), String> {
         let front = format!("http.middlewares.{}", without_provider(name).to_lowercase());
-        let mut sheets = [self.label_set].into_iter().chain(self.siblings).filter(|_| !name.ends_with("@file"));
-        let Some(label_set) = sheets.find(|label_set| !label_set.names(&front).is_empty()) else {
+        let Some(label_set) = self.definition(name)? else {
             chain.push(Middleware::Use(without_provider(name).to_owned()));
             return Ok(());
         };

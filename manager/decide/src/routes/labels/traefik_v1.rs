@@ -1,9 +1,9 @@
-//! Rejects Traefik v1 labels, and suggests the equivalent v2 labels.
+//! Detects Traefik v1 labels, and suggests the equivalent v2 labels.
 
 use super::label_set::{LabelSet, list};
 use crate::validate::Problem;
 
-/// Returns an error if a service has only v1 rules. If it has both versions, the newer labels are
+/// Returns a problem if a service has only v1 rules. If it has both versions, the newer labels are
 /// used.
 pub(super) fn check(label_set: &LabelSet, service: &str) -> Option<Problem> {
     let keys = label_set.unread("");
@@ -15,8 +15,11 @@ pub(super) fn check(label_set: &LabelSet, service: &str) -> Option<Problem> {
         .map(|port| format!(" and traefik.http.services.{service}.loadbalancer.server.port={port}"));
     let others = Some(label_set.unread("").join(", ")).filter(|others| !others.is_empty());
     let others = others.map(|others| format!("; these labels must be converted too: {others}")).unwrap_or_default();
-    let reason = format!("is a Traefik v1 label: use traefik.http.routers.{service}.rule={rule}{}{others}", port.unwrap_or_default());
-    Some(Problem { field: format!("labels[{key}]"), reason })
+    let reason = format!(
+        "no route is created from this Traefik v1 label: use traefik.http.routers.{service}.rule={rule}{}{others}",
+        port.unwrap_or_default()
+    );
+    Some(Problem { field: key.clone(), reason })
 }
 
 /// Converts a v1 rule such as `Host:a,b;PathPrefix:/c`.
