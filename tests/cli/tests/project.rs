@@ -84,7 +84,7 @@ fn a_deploy_of_named_services_changes_nothing_else() {
     assert_eq!(shop.images(), "db:1 web:1");
     shop.write("compose.yaml", &SHOP.replace(":1", ":2"));
     shop.ok("deploy --no-deps web debug");
-    assert_eq!(shop.images(), "db:1 debug:2 web:2");
+    assert_eq!(shop.images(), "debug:2 db:1 web:2");
     let plan = shop.ok("plan Order_DB").stdout;
     assert!(plan.starts_with("plan  shop: 1 to update\n"), "{plan}");
     assert_eq!(shop.try_run("deploy wbe").code, 3);
@@ -106,9 +106,9 @@ fn a_rollback_undoes_exactly_the_last_deploy() {
     shop.ok("restart Order_DB web");
     let rollback = shop.ok("stack rollback");
     assert!(rollback.stderr.contains("shop-debug stays"), "{}", rollback.text());
-    assert_eq!(shop.images(), "db:2 debug:3 web:1 worker:1");
+    assert_eq!(shop.images(), "debug:3 db:2 web:1 worker:1");
     assert!(shop.ok("stack rollback shop").stderr.contains("already been rolled back"));
-    assert_eq!(shop.images(), "db:2 debug:3 web:1 worker:1");
+    assert_eq!(shop.images(), "debug:3 db:2 web:1 worker:1");
 }
 
 #[test]
