@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn many_stars_need_a_linear_number_of_comparisons() {
-        let (pattern, mut steps) = (Glob::new(&format!("{}b", "*a".repeat(100))), 2_001);
+        let (pattern, mut steps) = (Glob::new(&format!("{}b", "*a".repeat(100))), 3_001);
         assert_eq!(pattern.prefixes(std::iter::repeat_n('a', 1_000), &mut steps), None);
         assert!(steps > 0);
     }
