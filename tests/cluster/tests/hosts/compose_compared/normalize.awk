@@ -44,6 +44,7 @@ function name_hosts(text,    done, word) {
 # Docker itself has changed these since version 20.10, so either value is correct.
 /^mount \/(proc\/interrupts|sys\/devices\/(virtual\/powercap|system\/cpu\/.*\/thermal_throttle)) / { next }
 /^sysctl net\.ipv6\.conf\.(all|lo)\.disable_ipv6 / { next }
+/^mount \/sys\/fs\/cgroup\// && FILENAME ~ /agent$/ { sub(/ r[ow],/, " ") } # A read-only bind mount is now recursive.
 /^status Cap/ { $4 = substr($4, 8) } # Docker 20.10 does not know the newest capabilities.
 
 # With cgroup v1, this mount only holds the mount points of the hierarchies, which are compared.

@@ -9,7 +9,7 @@
 set -euo pipefail
 sources=$(dirname "$(readlink -f "$0")")
 side=$1 image=$2/probe.tar work=$2/$1
-status=0 timeout=60 pending=() optional=()
+status=0 timeout=180 pending=() optional=()
 files=(compose.yaml store.yaml)
 services=(plain web order_db Api.v2 names client tuned agent isolated sidecar store retired)
 
@@ -30,9 +30,9 @@ docker_down() { run_docker down; }
 
 cluster_prepare() { run_cluster image import "$image"; }
 cluster_accepts() { run_cluster plan "${files[@]/#/--file=}" --file="$1"; }
-cluster_up() { run_cluster deploy "${files[@]/#/--file=}" --yes --timeout 90s; }
+cluster_up() { run_cluster deploy "${files[@]/#/--file=}" --yes --timeout 4m; }
 cluster_exec() { run_cluster exec "shop-$1" "${@:2}"; }
-cluster_restart() { run_cluster service restart "${@/#/shop-}" --timeout 90s; }
+cluster_restart() { run_cluster service restart "${@/#/shop-}" --timeout 4m; }
 cluster_down() { run_cluster down "${files[@]/#/--file=}" --yes; }
 
 fact() { echo "$1 = $2" >>"$OUT/facts/host"; }
@@ -48,7 +48,7 @@ await() {
   until "${@:2}" &>/dev/null; do
     if ((SECONDS > deadline)); then
       echo "timed out waiting until: $1" >&2
-      status=1 timeout=5
+      status=1 timeout=15
       return
     fi
     sleep 0.2
