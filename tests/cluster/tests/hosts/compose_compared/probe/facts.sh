@@ -49,7 +49,8 @@ process() {
   fact 'leads its process group' $((group == $$))
   fact 'leads its session' $((session == $$))
   fact 'has a controlling terminal' $((terminal != 0))
-  fact 'ignored signals' "$(awk '/^SigIgn/ { print $2 }' "/proc/$$/status")"
+  # Docker inherits an ignored signal that glibc reserves from the test's process, so only signals 1 to 28 are recorded.
+  fact 'ignored signals' "$(awk '/^SigIgn/ { print substr($2, 10) }' "/proc/$$/status")"
   for kind in cgroup ipc net pid user uts; do fact "namespace $kind" "$(namespace $kind)"; done
   if [ "$(namespace pid)" != host ]; then
     fact 'processes of other services' "$(cat /proc/[0-9]*/environ 2>/dev/null | tr '\0' '\n' | grep '^PROBE=' | grep -vxF "PROBE=$PROBE" | sort -u | joined)"
