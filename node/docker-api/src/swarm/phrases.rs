@@ -70,7 +70,7 @@ pub(super) fn service(failure: Failure, spec: &ServiceSpec, old: Option<&Service
 fn spec_phrase(field: &str, spec: &ServiceSpec, others: &[ServiceView]) -> String {
     let (task, container) = (&spec.task, &spec.task.container);
     let index = |list: &str| field.strip_prefix(list)?.strip_prefix('[')?.split_once(']')?.0.parse::<usize>().ok();
-    let memory = |bytes: u64| format!("invalid memory value {}: Must be at least 4MiB", binary_size(bytes));
+    let memory = |bytes: u64| format!("invalid memory value {bytes}: Must be at least 4MiB");
     let cpus = |nanos: u64| format!("invalid cpu value {}: Must be at least 0.001", std::time::Duration::from_nanos(nanos).as_secs_f64());
     let mount = || {
         let (before, rest) = container.mounts.split_at_checked(index("task.container.mounts")?)?;
@@ -114,11 +114,6 @@ fn port_phrase(spec: &ServiceSpec, others: &[ServiceView]) -> String {
     others.iter().find_map(conflict).unwrap_or_else(|| "EndpointSpec: invalid port".to_owned())
 }
 
-fn binary_size(bytes: u64) -> String {
-    let (shift, unit) = [(20, "MiB"), (10, "KiB")].into_iter().find(|(shift, _)| bytes >> shift > 0).unwrap_or((0, "B"));
-    format!("{}{unit}", bytes >> shift)
-}
-
 #[cfg(test)]
 mod tests {
     use cluster_api::{ApiErrorKind, FieldError};
@@ -132,7 +127,7 @@ mod tests {
         let message = |error: cluster_api::ApiError| service(error.into(), &spec, None, &[]).message;
         assert_eq!(
             message(FieldError::new("spec.task.limits.memory", "is too small").into()),
-            "rpc error: code = InvalidArgument desc = invalid memory value 1MiB: Must be at least 4MiB: \
+            "rpc error: code = InvalidArgument desc = invalid memory value 1048576: Must be at least 4MiB: \
              TaskTemplate.Resources.Limits.MemoryBytes: is too small"
         );
         assert_eq!(
