@@ -14,7 +14,7 @@ use cluster_types::{
 use super::{NOW, ago, flags, node, service, task};
 use crate::render::row::{RevisionRow, Row, ServiceRow, TaskRow};
 use crate::render::template::OutputFormat;
-use crate::render::{pretty, preview, why};
+use crate::render::{pretty, preview};
 
 /// Returns a service with an update, a history, and health and placement settings.
 fn detailed_service(update: UpdateState) -> ServiceView {
@@ -251,48 +251,6 @@ fn task_rows_show_health_and_the_last_output_of_failed_tasks() {
     51vbb0nzpwjw   web.6       shop/web:1.9   n1     Shutdown        Failed 5 seconds ago                exit code 1
         | newest
     ");
-}
-
-#[test]
-fn an_unscheduled_task_is_explained_with_a_verdict_per_node() {
-    let node = |hostname: &str, rank, verdict: &str| pb::NodeVerdict {
-        hostname: hostname.into(),
-        rank,
-        verdict: verdict.into(),
-        ..Default::default()
-    };
-    let explained = pb::ExplainResponse {
-        service_name: "web".into(),
-        task_name: "web.7".into(),
-        nodes: vec![node("n2", 0, "800 MiB of memory short"), node("n3", 0, "is drained")],
-        remedies: vec!["cluster node update --availability active n3".into(), "cluster service update --reserve-memory 1g web".into()],
-        ..Default::default()
-    };
-    insta::assert_snapshot!(why::text(&explained), @"
-    web.7 is not assigned to a node yet; it could run on 0 of 2 nodes
-
-    NODE   RANK   VERDICT
-    n2     -      800 MiB of memory short
-    n3     -      is drained
-
-    Any one of these changes would make it schedulable:
-      cluster node update --availability active n3
-      cluster service update --reserve-memory 1g web
-    ");
-    let more = pb::ExplainResponse {
-        task_name: String::new(),
-        nodes: vec![node("n1", 1, "fits"), node("n2", 0, "is down")],
-        remedies: Vec::new(),
-        ..explained
-    };
-    insta::assert_snapshot!(why::text(&more), @"
-    web: another task could run on 1 of 2 nodes
-
-    NODE   RANK   VERDICT
-    n1     1      fits
-    n2     -      is down
-    ");
-    insta::assert_snapshot!(why::object(&more).to_string(), @r#"{"Failure":"","Node":"","NodeID":"","Nodes":[{"Fits":true,"Hostname":"n1","ID":"","Rank":1,"Verdict":"fits"},{"Fits":false,"Hostname":"n2","ID":"","Rank":0,"Verdict":"is down"}],"Remedies":[],"Routes":[],"Service":"web","ServiceID":"","Task":"","TaskID":"","Waiting":0}"#);
 }
 
 #[test]

@@ -1,0 +1,156 @@
+//! Collects the input for the diagnosis of one subject, and adds the containers' last lines to the
+//! result.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster_api::pb::logs_response::Item;
+use cluster_api::{ApiError, pb};
+use cluster_types::{NodeState, TaskId, Timestamp};
+use futures::future::join_all;
+
+use super::sockets::PortProbe;
+use super::{Finding, Focus, Snapshot, address, diagnose, pending, probe, traffic};
+use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, UsagePoller, UsageSample};
+
+/// The number of replicas whose ports are checked.
+const MAX_PROBED_TASKS: usize = 3;
+/// The number of findings for which logs are read, and the number of lines from each.
+const MAX_LOGS: usize = 5;
+const LOG_LINES: u64 = 10;
+/// How long to wait for optional information from the nodes.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Everything that was found out about a service, task or address.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Investigation {
+    /// The part of the service that the reference named.
+    pub focus: Focus,
+    /// The findings, the most important first. There is at least one.
+    pub findings: Vec<Finding>,
+    /// The scheduler's verdict on each node, and the status of each route.
+    pub explained: pb::ExplainResponse,
+    /// Whether the service runs one task on each node.
+    pub is_global: bool,
+}
+
+/// Diagnoses what `reference` names: a service, a task, or a URL or host name that a service serves.
+pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Result<Investigation, Failure> {
+    let (services, nodes) = tokio::try_join!(client.all::<ServiceView>(), client.all::<NodeView>())?;
+    let (mut explained, focus) = resolve(client, &services, reference).await?;
+    let service = services.iter().find(|service| service.service.id.to_string() == explained.service).cloned();
+    let service = service.ok_or_else(|| ApiError::not_found("service", &explained.service_name))?;
+    let nodes = nodes.into_iter().map(|view| (view.node.id, view)).collect();
+    let mut snapshot = Snapshot { now, services, nodes, route_status: explained.routes.clone(), ..Snapshot::default() };
+    load_tasks(client, &mut snapshot, &service).await?;
+    // A manager that predates volumes cannot list them.
+    snapshot.volumes = client.all().await.unwrap_or_default();
+    // Without a leader, the nodes cannot be asked.
+    let has_leader = client.exit() == Exit::Done;
+    if has_leader {
+        let (probes, ejections) = tokio::join!(probe_ports(client, &snapshot, &service, &focus), read_ejections(client, &service));
+        explained.routes.extend(ejections.iter().cloned());
+        (snapshot.probes, snapshot.ejections) = (probes, ejections);
+    }
+    let mut findings = diagnose(&snapshot, &service, &focus);
+    if has_leader {
+        join_all(findings.iter_mut().take(MAX_LOGS).map(|finding| add_output(client, finding))).await;
+    }
+    Ok(Investigation { focus, findings, explained, is_global: service.spec().mode.is_global() })
+}
+
+/// Resolves a reference. Text with a dot is a task if there is one with that name, and otherwise a
+/// host name.
+async fn resolve(client: &Client, services: &[ServiceView], reference: &str) -> Result<(pb::ExplainResponse, Focus), Failure> {
+    let explain = |reference: String| async move { client.read(client.control().explain(pb::ExplainRequest { reference })).await };
+    let is_url = reference.contains(['/', ':']);
+    let is_service = services.iter().any(|service| service.name() == reference || service.service.id.to_string().starts_with(reference));
+    if !is_url && !is_service && !reference.is_empty() {
+        match client.tasks(pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() }).await {
+            Ok(tasks) if tasks.len() == 1 => {
+                return Ok((explain(tasks[0].task.id.to_string()).await?, Focus::Task(tasks[0].task.id)));
+            }
+            Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    let is_task_name = reference.rsplit_once('.').is_some_and(|(name, slot)| slot.parse::<u64>().is_ok() && !name.contains('.'));
+    if is_url || reference.contains('.') && !is_service && !is_task_name {
+        let (service, focus) = address::find(services, reference)?;
+        return Ok((explain(service.service.id.to_string()).await?, focus));
+    }
+    match explain(reference.to_owned()).await {
+        Ok(explained) => Ok((explained, Focus::Service)),
+        Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
+    }
+}
+
+/// Lists the tasks of a service, and of the services that it waits for directly or indirectly.
+async fn load_tasks(client: &Client, snapshot: &mut Snapshot, service: &ServiceView) -> Result<(), Failure> {
+    let mut queue = vec![service.clone()];
+    while let Some(service) = queue.pop() {
+        if snapshot.tasks.contains_key(&service.service.id) {
+            continue;
+        }
+        let tasks = client.tasks_of(&service).await?;
+        let awaited: BTreeSet<&str> =
+            tasks.iter().filter_map(|view| pending::awaited(&service, &view.task)).map(|(name, _)| name).collect();
+        queue.extend(awaited.into_iter().filter_map(|name| snapshot.service(name)).cloned());
+        snapshot.tasks.insert(service.service.id, tasks);
+    }
+    Ok(())
+}
+
+/// Checks the target ports of a few serving tasks, preferring those with the newest spec.
+async fn probe_ports(client: &Client, snapshot: &Snapshot, service: &ServiceView, focus: &Focus) -> Vec<PortProbe> {
+    let targets = traffic::target_ports(service, focus);
+    let is_candidate = |view: &&TaskView| {
+        let is_connected = snapshot.node(view.task.node).is_some_and(|node| node.status.state == NodeState::Ready);
+        let is_selected = !matches!(focus, Focus::Task(id) if *id != view.task.id);
+        view.task.should_run() && view.task.status.is_serving() && is_connected && is_selected && !targets.is_empty()
+    };
+    let mut tasks: Vec<&TaskView> = snapshot.tasks.get(&service.service.id).into_iter().flatten().filter(is_candidate).collect();
+    tasks.sort_by_key(|view| (std::cmp::Reverse(view.task.spec_version), view.task.slot));
+    join_all(tasks.into_iter().take(MAX_PROBED_TASKS).map(|view| probe::probe(client, view, &targets))).await
+}
+
+/// Describes each replica that a node's router has ejected.
+async fn read_ejections(client: &Client, service: &ServiceView) -> BTreeSet<String> {
+    let mut sample = UsageSample::default();
+    if !service.spec().routes.is_empty() {
+        let request = UsagePoller::sample_routes(client, vec![service.name().to_owned()]);
+        sample = tokio::time::timeout(NODE_TIMEOUT, request).await.unwrap_or_default();
+    }
+    let mut lines = BTreeSet::new();
+    for (node, _) in &sample.nodes {
+        let host = &node.node_hostname;
+        lines.extend(node.routes.iter().flat_map(|traffic| &traffic.ejected).map(|replica| {
+            format!("on {host}: the router has temporarily stopped sending requests to {replica} because recent requests failed")
+        }));
+    }
+    lines
+}
+
+/// Fills in the last lines for a finding, or for its root cause, unless the task's status had them.
+async fn add_output(client: &Client, finding: &mut Finding) {
+    let finding = match finding {
+        Finding { root_cause: Some(root), .. } => &mut **root,
+        finding => finding,
+    };
+    if let Some(task) = finding.log_task.filter(|_| finding.output.is_empty()) {
+        finding.output = tokio::time::timeout(NODE_TIMEOUT, read_last_lines(client, task)).await.ok().flatten().unwrap_or_default();
+    }
+}
+
+async fn read_last_lines(client: &Client, task: TaskId) -> Option<String> {
+    let request = pb::LogsRequest { reference: task.to_string(), tail: Some(LOG_LINES), ..Default::default() };
+    let mut responses = client.control().logs(request).await.ok()?.into_inner();
+    let mut output = Vec::new();
+    while let Some(response) = responses.message().await.ok()? {
+        if let Some(Item::Line(line)) = response.item {
+            output.extend_from_slice(&line.text);
+            output.extend((!line.partial).then_some(b'\n'));
+        }
+    }
+    Some(String::from_utf8_lossy(&output).into_owned())
+}

@@ -1,0 +1,400 @@
+//! Tests of the diagnosis, on snapshots that are built by hand.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_api::pb;
+use cluster_types::*;
+
+use super::sockets::{PortProbe, PortState};
+use super::{Finding, FindingKind, Focus, Severity, Snapshot, address, diagnose};
+use crate::{NodeView, ServiceView, TaskView};
+
+const NOW: Timestamp = Timestamp(1_000_000_000);
+const JOB: ServiceMode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+
+fn ago(seconds: u64) -> Timestamp {
+    Timestamp(NOW.0 - seconds * 1_000)
+}
+
+fn node_id(number: u128) -> NodeId {
+    NodeId::from_bits(number)
+}
+
+/// Returns a cluster with the nodes `n1` and `n2`, and the one-replica service `web`.
+fn cluster() -> Snapshot {
+    let mut snapshot = Snapshot { now: NOW, ..Snapshot::default() };
+    for number in [1, 2] {
+        let node = Node {
+            meta: Meta::default(),
+            id: node_id(number),
+            spec: NodeSpec::default(),
+            description: NodeDescription { hostname: format!("n{number}"), ..NodeDescription::default() },
+            status: NodeStatus { state: NodeState::Ready, since: ago(300), ..NodeStatus::default() },
+            manager: None,
+            number: None,
+            network: NodeNetwork::default(),
+        };
+        snapshot.nodes.insert(node.id, NodeView::try_from(pb::Node::from(&node)).unwrap());
+    }
+    snapshot.add_service("web");
+    snapshot
+}
+
+impl Snapshot {
+    fn add_service(&mut self, name: &str) -> &mut ServiceView {
+        let spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
+        let service = Service::new(ServiceId::from_bits(self.services.len() as u128 + 1), spec, Author::default());
+        self.services.push(ServiceView { reported_state: None, ..pb::Service::from(&service).try_into().unwrap() });
+        self.services.last_mut().unwrap()
+    }
+
+    fn spec(&mut self, service: usize) -> &mut ServiceSpec {
+        Arc::make_mut(&mut self.services[service].service.spec)
+    }
+
+    fn node_mut(&mut self, number: u128) -> &mut Node {
+        &mut self.nodes.get_mut(&node_id(number)).unwrap().node
+    }
+
+    /// Adds a task to slot 1, on `n1` unless it is pending. Each task is newer than the last.
+    fn add_task(&mut self, service: usize, state: TaskState) -> &mut Task {
+        let id = self.services[service].service.id;
+        let tasks = self.tasks.entry(id).or_default();
+        let mut task = Task::new(TaskId::from_bits(tasks.len() as u128 + 1), id, Version(0), 1);
+        task.node = (state >= TaskState::Assigned).then(|| node_id(1));
+        task.meta.created = ago(100 - tasks.len() as u64);
+        task.status = TaskStatus { state, at: ago(30), ..TaskStatus::default() };
+        tasks.push(TaskView { image: "shop:1@sha256:00".to_owned(), ..pb::Task::from(&task).try_into().unwrap() });
+        &mut tasks.last_mut().unwrap().task
+    }
+
+    fn add_pending(&mut self, service: usize, reason: &str) -> &mut Task {
+        let task = self.add_task(service, TaskState::Pending);
+        task.status.error = Some(reason.to_owned());
+        task
+    }
+
+    fn add_crash(&mut self, service: usize, code: i32) -> &mut Task {
+        let task = self.add_task(service, TaskState::Failed);
+        task.desired = DesiredState::Shutdown;
+        task.status.error = Some(format!("exit code {code}"));
+        task.status.output = Some("boom\n".to_owned());
+        task.status.container = Some(ContainerStatus { exit_code: Some(code), ..ContainerStatus::default() });
+        task
+    }
+
+    fn add_retry(&mut self, failures: u32) {
+        let task = self.add_task(0, TaskState::Ready);
+        (task.desired, task.failures, task.not_before) = (DesiredState::Ready, failures, Some(Timestamp(NOW.0 + 20_000)));
+    }
+
+    fn add_volume(&mut self, volume: Volume) {
+        let (id, content) = (NamedId::from_bits(9), NamedContent::Volume(volume));
+        let named = Named { meta: Meta::default(), id, name: "data".to_owned(), labels: [].into(), author: Author::default(), content };
+        self.volumes.push(pb::Named::from(&named).try_into().unwrap());
+    }
+
+    fn end_job(&mut self, service: usize, completed: u64, next: Option<Timestamp>) {
+        self.spec(service).mode = JOB;
+        self.services[service].completions = (completed, 1);
+        self.services[service].service.job = Some(JobStatus { iteration: 1, ended: Some(ago(30)), next, ..JobStatus::default() });
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        diagnose(self, &self.services[0], &Focus::Service)
+    }
+
+    /// Checks the first finding about `web`, and returns it.
+    #[track_caller]
+    fn assert_cause(&self, kind: FindingKind, summary: &str) -> Finding {
+        let first = self.findings().remove(0);
+        assert_eq!((first.kind, first.summary.as_str()), (kind, summary));
+        first
+    }
+}
+
+#[track_caller]
+fn assert_evidence(finding: &Finding, sentence: &str) {
+    assert!(finding.evidence.iter().any(|it| it == sentence), "{:?}", finding.evidence);
+}
+
+#[test]
+fn a_service_that_has_recovered_is_healthy() {
+    let mut cluster = cluster();
+    cluster.spec(0).mode = ServiceMode::Replicated { replicas: 2 };
+    cluster.add_crash(0, 1);
+    cluster.add_task(0, TaskState::Running).failures = 1;
+    cluster.assert_cause(FindingKind::Starting, "web is missing 1 task, which the managers have yet to create.");
+    cluster.add_task(0, TaskState::Running).slot = 2;
+    cluster.assert_cause(FindingKind::Healthy, "All 2 replicas are running. No problem was found with web.");
+    assert_eq!(cluster.findings().len(), 1);
+    cluster.spec(0).mode = ServiceMode::Replicated { replicas: 0 };
+    cluster.assert_cause(FindingKind::ScaledToZero, "web is scaled to zero, so nothing is running.");
+}
+
+#[test]
+fn a_dependency_chain_is_followed_to_its_root_cause() {
+    let mut cluster = cluster();
+    cluster.add_pending(0, "waits for a task of service api to be healthy");
+    cluster
+        .assert_cause(FindingKind::Dependency, "web.1 has not started: it is waiting for api to become healthy, but api does not exist.");
+    cluster.add_service("api");
+    cluster.add_service("migrate");
+    cluster.add_pending(1, "waits for service migrate to complete");
+    cluster.end_job(2, 0, None);
+    cluster.add_crash(2, 3).iteration = 1;
+    let summary = "web.1 has not started: it is waiting for api to become healthy, which in turn needs migrate, but migrate has failed.";
+    let finding = cluster.assert_cause(FindingKind::Dependency, summary);
+    let root = finding.root_cause.unwrap();
+    assert_eq!(root.summary, "The job migrate failed and will not be retried: migrate.1 ended with exit code 3 on n1.");
+    assert_eq!((finding.severity, root.output.as_str()), (Severity::Failing, "boom\n"));
+}
+
+#[test]
+fn a_dependency_cycle_ends_the_chain() {
+    let mut cluster = cluster();
+    cluster.add_service("api");
+    cluster.add_pending(0, "waits for a task of service api to run");
+    cluster.add_pending(1, "waits for a task of service web to run");
+    assert_eq!(cluster.findings().remove(0).root_cause.unwrap().summary, "The dependencies form a cycle: web -> api -> web.");
+}
+
+#[test]
+fn a_crash_loop_is_reported_while_it_waits_and_while_it_briefly_runs() {
+    let mut cluster = cluster();
+    cluster.add_crash(0, 1);
+    cluster.add_crash(0, 127);
+    cluster.add_retry(4);
+    let summary = "web.1 keeps crashing: it ended with exit code 127 (command not found) on n1.";
+    let finding = cluster.assert_cause(FindingKind::Crashing, summary);
+    assert_eq!(finding.output, "boom\n");
+    let history = "This has happened 4 times in a row, most recently 30 seconds ago.";
+    assert_eq!(finding.evidence, [history, "The next restart is due in 20 seconds.", "No replica of web is ready."]);
+
+    for (uptime, kind) in [(2, FindingKind::Crashing), (15, FindingKind::Healthy)] {
+        let task = &mut cluster.tasks.values_mut().next().unwrap()[2].task;
+        (task.desired, task.not_before, task.status.state, task.status.at) = (DesiredState::Running, None, TaskState::Running, ago(uptime));
+        assert_eq!(cluster.findings()[0].kind, kind);
+    }
+}
+
+#[test]
+fn a_task_that_is_not_restarted_names_the_policy() {
+    let mut cluster = cluster();
+    cluster.spec(0).task.restart.max_attempts = 3;
+    cluster.add_crash(0, 2).desired = DesiredState::Running;
+    let finding = cluster.assert_cause(FindingKind::Exited, "web.1 ended with exit code 2 on n1.");
+    assert_evidence(&finding, "It will not be restarted, because it has reached its limit of 3 restarts.");
+}
+
+#[test]
+fn running_out_of_memory_suggests_a_higher_limit() {
+    let mut cluster = cluster();
+    cluster.spec(0).task.limits.memory = 64 << 20;
+    cluster.add_crash(0, 137).status.container.as_mut().unwrap().oom_killed = true;
+    cluster.add_retry(1);
+    let finding = cluster.assert_cause(FindingKind::OutOfMemory, "web.1 ran out of memory on n1: the kernel killed it with exit code 137.");
+    assert_eq!(finding.next[0].command, "cluster service update --limit-memory 128m web");
+    cluster.spec(0).labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    assert_eq!(cluster.findings()[0].next[0].command, "cluster deploy");
+}
+
+#[test]
+fn a_failing_check_is_reported_with_its_output() {
+    for (task_state, state, kind, output) in [
+        (TaskState::Running, HealthState::Unhealthy, FindingKind::Unhealthy, "503"),
+        (TaskState::Running, HealthState::Healthy, FindingKind::NotReady, "503"),
+        (TaskState::Running, HealthState::Starting, FindingKind::Starting, ""),
+        (TaskState::Starting, HealthState::Starting, FindingKind::Starting, ""),
+    ] {
+        let mut cluster = cluster();
+        cluster.add_task(0, task_state).status.health = Some(TaskHealth { state, ready: false, output: "503".to_owned() });
+        let finding = cluster.findings().remove(0);
+        assert_eq!((finding.kind, finding.check_output.as_str(), finding.log_task.is_some()), (kind, output, true));
+    }
+}
+
+#[test]
+fn a_rejection_comes_with_advice_for_its_kind() {
+    for (error, flag) in [
+        ("image shop:1: not found", "--image"),
+        ("invalid mount: the bind source path does not exist: /data", "--mount-add"),
+        ("unable to find user app: no matching entries in passwd file", "--user"),
+    ] {
+        let mut cluster = cluster();
+        cluster.add_task(0, TaskState::Rejected).status.error = Some(error.to_owned());
+        let finding = cluster.assert_cause(FindingKind::Rejected, &format!("web.1 cannot start on n1: {error}."));
+        assert!(finding.next[0].command.contains(flag), "{:?}", finding.next);
+    }
+}
+
+#[test]
+fn tasks_with_the_same_problem_share_a_finding() {
+    let mut cluster = cluster();
+    (1..=3).for_each(|slot| cluster.add_task(0, TaskState::Preparing).slot = slot);
+    let summary = "web.1 has not started: n1 is still pulling the image shop:1 or preparing the container.";
+    assert_evidence(&cluster.assert_cause(FindingKind::Starting, summary), "This also affects web.2 and web.3.");
+    cluster.add_pending(0, "no suitable node: n1 is drained").slot = 4;
+    cluster.assert_cause(FindingKind::Unschedulable, "web.4 cannot be scheduled, because no node is suitable: n1 is drained.");
+    assert_eq!(cluster.findings().len(), 2);
+    let one = diagnose(&cluster, &cluster.services[0], &Focus::Task(TaskId::from_bits(2)));
+    assert!(one.len() == 1 && one[0].summary.starts_with("web.2 has not started"), "{one:?}");
+}
+
+#[test]
+fn a_task_on_a_node_that_is_down_names_the_volume_that_keeps_it_there() {
+    let mut cluster = cluster();
+    cluster.node_mut(1).status.state = NodeState::Down;
+    cluster.add_task(0, TaskState::Running).volumes = vec![NamedId::from_bits(9)];
+    cluster.assert_cause(FindingKind::NodeUnavailable, "web.1 is on n1, which is down.");
+    cluster.add_volume(Volume { node: Some(node_id(1)), ..Volume::default() });
+    let finding = cluster.assert_cause(FindingKind::VolumeUnavailable, "web.1 is waiting for n1, which is down and has its volume data.");
+    let position = |words: &str| finding.next.iter().position(|step| step.command.contains(words)).unwrap();
+    assert!(position("web=0") < position("volume rm") && position("volume import") < position("web=1"));
+}
+
+#[test]
+fn a_lost_or_moving_volume_is_reported_instead_of_an_old_failure() {
+    let mut cluster = cluster();
+    cluster.add_crash(0, 1);
+    cluster.add_pending(0, "volume data is on a node that was removed").failures = 1;
+    cluster.add_volume(Volume { node: Some(node_id(7)), ..Volume::default() });
+    cluster.assert_cause(FindingKind::VolumeUnavailable, "web.1 cannot start: its volume data is on a node that was removed.");
+    assert_eq!(cluster.findings().len(), 1);
+    let moving = Some(VolumeMove { id: RequestId::from_bits(1), to: node_id(2) });
+    cluster.volumes[0].volume = Volume { node: Some(node_id(1)), moving, ..Volume::default() };
+    cluster.assert_cause(FindingKind::VolumeMoving, "web.1 is waiting for its volume data, which is being moved from n1 to n2.");
+}
+
+#[test]
+fn an_update_that_has_not_completed_is_reported() {
+    let paused = format!("update paused: web.{} failed: exit code 1", node_id(2));
+    for (state, message, kind, summary, command) in [
+        (UpdateState::Paused, paused.as_str(), FindingKind::UpdatePaused, "is paused: web.n2 failed: exit code 1.", "rollback"),
+        (UpdateState::Paused, "paused by a user", FindingKind::UpdatePaused, "was paused by a user.", "resume"),
+        (UpdateState::Canary, "1 of 3 tasks updated", FindingKind::Canary, "canary phase: 1 of 3 tasks updated.", "promote"),
+        (UpdateState::Updating, "update in progress", FindingKind::Updating, "in progress for 30 seconds.", "status"),
+        (UpdateState::RollbackCompleted, "rollback completed", FindingKind::RolledBack, "was rolled back 30 seconds ago.", "history"),
+    ] {
+        let mut cluster = cluster();
+        cluster.add_task(0, TaskState::Running);
+        cluster.services[0].running = 1;
+        cluster.services[0].service.update =
+            Some(UpdateStatus { state, message: message.to_owned(), started: ago(30), ..UpdateStatus::default() });
+        let finding = cluster.findings().remove(0);
+        assert!(finding.kind == kind && finding.summary.ends_with(summary) && finding.next[0].command.contains(command), "{finding:?}");
+    }
+}
+
+#[test]
+fn a_job_is_reported_by_its_last_run() {
+    let (mut cluster, next) = (cluster(), Some(Timestamp(NOW.0 + 7_200_000)));
+    cluster.add_crash(0, 1);
+    cluster.end_job(0, 1, None);
+    cluster.assert_cause(FindingKind::Completed, "The job web completed 30 seconds ago.");
+    cluster.end_job(0, 1, next);
+    cluster.assert_cause(FindingKind::JobScheduled, "The job web is scheduled: its next run is due in 2 hours.");
+    cluster.end_job(0, 0, next);
+    cluster.assert_cause(FindingKind::JobFailed, "The last run of the job web failed, and the next one is due in 2 hours.");
+}
+
+#[test]
+fn a_service_that_the_managers_report_as_completed_is_not_a_failure() {
+    let mut cluster = cluster();
+    cluster.spec(0).task.restart.condition = RestartCondition::None;
+    cluster.add_task(0, TaskState::Complete).status.container = Some(ContainerStatus { exit_code: Some(0), ..ContainerStatus::default() });
+    assert_eq!(cluster.findings()[0].kind, FindingKind::Exited);
+    cluster.services[0].reported_state = Some(ServiceState::Completed);
+    cluster.assert_cause(FindingKind::Completed, "web has completed: it exited with code 0.");
+}
+
+#[test]
+fn only_the_reports_of_live_nodes_count() {
+    let mut cluster = cluster();
+    cluster.add_task(0, TaskState::Running);
+    let port = PublishedPort { target: 80, published: 8080, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
+    cluster.services[0].service.endpoint.ports.push(port);
+    cluster.node_mut(2).network.conflicts.push((8080, Protocol::Tcp));
+    cluster.assert_cause(FindingKind::PortConflict, "The published port 8080 of web is not open on n2: another program is using it.");
+    cluster.node_mut(2).status.state = NodeState::Down;
+    assert_eq!(cluster.findings()[0].kind, FindingKind::Healthy);
+    cluster.node_mut(1).network.trouble = Some("DNS does not respond".to_owned());
+    cluster.assert_cause(FindingKind::NetworkFailure, "web runs on n1, where the network is failing: DNS does not respond.");
+}
+
+#[test]
+fn the_obstacles_of_a_route_are_reported() {
+    let mut cluster = cluster();
+    cluster.add_task(0, TaskState::Running);
+    cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
+    for (status, kind, severity) in [
+        ("forwards to port 80", FindingKind::Healthy, Severity::Ok),
+        ("leads to port 80", FindingKind::Healthy, Severity::Ok),
+        ("shop.test has no certificate yet: an order is in progress", FindingKind::Certificate, Severity::Waiting),
+        ("shop.test has no certificate yet: it has no DNS record", FindingKind::Certificate, Severity::Failing),
+        ("middleware `staff` is not defined", FindingKind::RouteBlocked, Severity::Failing),
+    ] {
+        cluster.route_status = vec![format!("https://shop.test: {status}")];
+        let finding = cluster.findings().remove(0);
+        assert!(finding.rank() == (severity, kind) && (kind == FindingKind::Healthy || finding.summary.contains(status)), "{finding:?}");
+    }
+}
+
+#[test]
+fn a_label_that_resulted_in_no_route_is_reported() {
+    let mut cluster = cluster();
+    cluster.add_task(0, TaskState::Running);
+    cluster.route_status = vec!["traefik.http.routers.a: the rule is invalid".to_owned()];
+    cluster.assert_cause(FindingKind::RouteBlocked, "A label of web cannot be applied: traefik.http.routers.a: the rule is invalid.");
+}
+
+#[test]
+fn a_closed_target_port_is_reported_with_the_likely_one() {
+    let mut cluster = cluster();
+    let task = cluster.add_task(0, TaskState::Running).id;
+    cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
+    let tcp = |port: u16| (port, Protocol::Tcp);
+    let probe = |state| PortProbe { task, targets: [(tcp(80), state)].into(), listening: None, exposed: BTreeSet::new() };
+    let closed = "The route https://shop.test forwards to port 80, but nothing listens on that port in web.1";
+
+    cluster.probes = vec![PortProbe { exposed: [tcp(80), tcp(9000)].into(), ..probe(PortState::Closed) }];
+    cluster.assert_cause(FindingKind::PortClosed, &format!("{closed}; the image exposes port 9000."));
+    cluster.probes[0].listening = Some([(tcp(8000), PortState::Open)].into());
+    let finding = cluster.assert_cause(FindingKind::PortClosed, &format!("{closed}; the container listens on port 8000."));
+    assert_eq!(finding.next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
+    cluster.probes = vec![probe(PortState::LoopbackOnly)];
+    assert!(cluster.findings()[0].summary.contains("only on its loopback address"));
+    cluster.probes = vec![probe(PortState::Unknown("denied".to_owned()))];
+    assert_evidence(&cluster.findings()[0], "The route https://shop.test forwards to port 80, which could not be checked: denied.");
+}
+
+#[test]
+fn an_address_is_matched_like_a_request() {
+    let mut cluster = cluster();
+    cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
+    let health = Route { rule: Some("Path(`/health`)".to_owned()), ..Route::new(Scheme::Https, "shop.test") };
+    let others = [("admin", "https://shop.test/admin"), ("tenants", "https://*.shop.test"), ("docs", "http://docs.test/v1")];
+    for (name, route) in others.map(|(name, route)| (name, route.parse().unwrap())).into_iter().chain([("health", health)]) {
+        Arc::make_mut(&mut cluster.add_service(name).service.spec).routes.push(route);
+    }
+    let port = PublishedPort { target: 80, published: 8080, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
+    cluster.add_service("legacy").service.endpoint.ports.push(port);
+    for (text, expected) in [
+        ("Shop.Test.", "web"),
+        ("http://shop.test/administrator", "web"),
+        ("https://ann:secret@shop.test:443/admin/users?page=2", "admin"),
+        ("shop.test/health", "health"),
+        ("a.shop.test", "tenants"),
+        ("docs.test", "docs"),
+        ("http://192.0.2.1:8080/", "legacy"),
+        ("docs.test/v2", "no route matches `docs.test/v2`"),
+        ("https://docs.test/v1", "no route matches `https://docs.test/v1`"),
+        ("a.b.shop.test", "no route matches `a.b.shop.test`"),
+        ("shop.test:81", "no service publishes port 81"),
+        ("shop.test:x", "no route matches `shop.test:x`"),
+    ] {
+        let found = address::find(&cluster.services, text).map_or_else(|failure| failure.what, |(service, _)| service.name().to_owned());
+        assert_eq!(found, expected, "{text}");
+    }
+}
