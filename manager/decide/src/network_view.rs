@@ -11,6 +11,7 @@
 
 mod affected_nodes;
 mod fabric;
+mod members;
 mod peers;
 mod prepared;
 mod routing;
@@ -33,6 +34,16 @@ pub fn build(view: &View, node: NodeId) -> ViewItems {
 fn takes_traffic(task: &Task) -> bool {
     let goes_on = task.desired <= DesiredState::Running || bug!(EndpointStays);
     task.status.is_serving() && goes_on && !task.addresses.is_empty()
+}
+
+/// Returns whether a task of a service from a Compose file can be found by name.
+fn is_member(task: &Task) -> bool {
+    is_attached(task) && task.should_run()
+}
+
+/// Returns whether a task's service lists its members in views.
+fn lists_members(view: &View, task: &Task) -> bool {
+    view.service(task.service).is_some_and(|service| service.spec.compose().is_some())
 }
 
 /// Returns whether the task's node must be attached to the task's networks.

@@ -85,7 +85,7 @@ fn has_converged(view: &View, service: &Service) -> bool {
     let wanted = || view.tasks_of_service(service.id).filter(|task| task.should_run());
     let replicas = if let ServiceMode::Replicated { replicas } = service.spec.mode { replicas } else { 0 };
     service.update.as_ref().is_none_or(|update| update.state.is_completed())
-        && wanted().all(|task| task.status.is_serving())
+        && wanted().all(|task| service.spec.is_satisfied_by(task))
         && wanted().count() as u64 >= replicas
 }
 

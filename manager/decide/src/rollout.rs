@@ -24,6 +24,7 @@
 
 mod advance;
 mod explain;
+mod probation;
 mod replace;
 mod slot_states;
 mod stale;

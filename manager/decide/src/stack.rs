@@ -6,12 +6,15 @@
 //! the state, so a plan can be applied unless a concurrent change comes first.
 
 mod anonymous;
+mod compose;
 mod obsolete;
 mod retry;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::{State, View};
+use cluster_types::compose::dns_label;
 use cluster_types::{
     Author, Change, Entry, EntryMode, FileKind, FileMount, IdStream, Meta, Mount, MountKind, Named, NamedAttachment, NamedContent,
     NamedStep, Network, NetworkAttachment, NetworkSpec, Object, ObjectKey, Rejection, RequestId, Service, ServiceMode, ServiceSpec,
@@ -21,7 +24,6 @@ use cluster_types::{
 use crate::network;
 use crate::preview::{FieldChange, changes};
 use crate::rollout::needs_restart;
-use crate::routes::labels;
 use crate::validate::{self, Problem};
 
 pub use anonymous::ephemeral_paths;
@@ -47,23 +49,6 @@ pub struct StackSpec {
     pub prune_except: Option<Vec<(FileKind, String)>>,
 }
 
-impl StackSpec {
-    /// Converts the services' Traefik labels to routes. Returns notes, or errors for labels that
-    /// cannot be applied.
-    pub fn apply_labels(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
-        let mut all: Vec<ServiceSpec> = self.services.iter().map(|service| service.spec.clone()).collect();
-        let stays = |old: &&Arc<Service>| belongs_to(old, &self.name) && self.services.iter().all(|new| new.spec.name != old.spec.name);
-        all.extend(view.services().filter(|_| self.keeps_others).filter(stays).map(|old| ServiceSpec::clone(&old.spec)));
-        let (mut notes, mut problems) = (Vec::new(), Vec::new());
-        for StackService { spec, .. } in &mut self.services {
-            let (said, wrong) = labels::apply(view, spec, Some(&all));
-            notes.extend(said);
-            problems.extend(wrong.into_iter().map(|problem| Problem { field: format!("{}.{}", spec.name, problem.field), ..problem }));
-        }
-        if problems.is_empty() { Ok(notes) } else { Err(problems) }
-    }
-}
-
 /// A service of a stack.
 #[derive(Debug, Clone, Default)]
 pub struct StackService {
@@ -76,6 +61,11 @@ pub struct StackService {
     /// The paths that its image declares with `VOLUME`, or `None` if the image could not be
     /// inspected.
     pub image_volumes: Option<Vec<String>>,
+    /// Whether the files have no update settings for the service.
+    pub has_default_update: bool,
+    /// The services whose anonymous volumes this service mounts too, each with whether the mounts
+    /// are read-only.
+    pub volumes_from: BTreeMap<String, bool>,
 }
 
 /// The changes that a deploy makes.
@@ -281,7 +271,8 @@ impl StackDraft<'_> {
         let (view, name) = (self.state.view(), &desired.spec.name);
         let mut spec = desired.spec.clone();
         for NamedAttachment { network, aliases, address } in &desired.networks {
-            match view.network_by_name(network) {
+            // The networks of other stacks have hyphens where Compose has underscores.
+            match view.network_by_name(network).or_else(|| view.network_by_name(&dns_label(network))) {
                 Some(found) => {
                     spec.task.networks.push(NetworkAttachment { network: found.id, aliases: aliases.clone(), address: *address });
                 }
@@ -291,6 +282,8 @@ impl StackDraft<'_> {
                 }
             }
         }
+        // Published ports and outgoing connections use the first network, which must not be internal.
+        spec.task.networks.sort_by_key(|attachment| view.network(attachment.network).is_some_and(|network| network.spec.internal));
         let old = view.service_by_name(name).cloned();
         if old.as_ref().is_some_and(|old| !belongs_to(old, self.stack)) {
             return self.problem(name, "a service with this name already exists and does not belong to this stack".to_owned());

@@ -5,6 +5,7 @@
 //! node lacks something, such as a path or an image. Name conflicts are detected when the change is
 //! applied. Called by the control API.
 
+mod compose;
 mod container;
 mod health;
 mod images;

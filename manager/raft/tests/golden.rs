@@ -71,3 +71,11 @@ fn a_route_with_a_raw_path_is_readable() {
     let route: cluster_types::Route = codec::read(&bytes).unwrap();
     assert_eq!(route.to_string(), "https://shop.example,port=3000,raw-path");
 }
+
+#[test]
+fn compose_options_are_readable() {
+    let bytes = std::fs::read(cluster_golden::golden_paths("compose-options").remove(0)).unwrap();
+    let options: cluster_types::ComposeOptions = codec::read(&bytes).unwrap();
+    assert_eq!((options.container_name(2).as_str(), options.links["database"].as_str()), ("shop-web-2", "shop-db"));
+    assert!(options.has_probation && options.traffic_ports.contains(&8000) && options.mounts["/data"].creates_source);
+}

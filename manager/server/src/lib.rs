@@ -57,4 +57,4 @@ pub use manager::recovery;
 pub use manager::{FIRST_RAFT_ID, FirstNode, Manager, NewCluster};
 pub use metrics::{ClusterMetrics, ServiceMetrics};
 pub use prober::{Probe, ProbeResult, ProbeSource, Prober};
-pub use tag_resolver::{LookupFailure, TagResolution, TagResolver};
+pub use tag_resolver::{ImageDeclarations, LookupFailure, TagResolution, TagResolver};

@@ -27,8 +27,10 @@ pub struct ServiceMetrics {
     pub name: String,
     /// The service's state, which is one of [`ClusterMetrics::SERVICE_STATES`].
     pub state: &'static str,
-    /// The desired number of tasks.
+    /// The desired number of tasks, without the completed replicas.
     pub wanted: u64,
+    /// The number of replicas that have finished their work, if the service is not a job.
+    pub completed: u64,
     /// The number of running tasks, whether or not they are ready.
     pub running: u64,
     /// The number of running tasks that receive traffic.
@@ -58,6 +60,8 @@ impl ServiceMetrics {
         let is_there = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state != NodeState::Down);
         let there = || wanted.iter().filter(|task| task.status.state == TaskState::Running && is_there(task));
         let serving = there().filter(|task| task.status.is_serving()).count() as u64;
+        let has_completed = |task: &Task| task.status.state == TaskState::Complete && service.spec.may_complete();
+        let completed = wanted.iter().filter(|task| has_completed(task)).count() as u64;
         let wanted = match service.spec.mode {
             ServiceMode::Replicated { replicas } => replicas,
             ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
@@ -65,6 +69,8 @@ impl ServiceMetrics {
                 wanted.iter().filter_map(|task| task.node).collect::<BTreeSet<_>>().len() as u64
             }
         };
+        let completed = completed.min(wanted);
+        let wanted = wanted - completed;
         let state = match service.update.as_ref().map(|update| update.state) {
             Some(UpdateState::Updating | UpdateState::RollbackStarted | UpdateState::Canary) => "updating",
             Some(UpdateState::Paused | UpdateState::RollbackPaused) => "paused",
@@ -72,6 +78,6 @@ impl ServiceMetrics {
             _ if serving < wanted && !service.spec.mode.is_job() => "degraded",
             Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => "ok",
         };
-        Self { name: service.spec.name.clone(), state, wanted, running: there().count() as u64, serving }
+        Self { name: service.spec.name.clone(), state, wanted, completed, running: there().count() as u64, serving }
     }
 }

@@ -2,11 +2,10 @@
 //! appears in the node's network report and binding is retried. The daemon still runs containers in
 //! the meantime.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use cluster_network::HostNetwork;
-use cluster_network::dns::{ClientInfo, DnsServer, PORT, RESOLVER};
+use cluster_network::dns::{DnsServer, PORT, RESOLVER};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -37,7 +36,7 @@ impl DnsService {
 
 async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
     let upstreams = network.upstreams();
-    let lookup = move |requester| client_info(&network, requester);
+    let lookup = move |requester| network.client_info(requester);
     let _server = loop {
         match DnsServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
             Ok(server) => break server,
@@ -53,14 +52,6 @@ async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
     };
     said.send_replace(None);
     std::future::pending().await
-}
-
-/// Returns the networks and DNS servers of the container that has `address`.
-fn client_info(network: &HostNetwork, address: Ipv4Addr) -> Option<ClientInfo> {
-    let requester = network.dns_client(address)?;
-    // Exclude this server's own address, which would cause a forwarding loop.
-    let servers = requester.name_servers.into_iter().filter(|server| *server != RESOLVER).map(|server| SocketAddr::new(server, PORT));
-    Some(ClientInfo { networks: requester.networks, view: network.view(), servers: servers.collect() })
 }
 
 #[cfg(test)]

@@ -236,8 +236,7 @@ fn scripted_behavior(spec: &ContainerSpec) -> Result<Behavior, RuntimeError> {
 
 /// Returns the spec's checks. Fake images define none.
 fn checks(spec: &ContainerSpec) -> Arc<Checks> {
-    let readiness = spec.readiness.as_ref().and_then(|readiness| readiness.resolve(None));
-    Arc::new(Checks { health: spec.health.resolve(None), readiness })
+    Arc::new(Checks::of(spec, None))
 }
 
 #[async_trait]

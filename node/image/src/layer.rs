@@ -165,8 +165,12 @@ impl<W: Write> TarWriter<'_, W> {
             return Ok(false);
         };
         let known = |what: &Metadata| (what.mode(), what.uid(), what.gid(), what.len(), what.mtime());
-        Ok(known(&fs::symlink_metadata(&other)?) == known(what)
-            && Digest::sha256(&fs::read(other)?) == Digest::sha256(&fs::read(self.directory.join(path))?))
+        // The files can be of any size, so they are never read into memory.
+        let hash = |path: &Path| {
+            let mut hash = Sha256::new();
+            io::copy(&mut fs::File::open(path)?, &mut hash).map(|_| hash.finalize())
+        };
+        Ok(known(&fs::symlink_metadata(&other)?) == known(what) && hash(&other)? == hash(&self.directory.join(path))?)
     }
 
     fn add_whiteout(&mut self, path: PathBuf) -> io::Result<()> {

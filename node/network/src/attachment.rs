@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
-use cluster_types::{PublishedPort, TaskAddress, TaskId};
+use cluster_types::{NetworkId, PublishedPort, ServiceId, TaskAddress, TaskId};
 use serde::{Deserialize, Serialize};
 
 use crate::NetworkError;
@@ -21,17 +21,38 @@ pub struct Attachment {
     pub addresses: Vec<TaskAddress>,
     /// Its host-mode ports, with the port numbers that were actually allocated.
     pub ports: Vec<PublishedPort>,
+    /// Its settings for addresses and names.
+    #[serde(flatten)]
+    pub options: AttachOptions,
+}
+
+/// The settings of a container's addresses and names.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AttachOptions {
     /// The upstream DNS servers for the container's external names. If empty, the host's DNS
     /// servers are used.
-    #[serde(default)]
     pub name_servers: Vec<IpAddr>,
+    /// The names that only this container resolves, each with the name that it stands for.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub links: BTreeMap<String, String>,
+    /// Whether the network looks like one of Docker's bridges from the inside: addresses have their
+    /// subnet's prefix, and `name_servers` are queried from the container's own namespace.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub imitates_bridge: bool,
 }
+
+/// The addresses of single replicas that a container has looked up, each with its service and
+/// network.
+pub(crate) type ResolvedReplicas = BTreeMap<Ipv4Addr, (ServiceId, NetworkId)>;
 
 /// An attachment and the index from which the names of its interface and namespace are derived.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AttachmentRecord {
     pub(crate) index: u32,
     pub(crate) attachment: Attachment,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) resolved: ResolvedReplicas,
 }
 
 /// The on-disk store of a host's attachments.

@@ -44,6 +44,8 @@ pub(crate) enum FlushScope {
     Active,
     /// UDP flows that were translated to the address from a service VIP or a published port.
     DnatUdp,
+    /// All UDP flows that lead to the address.
+    Udp,
 }
 
 /// Deletes the conntrack entries of `addresses` and returns their number. Blocks while it reads the
@@ -57,7 +59,7 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
     };
     // A flow that was translated to an address has that address as the source of its reply tuple,
     // so `DnatUdp` needs to search only reply tuples.
-    let sides: &[u16] = if which == FlushScope::DnatUdp { &[TUPLE_REPLY] } else { &[TUPLE_ORIG, TUPLE_REPLY] };
+    let sides: &[u16] = if which != FlushScope::Active { &[TUPLE_REPLY] } else { &[TUPLE_ORIG, TUPLE_REPLY] };
     let looks: Vec<Vec<u8>> = addresses.iter().flat_map(|address| sides.iter().map(|side| filter(*address, *side))).collect();
     let is_cheaper = is_full_dump_cheaper(netfilter, looks.len())?;
     let looked = !is_cheaper && looks.iter().try_for_each(|look| netfilter.exchange(GET, REQUEST | DUMP, look, &mut take)).is_ok();
@@ -123,6 +125,7 @@ impl ConntrackEntry {
         match which {
             FlushScope::Active => !self.has_ended && (answered || addresses.contains(&self.source)),
             FlushScope::DnatUdp => answered && self.protocol == UDP && self.destination != self.answers,
+            FlushScope::Udp => answered && self.protocol == UDP,
         }
     }
 }

@@ -26,7 +26,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::task::JoinSet;
 
 pub use address::ensure_address;
-pub use directory::Directory;
+pub use directory::{Answer, Directory};
 pub use reply::Reply;
 pub use resolver::ClientInfo;
 pub use upstreams::Upstreams;
@@ -37,6 +37,9 @@ use resolver::Resolver;
 
 /// The address of the DNS server, as written to each container's resolv.conf.
 pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 53);
+/// The address of Docker's DNS server, which is written into the configuration of many programs.
+/// The host forwards its containers' queries for it to [`RESOLVER`].
+pub const DOCKER_RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// The DNS port.
 pub const PORT: u16 = 53;
 /// A recursive query for the name servers of the root zone, which every resolver can answer from

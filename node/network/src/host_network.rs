@@ -10,6 +10,7 @@
 
 mod attach;
 mod disconnected;
+mod dns_clients;
 mod drift_check;
 mod firewall;
 mod health;
@@ -22,15 +23,15 @@ mod rule_drift;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex as StdMutex, PoisonError, RwLock};
 
-use cluster_types::{NetworkId, NodeNetwork, PublishedPort, TaskAddress, TaskId, Version, ViewItem, ViewItems};
+use cluster_types::{NetworkId, NodeNetwork, PublishedPort, ServiceNetworkView, TaskAddress, TaskId, Version, ViewItem, ViewItems};
 use tokio::sync::{Mutex, Notify, watch};
 
-use crate::attachment::{Attachment, AttachmentRecord, AttachmentStore};
+use crate::attachment::{AttachOptions, Attachment, AttachmentRecord, AttachmentStore, ResolvedReplicas};
 use crate::conntrack::{self, FlushScope};
 use crate::dns::Upstreams;
 use crate::fabric::{Fabric, Underlay, kernel};
@@ -66,8 +67,8 @@ pub struct DnsClient {
     pub task: TaskId,
     /// The networks that the container is attached to.
     pub networks: Vec<NetworkId>,
-    /// The upstream DNS servers for external names. If empty, the host's DNS servers are used.
-    pub name_servers: Vec<IpAddr>,
+    /// The container's attachment.
+    pub attachment: Arc<Attachment>,
 }
 
 /// The container network of one host. Clones share the same state.
@@ -109,6 +110,8 @@ struct HostNetworkInner {
     /// itself.
     is_alone: AtomicBool,
     askers: RwLock<BTreeMap<Ipv4Addr, DnsClient>>,
+    /// The replicas that each container has looked up. The attachment records hold a copy.
+    resolved: StdMutex<BTreeMap<TaskId, ResolvedReplicas>>,
     /// The addresses of detached tasks whose conntrack entries have not been deleted yet.
     leaving: StdMutex<BTreeMap<Ipv4Addr, TaskId>>,
     /// Held while the conntrack entries of the addresses in `leaving` are being deleted.
@@ -183,7 +186,12 @@ impl HostNetwork {
             state.unsaved = Some(version);
             self.shared.view.send_replace(state.view());
             if items.len() <= MAX_EAGERLY_SAVED_ITEMS
-                && items.values().flat_map(|item| endpoints(item)).nth(MAX_EAGERLY_SAVED_ITEMS).is_none()
+                && items
+                    .values()
+                    .flat_map(|item| service_networks(item))
+                    .flat_map(|network| &network.endpoints)
+                    .nth(MAX_EAGERLY_SAVED_ITEMS)
+                    .is_none()
             {
                 self.shared.save(&mut state);
             }
@@ -192,7 +200,9 @@ impl HostNetwork {
         drop(state);
         self.shared.moved.notify_waiters();
         self.follow_membership(crate::rules::desired::own_view(&old).is_some()).await;
-        self.flush_conntrack(removed_endpoints(&old, &self.view()), FlushScope::DnatUdp).await;
+        let new = self.view();
+        self.flush_conntrack(removed_addresses(&old, &new, ServiceNetworkView::targets), FlushScope::DnatUdp).await;
+        self.flush_redirected_flows(&old, &new).await;
         result
     }
 
@@ -320,22 +330,25 @@ impl Drop for HostNetworkInner {
     }
 }
 
-/// Returns the endpoint addresses that a service has in `old` but not in `new`.
-fn removed_endpoints(old: &ViewItems, new: &ViewItems) -> BTreeSet<Ipv4Addr> {
+/// Returns the addresses that a service has in `old` but not in `new`.
+fn removed_addresses<'v, I: Iterator<Item = Ipv4Addr>>(
+    old: &'v ViewItems,
+    new: &'v ViewItems,
+    of_network: impl Fn(&'v ServiceNetworkView) -> I,
+) -> BTreeSet<Ipv4Addr> {
     let mut gone = BTreeSet::new();
     for (key, item) in old {
         let now = new.get(key);
         if now != Some(item) {
-            let kept: BTreeSet<Ipv4Addr> = now.map(|item| endpoints(item).collect()).unwrap_or_default();
-            gone.extend(endpoints(item).filter(|address| !kept.contains(address)));
+            let kept: BTreeSet<Ipv4Addr> = now.into_iter().flat_map(|item| service_networks(item)).flat_map(&of_network).collect();
+            gone.extend(service_networks(item).iter().flat_map(&of_network).filter(|address| !kept.contains(address)));
         }
     }
     gone
 }
 
-fn endpoints(item: &ViewItem) -> impl Iterator<Item = Ipv4Addr> + '_ {
-    let networks = if let ViewItem::Service(service) = item { service.networks.as_slice() } else { &[] };
-    networks.iter().flat_map(|network| &network.endpoints).map(|endpoint| endpoint.address)
+fn service_networks(item: &ViewItem) -> &[ServiceNetworkView] {
+    if let ViewItem::Service(service) = item { &service.networks } else { &[] }
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ mod sysctl;
 mod unreachable_peers;
 mod veth;
 
-pub use attachment::Attachment;
+pub use attachment::{AttachOptions, Attachment};
 pub use error::NetworkError;
 pub use host_network::{DnsClient, HostNetwork, NetworkConfig};
 pub use naming::PROBE_MAGIC;

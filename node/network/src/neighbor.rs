@@ -23,7 +23,7 @@ pub async fn create(path: &Path, address: Ipv4Addr, router_address: Ipv4Addr) ->
     let step = "creating the namespace of an external client";
     let host = std::fs::File::open("/proc/thread-self/ns/net").map_err(NetworkError::file(step))?;
     let inside = namespace::create(path.to_owned(), move || veth::create_pair(INTERFACE, MTU, host.as_raw_fd())).await?;
-    veth::assign_addresses(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address }], &[])?;
+    veth::assign_addresses(&inside, MTU, &[TaskAddress { network: DEFAULT_NETWORK, address }], &[None], false)?;
     let (connection, handle, _) = rtnetlink::new_connection().map_err(NetworkError::file(step))?;
     tokio::spawn(connection);
     for name in ["lo", INTERFACE] {

@@ -19,7 +19,7 @@ use std::fmt::Write as _;
 
 pub use crate::naming::{LINK_PREFIX, OVERLAY_PREFIX, PROBE_MAGIC};
 pub use change::{RulesetChange, RulesetStep, change};
-pub use desired::{PortForward, RuleInputsRef, desired};
+pub use desired::{PortForward, Redirects, RuleInputsRef, desired};
 pub use draft::{RuleInputs, RulesetDraft};
 pub use element::{ElementKey, ElementValue};
 pub use rule::{Condition, DnatTarget, Rule, RuleAction, Selector};

@@ -83,8 +83,14 @@ pub(crate) fn configure_interface(link: &str) -> bool {
 /// Disabling `TIME_WAIT` has a side effect: unless `tcp_fin_timeout` exceeds one minute, the kernel
 /// immediately drops connections that the server has closed but the client has not. With a timeout
 /// of 120 seconds, those connections last one minute, as usual.
-const CONTAINER_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
-    [("ipv6/conf/default", &[("disable_ipv6", "1")]), ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")])];
+///
+/// `route_localnet` lets queries for Docker's DNS address, which is a loopback address, leave the
+/// namespace.
+const CONTAINER_SYSCTLS: [(&str, &[(&str, &str)]); 3] = [
+    ("ipv6/conf/default", &[("disable_ipv6", "1")]),
+    ("ipv4/conf/default", &[("route_localnet", "1")]),
+    ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")]),
+];
 
 /// Sets the sysctls of a new container namespace.
 pub(crate) fn configure_container_namespace() {

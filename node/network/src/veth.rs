@@ -8,14 +8,16 @@ use cluster_types::{Subnet, TaskAddress};
 use futures::TryStreamExt as _;
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::RouteNetlinkMessage::{NewAddress, NewLink, NewNeighbour, NewRoute, SetLink};
+use netlink_packet_route::address::{AddressAttribute, AddressFlags};
 use netlink_packet_route::link::{InfoData, InfoVeth, LinkAttribute};
 use netlink_packet_route::neighbour::NeighbourAttribute::LinkLayerAddress;
 use netlink_packet_route::neighbour::NeighbourState;
 use netlink_packet_route::route::RouteScope;
 use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth, RouteMessageBuilder};
 
+use crate::dns::DOCKER_RESOLVER;
 use crate::fabric::kernel::{ROUTE_PROTOCOL, entry};
-use crate::naming::{GATEWAY, LOOPBACK_INDEX};
+use crate::naming::{GATEWAY, LOCAL_TABLE, LOOPBACK_INDEX};
 use crate::route_socket::RouteSocket;
 use crate::{NetworkError, sysctl};
 
@@ -69,23 +71,36 @@ pub(crate) fn assign_addresses(
     end: &ContainerInterface,
     mtu: u32,
     addresses: &[TaskAddress],
-    subnets: &[Subnet],
+    subnets: &[Option<Subnet>],
+    shows_prefix: bool,
 ) -> Result<(), NetworkError> {
     let (inside, index) = (&end.socket, end.index);
     if mtu != end.mtu {
         inside.execute("setting the MTU of a container's interface", SetLink(LinkUnspec::new_with_index(index).mtu(mtu).build()))?;
     }
-    for has in addresses {
-        let address = AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(has.address, 32).build();
+    for (has, subnet) in addresses.iter().zip(subnets) {
+        let prefix = subnet.filter(|_| shows_prefix).map_or(32, |subnet| subnet.prefix());
+        let mut address = AddressMessageBuilder::<Ipv4Addr>::new().index(index).address(has.address, prefix).build();
+        // The prefix is only for programs to read. Neighbors are still reached through the gateway.
+        address.attributes.push(AddressAttribute::Flags(AddressFlags::Noprefixroute));
         inside.execute("assigning an address to a container", NewAddress(address))?;
     }
     let Some(first) = addresses.first() else { return Ok(()) };
     let from = |has: &TaskAddress| RouteMessageBuilder::<Ipv4Addr>::new().gateway(GATEWAY).output_interface(index).pref_source(has.address);
     inside.execute("adding a container's default route", NewRoute(from(first).build()))?;
-    addresses.iter().skip(1).zip(subnets).try_for_each(|(has, subnet)| {
+    // Routes in the local table override the kernel's own entries for loopback and broadcast addresses.
+    let redirect = |has, address| NewRoute(from(has).destination_prefix(address, 32).table_id(LOCAL_TABLE).build());
+    inside.execute("adding a container's route to Docker's DNS address", redirect(first, DOCKER_RESOLVER))?;
+    for (has, subnet) in addresses.iter().zip(subnets).skip(usize::from(!shows_prefix)).filter_map(|(has, subnet)| Some((has, (*subnet)?)))
+    {
         let route = from(has).destination_prefix(subnet.base(), subnet.prefix()).build();
-        inside.execute("adding a container's route to a network", NewRoute(route))
-    })
+        inside.execute("adding a container's route to a network", NewRoute(route))?;
+        // The first and last addresses of a subnet may belong to containers, like any other.
+        for edge in [subnet.base(), *subnet.range().end()].into_iter().filter(|edge| shows_prefix && *edge != has.address) {
+            inside.execute("replacing a container's broadcast route", redirect(has, edge))?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds the host's routes to a container's addresses.

@@ -1,7 +1,8 @@
 //! The base layer, which lies below every image and contains the files that serve as mount points
 //! in each container. Without this layer, every start from an image that lacks such a file would
 //! have to create the file and copy its parent directory up into the overlay's writable layer. The
-//! image's own files take precedence.
+//! image's own files take precedence. The layer also holds `/.dockerenv`, by which programs detect
+//! that they run in a container.
 
 use std::fs;
 use std::io;
@@ -12,7 +13,7 @@ use std::path::Path;
 pub(crate) const DIR_NAME: &str = "floor";
 
 const DIRECTORIES: [&str; 2] = ["", "etc"];
-const FILES: [&str; 3] = ["etc/hostname", "etc/hosts", "etc/resolv.conf"];
+const FILES: [&str; 4] = [".dockerenv", "etc/hostname", "etc/hosts", "etc/resolv.conf"];
 
 /// Creates any missing parts of the layer. Called when a runtime is opened.
 pub(crate) fn create(data_dir: &Path) -> io::Result<()> {

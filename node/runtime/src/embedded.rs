@@ -18,6 +18,7 @@ mod freeze;
 mod huge_pages;
 mod images;
 mod inherit;
+mod listening;
 mod orphans;
 mod prepare;
 mod probe;

@@ -9,7 +9,9 @@ use std::io::Read;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use cluster_types::{CheckKind, GenericGrant, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec};
+use cluster_types::{
+    CheckKind, GenericGrant, MountOptions, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec,
+};
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
@@ -48,6 +50,25 @@ pub struct ContainerConfig {
 }
 
 impl ContainerConfig {
+    /// Returns the settings beyond the spec's limits, which only standalone containers and
+    /// containers from Compose files have.
+    pub(crate) fn tuning(&self) -> StandaloneOptions {
+        let Some(options) = &self.spec.container.compose else { return self.standalone.clone().unwrap_or_default() };
+        StandaloneOptions {
+            cpu_shares: options.cpu_shares,
+            cpus: options.cpuset.clone(),
+            memory_and_swap: options.memory_and_swap,
+            memory_reservation: self.spec.reservation.memory,
+            oom_score: options.oom_score,
+            ..StandaloneOptions::default()
+        }
+    }
+
+    /// Returns the options that a Compose file sets for the mount at `target`.
+    pub(crate) fn mount_options(&self, target: &str) -> Option<&MountOptions> {
+        self.spec.container.compose.as_ref()?.mounts.get(target)
+    }
+
     /// Returns whether the container's writable layer must survive a power loss.
     pub(crate) fn is_durable(&self) -> bool {
         self.standalone.as_ref().is_some_and(|standalone| standalone.is_lasting)

@@ -6,6 +6,7 @@
 
 pub mod capabilities;
 mod devices;
+mod init;
 mod mounts;
 pub(crate) mod oci;
 mod process;
@@ -22,6 +23,7 @@ use crate::devices::Device;
 use crate::record::{ContainerDir, Record};
 
 pub(crate) use devices::{Rule, rules as device_rules};
+pub(crate) use init::runs_init;
 pub(crate) use mounts::{Mount, MountSource, is_volume_name, requested_mounts as wanted_mounts};
 pub(crate) use process::{Process, process};
 pub(crate) use resources::{CPU_PERIOD, cpu_quota, max_processes, memory_and_swap};

@@ -4,7 +4,8 @@
 //! A *health* check tests whether the container is alive: the task counts as running after the
 //! first success, and the container is stopped after too many consecutive failures. A *readiness*
 //! check tests whether the container can receive traffic, and never stops it. At most one probe
-//! runs per container at a time.
+//! runs per container at a time. A container from a Compose file is not stopped when it is unhealthy:
+//! it counts as running but not ready, and it becomes ready again if its health check recovers.
 //!
 //! The reported health survives a restart of the agent, but the count of consecutive failures does
 //! not, so a restart discards at most a few failures.
@@ -36,6 +37,8 @@ pub(crate) struct ProbeState {
     under_way: Option<RunningProbe>,
     health: CheckHistory,
     readiness: CheckHistory,
+    /// A copy of [`Checks::keeps_unhealthy`].
+    keeps_unhealthy: bool,
 }
 
 /// A probe that is in progress.
@@ -130,7 +133,7 @@ impl TaskMemory {
         let before = (health.state, health.ready);
         match check {
             CheckKind::Health => health.state = HealthState::Healthy,
-            CheckKind::Readiness => health.ready = true,
+            CheckKind::Readiness => health.ready = health.state != HealthState::Unhealthy,
         }
         if before != (health.state, health.ready) {
             text.clone_into(&mut health.output);
@@ -141,7 +144,12 @@ impl TaskMemory {
         let course = self.probing.history_mut(check);
         course.failures = course.failures.saturating_add(1);
         let Some(health) = &mut self.status.health else { return };
-        if course.failures < retries || (check == CheckKind::Readiness && !health.ready) {
+        // A container that has never been ready also reports the output of its check, but only once.
+        let is_reported = match check {
+            CheckKind::Health => health.state == HealthState::Unhealthy,
+            CheckKind::Readiness => !health.ready && course.failures > retries,
+        };
+        if course.failures < retries || is_reported {
             return;
         }
         if check == CheckKind::Health {
@@ -162,7 +170,7 @@ impl TaskMemory {
     /// Returns whether the container failed its health check and must therefore be stopped.
     #[must_use]
     pub fn is_unhealthy(&self) -> bool {
-        self.status.health.as_ref().is_some_and(|health| health.state == HealthState::Unhealthy)
+        !self.probing.keeps_unhealthy && self.status.health.as_ref().is_some_and(|health| health.state == HealthState::Unhealthy)
     }
 
     /// Initializes or updates the health status of a running container. Returns whether the task
@@ -176,18 +184,16 @@ impl TaskMemory {
         let known = self.status.state == TaskState::Running;
         let alive = if checks.health.is_some() && !known { HealthState::Starting } else { HealthState::Healthy };
         let health = self.status.health.get_or_insert(TaskHealth { state: alive, ready: known, output: String::new() });
-        let lives = health.state == HealthState::Healthy;
+        self.probing.keeps_unhealthy = checks.keeps_unhealthy;
         if checks.readiness.is_none() {
-            health.ready = lives;
+            health.ready = health.state == HealthState::Healthy;
         }
-        lives
+        health.state == HealthState::Healthy || health.state == HealthState::Unhealthy && checks.keeps_unhealthy
     }
 
     /// Returns the error message for a container that was stopped because it was unhealthy.
     pub(crate) fn unhealthy_error(&self) -> String {
-        let text = self.status.health.as_ref().map_or("", |health| health.output.as_str());
-        let last = text.lines().rev().map(str::trim).find(|line| !line.is_empty()).unwrap_or("the health check failed");
-        format!("unhealthy: {last}")
+        self.status.health.clone().unwrap_or_default().describe_failure()
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod assignment;
 mod certificate;
+mod compose;
 mod container;
 mod health;
 mod host_access;

@@ -9,6 +9,7 @@ mod aftermath;
 mod build;
 mod files;
 mod health;
+mod old_managers;
 mod prune;
 mod remove;
 mod rollback;
@@ -112,6 +113,9 @@ impl<'a> DeployPlan<'a> {
         let mut plan = Self { client, stack, options, files, response: pb::DeployStackResponse::default(), deployed };
         let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
         plan.response = call_with_timeout(client.control().deploy_stack(request)).await?;
+        if !plan.response.knows_compose_options {
+            plan.response.warnings.push(old_managers::check(stack)?);
+        }
         Ok(plan)
     }
 

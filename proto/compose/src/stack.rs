@@ -9,12 +9,14 @@ mod build;
 mod container;
 mod deploy;
 mod docker;
+mod extensions;
 mod health;
 mod host_access;
 mod local_files;
 mod logging;
 mod mounts;
 mod networks;
+mod options;
 mod ports;
 mod routes;
 mod unsupported;
@@ -22,11 +24,13 @@ mod versioned_files;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_types::{FileKind, NamedAttachment, NetworkSpec, ServiceSpec, TaskSpec, limits};
+use cluster_types::compose::dns_label;
+use cluster_types::{FileKind, NamedAttachment, NetworkSpec, ServiceSpec, TaskSpec};
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::load::LoadedProject;
 use crate::model::{Build, Service};
+pub use build::{NamedContext, is_git_url};
 
 /// A project converted to cluster objects.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -57,6 +61,14 @@ pub struct StackService {
     pub keeps_scale: bool,
     /// How to build the image, if the service has a `build` section.
     pub build: Option<StackBuild>,
+    /// Whether the files have no update settings for the service, so that the managers choose them.
+    pub has_default_update: bool,
+    /// Whether the service is a job only because of `restart: "no"`. It may then be a server that
+    /// never exits.
+    pub is_background_job: bool,
+    /// The services whose anonymous volumes this service mounts too, each with whether the mounts
+    /// are read-only.
+    pub volumes_from: BTreeMap<String, bool>,
 }
 
 /// How the image of a service is built.
@@ -132,6 +144,7 @@ pub fn stack(loaded: &LoadedProject, luggage: &dyn LocalFiles) -> Result<Stack, 
         maker.service(key, service);
     }
     maker.check_name_collisions();
+    maker.report_project();
     // A note that applies to several services is shown only once.
     let mut said = BTreeSet::new();
     maker.stack.notes.retain(|note| said.insert(note.what.clone()));
@@ -164,7 +177,7 @@ impl Converter<'_> {
         let (mode, keeps_scale) = self.mode(&path, service);
         let deploy = service.deploy.clone().unwrap_or_default();
         let container = self.container(&path, key, service);
-        let spec = ServiceSpec {
+        let mut spec = ServiceSpec {
             name,
             labels: deploy.labels.clone().into_iter().chain(routes::label(service)).collect(),
             task: TaskSpec {
@@ -186,13 +199,27 @@ impl Converter<'_> {
             routes: self.routes(&path, service),
             ..ServiceSpec::default()
         };
+        self.apply_extensions(&path, service, &mut spec);
         let networks = self.attachments(&path, key, service);
-        self.stack.services.push(StackService { key: key.to_owned(), spec, networks, keeps_scale, build });
+        let spec = routes::mark_portless(spec);
+        self.stack.services.push(StackService {
+            key: key.to_owned(),
+            has_default_update: deploy.update_config.is_none() && spec.update == Default::default(),
+            is_background_job: deploy.mode.is_empty()
+                && spec.mode.is_job()
+                && spec.schedule.is_none()
+                && !self.is_awaited_to_complete(&path),
+            volumes_from: self.volume_sources(service).map(|(key, _, is_read_only)| (self.name(key), is_read_only)).collect(),
+            spec,
+            networks,
+            keeps_scale,
+            build,
+        });
     }
 
     /// Returns a service's name in the cluster.
     fn name(&self, key: &str) -> String {
-        dns_label(&format!("{}-{key}", self.loaded.project.name))
+        service_name(&self.loaded.project.name, key)
     }
 
     /// Reports keys that map to the same name, such as `web_1` and `web-1`.
@@ -212,9 +239,8 @@ impl Converter<'_> {
     }
 }
 
-/// Converts a name to a DNS label, as services and networks require: `My_App` becomes `my-app`.
-fn dns_label(text: &str) -> String {
-    let plain = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
-    let label: String = text.chars().take(limits::MAX_NAME_LENGTH).map(plain).collect();
-    label.trim_matches('-').to_owned()
+/// Returns the name in the cluster of a project's service.
+#[must_use]
+pub fn service_name(project: &str, key: &str) -> String {
+    dns_label(&format!("{project}-{key}"))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ContainerStatus, HealthCheck, Timestamp};
+use crate::{ContainerSpec, ContainerStatus, HealthCheck, HealthSpec, Timestamp};
 
 /// The lifecycle phase of a container on its host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -44,6 +44,9 @@ pub struct Checks {
     pub health: Option<HealthCheck>,
     /// The readiness check, which tests whether the container can serve traffic.
     pub readiness: Option<HealthCheck>,
+    /// Whether the container keeps running after its health check has failed, as with Compose.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_unhealthy: bool,
 }
 
 /// The two kinds of check that a container can have.
@@ -57,6 +60,16 @@ pub enum CheckKind {
 }
 
 impl Checks {
+    /// Merges the checks of a container's spec with the health check of its image.
+    #[must_use]
+    pub fn of(spec: &ContainerSpec, image: Option<&HealthSpec>) -> Self {
+        Self {
+            health: spec.health.resolve(image),
+            readiness: spec.readiness.as_ref().and_then(|readiness| readiness.resolve(None)),
+            keeps_unhealthy: spec.compose.as_ref().is_some_and(|options| !options.replaces_unhealthy),
+        }
+    }
+
     /// Returns the check of the given kind, if the container has one.
     #[must_use]
     pub fn get(&self, check: CheckKind) -> Option<&HealthCheck> {

@@ -117,6 +117,7 @@ mod tests {
             let networks = (1..).zip(networks).map(|(number, endpoints)| ServiceNetworkView {
                 network: NetworkId::from_bits(number),
                 vip: None,
+                containers: None,
                 aliases: Vec::new(),
                 endpoints: endpoints.into_iter().map(endpoint).collect(),
             });

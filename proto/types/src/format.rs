@@ -7,8 +7,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Cluster, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, Object, ObjectKey, ServiceSpec,
-    ServiceStep, TaskStep,
+    Change, Cluster, Mount, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, Object, ObjectKey,
+    ServiceSpec, ServiceStep, TaskStep,
 };
 
 /// The newest format that a binary supports, or the format that some data requires.
@@ -153,7 +153,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
-            (container.compose.is_some(), FormatVersion::COMPOSE),
+            (container.compose.is_some() || container.mounts.iter().any(Mount::may_cover_kernel_path), FormatVersion::COMPOSE),
             (self.routes.iter().any(|route| route.raw_path), FormatVersion::COMPOSE),
             (!self.task.placement.image_platforms.is_empty(), FormatVersion::SERVERS),
             (!self.routes.is_empty(), FormatVersion::ROUTES),

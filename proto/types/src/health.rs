@@ -114,6 +114,15 @@ pub struct TaskHealth {
     pub output: String,
 }
 
+impl TaskHealth {
+    /// Describes a failed health check by the last line of its output.
+    #[must_use]
+    pub fn describe_failure(&self) -> String {
+        let last = self.output.lines().rev().map(str::trim).find(|line| !line.is_empty());
+        format!("unhealthy: {}", last.unwrap_or("the health check failed"))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,9 +10,11 @@ pub mod assignment;
 #[cfg(feature = "bugs")]
 pub mod bug;
 pub mod bytes;
+mod canary;
 pub mod certificate;
 pub mod change;
 pub mod cluster;
+pub mod compose;
 pub mod constraint;
 pub mod container;
 pub mod duration;
@@ -57,9 +59,11 @@ pub mod volume;
 
 pub use access::{AccessLevel, AccessToken, TokenRecord};
 pub use assignment::{Assignments, SessionStamp, TaskAssignment};
+pub use canary::CanarySize;
 pub use certificate::{Certificate, Issuer};
 pub use change::{Change, Entry, EntryMode, NamedStep, NetworkStep, NodeStep, Rejection, ServiceStep, TaskStep};
 pub use cluster::{CaRoot, Cluster, EncryptionConfig, JoinSecret, JoinSecrets};
+pub use compose::{ComposeOptions, MountOptions};
 pub use constraint::Constraint;
 pub use container::{CheckKind, Checks, ContainerPhase, ObservedContainer};
 pub use endpoint_delta::{DeltaMismatch, EndpointDelta, ViewUpdate};
@@ -78,8 +82,8 @@ pub use network::{
     NamedAttachment, Network, NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress, publishable_names,
 };
 pub use network_view::{
-    Canary, EndpointView, LocalNodeView, NetworkView, PeerView, ReplicaInfo, RoutesView, RoutingView, ServiceNetworkView, ServiceView,
-    ViewItem, ViewItems, ViewKey,
+    Canary, ContainerNames, EndpointView, LocalNodeView, MemberView, NetworkView, PeerView, ReplicaInfo, RoutesView, RoutingView,
+    ServiceNetworkView, ServiceView, ViewItem, ViewItems, ViewKey,
 };
 pub use node::{Node, NodeDescription, NodeState, NodeStatus, Platform, RaftMember};
 pub use object::{Meta, Object, ObjectKey, ObjectKind, Version};
@@ -97,7 +101,7 @@ pub use spec::{
     Availability, ContainerSpec, Dependency, DependencyCondition, DrainSpec, HOST_GATEWAY, Limits, Mount, MountKind, NetworkMode, NodeSpec,
     Protocol, PublishMode, PublishedPort, Reservation, RestartCondition, RestartPolicy, Role, ServiceMode, ServiceSpec, TaskSpec, Ulimit,
 };
-pub use stack::{OBSOLETE_LABEL, STACK_LABEL, obsolete_in, stack_of};
+pub use stack::{OBSOLETE_LABEL, ONE_OFF_LABEL, STACK_LABEL, obsolete_in, stack_of};
 pub use state_version::{KnownManagers, StateVersion};
 pub use subnet::{InvalidSubnet, Subnet};
 pub use sync::{SyncItem, SyncSet, SyncUpdate};

@@ -117,6 +117,10 @@ pub struct RoutesView {
     pub list: Vec<Route>,
     /// Whether the service is scaled to zero, in which case requests do not wait for a replica.
     pub is_stopped: bool,
+    /// Whether an update or rollback is replacing the replicas, in which case requests wait for a
+    /// replica that accepts connections.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_updating: bool,
     /// The canary replicas, if they receive a fixed share of requests.
     pub canary: Option<Canary>,
 }
@@ -152,6 +156,47 @@ pub struct ServiceNetworkView {
     pub aliases: Vec<String>,
     /// The tasks that serve traffic, sorted by address.
     pub endpoints: Vec<EndpointView>,
+    /// The containers of a service from a Compose file, whether or not they serve traffic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub containers: Option<ContainerNames>,
+}
+
+/// The containers of a service from a Compose file in one network.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct ContainerNames {
+    /// Whether the service's names resolve to the address of its only replica instead of its
+    /// virtual IP.
+    pub is_direct: bool,
+    /// The tasks that should run and have an address, sorted by address. The list is empty for a
+    /// large service, because each change would send the whole list to every node.
+    pub members: Vec<MemberView>,
+}
+
+/// A task that can be found by name from the time at which it has an address.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct MemberView {
+    /// The task's address.
+    pub address: Ipv4Addr,
+    /// The container's name and its host name. Reverse lookups return the first.
+    pub names: Vec<String>,
+    /// Whether other containers get this task for those names. While a task replaces another, only
+    /// one of the two is current.
+    pub is_current: bool,
+}
+
+impl ServiceNetworkView {
+    /// Returns the members, if the service comes from a Compose file.
+    #[must_use]
+    pub fn members(&self) -> &[MemberView] {
+        self.containers.as_ref().map_or(&[], |containers| &containers.members)
+    }
+
+    /// Returns the addresses that receive the connections to the virtual IP and to published ports.
+    /// These are the endpoints or, if no task is healthy, the current members.
+    pub fn targets(&self) -> impl Iterator<Item = Ipv4Addr> {
+        let fallback = self.members().iter().filter(|member| member.is_current && self.endpoints.is_empty());
+        self.endpoints.iter().map(|endpoint| endpoint.address).chain(fallback.map(|member| member.address))
+    }
 }
 
 /// A task that serves traffic: it is running, healthy and not draining.
@@ -224,7 +269,12 @@ impl ServiceView {
 
     /// Returns a copy without endpoints.
     pub(crate) fn without_endpoints(&self) -> Self {
-        let bare = |part: &ServiceNetworkView| ServiceNetworkView { aliases: part.aliases.clone(), endpoints: Vec::new(), ..*part };
+        let bare = |part: &ServiceNetworkView| ServiceNetworkView {
+            aliases: part.aliases.clone(),
+            endpoints: Vec::new(),
+            containers: part.containers.clone(),
+            ..*part
+        };
         let networks = self.networks.iter().map(bare).collect();
         Self { name: self.name.clone(), networks, ports: self.ports.clone(), routes: self.routes.clone(), ..*self }
     }

@@ -16,6 +16,9 @@ use crate::{
 
 /// The number of task failures in one slot after which a rollout is failing.
 const MAX_TASK_FAILURES: usize = 3;
+/// The time for which a service from a Compose file may keep failing. Such a service restarts
+/// quickly, and often fails a few times until the services that it needs have started.
+const COMPOSE_FAILURE_PERIOD: Duration = Duration::from_secs(10);
 /// The time after which the managers are assumed to have processed a change. By then they have
 /// created the tasks of a global service, and have set an update status if any task must be
 /// replaced.
@@ -118,7 +121,7 @@ impl RolloutScope {
     #[must_use]
     pub fn is_failure(&self, service: &Service, task: &Task) -> bool {
         let state = task.status.state;
-        let exited = state == TaskState::Complete && !service.spec.mode.is_job();
+        let exited = state == TaskState::Complete && !service.spec.mode.is_job() && !service.spec.may_complete();
         self.includes(task) && (exited || matches!(state, TaskState::Failed | TaskState::Rejected))
     }
 
@@ -171,7 +174,7 @@ impl Rollout<'_> {
         if self.service.spec.mode.is_job() {
             return (counts.completions.0, counts.completions.1, 0);
         }
-        let serving = || self.wanted.iter().filter(|task| task.status.is_serving());
+        let serving = || self.wanted.iter().filter(|task| self.service.spec.is_satisfied_by(task));
         let all = serving().count() as u64;
         // If no update has started by now, nothing needed replacing and all tasks count.
         if self.scope.reconciled && self.scope.is_idle(self.service, all, counts.desired) {
@@ -216,7 +219,7 @@ impl Rollout<'_> {
         let is_starting = |task: &&Task| (TaskState::Assigned..TaskState::Running).contains(&task.status.state);
         if done == goal && self.wanted.len() as u64 == goal && is_goal_known && !is_busy {
             RolloutOutcome::Succeeded
-        } else if self.has_failed_without_restart() || self.keeps_failing() && !self.has_failure_policy() {
+        } else if self.has_failed_without_restart() || (self.keeps_failing() || self.has_stuck_replica()) && !self.has_failure_policy() {
             RolloutOutcome::Failing
         } else if self.unschedulable_reason().is_some() && !self.wanted.iter().any(is_starting) {
             RolloutOutcome::Unschedulable
@@ -232,11 +235,32 @@ impl Rollout<'_> {
         never && !self.failures.is_empty() && self.wanted.iter().all(|task| task.status.state >= TaskState::Running)
     }
 
+    /// Returns whether a replica of a service from a Compose file is unhealthy, or has exited and
+    /// will not be restarted.
+    fn has_stuck_replica(&self) -> bool {
+        let (spec, policy) = (&self.service.spec, &self.service.spec.task.restart);
+        let is_stuck = |task: &&Task| match task.status.state {
+            TaskState::Complete => policy.condition == RestartCondition::OnFailure && !spec.may_complete(),
+            TaskState::Failed => (1..=u64::from(task.failures)).contains(&policy.max_attempts),
+            _ => task.status.is_unhealthy(),
+        };
+        spec.compose().is_some() && !spec.mode.is_job() && self.wanted.iter().filter(|task| self.scope.includes(task)).any(is_stuck)
+    }
+
+    /// Returns whether the failures of a service from a Compose file are too recent to give up on
+    /// it. Tasks that a node rejects have never run, so waiting would not help them.
+    fn is_within_failure_period(&self) -> bool {
+        let created = || self.failures.iter().map(|task| task.meta.created);
+        let period = created().max().zip(created().min()).map_or(Duration::ZERO, |(last, first)| last.since(first));
+        let has_run = self.failures.iter().any(|task| task.status.state != TaskState::Rejected);
+        self.service.spec.compose().is_some() && has_run && period < COMPOSE_FAILURE_PERIOD
+    }
+
     /// Returns whether the tasks keep failing. This is the case if one slot has reached
     /// `MAX_TASK_FAILURES` and has no running task, or if that many tasks have failed in total and
     /// no task of the change has run yet.
     fn keeps_failing(&self) -> bool {
-        if self.failures.len() < MAX_TASK_FAILURES {
+        if self.failures.len() < MAX_TASK_FAILURES || self.is_within_failure_period() {
             return false;
         }
         let slot = |task: &Task| (task.slot, task.node.filter(|_| task.slot == 0));
@@ -267,6 +291,9 @@ impl Rollout<'_> {
     fn reason(&self, outcome: RolloutOutcome) -> Option<String> {
         match outcome {
             RolloutOutcome::Failing | RolloutOutcome::JobFailed => {
+                if let Some(task) = self.wanted.iter().find(|task| task.status.is_unhealthy()) {
+                    return Some(format!("{}: {}", task.name(&self.service.spec.name), task.status.health.as_ref()?.describe_failure()));
+                }
                 let last = self.failures.iter().max_by_key(|task| (task.status.at, task.id))?;
                 let (name, state) = (last.name(&self.service.spec.name), last.status.state);
                 Some(last.error().map_or_else(|| format!("{name}: {state}"), |error| format!("{name}: {state}: {error}")))

@@ -157,6 +157,19 @@ impl Default for NodeLossPolicy {
     }
 }
 
+impl FromStr for NodeLossPolicy {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.split_once('=').unwrap_or((text, "0")) {
+            ("keep", "0") => Ok(Self::Keep),
+            ("replace", after) => crate::duration::parse(after).map(|after| Self::Replace { after }),
+            ("fresh", after) => crate::duration::parse(after).map(|after| Self::Fresh { after }),
+            _ => Err(format!("invalid node-loss policy `{text}`: use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m")),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

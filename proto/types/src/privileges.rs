@@ -56,6 +56,7 @@ fn container_host_access(spec: &ContainerSpec) -> Vec<String> {
         isolation,
         logging,
         labels,
+        compose,
         image: _,
         command: _,
         args: _,
@@ -105,6 +106,7 @@ fn container_host_access(spec: &ContainerSpec) -> Vec<String> {
         .chain(binds)
         .chain(capabilities.map(|name| format!("the capability {name}")))
         .chain(receiver)
+        .chain(compose.iter().filter(|options| options.oom_score < 0).map(|_| "a negative OOM score".to_owned()))
         .collect()
 }
 

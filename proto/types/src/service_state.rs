@@ -13,7 +13,8 @@ pub struct ServiceCounts {
     /// The desired number of tasks.
     pub desired: u64,
     /// For a job, the number of tasks that completed in its last run and the number that had to
-    /// complete.
+    /// complete. For a service that [may complete](crate::ServiceSpec::may_complete), the first
+    /// number counts its completed replicas.
     pub completions: (u64, u64),
     /// Whether the service has tasks on a node with a network failure.
     pub has_failing_node: bool,
@@ -44,7 +45,7 @@ pub enum ServiceState {
     Running,
     /// The job is waiting for its next scheduled run.
     Scheduled,
-    /// The job has completed.
+    /// The job, or every replica of the service, has completed.
     Completed,
     /// The job has failed.
     Failed,
@@ -63,7 +64,8 @@ impl ServiceState {
             Some(UpdateState::Canary) => Self::Canary,
             Some(UpdateState::Paused) => Self::Paused,
             Some(UpdateState::RollbackPaused) => Self::RollbackPaused,
-            _ if counts.running < counts.desired || counts.has_failing_node => Self::Degraded,
+            _ if counts.running + counts.completions.0 < counts.desired || counts.has_failing_node => Self::Degraded,
+            _ if counts.running == 0 && counts.completions.0 > 0 => Self::Completed,
             Some(UpdateState::RollbackCompleted) => Self::RolledBack,
             Some(UpdateState::Completed) | None => Self::Ok,
         }

@@ -3,6 +3,9 @@
 //! The fields and defaults mirror Docker's `ServiceSpec`, but only supported options have a field.
 //! `decide::validate` validates specs.
 
+mod kernel_paths;
+mod node;
+
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -10,87 +13,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DEFAULT_NETWORK, EndpointSpec, FileMount, GenericRequests, HealthSpec, Isolation, Logging, NetworkAttachment, NetworkId,
-    NodeLossPolicy, Placement, Route, Schedule, Timestamp, UpdateConfig, VolumeMount,
+    ComposeOptions, DEFAULT_NETWORK, EndpointSpec, FileMount, GenericRequests, HealthSpec, Isolation, Logging, NetworkAttachment,
+    NetworkId, NodeLossPolicy, Placement, Route, Schedule, UpdateConfig, VolumeMount,
 };
 
-/// The role of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Role {
-    /// Runs tasks only.
-    #[default]
-    Worker,
-    /// Also holds the replicated state.
-    Manager,
-}
-
-impl Role {
-    /// Returns the name shown to users.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Worker => "worker",
-            Self::Manager => "manager",
-        }
-    }
-}
-
-/// Whether a node accepts tasks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Availability {
-    /// Accepts new tasks.
-    #[default]
-    Active,
-    /// Keeps its tasks but accepts no new ones.
-    Pause,
-    /// Moves its tasks to other nodes.
-    Drain,
-}
-
-impl Availability {
-    /// Returns the name shown to users.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Active => "active",
-            Self::Pause => "pause",
-            Self::Drain => "drain",
-        }
-    }
-}
-
-/// The settings of a node that users control.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct NodeSpec {
-    /// The desired role. The node's certificate is updated to match.
-    pub role: Role,
-    /// Whether the node accepts tasks.
-    pub availability: Availability,
-    /// Labels for constraints (`node.labels.*`).
-    pub labels: BTreeMap<String, String>,
-    /// The settings for draining the node.
-    #[serde(default)]
-    pub drain: DrainSpec,
-}
-
-/// The settings for moving tasks off a draining node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct DrainSpec {
-    /// The maximum number of tasks of one service that move at the same time. At least 1.
-    pub max_unavailable: u64,
-    /// The time after which the remaining tasks are stopped even if they have not moved.
-    pub deadline: Option<Timestamp>,
-}
-
-impl Default for DrainSpec {
-    fn default() -> Self {
-        Self { max_unavailable: 1, deadline: None }
-    }
-}
+pub use node::{Availability, DrainSpec, NodeSpec, Role};
 
 /// The desired configuration of a service: a task template and the number of tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -364,6 +291,9 @@ pub struct ContainerSpec {
     /// The container's domain name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
+    /// The settings of a container from a Compose file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compose: Option<Box<ComposeOptions>>,
 }
 
 impl Default for ContainerSpec {
@@ -400,6 +330,7 @@ impl Default for ContainerSpec {
             dns_search: Vec::new(),
             dns_options: Vec::new(),
             domain: None,
+            compose: None,
         }
     }
 }

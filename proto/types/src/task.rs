@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DesiredState, GenericGrant, Meta, NodeId, PublishedPort, ServiceId, TaskAddress, TaskHealth, TaskId, TaskState, TaskVolumes, Timestamp,
-    Version,
+    DesiredState, GenericGrant, HealthState, Meta, NodeId, PublishedPort, ServiceId, TaskAddress, TaskHealth, TaskId, TaskState,
+    TaskVolumes, Timestamp, Version,
 };
 
 /// One run of a service's container on one node. A task is assigned once and never moves; it is
@@ -108,6 +108,12 @@ impl TaskStatus {
         self.state == TaskState::Running && self.health.as_ref().is_none_or(|health| health.ready)
     }
 
+    /// Returns whether the container is running although its health check has failed.
+    #[must_use]
+    pub fn is_unhealthy(&self) -> bool {
+        self.state == TaskState::Running && self.health.as_ref().is_some_and(|health| health.state == HealthState::Unhealthy)
+    }
+
     /// Returns the most specific explanation of the state: the error, the exit code or the message.
     #[must_use]
     pub fn reason(&self) -> String {
@@ -130,6 +136,10 @@ pub struct ContainerStatus {
     pub address: Option<String>,
     /// The container's published host-mode ports.
     pub ports: Vec<PortBinding>,
+    /// Whether the container has started to listen on one of its
+    /// [traffic ports](crate::ComposeOptions::traffic_ports).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_listening: bool,
 }
 
 /// A published port as it is bound on the task's host.

@@ -101,7 +101,13 @@ fn service(number: u32, plan: BenchConfig) -> ServiceView {
         name: format!("service-{number}"),
         mode: EndpointMode::Vip,
         affinity: EndpointAffinity::None,
-        networks: vec![ServiceNetworkView { network: DEFAULT_NETWORK, vip: Some(vip(number)), aliases: Vec::new(), endpoints }],
+        networks: vec![ServiceNetworkView {
+            network: DEFAULT_NETWORK,
+            vip: Some(vip(number)),
+            containers: None,
+            aliases: Vec::new(),
+            endpoints,
+        }],
         ports: if number == 0 { vec![port(PUBLISHED_PORT)] } else { Vec::new() },
         routes: None,
     }

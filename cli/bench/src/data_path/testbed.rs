@@ -57,5 +57,5 @@ impl Testbed {
 
 async fn attach(network: &HostNetwork, number: u32) -> Result<PathBuf, NetworkError> {
     let has = TaskAddress { network: DEFAULT_NETWORK, address: services::container(number) };
-    Ok(network.attach(TaskId::from_bits(u128::from(number) + 1), &[has], &[], &[]).await?.netns)
+    Ok(network.attach(TaskId::from_bits(u128::from(number) + 1), &[has], &[], &Default::default()).await?.netns)
 }

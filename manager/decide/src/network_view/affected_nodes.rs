@@ -7,7 +7,7 @@ use cluster_state::View;
 use cluster_types::{Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
 
 use super::fabric::node_is_ready;
-use super::{is_attached, routing, takes_traffic};
+use super::{is_attached, is_member, lists_members, routing, takes_traffic};
 
 /// The nodes whose view may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,6 +123,8 @@ fn has_same_view(before: &Service, after: &Service) -> bool {
         && before.endpoint.vips == after.endpoint.vips
         && before.endpoint.ports == after.endpoint.ports
         && before.spec.routes == after.spec.routes
+        && before.spec.compose() == after.spec.compose()
+        && (after.spec.compose().is_none() || before.spec.mode == after.spec.mode)
         && (after.spec.routes.is_empty() || rollout_stage(before) == rollout_stage(after))
 }
 
@@ -137,7 +139,8 @@ fn rollout_stage(service: &Service) -> impl PartialEq + use<> {
 fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Audience> {
     let changing = |is: fn(&Task) -> bool| before.into_iter().chain(after).filter(move |_| before.is_some_and(is) != after.is_some_and(is));
     let own = changing(is_attached).filter_map(|task| task.node).map(Audience::Node);
-    own.chain(changing(takes_traffic).flat_map(|task| senders(view, task))).collect()
+    let listed = changing(is_member).filter(|task| lists_members(view, task));
+    own.chain(changing(takes_traffic).chain(listed).flat_map(|task| senders(view, task))).collect()
 }
 
 /// Returns the nodes that may send traffic to a task.

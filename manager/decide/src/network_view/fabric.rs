@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Event, FileContent, LocalNodeView, Network, NetworkId, NetworkView, Node, NodeId, NodeState, Object, ServiceId, SyncSet, ViewItem,
-    ViewItems, ViewKey,
+    Event, FileContent, LocalNodeView, Network, NetworkId, NetworkView, Node, NodeId, NodeState, Object, ServiceId, SyncSet, Task,
+    ViewItem, ViewItems, ViewKey,
 };
 
 use super::peers::Peers;
 use super::prepared::PreparedService;
 use super::routing::{self, RouterData};
-use super::{is_attached, takes_traffic};
+use super::{is_attached, is_member, lists_members, takes_traffic};
 
 type LeasedNetworks = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
 
@@ -73,7 +73,7 @@ impl Fabric {
                     services.insert(service.id);
                 }
                 Object::Task(task) => {
-                    if changes_traffic(event) {
+                    if changes(event, takes_traffic) || changes(event, is_member) && lists_members(view, task) {
                         services.insert(task.service);
                     }
                 }
@@ -205,9 +205,9 @@ fn is_ready(object: &Object) -> bool {
     object.node().is_some_and(node_is_ready)
 }
 
-/// Returns whether a task starts or stops receiving traffic with this event. No other task change
-/// matters, because the task fields that appear in views never change.
-fn changes_traffic(event: &Event) -> bool {
-    let takes = |object: &Object| object.task().is_some_and(takes_traffic);
-    event.before.as_ref().is_some_and(takes) != event.after().is_some_and(takes)
+/// Returns whether an event changes a property of a task. The task fields that appear in views
+/// never change, so only such properties matter.
+fn changes(event: &Event, property: fn(&Task) -> bool) -> bool {
+    let holds = |object: &Object| object.task().is_some_and(property);
+    event.before.as_ref().is_some_and(holds) != event.after().is_some_and(holds)
 }

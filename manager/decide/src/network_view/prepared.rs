@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    EndpointView, NetworkAttachment, NetworkId, NodeId, ReplicaInfo, RoutesView, Service, ServiceNetworkView, ServiceView, Task, ViewItem,
+    EndpointView, NetworkAttachment, NetworkId, NodeId, ReplicaInfo, RoutesView, Service, ServiceNetworkView, ServiceView, ViewItem,
 };
 
 use super::fabric::node_is_ready;
+use super::members::{Members, hostname};
 use super::takes_traffic;
 use crate::canary;
 
@@ -33,14 +34,16 @@ struct Candidate {
 
 impl PreparedService {
     pub(super) fn of(view: &View, service: &Service) -> Self {
-        let mut candidates = candidates(view, service);
+        let members = Members::of(view, service);
+        let mut candidates = candidates(view, service, &members);
         let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());
         for network in service.spec.task.network_ids() {
             let all = candidates.remove(&network).unwrap_or_default();
             let has_open = all.iter().any(|candidate| candidate.is_open);
             let (shown, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|candidate| candidate.is_open || !has_open);
             others.into_iter().for_each(|other| hidden.entry(other.node).or_default().push((network, other.endpoint)));
-            networks.push(in_network(service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect()));
+            let part = in_network(service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect());
+            networks.push(ServiceNetworkView { containers: members.in_network(view, service, network), ..part });
         }
         let (id, name, ports) = (service.id, service.spec.name.clone(), service.endpoint.ports.clone());
         let (mode, affinity, routes) = (service.spec.endpoint.mode, service.spec.endpoint.affinity, routes(view, service));
@@ -81,13 +84,14 @@ impl PreparedService {
 
 fn routes(view: &View, service: &Service) -> Option<RoutesView> {
     let (list, is_stopped) = (service.spec.routes.clone(), service.spec.mode.tasks() == Some(0));
-    (!list.is_empty()).then(|| RoutesView { list, is_stopped, canary: canary::share(view, service) })
+    let is_updating = crate::routes::is_updating(service);
+    (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, canary: canary::share(view, service) })
 }
 
 /// Returns the service's tasks that receive traffic, by network.
-fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candidate>> {
+fn candidates(view: &View, service: &Service, members: &Members<'_>) -> BTreeMap<NetworkId, Vec<Candidate>> {
     let mut candidates: BTreeMap<NetworkId, Vec<Candidate>> = BTreeMap::new();
-    for task in view.tasks_of_service(service.id).filter(|task| takes_traffic(task)) {
+    for task in view.tasks_of_service(service.id).filter(|task| takes_traffic(task) && !members.is_on_probation(view, task)) {
         let Some(node) = task.node else { continue };
         let hostname = hostname(view, service, task);
         let is_open = view.node(node).is_some_and(|node| node_is_ready(node));
@@ -100,15 +104,9 @@ fn candidates(view: &View, service: &Service) -> BTreeMap<NetworkId, Vec<Candida
     candidates
 }
 
-/// Returns the container's hostname.
-fn hostname(view: &View, service: &Service, task: &Task) -> String {
-    let given = view.spec_of(task).and_then(|spec| spec.task.container.hostname.clone());
-    given.unwrap_or_else(|| task.name(&service.spec.name))
-}
-
 fn in_network(service: &Service, network: NetworkId, mut endpoints: Vec<EndpointView>) -> ServiceNetworkView {
     endpoints.sort();
     let attachment = service.spec.task.networks.iter().find(|attachment| attachment.network == network);
     let aliases = attachment.map(|attachment: &NetworkAttachment| attachment.aliases.clone()).unwrap_or_default();
-    ServiceNetworkView { network, vip: service.endpoint.vips.get(&network).copied(), aliases, endpoints }
+    ServiceNetworkView { network, vip: service.endpoint.vips.get(&network).copied(), aliases, endpoints, containers: None }
 }

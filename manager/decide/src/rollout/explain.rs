@@ -23,6 +23,11 @@ pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> Stri
     truncate(format!("{name} {what}: {}{output}", reason(task)))
 }
 
+/// Describes a task that has failed without exiting: `web.2 on node-2 is unhealthy: …`.
+pub(super) fn stuck(draft: &Draft<'_>, service: &Service, task: &Task, condition: &str) -> String {
+    truncate(format!("{}{} is {}", task.name(&service.spec.name), on_node_suffix(draft, task), single_line(condition)))
+}
+
 /// Describes a task that is not making progress:
 /// `no progress for 600 s: web.2 is pending: no suitable node: …`.
 pub(super) fn stall(draft: &Draft<'_>, service: &Service, task: &Task, waited: Duration) -> String {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use cluster_types::{Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
 
-use super::replace;
 use super::stale::Staleness;
+use super::{probation, replace};
 use crate::draft::Draft;
 use crate::slots::Slot;
 
@@ -41,6 +41,7 @@ pub(super) struct UpdateSlotStates<'a> {
     forgiven: Version,
     counted_before: Version,
     given_up: Timestamp,
+    is_proven: bool,
 }
 
 /// A slot that is waiting to be updated.
@@ -68,6 +69,7 @@ impl<'a> UpdateSlotStates<'a> {
             forgiven: status.forgiven,
             counted_before: status.counted,
             given_up: status.given_up,
+            is_proven: status.proven,
         }
     }
 
@@ -79,7 +81,9 @@ impl<'a> UpdateSlotStates<'a> {
         let of_update = newest.spec_version > self.base;
         self.taken += u64::from(of_update);
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
-        if newest.status.is_serving() || is_done {
+        if newest.status.is_serving() && self.is_on_probation(draft, staleness, slot, newest) {
+            self.wait_for(slot, newest);
+        } else if newest.status.is_serving() || is_done {
             slot.wanted().filter(|task| task.id != newest.id).for_each(|task| draft.stop(task));
             self.record_serving(draft.now, newest, of_update, has_failed);
         } else if has_failed {
@@ -87,6 +91,14 @@ impl<'a> UpdateSlotStates<'a> {
         } else if self.is_made_by_update(draft, staleness, (slot, newest)) {
             self.wait_for(slot, newest);
         }
+    }
+
+    /// Returns whether the slot's old task still serves in place of `newest`. After the first batch
+    /// has proved healthy, a new task no longer has to outlast the monitor period.
+    fn is_on_probation(&self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, newest: &Task) -> bool {
+        let is_old = |task: &&Arc<Task>| task.spec_version < newest.spec_version && task.status.is_serving();
+        let Some(old) = slot.wanted().filter(is_old).find(|task| staleness.is_stale(draft, task)) else { return false };
+        probation::lasts(draft, old, newest, if self.is_proven { Duration::ZERO } else { self.config.monitor })
     }
 
     /// Adds a slot that has only outdated tasks. If the slot's node is unavailable, the slot cannot
@@ -147,7 +159,8 @@ impl<'a> UpdateSlotStates<'a> {
     fn count_failures(&mut self, draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
         let mut first = true;
         for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
-            if !failed_early(task, self.config.monitor) || staleness.is_stale(draft, task) {
+            let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
+            if has_completed || !failed_early(task, self.config.monitor) || staleness.is_stale(draft, task) {
                 continue;
             }
             if first && task.life.ended_at > self.counted_before {

@@ -3,8 +3,8 @@
 
 use cluster_types::{FailureAction, Service, UpdateConfig, UpdateState, UpdateStatus, Version};
 
-use super::explain;
 use super::slot_states::UpdateSlotStates;
+use super::{explain, probation};
 use crate::draft::Draft;
 
 /// The next action of an update.
@@ -73,8 +73,8 @@ fn count_failures(draft: &Draft<'_>, service: &Service, status: &mut UpdateStatu
     survey.failures.last().map(|task| explain::failure(draft, service, task))
 }
 
-/// Once the progress deadline has passed, counts every waiting slot as failed and returns a
-/// description of the first.
+/// Once the progress deadline has passed or a new task has failed without exiting, counts every
+/// waiting slot as failed and returns a description of the cause.
 fn check_deadline(
     draft: &mut Draft<'_>,
     service: &Service,
@@ -84,11 +84,12 @@ fn check_deadline(
 ) -> Option<String> {
     let first = survey.pressed.take().filter(|_| status.state.is_running())?;
     let deadline = status.progressed.plus(config.progress_deadline);
-    if deadline > draft.now {
+    let stuck = survey.waiting.iter().find_map(|task| Some(explain::stuck(draft, service, task, &probation::failure(task, draft.now)?)));
+    if stuck.is_none() && deadline > draft.now {
         draft.wake(deadline, service.id);
         return None;
     }
-    let why = explain::stall(draft, service, &first, draft.now.since(status.progressed));
+    let why = stuck.unwrap_or_else(|| explain::stall(draft, service, &first, draft.now.since(status.progressed)));
     status.failed = status.failed.saturating_add(u64::try_from(survey.waiting.len()).unwrap_or(u64::MAX));
     (status.given_up, status.progressed) = (draft.now, draft.now);
     survey.lost.append(&mut survey.waiting);

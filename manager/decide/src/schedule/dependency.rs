@@ -37,6 +37,11 @@ pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
 fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: DependencyCondition) -> bool {
     let state = task.status.state;
     match condition {
+        // A task with a health check is `Starting` until the check passes, which Compose does not
+        // wait for.
+        DependencyCondition::Started if state == TaskState::Starting => {
+            service.spec.compose().is_some() && task.status.container.as_ref().is_some_and(|container| container.pid.is_some())
+        }
         DependencyCondition::Started => state == TaskState::Running || state == TaskState::Complete,
         DependencyCondition::Healthy => task.status.is_serving(),
         // A completion counts only for the spec that the task ran.

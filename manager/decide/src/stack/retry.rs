@@ -17,7 +17,7 @@ pub(super) fn is_needed(view: &View, service: &Service) -> bool {
         Some(_) => tasks().any(|task| is_backing_off(task)) && tasks().all(|task| is_backing_off(task) || task.status.state.is_terminal()),
         None if service.spec.mode.is_job() => false,
         None => tasks().any(|task| match policy.condition {
-            _ if !task.status.state.is_terminal() => false,
+            _ if !task.status.state.is_terminal() || service.spec.is_satisfied_by(task) => false,
             RestartCondition::None => true,
             RestartCondition::OnFailure if task.status.state == TaskState::Complete => true,
             RestartCondition::OnFailure | RestartCondition::Any => policy.max_attempts > 0,

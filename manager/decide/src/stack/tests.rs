@@ -11,7 +11,7 @@ fn stack_spec(names: &[&str]) -> StackSpec {
         let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
         let spec = ServiceSpec { name: format!("shop-{name}"), labels, ..spec() };
         let network = NamedAttachment { network: "shop-default".to_owned(), aliases: vec![(*name).to_owned()], address: None };
-        StackService { spec, networks: vec![network], keeps_scale: true, image_volumes: None }
+        StackService { spec, networks: vec![network], keeps_scale: true, image_volumes: None, ..StackService::default() }
     };
     let network = NetworkSpec { name: "shop-default".to_owned(), ..NetworkSpec::default() };
     StackSpec { name: "shop".to_owned(), networks: vec![network], services: names.iter().map(service).collect(), ..StackSpec::default() }

@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
+use cluster_types::compose::is_resolvable_name;
 use cluster_types::{ContainerSpec, HOST_GATEWAY, ImageRef, NetworkMode, TaskSpec};
 
 use super::syntax::{self, Quoted};
-use super::{Problems, duration, health, isolation, labels, logging, mounts, security, versioned_files};
+use super::{Problems, compose, duration, health, isolation, labels, logging, mounts, security, versioned_files};
 use crate::template;
 
 pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
@@ -26,6 +27,9 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
         problems.add("hosts", "host-gateway cannot be used by a container without a network");
     }
     health::check(problems, container);
+    if let Some(options) = &container.compose {
+        problems.within("compose", |problems| compose::check(problems, task, options));
+    }
     duration(problems, "stop_grace", container.stop_grace);
 }
 
@@ -65,11 +69,13 @@ fn process(problems: &mut Problems, container: &ContainerSpec) {
 fn names(problems: &mut Problems, container: &ContainerSpec) {
     if let Some(problem) = container.hostname.as_deref().and_then(template::problem) {
         problems.add("hostname", problem);
-    } else if let Some(name) = container.hostname.as_ref().filter(|name| !template::has_field(name) && !syntax::is_host_name(name)) {
+    } else if let Some(name) = container.hostname.as_ref().filter(|name| !template::has_field(name) && !is_hostname_of(container, name)) {
         problems.add("hostname", format!("{} is not a valid hostname: use at most 63 letters, digits, - and .", Quoted(name)));
     }
     problems.each("hosts", &container.hosts, |problems, line| match line.split_once(':') {
-        Some((name, address)) if syntax::is_host_name(name) && (address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok()) => {}
+        Some((name, address))
+            if (syntax::is_host_name(name) || container.compose.is_some() && is_resolvable_name(name))
+                && (address == HOST_GATEWAY || address.parse::<IpAddr>().is_ok()) => {}
         Some(_) | None => problems.add("", format!("{} is not a valid host entry: use NAME:ADDRESS", Quoted(line))),
     });
     if let Some(domain) = container.domain.as_ref().filter(|domain| !syntax::is_host_name(domain)) {
@@ -91,6 +97,11 @@ fn names(problems: &mut Problems, container: &ContainerSpec) {
             problems.add("", format!("{} is not an IP address", Quoted(server)));
         }
     });
+}
+
+/// Returns whether a container may have this host name. Compose accepts any that the kernel does.
+fn is_hostname_of(container: &ContainerSpec, name: &str) -> bool {
+    syntax::is_host_name(name) || container.compose.is_some() && name.len() <= 64 && is_resolvable_name(name)
 }
 
 fn check_no_nul(problems: &mut Problems, text: &str) {

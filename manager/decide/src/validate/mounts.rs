@@ -20,7 +20,9 @@ pub(super) fn check(problems: &mut Problems, mounts: &[Mount]) {
     for (place, mount) in mounts.iter().enumerate() {
         problems.within(&format!("mounts[{place}]"), |problems| {
             source(problems, &mount.kind);
-            target(problems, &mount.target);
+            if !mount.may_cover_kernel_path() {
+                target(problems, &mount.target);
+            }
             if !targets.insert(components(&mount.target)) {
                 problems.add("target", format!("{} is already the target of another mount", Quoted(&mount.target)));
             }
@@ -57,9 +59,10 @@ pub(super) fn target(problems: &mut Problems, target: &str) {
     } else if components.is_empty() {
         problems.add("target", "cannot be `/`, which is the container's root file system");
     } else if components == ["dev"] {
-        problems.add("target", "cannot be `/dev`, which holds the container's devices: use a path under it, such as /dev/shm");
+        problems.add("target", "cannot be `/dev`, which holds the container's devices: use a bind mount, or a path such as /dev/shm");
     } else if KERNEL_MOUNTS.contains(&components[0]) {
-        problems.add("target", format!("{} is not allowed: nothing can be mounted in /proc or /sys", Quoted(target)));
+        problems
+            .add("target", format!("{} is not allowed: only bind mounts can cover /sys and files such as /proc/meminfo", Quoted(target)));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_types::compose::is_resolvable_name;
 use cluster_types::{EndpointMode, NetworkMode, NetworkSpec, ServiceSpec, TaskSpec, limits};
 
 use super::{Problems, labels, name, syntax};
@@ -57,7 +58,7 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
                 problems.add("network", format!("{} is specified twice", attachment.network));
             }
             problems.each("aliases", &attachment.aliases, |problems, alias| {
-                if !syntax::is_host_name(alias) {
+                if !(syntax::is_host_name(alias) || task.container.compose.is_some() && is_resolvable_name(alias)) {
                     name(problems, "", alias);
                 }
             });

@@ -216,8 +216,13 @@ fn errors_never_include_environment_variable_values() {
 #[test]
 fn mount_paths_must_be_absolute_without_traversal_and_not_cover_kernel_mounts() {
     let field = |name: &str| vec![format!("task.container.mounts[0].{name}")];
-    for target in ["data", "", "/", "//", "/.", "/a/../b", "/proc", "/proc/sys", "/dev", "//proc", "/./sys/fs", "/a\0"] {
+    for target in ["data", "", "/", "//", "/.", "/a/../b", "/proc", "/proc/sys", "//proc", "/sys/../proc", "/a\0"] {
         assert_eq!(refused(|spec| spec.task.container.mounts = vec![bind("/srv", target)]), field("target"), "{target}");
+    }
+    for target in ["/dev", "/sys", "/./sys/fs", "/proc/meminfo"] {
+        assert!(refused(|spec| spec.task.container.mounts = vec![bind("/srv", target)]).is_empty(), "{target}");
+        let tmpfs = Mount { kind: MountKind::Tmpfs { size: None, mode: None }, ..bind("/srv", target) };
+        assert_eq!(refused(|spec| spec.task.container.mounts = vec![tmpfs]), field("target"), "{target}");
     }
     for source in ["srv", "./srv", "/srv/..", "/srv/../etc", "~"] {
         assert_eq!(refused(|spec| spec.task.container.mounts = vec![bind(source, "/data")]), field("source"), "{source}");

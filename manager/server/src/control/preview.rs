@@ -21,11 +21,13 @@ pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> 
     let desired = if request.reference.is_empty() {
         service::prepare_spec(&view, &mut spec, None)?;
         pin(core, &mut spec, None, request.resolve).await;
+        super::image_volumes::apply(core, &mut spec, None).await;
         ProposedChange::Create(spec)
     } else {
         let old = reference::service(&view, &request.reference)?;
         service::prepare_spec(&view, &mut spec, Some(old))?;
         pin(core, &mut spec, Some(old), request.resolve).await;
+        super::image_volumes::apply(core, &mut spec, Some(old)).await;
         ProposedChange::Update(old.id, spec)
     };
     let now = core.clock.now();

@@ -160,10 +160,12 @@ fn at_spec_version(view: &View, reference: &str) -> Option<Service> {
 
 /// Builds the API message for a service, with its state, task counts, warnings and history.
 fn service_message(view: &View, service: &Service, conflicts: &Conflicts<'_>) -> pb::Service {
-    let ServiceMetrics { wanted, serving: running, .. } = ServiceMetrics::of(view, service);
+    let ServiceMetrics { wanted, serving: running, completed, .. } = ServiceMetrics::of(view, service);
     let updated = service.update.as_ref().map_or(0, |_| updated_task_count(view, service));
     let progress = job_progress(view, service);
     let progress = progress.map(|job| pb::JobProgress { completed: job.completed, running: job.running, wanted: job.wanted });
+    let wanted = wanted + completed;
+    let progress = progress.or((completed > 0).then_some(pb::JobProgress { completed, running, wanted }));
     let port_conflicts = conflicts.of_service(service);
     let (updated, history) = (updated as u64, history(view, service));
     let message = pb::Service { running, wanted, updated, port_conflicts, progress, history, ..service.into() };
@@ -188,7 +190,7 @@ fn updated_task_count(view: &View, service: &Service) -> usize {
     let mut is_current = BTreeMap::new();
     let serves = |task: &&Arc<Task>| {
         let compare = || view.spec_of(task).is_some_and(|spec| spec.task == service.spec.task && spec.ports == service.spec.ports);
-        task.should_run() && task.status.is_serving() && *is_current.entry(task.spec_version).or_insert_with(compare)
+        task.should_run() && service.spec.is_satisfied_by(task) && *is_current.entry(task.spec_version).or_insert_with(compare)
     };
     view.tasks_of_service(service.id).filter(serves).count()
 }
@@ -208,6 +210,10 @@ pub(super) fn current_message(view: &View, id: ServiceId) -> Result<pb::Service,
 /// Adds the routes defined by a spec's labels and validates the spec, either as a new service or as
 /// an update of `of`. Returns the warnings.
 pub(super) fn prepare_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
+    // Older clients and the Docker API do not know the Compose settings, and must not remove them.
+    if spec.compose().is_none() {
+        spec.task.container.compose = of.and_then(|service| service.spec.task.container.compose.clone());
+    }
     let notes = labels::apply(view, spec);
     let mut problems = of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
     problems.extend(validate::service_in_cluster(view, spec, of.map(|service| service.id)));

@@ -46,7 +46,7 @@ pub(super) async fn deploy(
     };
     let (view, written) = stack::with_versioned_files(&view, &planned_files(&request)?, key.request().bits()).map_err(validation_error)?;
     let mut desired = parse_request(&view, &request)?;
-    let mut warnings = desired.apply_labels(&view).map_err(validation_error)?;
+    let mut warnings = desired.apply_labels(&view);
     // Validate first, so that an invalid request causes no registry lookups.
     decide(&view, &desired)?;
     let unbuilt = unbuilt_images(&view, &request, &desired);
@@ -54,6 +54,7 @@ pub(super) async fn deploy(
     warnings.extend(pin_all(core, &view, &mut desired, how, &unbuilt).await?);
     warnings.extend(image_volumes::inspect(core, &mut desired, &unbuilt).await);
     warnings.extend(desired.name_volumes(&view));
+    warnings.extend(desired.complete_services(&view).map_err(validation_error)?);
     let mut plan =
         if request.plan_only { decide(&view, &desired)? } else { apply(core, key, &request.name, |view| decide(view, &desired)).await? };
     plan.steps.splice(0..0, written);
@@ -167,7 +168,8 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         let mut spec = service::parse_spec(view, wanted.spec.clone())?;
         spec.labels.extend(labels.clone());
         let networks = wanted.networks.iter().cloned().map(NamedAttachment::try_from).collect::<Result<_, _>>()?;
-        Ok(StackService { spec, networks, keeps_scale: wanted.keep_scale, image_volumes: None })
+        let (has_default_update, volumes_from) = (wanted.default_update, wanted.volumes_from.clone().into_iter().collect());
+        Ok(StackService { spec, networks, keeps_scale: wanted.keep_scale, image_volumes: None, has_default_update, volumes_from })
     };
     Ok(StackSpec {
         name: request.name.clone(),
@@ -185,6 +187,7 @@ fn deploy_response(index: Version, plan: &Plan, warnings: Vec<String>) -> pb::De
         index: index.0,
         warnings,
         changes_pruning: plan.changes_marks,
+        knows_compose_options: true,
     }
 }
 

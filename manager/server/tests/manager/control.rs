@@ -117,11 +117,8 @@ async fn node_labels_and_availability_can_be_updated() {
     let node = bed.control.clone().update_node(request).await.unwrap().into_inner().node.unwrap();
     let spec = node.spec.unwrap();
     assert_eq!((spec.availability(), spec.labels["zone"].as_str()), (pb::Availability::Drain, "a"));
-    let bad = pb::UpdateNodeRequest {
-        reference: "w1".into(),
-        labels_set: [("white space".to_owned(), String::new())].into(),
-        ..Default::default()
-    };
+    let bad =
+        pb::UpdateNodeRequest { reference: "w1".into(), labels_set: [(String::new(), "no key".to_owned())].into(), ..Default::default() };
     let error = ApiError::from(bed.control.clone().update_node(bad).await.unwrap_err());
     assert_eq!(error.fields[0].field, "labels");
 }

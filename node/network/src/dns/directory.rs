@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use cluster_types::{EndpointMode, NetworkId, NetworkView, ServiceNetworkView, ServiceView, Subnet, ViewItem, ViewItems};
+use cluster_types::{EndpointMode, NetworkId, NetworkView, ServiceId, ServiceNetworkView, ServiceView, Subnet, ViewItem, ViewItems};
 
 /// The names and addresses of a view.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -35,6 +35,32 @@ struct NameEntry {
     addresses: Vec<Ipv4Addr>,
     /// The addresses of `tasks.<name>`.
     tasks: Vec<Ipv4Addr>,
+    /// The containers that have this name, each of which gets its own address for it.
+    owners: Vec<Ipv4Addr>,
+    /// The service whose single replica the name stands for, and the network.
+    replica_of: Option<(ServiceId, NetworkId)>,
+}
+
+impl NameEntry {
+    fn new(rank: NamePriority, addresses: Vec<Ipv4Addr>) -> Self {
+        Self { rank, addresses, tasks: Vec::new(), owners: Vec::new(), replica_of: None }
+    }
+
+    fn answer(&self, own: &[Ipv4Addr]) -> Answer {
+        match self.owners.iter().find(|owner| own.contains(owner)) {
+            Some(owner) => Answer { addresses: vec![*owner], replica_of: None },
+            None => Answer { addresses: self.addresses.clone(), replica_of: self.replica_of },
+        }
+    }
+}
+
+/// The addresses of a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Answer {
+    /// The addresses.
+    pub addresses: Vec<Ipv4Addr>,
+    /// The service whose single replica has the address, and the network.
+    pub replica_of: Option<(ServiceId, NetworkId)>,
 }
 
 /// The priority of a name. If two names collide, the higher priority wins.
@@ -97,9 +123,7 @@ impl Directory {
         for (address, names) in network.names.iter().filter(|(address, _)| !network.lent.iter().any(|(_, own)| own.contains(**address))) {
             self.owners.extend(names.first().map(|name| (*address, (network.id, name.clone()))));
             let distinct: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
-            distinct.iter().for_each(|name| {
-                put(known, name, NameEntry { rank: NamePriority::Standalone, addresses: vec![*address], tasks: Vec::new() })
-            });
+            distinct.iter().for_each(|name| put(known, name, NameEntry::new(NamePriority::Standalone, vec![*address])));
         }
     }
 
@@ -107,38 +131,62 @@ impl Directory {
         let tasks: Vec<Ipv4Addr> = part.endpoints.iter().map(|endpoint| endpoint.address).collect();
         // A service that has no VIP yet resolves to its tasks.
         let vip = part.vip.filter(|_| service.mode == EndpointMode::Vip);
-        let addresses = vip.map_or_else(|| tasks.clone(), |vip| vec![vip]);
+        let mut entry = NameEntry::new(NamePriority::Alias, vip.map_or_else(|| part.targets().collect(), |vip| vec![vip]));
         if let Some(vip) = vip {
             self.owners.insert(vip, (part.network, service.name.clone()));
         }
+        let is_direct = part.containers.as_ref().is_some_and(|containers| containers.is_direct);
+        if let Some(replica) = part.members().iter().find(|member| is_direct && member.is_current) {
+            entry.addresses = vec![replica.address];
+            entry.owners = part.members().iter().map(|member| member.address).collect();
+            entry.replica_of = Some((service.id, part.network));
+        }
+        self.add_containers(part, entry.replica_of);
+        entry.tasks = tasks;
         let names = self.names.entry(part.network).or_default();
-        for endpoint in &part.endpoints {
-            self.owners.insert(endpoint.address, (part.network, endpoint.hostname.clone()));
-            put(names, &endpoint.hostname, NameEntry { rank: NamePriority::Host, addresses: vec![endpoint.address], tasks: Vec::new() });
-        }
         for alias in part.aliases.iter().filter(|alias| !alias.eq_ignore_ascii_case(&service.name)) {
-            put(names, alias, NameEntry { rank: NamePriority::Alias, addresses: addresses.clone(), tasks: tasks.clone() });
+            put(names, alias, entry.clone());
         }
-        put(names, &service.name, NameEntry { rank: NamePriority::Service, addresses, tasks });
+        put(names, &service.name, NameEntry { rank: NamePriority::Service, ..entry });
     }
 
-    /// Returns the addresses of a lowercase name as seen from `networks`, or `None` if the name
-    /// does not exist there.
-    pub(super) fn addresses(&self, name: &str, networks: &[NetworkId]) -> Option<&[Ipv4Addr]> {
+    /// Adds the names of a service's individual containers.
+    fn add_containers(&mut self, part: &ServiceNetworkView, replica_of: Option<(ServiceId, NetworkId)>) {
+        let names = self.names.entry(part.network).or_default();
+        for endpoint in part.endpoints.iter().filter(|_| part.members().is_empty()) {
+            self.owners.insert(endpoint.address, (part.network, endpoint.hostname.clone()));
+            put(names, &endpoint.hostname, NameEntry::new(NamePriority::Host, vec![endpoint.address]));
+        }
+        for member in part.members() {
+            let network = self.networks.get(&part.network).map(|network| format!(".{}", network.name)).unwrap_or_default();
+            self.owners.extend(member.names.first().map(|name| (member.address, (part.network, format!("{name}{network}")))));
+            let addresses = Vec::from_iter(member.is_current.then_some(member.address));
+            let entry = NameEntry { owners: vec![member.address], replica_of, ..NameEntry::new(NamePriority::Host, addresses) };
+            member.names.iter().for_each(|name| put(names, name, entry.clone()));
+        }
+    }
+
+    /// Returns the addresses of a lowercase name as seen from `networks` by the container with the
+    /// addresses `own`, or `None` if the name does not exist there.
+    pub(super) fn addresses(&self, name: &str, networks: &[NetworkId], own: &[Ipv4Addr]) -> Option<Answer> {
         // A standalone container resolves only by its bare name, not as `<name>.<network>`.
         // Otherwise, in a network called `net`, a container could shadow an external `.net` domain.
-        let lent = || self.entry(name, networks, NamePriority::Standalone).map(|entry| entry.addresses.as_slice());
-        self.unqualified(name, networks).or_else(lent).or_else(|| {
+        let standalone = || self.entry(name, networks, NamePriority::Standalone).map(|entry| entry.answer(own));
+        self.unqualified(name, networks, own).or_else(standalone).or_else(|| {
             let (front, last) = name.rsplit_once('.')?;
-            let named = networks.iter().filter(|id| self.networks.get(id).is_some_and(|facts| facts.name == last));
-            named.filter_map(|id| self.unqualified(front, std::slice::from_ref(id))).next()
+            // A stack's network has hyphens in its name where Compose has underscores.
+            let is_named = |network: &NetworkAttributes| network.name == last || network.name == last.replace('_', "-");
+            let named = networks.iter().filter(|id| self.networks.get(id).is_some_and(is_named));
+            named.filter_map(|id| self.unqualified(front, std::slice::from_ref(id), own)).next()
         })
     }
 
     /// Resolves a name that has no network suffix.
-    fn unqualified(&self, name: &str, networks: &[NetworkId]) -> Option<&[Ipv4Addr]> {
-        let own = self.entry(name, networks, NamePriority::Host).map(|entry| entry.addresses.as_slice());
-        own.or_else(|| Some(self.entry(name.strip_prefix("tasks.")?, networks, NamePriority::Alias)?.tasks.as_slice()))
+    fn unqualified(&self, name: &str, networks: &[NetworkId], own: &[Ipv4Addr]) -> Option<Answer> {
+        self.entry(name, networks, NamePriority::Host).map(|entry| entry.answer(own)).or_else(|| {
+            let addresses = self.entry(name.strip_prefix("tasks.")?, networks, NamePriority::Alias)?.tasks.clone();
+            Some(Answer { addresses, replica_of: None })
+        })
     }
 
     fn entry(&self, name: &str, networks: &[NetworkId], least: NamePriority) -> Option<&NameEntry> {
@@ -174,6 +222,8 @@ fn put(names: &mut BTreeMap<String, NameEntry>, name: &str, entry: NameEntry) {
         Some(known) if known.rank == entry.rank => {
             known.addresses.extend(entry.addresses);
             known.tasks.extend(entry.tasks);
+            known.owners.extend(entry.owners);
+            known.replica_of = known.replica_of.filter(|_| known.replica_of == entry.replica_of);
         }
         Some(known) if known.rank > entry.rank => {}
         _ => drop(names.insert(name, entry)),

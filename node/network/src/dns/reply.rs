@@ -7,6 +7,8 @@ use hickory_proto::op::{Edns, Message, Metadata, Query, ResponseCode};
 use hickory_proto::rr::rdata::{A, PTR};
 use hickory_proto::rr::{Name, RData, Record};
 
+use super::directory::Answer;
+
 /// The TTL of records in seconds. It is short because a service's tasks change.
 const TTL: u32 = 2;
 /// The lower and upper limit on the UDP payload size that a client may request with EDNS. The upper
@@ -22,6 +24,8 @@ pub struct Reply {
     pub message: Message,
     /// The maximum size of a UDP response to this client.
     pub payload: u16,
+    /// The addresses of the cluster that the response contains.
+    pub answer: Option<Answer>,
 }
 
 impl Reply {
@@ -32,7 +36,7 @@ impl Reply {
         message.metadata = Metadata::response_from_request(query);
         message.metadata.recursion_available = true;
         message.metadata.response_code = code;
-        Self { message, payload: UDP_PAYLOAD_LIMITS.0 }
+        Self { message, payload: UDP_PAYLOAD_LIMITS.0, answer: None }
     }
 
     /// Creates a response to a query, without answer records.
@@ -57,6 +61,12 @@ impl Reply {
     /// Adds an A record for each address.
     pub(super) fn with_addresses(mut self, name: &Name, addresses: impl Iterator<Item = Ipv4Addr>) -> Self {
         self.message.answers.extend(addresses.map(|address| Record::from_rdata(name.clone(), TTL, RData::A(A(address)))));
+        self
+    }
+
+    /// Records where the response's addresses come from, if it has any.
+    pub(super) fn with_answer(mut self, answer: Answer) -> Self {
+        self.answer = Some(answer).filter(|_| !self.message.answers.is_empty());
         self
     }
 

@@ -1,13 +1,16 @@
 //! The state shared by the UDP and TCP servers: the client lookup, the name index of the latest
 //! view and the concurrency limits.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_types::{NetworkId, ViewItems};
+use futures::future::BoxFuture;
 
-use super::directory::Directory;
+use super::directory::{Answer, Directory};
 use super::forward::{self, Transport};
 use super::limiter::Limiter;
 use super::reply::Reply;
@@ -20,7 +23,7 @@ const MAX_FORWARDED_QUERIES: usize = 256;
 const MAX_TCP_CONNECTIONS: usize = 64;
 
 /// The information needed to answer a container's query.
-#[derive(Debug, Clone)]
+#[derive(Clone, Default)]
 pub struct ClientInfo {
     /// The container's networks, in the order of its service's spec.
     pub networks: Vec<NetworkId>,
@@ -29,7 +32,19 @@ pub struct ClientInfo {
     pub view: Arc<ViewItems>,
     /// The upstream DNS servers for external names. If empty, the host's DNS servers are used.
     pub servers: Vec<SocketAddr>,
+    /// The network namespace from which `servers` are queried, if it is not the host's.
+    pub namespace: Option<PathBuf>,
+    /// The container's own addresses.
+    pub addresses: Vec<Ipv4Addr>,
+    /// The names that only this container resolves, each with the name that it stands for.
+    pub links: BTreeMap<String, String>,
+    /// Called with each answer from the view. The response waits for the returned future, if any.
+    pub on_answer: Option<Arc<AnswerHook>>,
 }
+
+/// Work that must complete before a response is sent.
+pub(super) type Prerequisite = BoxFuture<'static, ()>;
+type AnswerHook = dyn Fn(&Answer) -> Option<Prerequisite> + Send + Sync;
 
 /// Looks up the client that has an address. Returns `None` if the address is not a container's.
 pub(super) type ClientLookup = dyn Fn(Ipv4Addr) -> Option<ClientInfo> + Send + Sync;
@@ -53,17 +68,22 @@ impl Resolver {
 
     /// Decides how to handle a query. A library parses the untrusted bytes, so a panic is caught
     /// and drops only this query instead of stopping the server.
-    pub(super) fn evaluate(&self, requester: Ipv4Addr, query: &[u8]) -> QueryAction {
+    pub(super) fn evaluate(&self, requester: Ipv4Addr, query: &[u8]) -> (QueryAction, Option<Prerequisite>) {
         catch_unwind(AssertUnwindSafe(|| self.decide(requester, query))).unwrap_or_else(|_| {
             tracing::error!(%requester, "the DNS server panicked while handling a query");
-            QueryAction::Ignore
+            (QueryAction::Ignore, None)
         })
     }
 
-    fn decide(&self, requester: Ipv4Addr, query: &[u8]) -> QueryAction {
-        let Some(client) = (self.lookup)(requester) else { return evaluate_query(query, None) };
+    fn decide(&self, requester: Ipv4Addr, query: &[u8]) -> (QueryAction, Option<Prerequisite>) {
+        let Some(client) = (self.lookup)(requester) else { return (evaluate_query(query, None), None) };
         let directory = self.directory(client.view);
-        evaluate_query(query, Some(QueryContext { networks: &client.networks, directory: &directory }))
+        let (networks, addresses, links) = (&client.networks, &client.addresses, &client.links);
+        let context = QueryContext { networks, directory: &directory, addresses, links, forwards_itself: client.namespace.is_some() };
+        let action = evaluate_query(query, Some(context));
+        let answer = if let QueryAction::Reply(reply) = &action { reply.answer.as_ref() } else { None };
+        let prerequisite = answer.zip(client.on_answer).and_then(|(answer, hook)| hook(answer));
+        (action, prerequisite)
     }
 
     /// Returns the name index of a view, building it if the view is new.
@@ -83,11 +103,10 @@ impl Resolver {
     /// Returns `None` if no server responds. `failure` is the prepared error response, which is
     /// used here only for the question that it contains.
     pub(super) async fn forward(&self, requester: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
-        let own = (self.lookup)(requester).map(|client| client.servers).filter(|servers| !servers.is_empty());
-        if let Some(servers) = own {
-            return forward::forward(query, failure.question()?, &servers, transport).await;
+        if let Some(client) = (self.lookup)(requester).filter(|client| !client.servers.is_empty()) {
+            return forward::forward(query, failure.question()?, &client.servers, transport, client.namespace.as_deref()).await;
         }
-        let response = forward::forward(query, failure.question()?, &self.upstreams.current(), transport).await;
+        let response = forward::forward(query, failure.question()?, &self.upstreams.current(), transport, None).await;
         self.upstreams.record(response.is_some());
         response
     }

@@ -53,7 +53,11 @@ async fn serve_connection(mut stream: TcpStream, requester: Ipv4Addr, resolver: 
 }
 
 async fn reply(query: &[u8], requester: Ipv4Addr, resolver: &Resolver) -> Option<Vec<u8>> {
-    let answer = match resolver.evaluate(requester, query) {
+    let (action, prerequisite) = resolver.evaluate(requester, query);
+    if let Some(prerequisite) = prerequisite {
+        prerequisite.await;
+    }
+    let answer = match action {
         QueryAction::Ignore => return None,
         QueryAction::Reply(reply) => reply.encode_tcp(),
         QueryAction::Forward(failure) => {

@@ -39,6 +39,7 @@ fn part(network: NetworkId, name: &str, first: &str, tasks: u32, vip: Option<&st
     ServiceNetworkView {
         network,
         vip: vip.map(|vip| vip.parse().unwrap()),
+        containers: None,
         aliases: aliases.iter().map(|&alias| alias.to_owned()).collect(),
         endpoints: (1..=tasks).map(endpoint).collect(),
     }

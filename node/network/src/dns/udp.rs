@@ -38,9 +38,16 @@ pub(super) async fn serve(socket: UdpSocket, resolver: Arc<Resolver>) {
 async fn handle_query(socket: &Arc<UdpSocket>, resolver: &Arc<Resolver>, forwards: &mut JoinSet<()>, query: &[u8], from: SocketAddr) {
     let requester = client_address(from);
     match resolver.evaluate(requester, query) {
-        QueryAction::Ignore => {}
-        QueryAction::Reply(reply) => send(socket, &reply.encode_udp(), from).await,
-        QueryAction::Forward(failure) => {
+        (QueryAction::Ignore, _) => {}
+        (QueryAction::Reply(reply), None) => send(socket, &reply.encode_udp(), from).await,
+        (QueryAction::Reply(reply), Some(prerequisite)) => {
+            let socket = Arc::clone(socket);
+            forwards.spawn(async move {
+                prerequisite.await;
+                send(&socket, &reply.encode_udp(), from).await;
+            });
+        }
+        (QueryAction::Forward(failure), _) => {
             let Some(place) = resolver.forwards.try_acquire(requester) else { return };
             let (socket, resolver, query) = (Arc::clone(socket), Arc::clone(resolver), query.to_vec());
             forwards.spawn(async move {

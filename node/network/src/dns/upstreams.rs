@@ -81,7 +81,7 @@ impl Upstreams {
             return Some(true);
         }
         let servers = Some(self.current()).filter(|servers| !servers.is_empty())?;
-        let responded = forward(&ROOT_QUERY, &Query::query(Name::root(), RecordType::NS), &servers, Transport::Udp).await.is_some();
+        let responded = forward(&ROOT_QUERY, &Query::query(Name::root(), RecordType::NS), &servers, Transport::Udp, None).await.is_some();
         self.record(responded);
         Some(responded)
     }

@@ -5,6 +5,7 @@
 //! query would leak it to the upstream servers. Nothing is forwarded for a container that is
 //! attached only to internal networks.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use cluster_types::NetworkId;
@@ -22,6 +23,21 @@ pub struct QueryContext<'a> {
     pub networks: &'a [NetworkId],
     /// The index of all names on this node.
     pub directory: &'a Directory,
+    /// The client's own addresses.
+    pub addresses: &'a [Ipv4Addr],
+    /// The names that only this client resolves, each with the name that it stands for.
+    pub links: &'a BTreeMap<String, String>,
+    /// Whether queries are forwarded from the client's own namespace, where its isolation applies.
+    pub forwards_itself: bool,
+}
+
+impl<'a> QueryContext<'a> {
+    /// Returns the context of a client without settings of its own.
+    #[must_use]
+    pub fn new(networks: &'a [NetworkId], directory: &'a Directory) -> Self {
+        const NO_LINKS: &BTreeMap<String, String> = &BTreeMap::new();
+        Self { networks, directory, addresses: &[], links: NO_LINKS, forwards_itself: false }
+    }
 }
 
 /// The action to take for a query.
@@ -75,8 +91,9 @@ fn answer(query: &Message, requester: QueryContext<'_>) -> QueryAction {
             AddressOwner::Foreign => resolve_external(query, requester),
         };
     }
-    match requester.directory.addresses(&name, requester.networks) {
-        Some(addresses) => QueryAction::Reply(address_reply(query, question, addresses)),
+    let resolve = |name: &str| requester.directory.addresses(name, requester.networks, requester.addresses);
+    match requester.links.get(&name).and_then(|target| resolve(target)).or_else(|| resolve(&name)) {
+        Some(answer) => QueryAction::Reply(address_reply(query, question, &answer.addresses).with_answer(answer)),
         None => resolve_external(query, requester),
     }
 }
@@ -106,6 +123,7 @@ fn host_reply(query: &Message, question: &Query, host: &str) -> Reply {
 fn resolve_external(query: &Message, requester: QueryContext<'_>) -> QueryAction {
     match requester.directory.external_access(requester.networks) {
         ExternalAccess::Open => QueryAction::Forward(Reply::for_query(query, ResponseCode::ServFail)),
+        _ if requester.forwards_itself => QueryAction::Forward(Reply::for_query(query, ResponseCode::ServFail)),
         ExternalAccess::Closed => QueryAction::Reply(Reply::for_query(query, ResponseCode::NXDomain)),
         ExternalAccess::Unknown => QueryAction::Reply(Reply::for_query(query, ResponseCode::ServFail)),
     }

@@ -30,7 +30,13 @@ impl Sandbox {
             sysctl::configure_container_namespace();
             let own = File::open("/proc/thread-self/ns/net").map_err(NetworkError::file("opening a network namespace"))?;
             let inside = veth::create_pair(&place.name, mtu, host.0.as_raw_fd())?;
-            veth::assign_addresses(&inside, mtu, &[TaskAddress { network: NetworkId::from_bits(0), address: place.address }], &[])?;
+            veth::assign_addresses(
+                &inside,
+                mtu,
+                &[TaskAddress { network: NetworkId::from_bits(0), address: place.address }],
+                &[None],
+                false,
+            )?;
             namespace::enter(&host.0)?;
             connect(&place.name, place.address, mtu).map(|()| Self(Arc::new(own)))
         })

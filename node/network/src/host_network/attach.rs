@@ -22,7 +22,7 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl HostNetwork {
     /// Creates a task's network namespace with its addresses and host-mode ports, and records its
-    /// upstream DNS servers. Repeated calls return the same attachment.
+    /// DNS settings. Repeated calls return the same attachment.
     ///
     /// # Errors
     /// Fails if a port is in use, if a kernel operation fails, or if an address is still in use or
@@ -32,7 +32,7 @@ impl HostNetwork {
         task: TaskId,
         addresses: &[TaskAddress],
         ports: &[PublishedPort],
-        name_servers: &[IpAddr],
+        options: &AttachOptions,
     ) -> Result<Attachment, NetworkError> {
         let deadline = Instant::now() + ATTACH_TIMEOUT;
         loop {
@@ -43,13 +43,13 @@ impl HostNetwork {
             if let Some(record) = state.attached.get(&task) {
                 return Ok(record.attachment.clone());
             }
-            match self.check_attachable(&state, addresses) {
+            match self.check_attachable(&state, addresses, options) {
                 Ok(subnets) => {
                     let desired = Attachment {
                         netns: PathBuf::new(),
                         addresses: addresses.to_vec(),
                         ports: ports.to_vec(),
-                        name_servers: name_servers.to_vec(),
+                        options: options.clone(),
                     };
                     let result = self.create_attachment(&mut state, task, desired, &subnets).await;
                     self.refill(&mut state);
@@ -84,7 +84,7 @@ impl HostNetwork {
     pub async fn readdress(&self, task: TaskId, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;
-        let record = AttachmentRecord { attachment: Attachment { addresses: addresses.to_vec(), ..old.attachment.clone() }, ..old };
+        let record = AttachmentRecord { attachment: Attachment { addresses: addresses.to_vec(), ..old.attachment.clone() }, ..old.clone() };
         self.shared.ledger.save(task, &record)?;
         veth::delete(&self.shared.handle, &self.veth_name(old.index)).await;
         self.routes(&old).iter().for_each(|route| _ = state.fabric.entries.remove(route));
@@ -132,8 +132,14 @@ impl HostNetwork {
         self.shared.leaving.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Checks that the addresses are free, and returns the subnets of all networks after the first.
-    pub(super) fn check_attachable(&self, state: &State, addresses: &[TaskAddress]) -> Result<Vec<Subnet>, NetworkError> {
+    /// Checks that the addresses are free, and returns the subnet of each one's network. The first
+    /// subnet is needed, and waited for, only to imitate a bridge.
+    pub(super) fn check_attachable(
+        &self,
+        state: &State,
+        addresses: &[TaskAddress],
+        options: &AttachOptions,
+    ) -> Result<Vec<Option<Subnet>>, NetworkError> {
         if state.closed {
             return Err(NetworkError::Closed);
         }
@@ -143,12 +149,20 @@ impl HostNetwork {
                 return Err(NetworkError::AddressTaken { address: *address, task });
             }
         }
+        let subnets = self.subnets_of(addresses);
+        match addresses.iter().zip(&subnets).skip(usize::from(!options.imitates_bridge)).find(|(_, subnet)| subnet.is_none()) {
+            Some((has, _)) => Err(NetworkError::UnknownNetwork(has.network)),
+            None => Ok(subnets),
+        }
+    }
+
+    fn subnets_of(&self, addresses: &[TaskAddress]) -> Vec<Option<Subnet>> {
         let view = self.view();
         let subnet = |has: &TaskAddress| match view.get(&ViewKey::Network(has.network)).map(|item| &**item) {
-            Some(ViewItem::Network(network)) => Ok(network.subnet),
-            _ => Err(NetworkError::UnknownNetwork(has.network)),
+            Some(ViewItem::Network(network)) => Some(network.subnet),
+            _ => None,
         };
-        addresses.iter().skip(1).map(subnet).collect()
+        addresses.iter().map(subnet).collect()
     }
 
     /// Creates the attachment that `desired` describes, filling in the namespace and the allocated
@@ -158,7 +172,7 @@ impl HostNetwork {
         state: &mut State,
         task: TaskId,
         desired: Attachment,
-        subnets: &[Subnet],
+        subnets: &[Option<Subnet>],
     ) -> Result<Attachment, NetworkError> {
         let held = state.take_ports(&desired.ports)?;
         let prepared = match state.prepared.pop() {
@@ -167,7 +181,7 @@ impl HostNetwork {
         };
         let index = prepared.index;
         let attachment = Attachment { netns: self.netns(index), ports: held.iter().map(|held| held.port).collect(), ..desired };
-        let record = AttachmentRecord { index, attachment: attachment.clone() };
+        let record = AttachmentRecord { index, attachment: attachment.clone(), resolved: ResolvedReplicas::new() };
         self.register_dns_client(task, &attachment);
         state.attached.insert(task, record.clone());
         let has_ports = !held.is_empty();
@@ -191,11 +205,12 @@ impl HostNetwork {
         state: &mut State,
         inside: veth::ContainerInterface,
         record: &AttachmentRecord,
-        subnets: &[Subnet],
+        subnets: &[Option<Subnet>],
     ) -> Result<(), NetworkError> {
         let (mtu, addresses, subnets) = (pool::mtu(state), record.attachment.addresses.clone(), subnets.to_vec());
+        let shows_prefix = record.attachment.options.imitates_bridge;
         let equip = move |host: &RouteSocket, link: &str| {
-            veth::assign_addresses(&inside, mtu, &addresses, &subnets)?;
+            veth::assign_addresses(&inside, mtu, &addresses, &subnets, shows_prefix)?;
             if mtu != inside.mtu {
                 veth::set_up(host, link, mtu)?;
             }
@@ -221,6 +236,7 @@ impl HostNetwork {
     pub(super) async fn remove_attachment(&self, state: &mut State, task: TaskId) -> bool {
         if let Some(record) = state.attached.remove(&task) {
             self.shared.ledger.remove(task);
+            self.resolved_replicas().remove(&task);
             // The kernel removes the routes together with the interface.
             for route in self.routes(&record) {
                 state.fabric.entries.remove(&route);
@@ -233,9 +249,9 @@ impl HostNetwork {
     }
 
     pub(super) fn register_dns_client(&self, task: TaskId, attachment: &Attachment) {
-        let Attachment { addresses, name_servers, .. } = attachment;
+        let addresses = &attachment.addresses;
         let networks = addresses.iter().map(|has| has.network).collect();
-        let requester = DnsClient { task, networks, name_servers: name_servers.clone() };
+        let requester = DnsClient { task, networks, attachment: Arc::new(attachment.clone()) };
         let mut askers = self.shared.askers.write().unwrap_or_else(PoisonError::into_inner);
         askers.extend(addresses.iter().map(|has| (has.address, requester.clone())));
     }
@@ -243,14 +259,7 @@ impl HostNetwork {
     /// Recreates a container's veth pair after it was deleted.
     pub(super) async fn recreate_veth(&self, state: &mut State, task: TaskId) -> Result<(), NetworkError> {
         let Some(record) = state.attached.get(&task).cloned() else { return Ok(()) };
-        let subnets = {
-            let view = self.view();
-            let subnet = |has: &TaskAddress| match view.get(&ViewKey::Network(has.network)).map(|item| &**item) {
-                Some(ViewItem::Network(network)) => Some(network.subnet),
-                _ => None,
-            };
-            record.attachment.addresses.iter().skip(1).map_while(subnet).collect::<Vec<_>>()
-        };
+        let subnets = self.subnets_of(&record.attachment.addresses);
         let inside = namespace::run_in(record.attachment.netns.clone(), self.veth_setup(record.index, pool::mtu(state))).await?;
         self.configure_addresses(state, inside, &record, &subnets).await
     }

@@ -45,6 +45,6 @@ impl HostNetwork {
         if let Err(error) = self.reconcile(state).await {
             tracing::warn!(%error, "failed to apply the last known network state; retrying");
         }
-        self.flush_conntrack(removed_endpoints(&old, &new), FlushScope::DnatUdp).await;
+        self.flush_conntrack(removed_addresses(&old, &new, ServiceNetworkView::targets), FlushScope::DnatUdp).await;
     }
 }

@@ -45,6 +45,7 @@ impl HostNetwork {
             view: watch::Sender::new(local::merge_views(Arc::clone(&told), &local)),
             is_alone: AtomicBool::new(false),
             askers: RwLock::default(),
+            resolved: StdMutex::default(),
             leaving: StdMutex::default(),
             forgetting: Mutex::default(),
             wanted_back: Notify::new(),
@@ -90,6 +91,7 @@ impl HostNetwork {
                 state.held.insert(task, ports.iter().filter_map(|port| ReservedPort::reserve(*port).ok()).collect());
             }
             self.register_dns_client(task, &record.attachment);
+            self.resolved_replicas().insert(task, record.resolved.clone());
             state.attached.insert(task, record);
         }
         let owned: BTreeSet<&Path> = state.attached.values().map(|record| record.attachment.netns.as_path()).collect();

@@ -111,6 +111,7 @@ impl HostNetwork {
             forwards: attachments().flat_map(forwards).collect(),
             closed: state.ingress.closed().clone(),
             is_router: state.forwarding.is_router(),
+            redirects: state.attached.values().flat_map(|record| dns_clients::redirects(&self.view(), record)).collect(),
             local: state.local.keys().filter_map(|key| if let ViewKey::Network(id) = key { Some(*id) } else { None }).collect(),
         }
     }

@@ -7,13 +7,14 @@ use cluster_types::LocalNodeView;
 use cluster_types::route::ROUTER_USER;
 
 use super::{Condition, Rule, RuleAction};
-use crate::dns::PORT;
+use crate::dns::{DOCKER_RESOLVER, PORT};
 use crate::naming::{CHECK_PORT, KernelNames, LINK_PREFIX, NODE_MARK, OVERLAY_PREFIX, PROBE_MAGIC, PUBLISHED_MARK, RESOLVER};
 
 /// Returns the text of the base chains.
 ///
 /// - `martian` drops packets to 127.0.0.0/8 that do not arrive on loopback, because our interfaces
-///   would otherwise route them. It also drops container packets with a spoofed source.
+///   would otherwise route them. The exception is DNS queries for Docker's address, which
+///   `prerouting` sends to our DNS server. It also drops container packets with a spoofed source.
 /// - `zoning` puts external flows in a separate conntrack zone for each forwarding node. A client
 ///   may connect to two nodes from one source port and reach the same container through both. The
 ///   zones keep the two flows apart, and the second flow gets another port.
@@ -23,7 +24,8 @@ use crate::naming::{CHECK_PORT, KernelNames, LINK_PREFIX, NODE_MARK, OVERLAY_PRE
 ///   Connectivity probes may also come from hosts that are not nodes.
 /// - `sealed` prevents a container in an internal network from reaching anything on its host except
 ///   the DNS server.
-/// - `prerouting` and `output` translate service VIPs and published ports. Containers in internal
+/// - `prerouting` and `output` translate service VIPs, the former addresses of single replicas,
+///   and published ports. Containers in internal
 ///   networks cannot use published ports. Within 127.0.0.0/8, only 127.0.0.1 has published ports,
 ///   because systemd-resolved uses port 53 on another address there.
 /// - `confined` lets the HTTP router connect only to containers. If it could connect over loopback,
@@ -47,8 +49,9 @@ pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Add
     let published = format!("ct mark & {PUBLISHED_MARK:#x} == {PUBLISHED_MARK:#x}");
     format!(
         "\x20 chain martian {{\n    type filter hook prerouting priority raw;\n    \
-         iifname != \"lo\" ip daddr 127.0.0.0/8 drop\n    \
-         iifname \"{LINK_PREFIX}*\" fib saddr . iif oif missing drop\n  }}\n\
+         iifname \"{LINK_PREFIX}*\" fib saddr . iif oif missing drop\n    \
+         iifname \"{LINK_PREFIX}*\" ip daddr {DOCKER_RESOLVER} meta l4proto {{ tcp, udp }} th dport {PORT} accept\n    \
+         iifname != \"lo\" ip daddr 127.0.0.0/8 drop\n  }}\n\
          \x20 chain zoning {{\n    type filter hook prerouting priority raw;\n    \
          iifname \"{device}\" ip saddr != @overlay ct original zone set ether saddr map @zones\n  }}\n\
          \x20 chain origin {{\n    type filter hook prerouting priority mangle;\n    \
@@ -70,6 +73,8 @@ pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Add
          ip daddr {RESOLVER} accept\n    \
          iifname \"{client}\" tcp dport {CHECK_PORT} ct mark set ct mark | {PUBLISHED_MARK:#x} dnat ip to {checker_address}\n    \
          iifname \"{LINK_PREFIX}*\" ip daddr vmap @vips\n    \
+         iifname \"{LINK_PREFIX}*\" ip saddr . ip daddr vmap @redirects\n    \
+         iifname \"{LINK_PREFIX}*\" ip daddr {DOCKER_RESOLVER} dnat ip to {RESOLVER}\n    \
          iifname \"{LINK_PREFIX}*\" ip saddr @internal accept\n    \
          iifname != \"{device}\" fib daddr type local goto translate\n  }}\n\
          \x20 chain output {{\n    type nat hook output priority -100;\n    \

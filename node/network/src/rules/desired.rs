@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use cluster_types::{
-    EndpointAffinity, EndpointMode, EndpointView, LocalNodeView, NetworkId, Protocol, ServiceView, Subnet, ViewItem, ViewItems, ViewKey,
+    EndpointAffinity, EndpointMode, LocalNodeView, NetworkId, Protocol, ServiceId, ServiceNetworkView, ServiceView, Subnet, ViewItem,
+    ViewItems, ViewKey,
 };
 
 use super::{Condition, DnatTarget, ElementKey, ElementValue, Rule, RuleAction, Ruleset, Selector, Set, SetKind, base};
@@ -27,7 +28,13 @@ pub struct RuleInputsRef<'a> {
     pub is_router: bool,
     /// The networks in the view that are host-local.
     pub local: &'a BTreeSet<NetworkId>,
+    /// The connections to former addresses of single replicas.
+    pub redirects: &'a Redirects,
 }
+
+/// Maps a container and an address that it has looked up to the service that no longer has that
+/// address, and to the network of the lookup.
+pub type Redirects = BTreeMap<(Ipv4Addr, Ipv4Addr), (ServiceId, NetworkId)>;
 
 /// A host-mode port that is forwarded to a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +59,7 @@ const ORIGINS: SetKind = SetKind { word: "map", of: "type ether_addr : mark", in
 const ZONES: SetKind = SetKind { word: "map", of: "typeof ether saddr : ct zone", intervals: false };
 const NETWORKS: SetKind = SetKind { word: "map", of: "type ipv4_addr : verdict", intervals: true };
 const VIPS: SetKind = SetKind { word: "map", of: "type ipv4_addr : verdict", intervals: false };
+const REDIRECTS: SetKind = SetKind { word: "map", of: "type ipv4_addr . ipv4_addr : verdict", intervals: false };
 const PORTS: SetKind = SetKind { word: "map", of: "type inet_service : verdict", intervals: false };
 
 /// Returns the desired table, which is empty if the node has no number yet.
@@ -94,6 +102,9 @@ pub fn desired(wanted: &RuleInputsRef<'_>) -> Ruleset {
             ViewItem::Service(service) => add_service(&mut rules, wanted, service),
         }
     }
+    for ((client, former), (service, network)) in wanted.redirects {
+        rules.put("redirects", ElementKey::Pair(*client, *former), Some(ElementValue::Goto(vip_chain(*service, *network))));
+    }
     if rules.chains.contains_key("local") {
         rules.base.push_str(&base::local_isolation_chain(&places));
     }
@@ -102,7 +113,7 @@ pub fn desired(wanted: &RuleInputsRef<'_>) -> Ruleset {
 
 /// Returns all sets and maps, without elements.
 fn sets() -> BTreeMap<String, Set> {
-    let kinds: [(&str, SetKind); 11] = [
+    let kinds: [(&str, SetKind); 12] = [
         ("overlay", SUBNETS),
         ("internal", SUBNETS),
         ("peers", ADDRESSES),
@@ -112,6 +123,7 @@ fn sets() -> BTreeMap<String, Set> {
         ("zones", ZONES),
         ("networks", NETWORKS),
         ("vips", VIPS),
+        ("redirects", REDIRECTS),
         ("ports_tcp", PORTS),
         ("ports_udp", PORTS),
     ];
@@ -164,21 +176,30 @@ pub(super) fn service_rules<'a>(wanted: &RuleInputsRef<'_>, services: impl IntoI
 
 fn add_service(rules: &mut Ruleset, wanted: &RuleInputsRef<'_>, service: &ServiceView) {
     for network in &service.networks {
-        let Some(vip) = network.vip.filter(|_| service.mode == EndpointMode::Vip && !network.endpoints.is_empty()) else { continue };
-        let name = format!("vip_{}_{}", service.id, network.network);
-        rules.chains.insert(name.clone(), load_balancing_rules(service.affinity, &network.endpoints, None));
+        let Some(vip) = served_vip(service, network) else { continue };
+        let name = vip_chain(service.id, network.network);
+        rules.chains.insert(name.clone(), load_balancing_rules(service.affinity, network, None));
         rules.put("vips", ElementKey::Address(vip), Some(ElementValue::Goto(name)));
     }
-    let Some(first) = service.networks.first().filter(|first| !first.endpoints.is_empty()) else { return };
+    let Some(first) = service.networks.first().filter(|first| first.targets().next().is_some()) else { return };
     for port in service.ports.iter().filter(|port| !wanted.closed.contains(&(port.published, port.protocol))) {
         let name = format!("port_{}_{}", port.protocol.as_str(), port.published);
         if rules.has(ports_of(port.protocol), ElementKey::Port(port.published)) {
             continue;
         }
-        let chosen = load_balancing_rules(service.affinity, &first.endpoints, Some((port.protocol, port.target)));
+        let chosen = load_balancing_rules(service.affinity, first, Some((port.protocol, port.target)));
         rules.chains.insert(name.clone(), std::iter::once(RuleAction::MarkPublished.always()).chain(chosen).collect());
         rules.put(ports_of(port.protocol), ElementKey::Port(port.published), Some(ElementValue::Goto(name)));
     }
+}
+
+/// Returns a service's VIP in a network, if it has a chain that leads to a task.
+pub(crate) fn served_vip(service: &ServiceView, network: &ServiceNetworkView) -> Option<Ipv4Addr> {
+    network.vip.filter(|_| service.mode == EndpointMode::Vip && network.targets().next().is_some())
+}
+
+fn vip_chain(service: ServiceId, network: NetworkId) -> String {
+    format!("vip_{service}_{network}")
 }
 
 /// Adds hairpin NAT for a container, so that replies pass through the host when a service forwards
@@ -197,8 +218,8 @@ const MAX_LINEAR_ENDPOINTS: u32 = 64;
 /// would take quadratic time. Small services therefore get one rule per endpoint, which takes its
 /// share of the connections that the earlier rules did not match. Only new connections traverse
 /// these rules, at a cost of some tens of nanoseconds each.
-fn load_balancing_rules(affinity: EndpointAffinity, endpoints: &[EndpointView], port: Option<(Protocol, u16)>) -> Vec<Rule> {
-    let addresses: BTreeSet<Ipv4Addr> = endpoints.iter().map(|endpoint| endpoint.address).collect();
+fn load_balancing_rules(affinity: EndpointAffinity, network: &ServiceNetworkView, port: Option<(Protocol, u16)>) -> Vec<Rule> {
+    let addresses: BTreeSet<Ipv4Addr> = network.targets().collect();
     let all = Selector { affinity, among: u32::try_from(addresses.len()).unwrap_or(u32::MAX) };
     if all.among > MAX_LINEAR_ENDPOINTS {
         return vec![RuleAction::Dnat(DnatTarget::Among(all, addresses.into_iter().collect()), port).always()];
@@ -232,10 +253,14 @@ impl Ruleset {
 
 #[cfg(test)]
 mod tests {
+    use cluster_types::EndpointView;
+
     use super::*;
 
-    fn endpoints(count: u8) -> Vec<EndpointView> {
-        (0..count).map(|last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: String::new(), replica: None }).collect()
+    fn endpoints(count: u8) -> ServiceNetworkView {
+        let endpoint = |last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: String::new(), replica: None };
+        let (network, endpoints) = (NetworkId::from_bits(1), (0..count).map(endpoint).collect());
+        ServiceNetworkView { network, vip: None, aliases: Vec::new(), endpoints, containers: None }
     }
 
     /// Simulates the kernel's choice for one connection. Each rule counts the connections that

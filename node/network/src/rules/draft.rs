@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cluster_types::{NetworkId, Protocol, ServiceView, ViewItem, ViewItems};
 
 use super::desired::{add_hairpin, service_rules};
-use super::{PortForward, RuleInputsRef, Ruleset, RulesetChange, change, desired};
+use super::{PortForward, Redirects, RuleInputsRef, Ruleset, RulesetChange, change, desired};
 
 /// The inputs of a host's table.
 #[derive(Debug, Clone, Default)]
@@ -28,6 +28,8 @@ pub struct RuleInputs {
     pub is_router: bool,
     /// The networks in the view that are host-local.
     pub local: BTreeSet<NetworkId>,
+    /// The connections to former addresses of single replicas.
+    pub redirects: Redirects,
 }
 
 /// A table that has been or is about to be written, with its inputs.
@@ -50,8 +52,8 @@ impl RuleInputs {
     /// Borrows the inputs for generating a whole table.
     #[must_use]
     pub fn as_borrowed(&self) -> RuleInputsRef<'_> {
-        let Self { tag, view, attached, forwards, closed, is_router, local } = self;
-        RuleInputsRef { tag, view, attached, forwards, closed, is_router: *is_router, local }
+        let Self { tag, view, attached, forwards, closed, is_router, local, redirects } = self;
+        RuleInputsRef { tag, view, attached, forwards, closed, is_router: *is_router, local, redirects }
     }
 
     fn claims_of_forwards(&self) -> impl Iterator<Item = Claim> + '_ {
@@ -104,7 +106,7 @@ impl RulesetDraft {
         // If the base chains are empty, the host had no node number and therefore no nftables
         // table. There is then nothing to update incrementally, so the caller must generate the
         // whole table.
-        let same = old.tag == inputs.tag && old.is_router == inputs.is_router;
+        let same = old.tag == inputs.tag && old.is_router == inputs.is_router && old.redirects == inputs.redirects;
         if self.rules.base.is_empty() || !same || old.forwards != inputs.forwards || old.closed != inputs.closed {
             return None;
         }

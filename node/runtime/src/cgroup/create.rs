@@ -35,7 +35,7 @@ impl Layout {
                 self.directory("devices", group).ok_or_else(|| io::Error::other("this host has no devices cgroup controller"))?;
             write_device_rules(&directory, &rules)?;
         }
-        self.set_initial_limits(group, &record.config.spec.limits, &record.config.standalone.clone().unwrap_or_default())
+        self.set_initial_limits(group, &record.config.spec.limits, &record.config.tuning())
     }
 
     /// Returns whether the host has a controller.

@@ -68,6 +68,11 @@ impl Container {
         });
     }
 
+    /// Records that the container listens on one of its traffic ports.
+    pub(super) fn set_listening(&self) {
+        self.observed.send_modify(|observed| observed.container.is_listening = true);
+    }
+
     /// Marks the container as exited.
     pub(super) fn set_exited(&self, exit: &ExitRecord) {
         let image = self.run_state().image.take();

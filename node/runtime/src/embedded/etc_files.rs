@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::net::Ipv4Addr;
 
-use cluster_network::dns::RESOLVER;
+use cluster_network::dns::{DOCKER_RESOLVER, RESOLVER};
 use cluster_types::{ContainerSpec, HOST_GATEWAY, NetworkMode};
 
 use crate::ContainerConfig;
@@ -64,7 +64,8 @@ fn cluster_resolv_conf(spec: &ContainerSpec, host_resolv_conf: &str) -> String {
     let has_dots = spec.dns_options.iter().any(|option| option.starts_with("ndots:"));
     let dots = Some("ndots:0".to_owned()).filter(|_| !has_dots);
     let options: Vec<String> = dots.into_iter().chain(spec.dns_options.iter().cloned()).collect();
-    format!("nameserver {RESOLVER}\noptions {}\nsearch {search}\n", options.join(" "))
+    let server = if spec.compose.is_some() { DOCKER_RESOLVER } else { RESOLVER };
+    format!("nameserver {server}\noptions {}\nsearch {search}\n", options.join(" "))
 }
 
 /// Returns the search domains from the last `search` or `domain` line of a resolv.conf. Returns `.`

@@ -1,11 +1,11 @@
 //! Prepares everything that a container needs before it starts: its image, network and directory. A
 //! failed step rolls back the earlier ones.
 
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
-use cluster_network::{Attachment, HostNetwork};
+use cluster_network::{AttachOptions, Attachment, HostNetwork};
 use cluster_types::{Checks, ContainerPhase, HostNamespace as Common, NetworkMode};
 
 use super::config::LocalImage;
@@ -13,6 +13,9 @@ use super::container::Container;
 use super::{Shared, etc_files, failed};
 use crate::record::{self, Record, private_dir};
 use crate::{ContainerConfig, ImageLease, RuntimeError, devices, docker_socket};
+
+/// How long a container from a Compose file waits for its own name to resolve.
+const NAME_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Prepares a container. Does nothing if it already exists.
 pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> Result<(), RuntimeError> {
@@ -51,10 +54,7 @@ pub(super) fn register(shared: &Shared, record: Record, hold: ImageLease) {
 pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImage, attachment: Option<Attachment>) -> Record {
     let container = &config.spec.container;
     let addresses = attachment.as_ref().map(|attachment| attachment.addresses.clone()).unwrap_or_default();
-    let checks = Checks {
-        health: container.health.resolve(image.settings.health.as_ref()),
-        readiness: container.readiness.as_ref().and_then(|readiness| readiness.resolve(None)),
-    };
+    let checks = Checks::of(container, image.settings.health.as_ref());
     Record {
         address: addresses.first().map(|has| has.address.to_string()),
         config: ContainerConfig { addresses, ..config.clone() },
@@ -86,11 +86,14 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
         (NetworkMode::Default, Some(_)) if config.addresses.is_empty() => {
             Err(RuntimeError::Rejected("the managers assigned this task no network address; this is a bug".to_owned()))
         }
-        (NetworkMode::Default, Some(network)) => network
-            .attach(config.task, &config.addresses, &config.ports, &name_servers(config))
-            .await
-            .map(Some)
-            .map_err(failed("attach the container to the network")),
+        (NetworkMode::Default, Some(network)) => {
+            if let Some(address) = config.addresses.first().filter(|_| config.spec.container.compose.is_some()) {
+                // After the timeout, the container starts anyway, and its name follows shortly.
+                let _ = tokio::time::timeout(NAME_TIMEOUT, network.wait_for_name(config.service, address)).await;
+            }
+            let attached = network.attach(config.task, &config.addresses, &config.ports, &attach_options(config)).await;
+            attached.map(Some).map_err(failed("attach the container to the network"))
+        }
     }
 }
 
@@ -103,12 +106,17 @@ fn share_network(shared: &Shared, config: &ContainerConfig, name: &str) -> Resul
     let (record, netns) = record.and_then(|record| Some((record, record.netns.clone()?))).ok_or_else(|| {
         RuntimeError::Failed(format!("cannot share the network of {name}: its container is no longer running on this node"))
     })?;
-    Ok(Attachment { netns, addresses: record.config.addresses.clone(), ports: Vec::new(), name_servers: Vec::new() })
+    Ok(Attachment { netns, addresses: record.config.addresses.clone(), ports: Vec::new(), options: AttachOptions::default() })
 }
 
-/// Returns the DNS servers from `--dns`. Validation ensures that they are IP addresses.
-fn name_servers(config: &ContainerConfig) -> Vec<IpAddr> {
-    config.spec.container.dns.iter().filter_map(|server| server.parse().ok()).collect()
+fn attach_options(config: &ContainerConfig) -> AttachOptions {
+    let container = &config.spec.container;
+    AttachOptions {
+        // Validation ensures that the servers are IP addresses.
+        name_servers: container.dns.iter().filter_map(|server| server.parse().ok()).collect(),
+        links: container.compose.as_ref().map(|options| options.links.clone()).unwrap_or_default(),
+        imitates_bridge: container.compose.is_some() || config.standalone.is_some(),
+    }
 }
 
 pub(super) fn write_directory(shared: &Shared, record: &Record) -> std::io::Result<()> {

@@ -89,7 +89,7 @@ pub(super) fn remove_leftovers(dir: &Path) -> io::Result<()> {
 fn delete_in_background(directories: Vec<PathBuf>) {
     drop(tokio::task::spawn_blocking(move || {
         for directory in directories {
-            if let Err(error) = fs::remove_dir_all(&directory) {
+            if let Err(error) = crate::remove_tree(&directory) {
                 tracing::warn!(%error, directory = %directory.display(), "failed to delete the data of a removed volume");
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::container::Container;
-use super::{Shared, release};
+use super::{Shared, listening, release};
 use crate::async_fd;
 use crate::log::send::{ContainerMetadata, LogForwarder, attributes};
 use crate::process_id::ProcessId;
@@ -36,6 +36,7 @@ pub(super) fn start_log_forwarding(container: &Container) {
 /// Spawns a task that watches a running container until it exits.
 pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     start_log_forwarding(container);
+    listening::watch(shared, container);
     // Hold a weak reference: the runtime may be dropped while containers keep running.
     let (shared, container) = (Arc::downgrade(shared), container.clone());
     tokio::spawn(async move {

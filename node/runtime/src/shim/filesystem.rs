@@ -49,7 +49,7 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open the container's /dev/null"))?;
     protect_paths(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
     for (desired, made) in spec.mounts.iter().zip(&asked) {
-        attach(root, desired, made, &resolve_path::resolve_mount_target(root, &desired.target).map_err(LaunchError::Rejected)?)?;
+        attach(root, desired, made, &resolve_path::resolve_mount_target(root, desired).map_err(LaunchError::Rejected)?)?;
     }
     if spec.is_read_only {
         mount::make_read_only(root).map_err(failed("make the container's root file system read-only"))?;

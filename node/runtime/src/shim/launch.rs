@@ -154,7 +154,7 @@ impl Launch<'_> {
             return init::START_FAILED_EXIT_CODE;
         }
         // `init::run` closes all descriptors, so exit without dropping their owners.
-        fork::exit_now(init::run(&process, self.record.config.spec.container.init, monitor, self.streams.console.as_ref()))
+        fork::exit_now(init::run(&process, spec::runs_init(self.record), monitor, self.streams.console.as_ref()))
     }
 
     fn set_up_container(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
@@ -204,6 +204,7 @@ impl Launch<'_> {
         let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
         versioned_files::unpack(&self.directory.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.directory, self.record, root, &contents)?;
+        volumes::create_bind_sources(self.record)?;
         if self.record.docker_socket.is_some() {
             std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.directory.socket_link())
                 .map_err(failed("create the symlink to the Docker socket"))?;

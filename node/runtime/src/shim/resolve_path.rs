@@ -3,7 +3,7 @@
 //!
 //! Symlinks are resolved here, the result is validated, and it is then opened without following
 //! symlinks. If another container plants a symlink in a shared volume in between, the start fails
-//! instead of following it. Nothing may be mounted over `/proc` or `/sys`.
+//! instead of following it. No symlink can lead a mount into `/proc` or `/sys`.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, mknodat, openat2, readlinkat, statat};
 use rustix::io::Errno;
+
+use crate::spec::Mount;
 
 /// The directories where the runtime mounts kernel file systems.
 const SYSTEM_DIRS: [&str; 3] = ["dev", "proc", "sys"];
@@ -33,8 +35,12 @@ pub(super) fn check_system_dirs(root: BorrowedFd<'_>) -> Result<(), String> {
 }
 
 /// Resolves the target of a requested mount. Fails if mounting there is forbidden.
-pub(super) fn resolve_mount_target(root: BorrowedFd<'_>, target: &str) -> Result<PathBuf, String> {
+pub(super) fn resolve_mount_target(root: BorrowedFd<'_>, mount: &Mount) -> Result<PathBuf, String> {
+    let target = &mount.target;
     let place = resolve_in_root(root, Path::new(target)).map_err(|error| format!("cannot resolve the mount target `{target}`: {error}"))?;
+    if mount.may_cover_kernel_path && place.iter().next() == Path::new(target.trim_start_matches(['/', '.'])).iter().next() {
+        return Ok(place);
+    }
     if ["", "dev"].map(Path::new).contains(&place.as_path()) || place.starts_with("proc") || place.starts_with("sys") {
         return Err(format!("the mount target `{target}` resolves to /{} in this image, where mounts are not allowed", place.display()));
     }

@@ -8,20 +8,22 @@
 
 pub(super) mod copy;
 mod device;
+mod late_copy;
 mod tree;
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use cluster_types::{Mount, MountKind, VolumeMount};
-use rustix::fs::{FlockOperation, Mode, flock, syncfs};
-use rustix::mount::mount_bind;
+use rustix::fs::{FlockOperation, Mode, OFlags, flock, syncfs};
+use rustix::mount::{UnmountFlags, mount_bind};
 
 use super::launch::LaunchError;
-use super::root;
 use super::versioned_files::Contents;
+use super::{resolve_path, root};
 use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec;
 use cluster_archive as archive;
@@ -40,10 +42,43 @@ pub(super) fn stage(directory: &ContainerDir, record: &Record, root: BorrowedFd<
         if volume.options.is_empty() {
             let keeps =
                 if volume.name.is_empty() { directory.own_volumes().join(place.to_string()) } else { named_volume_dir(record, volume)? };
+            // A part of a volume is never populated, because the image's files belong at its root.
+            let is_partial = record.config.mount_options(&mount.target).is_some_and(|options| !options.subpath.is_empty());
+            let volume = &VolumeMount { no_copy: volume.no_copy || is_partial, ..volume.clone() };
             let data = ensure_data_dir(&keeps, root, mount, volume, contents.initial_volume_archive(&mount.target)).map_err(failed)?;
             mount_bind(data, &at).map_err(|error| failed(error.into()))?;
         } else {
             device::mount(&volume.options, &at).map_err(failed)?;
+        }
+        if let Some(options) = record.config.mount_options(&mount.target).filter(|options| !options.subpath.is_empty()) {
+            narrow(&at, &options.subpath).map_err(|error| failed(io::Error::other(format!("subpath {}: {error}", options.subpath))))?;
+        }
+    }
+    Ok(())
+}
+
+/// Replaces the volume at `at` with one of its files or directories. Other containers can write to
+/// the volume, so its symlinks must not lead outside it.
+fn narrow(at: &Path, subpath: &str) -> io::Result<()> {
+    let whole = at.with_extension("whole");
+    private_dir(&whole)?;
+    mount_bind(at, &whole)?;
+    rustix::mount::unmount(at, UnmountFlags::DETACH)?;
+    let part = root::open_in(File::open(&whole)?.as_fd(), subpath, OFlags::PATH | OFlags::CLOEXEC)?;
+    if !resolve_path::is_directory(&part)? {
+        fs::remove_dir(at)?;
+        File::create(at)?;
+    }
+    Ok(mount_bind(format!("/proc/self/fd/{}", part.as_raw_fd()), at)?)
+}
+
+/// Creates the missing sources of the bind mounts that ask for it, as Docker does.
+pub(super) fn create_bind_sources(record: &Record) -> Result<(), LaunchError> {
+    for mount in &record.config.spec.container.mounts {
+        let MountKind::Bind { source } = &mount.kind else { continue };
+        if record.config.mount_options(&mount.target).is_some_and(|options| options.creates_source) && !Path::new(source).exists() {
+            let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(source);
+            created.map_err(|error| LaunchError::Rejected(format!("cannot create the bind source path {source}: {error}")))?;
         }
     }
     Ok(())
@@ -82,7 +117,10 @@ fn ensure_data_dir(
     // Another container may be creating the volume. The lock is released if this process dies.
     let lock = File::open(keeps)?;
     flock(&lock, FlockOperation::LockExclusive)?;
+    let image = root::open_dir(root, &mount.target).ok().filter(|_| !volume.no_copy);
+    let image_path = image.as_ref().map(|image| PathBuf::from(format!("/proc/self/fd/{}", image.as_raw_fd())));
     if data.is_dir() {
+        late_copy::fill_if_empty(keeps, image_path.as_deref())?;
         return Ok(data);
     }
     let next = keeps.join("next");
@@ -91,9 +129,9 @@ fn ensure_data_dir(
         Ok(()) | Err(_) => fs::create_dir(&next)?,
     }
     rustix::fs::chmod(&next, Mode::from_raw_mode(0o755))?;
-    match (filling, root::open_dir(root, &mount.target).ok().filter(|_| !volume.no_copy)) {
+    match (filling, image_path) {
         (Some(tar), _) => archive::populate_volume(tar, &next)?,
-        (None, Some(image)) => copy::copy_directory(Path::new(&format!("/proc/self/fd/{}", image.as_raw_fd())), &next)?,
+        (None, Some(image)) => copy::copy_directory(&image, &next)?,
         (None, None) => {}
     }
     if !volume.name.is_empty() {

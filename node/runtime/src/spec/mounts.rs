@@ -19,6 +19,8 @@ pub(crate) struct Mount {
     pub(crate) source: MountSource,
     /// The mount flags, which also apply to submounts of the source.
     pub(crate) flags: Flags,
+    /// Whether the target may be in `/proc` or `/sys`, or `/dev` itself.
+    pub(crate) may_cover_kernel_path: bool,
 }
 
 /// The source of a mount.
@@ -48,7 +50,7 @@ pub(super) const FLAGS: [(&str, Flags); 5] =
 
 impl Mount {
     fn of(target: &str, source: MountSource, flags: Flags) -> Self {
-        Self { target: target.to_owned(), source, flags }
+        Self { target: target.to_owned(), source, flags, may_cover_kernel_path: false }
     }
 
     fn new(target: &str, kind: &'static str, options: &[&str], flags: Flags) -> Self {
@@ -147,7 +149,8 @@ pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Res
     }
     let mut volumes = (0..).map(|place| directory.volume(place));
     for mount in &requested_mounts(record) {
-        all.push(user_mount(mount, &mut volumes, executable.contains(&mount.target))?);
+        let options = record.config.mount_options(&mount.target).map_or(&[][..], |options| &options.tmpfs);
+        all.push(with_tmpfs_options(user_mount(mount, &mut volumes, executable.contains(&mount.target))?, options));
     }
     // Secrets and configs come later, because their targets may be inside a user's mount.
     for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
@@ -220,5 +223,18 @@ fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>,
             )
         }
     };
-    Ok(Mount::of(target, source, flags | access(mount.read_only)))
+    Ok(Mount { may_cover_kernel_path: mount.may_cover_kernel_path(), ..Mount::of(target, source, flags | access(mount.read_only)) })
+}
+
+fn with_tmpfs_options(mut mount: Mount, options: &[String]) -> Mount {
+    let MountSource::New(_, settings) = &mut mount.source else { return mount };
+    for option in options {
+        match option.as_str() {
+            "exec" => mount.flags -= NO_EXEC,
+            "suid" => mount.flags -= NO_SETUID,
+            "dev" => mount.flags -= NO_DEVICES,
+            _ => settings.push(option.clone()),
+        }
+    }
+    mount
 }

@@ -86,7 +86,7 @@ fn namespaces(record: &Record) -> Value {
 }
 
 fn resources(record: &Record) -> Value {
-    let (limits, more) = (&record.config.spec.limits, record.config.standalone.clone().unwrap_or_default());
+    let (limits, more) = (&record.config.spec.limits, record.config.tuning());
     let mut resources = json!({ "devices": devices::rules(record) });
     if limits.memory > 0 {
         resources["memory"] = json!({ "limit": limits.memory, "swap": memory_and_swap(limits, &more) });

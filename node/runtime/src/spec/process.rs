@@ -53,7 +53,7 @@ pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, S
         no_new_privileges: spec.no_new_privileges,
         is_filtered: spec.isolation.is_enabled(Protection::Seccomp),
         limits: resources::rlimits(&spec.ulimits)?,
-        oom_score: record.config.standalone.as_ref().map_or(0, |more| more.oom_score),
+        oom_score: record.config.tuning().oom_score,
     })
 }
 
@@ -70,6 +70,8 @@ impl Process {
 /// arguments alone replace only the image's arguments.
 fn arguments(spec: &ContainerSpec, image: &ImageSettings) -> Result<Vec<String>, SpecError> {
     let (program, defaults) = match &spec.command {
+        // An empty entrypoint in a Compose file keeps the image's arguments.
+        Some(command) if command.is_empty() && spec.compose.is_some() => (command.as_slice(), image.cmd.as_slice()),
         Some(command) => (command.as_slice(), [].as_slice()),
         None => (image.entrypoint.as_slice(), image.cmd.as_slice()),
     };
@@ -103,6 +105,9 @@ fn environment(record: &Record, home: &str) -> Vec<String> {
             Some(known) => known.clone_from(entry),
             None => all.push(entry.clone()),
         }
+    }
+    if let Some(options) = &record.config.spec.container.compose {
+        all.retain(|entry| entry.split_once('=').is_none_or(|(name, _)| name == "HOME" || !options.unset_env.contains(name)));
     }
     all
 }

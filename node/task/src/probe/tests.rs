@@ -42,7 +42,7 @@ struct World {
 
 impl World {
     fn new(health: Option<HealthCheck>, readiness: Option<HealthCheck>) -> Self {
-        let checks = Arc::new(Checks { health, readiness });
+        let checks = Arc::new(Checks { health, readiness, keeps_unhealthy: false });
         let observed = ObservedContainer { phase: ContainerPhase::Running, at: START, checks, ..ObservedContainer::default() };
         let memory = TaskMemory::default();
         let wanted = DesiredState::Running;
@@ -204,6 +204,15 @@ fn readiness_changes_never_stop_the_container() {
 }
 
 #[test]
+fn a_readiness_check_that_never_passes_reports_its_output_once() {
+    let mut world = World::new(None, Some(check(0)));
+    for _ in 0..20 {
+        world.fail();
+    }
+    assert_eq!((world.status().health.as_ref().unwrap().output.as_str(), world.reported.len()), ("it said\nno", 2));
+}
+
+#[test]
 fn health_and_readiness_checks_are_independent() {
     let mut world = World::new(Some(check(0)), Some(HealthCheck { start_interval: seconds(2), ..check(0) }));
     assert_eq!(world.probe(), (CheckKind::Readiness, seconds(2)));
@@ -339,4 +348,18 @@ proptest! {
             prop_assert_ne!(&pair[0], &pair[1], "the same status was reported twice");
         }
     }
+}
+
+#[test]
+fn an_unhealthy_container_from_a_compose_file_keeps_running_and_can_recover() {
+    let mut world = World::new(Some(HealthCheck { retries: 1, ..check(0) }), None);
+    Arc::make_mut(&mut world.observed.checks).keeps_unhealthy = true;
+    world.pass();
+    world.fail();
+    let reports = world.reported.len();
+    world.fail();
+    assert!(world.memory.status.is_unhealthy() && !world.memory.status.is_serving());
+    assert_eq!((world.stops, world.reported.len()), (0, reports));
+    world.pass();
+    assert!(world.memory.status.is_serving());
 }

@@ -79,7 +79,7 @@ fn the_start_period_is_unaffected_when_the_host_clock_is_set_back() {
         start_period: Duration::from_secs(30),
         start_interval: Duration::from_secs(1),
     };
-    let checks = Arc::new(Checks { health: Some(health), readiness: None });
+    let checks = Arc::new(Checks { health: Some(health), ..Checks::default() });
     let wall = |now: Timestamp| Timestamp(now.0 - 600_000);
     let mut held = fresh(DesiredState::Running);
     let mut now = NOW;

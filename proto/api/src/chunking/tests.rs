@@ -28,7 +28,7 @@ fn assignment(number: u128, padding: usize) -> Arc<TaskAssignment> {
 fn item(number: u128, endpoints: u32) -> Arc<ViewItem> {
     let endpoint = |number: u32| EndpointView { address: number.into(), hostname: format!("web.{number}"), replica: None };
     let endpoints = (0..endpoints).map(endpoint).collect();
-    let network = ServiceNetworkView { network: NetworkId::from_bits(1), vip: None, aliases: Vec::new(), endpoints };
+    let network = ServiceNetworkView { network: NetworkId::from_bits(1), vip: None, containers: None, aliases: Vec::new(), endpoints };
     Arc::new(ViewItem::Service(ServiceView {
         id: ServiceId::from_bits(number),
         name: "web".into(),

@@ -105,6 +105,7 @@ impl From<&ContainerSpec> for pb::ContainerSpec {
             dns_search: spec.dns_search.clone(),
             dns_options: spec.dns_options.clone(),
             domain: spec.domain.clone(),
+            compose: spec.compose.as_deref().map(Into::into),
         }
     }
 }
@@ -145,6 +146,7 @@ impl TryFrom<pb::ContainerSpec> for ContainerSpec {
             dns_search: spec.dns_search,
             dns_options: spec.dns_options,
             domain: spec.domain,
+            compose: optional("compose", spec.compose)?.map(Box::new),
         })
     }
 }

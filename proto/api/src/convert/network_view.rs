@@ -178,6 +178,7 @@ impl From<&ServiceNetworkView> for pb::ServiceNetworkView {
             vip: part.vip.map(|vip| vip.to_string()).unwrap_or_default(),
             aliases: part.aliases.clone(),
             endpoints: part.endpoints.iter().map(endpoint).collect(),
+            containers: part.containers.as_ref().map(Into::into),
         }
     }
 }
@@ -197,6 +198,7 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
             network: parsed("network", &part.network)?,
             vip: if part.vip.is_empty() { None } else { Some(parsed("vip", &part.vip)?) },
             aliases: part.aliases,
+            containers: optional("containers", part.containers)?,
             endpoints: part.endpoints.into_iter().map(endpoint).collect::<Result<_, FieldError>>()?,
         })
     }

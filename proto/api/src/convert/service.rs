@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_types::{Dependency, DependencyCondition, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
 
-use super::route::{parse_all, to_strings};
+use super::route::{parse_routes, raw_path_positions, route_texts};
 use super::{FieldError, list, optional, parsed, required, same_values, to_map, variant};
 use crate::pb;
 
@@ -94,7 +94,8 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             ports: spec.ports.iter().map(Into::into).collect(),
             endpoint: Some((&spec.endpoint).into()),
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
-            routes: to_strings(&spec.routes),
+            routes: route_texts(&spec.routes),
+            raw_path_routes: raw_path_positions(&spec.routes),
         }
     }
 }
@@ -114,7 +115,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             ports: list("ports", spec.ports)?,
             endpoint: required("endpoint", spec.endpoint)?,
             depends_on: list("depends_on", spec.depends_on)?,
-            routes: parse_all("routes", &spec.routes)?,
+            routes: parse_routes(&spec.routes, &spec.raw_path_routes)?,
         })
     }
 }

@@ -31,6 +31,7 @@ impl From<&ContainerStatus> for pb::ContainerStatus {
             oom_killed: status.oom_killed,
             address: status.address.clone(),
             ports: status.ports.iter().map(Into::into).collect(),
+            is_listening: status.is_listening,
         }
     }
 }
@@ -45,6 +46,7 @@ impl TryFrom<pb::ContainerStatus> for ContainerStatus {
             oom_killed: status.oom_killed,
             address: status.address,
             ports: list("ports", status.ports)?,
+            is_listening: status.is_listening,
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Tests that every object survives a round trip, and that errors name the path of the invalid
 //! field.
 
+mod compose;
 mod network;
 mod service;
 
@@ -122,12 +123,12 @@ prop_compose! {
         (health, readiness, values) in (health_spec(), option::of(health_spec()), vec(value_mount(), 0..3)),
         (tty, interactive) in any::<(bool, bool)>(),
         (isolation, logging) in (isolation(), logging()),
-        (dns_search, dns_options, domain) in (texts(), texts(), option::of(text())),
+        (dns_search, dns_options, domain, compose) in (texts(), texts(), option::of(text()), option::of(compose::options().boxed())),
     ) -> ContainerSpec {
         ContainerSpec {
             image, command, args, env, dir, user, groups, hostname, labels, mounts, hosts, dns, init, read_only, no_new_privileges,
             cap_add, cap_drop, ulimits, sysctls, stop_signal, stop_grace, health, readiness, tty, interactive, values,
-            isolation, logging, dns_search, dns_options, domain,
+            isolation, logging, dns_search, dns_options, domain, compose,
         }
     }
 }
@@ -245,10 +246,11 @@ fn plain(address: SocketAddr) -> SocketAddr {
 
 prop_compose! {
     fn container_status()(
-        (pid, exit_code, oom_killed) in any::<(Option<u32>, Option<i32>, bool)>(),
+        (pid, exit_code, oom_killed, is_listening) in any::<(Option<u32>, Option<i32>, bool, bool)>(),
         (address, ports) in (option::of(text()), vec(port(), 0..2)),
     ) -> ContainerStatus {
-        ContainerStatus { pid, exit_code, oom_killed, address, ports: ports.into_iter().map(|port| PortBinding { port }).collect() }
+        let ports = ports.into_iter().map(|port| PortBinding { port }).collect();
+        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Converts the container settings of a service.
 
-use cluster_types::{ContainerSpec, Dependency, DependencyCondition, FileKind, Mount, MountKind, SecurityOption, Ulimit};
+use cluster_types::compose::default_hostname;
+use cluster_types::{ContainerSpec, Dependency, DependencyCondition, FileKind, SecurityOption, Ulimit};
 
 use super::deploy::COMPLETED_CONDITION;
 use super::health::health;
@@ -12,8 +13,7 @@ use crate::model::{self, Service};
 impl Converter<'_> {
     pub(super) fn container(&mut self, path: &str, key: &str, service: &Service) -> ContainerSpec {
         let default = ContainerSpec::default();
-        let ConvertedMounts { mut mounts, mut values, .. } = self.mounts(path, key, service);
-        mounts.extend(tmpfs_mounts(service));
+        let ConvertedMounts { mounts, mut values, options: mount_options, .. } = self.mounts(path, key, service);
         for (kind, references) in [(FileKind::Secret, &service.secrets), (FileKind::Config, &service.configs)] {
             for (place, reference) in references.iter().enumerate() {
                 values.extend(self.file_mount(&format!("{path}.{}s[{place}]", kind.noun()), kind, reference));
@@ -21,13 +21,13 @@ impl Converter<'_> {
         }
         ContainerSpec {
             image: if service.image.is_empty() { self.name(key) } else { service.image.clone() },
-            command: service.entrypoint.clone().filter(|words| !words.is_empty()),
+            command: service.entrypoint.clone().map(|words| if words == [""] { Vec::new() } else { words }),
             args: service.command.clone().unwrap_or_default(),
             env: service.environment.iter().filter_map(|(key, value)| Some(format!("{key}={}", value.as_ref()?))).collect(),
             dir: non_empty(&service.working_dir),
-            user: non_empty(&service.user),
+            user: user(&service.user),
             groups: service.group_add.clone(),
-            hostname: non_empty(&service.hostname),
+            hostname: self.hostname(key, service),
             labels: service.labels.clone().into_iter().chain(self.docker_access(path, service)).collect(),
             mounts,
             hosts: service.extra_hosts.iter().map(|host| format!("{}:{}", host.name, host.address)).collect(),
@@ -35,7 +35,7 @@ impl Converter<'_> {
             dns_search: service.dns_search.clone(),
             dns_options: service.dns_opt.clone(),
             domain: non_empty(&service.domainname),
-            init: service.init.unwrap_or(default.init),
+            init: service.init.unwrap_or_default(),
             read_only: service.read_only,
             no_new_privileges: options(service).any(|option| option == SecurityOption::NoNewPrivileges(true)),
             isolation: self.isolation(path, service),
@@ -50,8 +50,19 @@ impl Converter<'_> {
             tty: service.tty,
             interactive: service.stdin_open,
             values,
+            compose: Some(Box::new(self.compose_options(path, key, service, mount_options))),
             ..default
         }
+    }
+
+    /// Returns the host name, or `None` if the container has its host's. A container that shares
+    /// the network of another one also shares its host name.
+    fn hostname(&self, key: &str, service: &Service) -> Option<String> {
+        let parent = service.network_mode.strip_prefix("service:").and_then(|key| self.loaded.project.services.get_key_value(key));
+        let (key, service) = parent.filter(|_| service.hostname.is_empty()).map_or((key, service), |(key, parent)| (key.as_str(), parent));
+        let is_global = service.deploy.as_ref().is_some_and(|deploy| deploy.mode.starts_with("global"));
+        let has_own = self.network_mode_of(service) != "host" && service.uts != "host";
+        non_empty(&service.hostname).or_else(|| has_own.then(|| default_hostname(&self.name(key), is_global)))
     }
 
     /// Converts `depends_on` to the dependencies that the service's tasks wait for.
@@ -71,19 +82,13 @@ fn non_empty(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
 }
 
-/// Converts `tmpfs` entries, such as `/run:size=64m,mode=1777`, and `shm_size`.
-fn tmpfs_mounts(service: &Service) -> Vec<Mount> {
-    let tmpfs = |text: &String| {
-        let (target, options) = text.split_once(':').unwrap_or((text, ""));
-        let option = |name: &str| options.split(',').find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
-        let size = option("size").and_then(|size| cluster_types::bytes::parse_bytes(size).ok());
-        let mode = option("mode").and_then(|mode| u32::from_str_radix(mode, 8).ok());
-        Mount { kind: MountKind::Tmpfs { size, mode }, target: target.to_owned(), read_only: false }
-    };
-    let shared = u64::try_from(service.shm_size.0).ok().filter(|size| *size > 0);
-    let shared = shared.map(|size| MountKind::Tmpfs { size: Some(size), mode: Some(0o1777) });
-    let shared = shared.map(|kind| Mount { kind, target: "/dev/shm".to_owned(), read_only: false });
-    service.tmpfs.iter().map(tmpfs).chain(shared).collect()
+/// Converts `user`, either half of which may be empty when it comes from unset variables. Docker
+/// then uses root, or the user's own group.
+fn user(text: &str) -> Option<String> {
+    match text.split_once(':') {
+        None => non_empty(text),
+        Some((user, group)) => Some(format!("{}:{group}", if user.is_empty() { "0" } else { user }).trim_end_matches(':').to_owned()),
+    }
 }
 
 fn ulimit(name: &str, limit: model::Ulimit) -> Ulimit {

@@ -1,5 +1,9 @@
 //! Converts a service's mode, replicas, placement, resources, and restart and update policies.
 
+use std::time::Duration;
+
+use cluster_types::constraint::ConstraintKey;
+use cluster_types::limits::MAX_PIDS;
 use cluster_types::{
     Constraint, EndpointMode, EndpointSpec, FailureAction, GenericRequests, Limits, Placement, Platform, Ratio, Reservation,
     RestartCondition, RestartPolicy, ServiceMode, UpdateConfig, UpdateOrder,
@@ -11,6 +15,10 @@ use crate::model::{self, Deploy, Service};
 
 /// The `depends_on` condition that waits for a service to complete.
 pub(super) const COMPLETED_CONDITION: &str = "service_completed_successfully";
+/// The first and the longest delay before Docker restarts a container.
+const RESTART_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
+/// The default of `cpu_period`, in microseconds.
+const DEFAULT_CPU_PERIOD: i64 = 100_000;
 
 impl Converter<'_> {
     /// Returns the mode, and whether the replica count is unspecified.
@@ -33,8 +41,9 @@ impl Converter<'_> {
         (mode, replicas.is_none())
     }
 
-    /// Returns the restart policy from `deploy.restart_policy`, or else from `restart`. If other
-    /// services wait for this one to complete, the default is to restart it only on failure.
+    /// Returns the restart policy from `deploy.restart_policy`, or else from `restart`. By
+    /// default, a service that exits with 0 has completed. Unlike with Compose, one that fails is
+    /// restarted, because the loss of its node also counts as a failure.
     pub(super) fn restart(&mut self, path: &str, service: &Service) -> RestartPolicy {
         if let Some(policy) = service.deploy.as_ref().and_then(|deploy| deploy.restart_policy.as_ref()) {
             return self.policy(&format!("{path}.deploy.restart_policy"), policy);
@@ -42,11 +51,12 @@ impl Converter<'_> {
         let (word, tries) = service.restart.split_once(':').unwrap_or((&service.restart, "0"));
         let condition = match word {
             "no" => RestartCondition::None,
-            "on-failure" => RestartCondition::OnFailure,
-            "" if self.is_awaited_to_complete(path) => RestartCondition::OnFailure,
+            "on-failure" | "" => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
         };
-        RestartPolicy { condition, max_attempts: tries.parse().unwrap_or_default(), ..RestartPolicy::default() }
+        let policy = RestartPolicy { condition, max_attempts: tries.parse().unwrap_or_default(), ..RestartPolicy::default() };
+        let is_job = self.runs_once(path, service) || service.deploy.as_ref().is_some_and(|deploy| deploy.mode.ends_with("-job"));
+        if is_job { policy } else { RestartPolicy { delay: RESTART_DELAYS.0, max_delay: RESTART_DELAYS.1, ..policy } }
     }
 
     /// Returns whether the service runs once and therefore becomes a job. That is the case if
@@ -55,7 +65,7 @@ impl Converter<'_> {
         self.is_awaited_to_complete(path) || (service.restart == "no" && service.ports.is_empty())
     }
 
-    fn is_awaited_to_complete(&self, path: &str) -> bool {
+    pub(super) fn is_awaited_to_complete(&self, path: &str) -> bool {
         let key = path.trim_start_matches("services.");
         let mut others = self.loaded.project.services.values();
         others.any(|other| other.depends_on.get(key).is_some_and(|dependency| dependency.condition == COMPLETED_CONDITION))
@@ -85,18 +95,34 @@ impl Converter<'_> {
         let asked = service.deploy.as_ref().map(|deploy| deploy.placement.clone()).unwrap_or_default();
         let mut constraints: Vec<Constraint> = Vec::new();
         for (place, text) in asked.constraints.iter().enumerate() {
-            match text.parse() {
+            match self.without_engine_labels(path, text).parse() {
                 Ok(constraint) => constraints.push(constraint),
                 Err(error) => self.error(&format!("{path}.deploy.placement.constraints[{place}]"), format!("{text}: {error}"), ""),
+            }
+        }
+        let mut preferences = Vec::new();
+        for preference in &asked.preferences {
+            let key = self.without_engine_labels(path, &preference.spread);
+            if key.parse::<ConstraintKey>().is_err() {
+                self.note(&format!("{path}.deploy.placement"), format!("the preference {key} is ignored: nodes have no such attribute"));
+            } else if !preferences.contains(&key) {
+                preferences.push(key);
             }
         }
         Placement {
             constraints,
             max_per_node: u64::try_from(asked.max_replicas_per_node).unwrap_or_default(),
-            preferences: asked.preferences.into_iter().map(|preference| preference.spread).collect(),
+            preferences,
             platforms: platform(&service.platform).into_iter().collect(),
             ..Placement::default()
         }
+    }
+
+    /// Replaces a label of Docker's engine with the node label of the same name.
+    fn without_engine_labels(&mut self, path: &str, text: &str) -> String {
+        let Some(rest) = text.trim_start().strip_prefix("engine.labels.") else { return text.to_owned() };
+        self.note(&format!("{path}.deploy.placement"), "engine.labels are read as node labels: set them with `cluster node update`");
+        format!("node.labels.{rest}")
     }
 
     pub(super) fn update(&mut self, path: &str, config: Option<&model::UpdateConfig>) -> UpdateConfig {
@@ -131,10 +157,11 @@ pub(super) fn reservation(service: &Service) -> Reservation {
 
 pub(super) fn limits(service: &Service) -> Limits {
     let asked = service.deploy.as_ref().and_then(|deploy| deploy.resources.limits.clone()).unwrap_or_default();
+    let period = if service.cpu_period > 0 { service.cpu_period } else { DEFAULT_CPU_PERIOD };
     Limits {
-        nano_cpus: nano_cpus(asked.cpus.max(service.cpus)),
+        nano_cpus: nano_cpus(asked.cpus.max(service.cpus).max(service.cpu_quota as f64 / period as f64)),
         memory: max_amount(&[asked.memory.0, service.mem_limit.0]),
-        pids: max_amount(&[asked.pids, service.pids_limit]),
+        pids: Some(max_amount(&[asked.pids, service.pids_limit])).filter(|pids| *pids > 0).unwrap_or(MAX_PIDS),
     }
 }
 

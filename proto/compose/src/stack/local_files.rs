@@ -6,7 +6,9 @@
 //! and changing the local files replaces the tasks. Otherwise the directory becomes a named volume,
 //! which keeps the containers' writes even if the local files change.
 
-use cluster_types::{FileKind, FileMount, Mount, MountKind, STACK_LABEL, VolumeMount, limits};
+use std::collections::BTreeMap;
+
+use cluster_types::{FileKind, FileMount, Mount, MountKind, MountOptions, STACK_LABEL, VolumeMount, limits};
 
 use super::{Converter, LocalEntry, MAX_UPLOAD_BYTES, StackFile};
 use crate::model;
@@ -17,6 +19,7 @@ use crate::path::{file_name, relative};
 pub(super) struct ConvertedMounts {
     pub(super) mounts: Vec<Mount>,
     pub(super) values: Vec<FileMount>,
+    pub(super) options: BTreeMap<String, MountOptions>,
     /// The total size of the files to upload.
     pub(super) bytes: usize,
 }
@@ -136,7 +139,7 @@ impl Converter<'_> {
 /// Returns whether a missing bind mount source should be treated as an empty directory. Docker
 /// always creates a directory, which breaks the container if the user actually forgot a file. To
 /// avoid that, this returns false if the target looks like a file name.
-fn creates_directory(mount: &model::Mount) -> bool {
+pub(super) fn creates_directory(mount: &model::Mount) -> bool {
     let name = file_name(&mount.target);
     let is_file = name.trim_start_matches('.').contains('.') && !name.ends_with(".d");
     !is_file && mount.bind.as_ref().is_some_and(|bind| bind.create_host_path)

@@ -1,49 +1,122 @@
 //! Converts mounts. Bind mounts with a relative source are uploaded with the stack; other sources
 //! must exist on the hosts.
 
+use std::collections::BTreeSet;
+
+use cluster_types::compose::is_tmpfs_option;
 use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
 
-use super::local_files::ConvertedMounts;
+use super::local_files::{ConvertedMounts, creates_directory};
 use super::{Converter, docker};
 use crate::model::{self, Service};
 
-impl Converter<'_> {
+/// The tmpfs options that describe what every tmpfs gets anyway.
+const DEFAULT_TMPFS_OPTIONS: [&str; 7] = ["", "defaults", "rw", "noexec", "nosuid", "nodev", "relatime"];
+
+impl<'a> Converter<'a> {
     pub(super) fn mounts(&mut self, path: &str, key: &str, service: &Service) -> ConvertedMounts {
-        let mut taken = ConvertedMounts::default();
-        for (place, mount) in service.volumes.iter().enumerate() {
-            let path = format!("{path}.volumes[{place}]");
-            match mount.kind.as_str() {
-                "bind" if docker::is_socket(mount) => taken.mounts.push(bind_mount(mount)),
-                "bind" if mount.is_relative => self.upload_bind_mount(&path, key, mount, &mut taken),
-                "bind" => {
-                    self.note(&path, format!("{} must exist on every host that runs the service", mount.source));
-                    taken.mounts.push(bind_mount(mount));
+        let mut converted = ConvertedMounts::default();
+        for (index, mount) in service.volumes.iter().enumerate() {
+            self.mount(&format!("{path}.volumes[{index}]"), key, mount, &mut converted);
+        }
+        self.inherit_mounts(path, service, &mut converted);
+        converted.mounts.extend(docker::api_socket(service));
+        for entry in &service.tmpfs {
+            self.tmpfs(&format!("{path}.tmpfs"), entry, &mut converted);
+        }
+        let has_shm = converted.mounts.iter().any(|mount| mount.target == "/dev/shm");
+        if let Some(size) = u64::try_from(service.shm_size.0).ok().filter(|size| *size > 0 && !has_shm) {
+            let kind = MountKind::Tmpfs { size: Some(size), mode: Some(0o1777) };
+            converted.mounts.push(Mount { kind, target: "/dev/shm".to_owned(), read_only: false });
+        }
+        self.check_upload_size(path, &converted);
+        converted
+    }
+
+    fn mount(&mut self, path: &str, key: &str, mount: &model::Mount, converted: &mut ConvertedMounts) {
+        match mount.kind.as_str() {
+            "bind" if docker::is_socket(mount) => converted.mounts.push(bind_mount(mount)),
+            "bind" if mount.is_relative => self.upload_bind_mount(path, key, mount, converted),
+            "bind" if creates_directory(mount) => {
+                self.note(path, format!("{} is on the host that runs the task, and each host has its own", mount.source));
+                converted.options.entry(mount.target.clone()).or_default().creates_source = true;
+                converted.mounts.push(bind_mount(mount));
+            }
+            "bind" => {
+                self.note(path, format!("{} must exist on every host that runs the service", mount.source));
+                converted.mounts.push(bind_mount(mount));
+            }
+            "tmpfs" => converted.mounts.push(tmpfs_mount(mount)),
+            "volume" => {
+                if let Some(volume) = mount.volume.as_ref().filter(|volume| !volume.subpath.is_empty()) {
+                    converted.options.entry(mount.target.clone()).or_default().subpath.clone_from(&volume.subpath);
                 }
-                "tmpfs" => taken.mounts.push(tmpfs_mount(mount)),
-                "volume" => {
-                    let volume = self.volume(&path, mount);
-                    taken.mounts.push(volume);
-                }
-                other => self.error(&path, format!("mounts of type {other} are not supported"), "use bind, tmpfs or volume"),
+                converted.mounts.push(self.volume(mount));
+            }
+            other => self.error(path, format!("mounts of type {other} are not supported"), "use bind, tmpfs or volume"),
+        }
+    }
+
+    /// Returns the services that `volumes_from` names, directly or through other services, each
+    /// with whether its mounts become read-only. A later entry takes precedence and comes first.
+    pub(super) fn volume_sources(&self, service: &Service) -> impl Iterator<Item = (&'a String, &'a Service, bool)> + use<'a> {
+        let mut pending: Vec<(String, bool)> = service.volumes_from.iter().map(|entry| (entry.clone(), false)).collect();
+        let mut sources: Vec<(&String, &Service, bool)> = Vec::new();
+        while let Some((entry, is_read_only)) = pending.pop() {
+            let (key, mode) = entry.split_once(':').unwrap_or((&entry, ""));
+            let Some((key, source)) = self.loaded.project.services.get_key_value(key) else { continue };
+            if sources.iter().all(|(known, ..)| *known != key) {
+                let is_read_only = is_read_only || mode == "ro";
+                sources.push((key, source, is_read_only));
+                pending.extend(source.volumes_from.iter().map(|entry| (entry.clone(), is_read_only)));
             }
         }
-        taken.mounts.extend(docker::api_socket(service));
-        self.check_upload_size(path, &taken);
-        taken
+        sources.into_iter()
+    }
+
+    /// Adds the bind mounts and named volumes of `volumes_from`. The managers add the anonymous volumes.
+    fn inherit_mounts(&mut self, path: &str, service: &Service, converted: &mut ConvertedMounts) {
+        if let Some(entry) = service.volumes_from.iter().find(|entry| entry.starts_with("container:")) {
+            let what = format!("volumes_from: {entry} is not a service of this project");
+            self.error(&format!("{path}.volumes_from"), what, "mount its volumes by name, as external volumes");
+        }
+        let mut targets: BTreeSet<&str> = service.volumes.iter().map(|mount| mount.target.as_str()).collect();
+        for (key, source, is_read_only) in self.volume_sources(service) {
+            for (index, mount) in source.volumes.iter().enumerate().filter(|(_, mount)| !mount.source.is_empty()) {
+                if targets.insert(&mount.target) {
+                    let mount = model::Mount { read_only: mount.read_only || is_read_only, ..mount.clone() };
+                    self.mount(&format!("services.{key}.volumes[{index}]"), key, &mount, converted);
+                }
+            }
+        }
+    }
+
+    /// Converts an entry of `tmpfs`, such as `/run:size=64m,mode=1777,exec`.
+    fn tmpfs(&mut self, path: &str, entry: &str, converted: &mut ConvertedMounts) {
+        let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
+        let (mut size, mut mode, mut read_only) = (None, None, false);
+        for option in options.split(',').filter(|option| !DEFAULT_TMPFS_OPTIONS.contains(option)) {
+            let bytes = option.strip_prefix("size=").and_then(|size| cluster_types::bytes::parse_bytes(size).ok());
+            match (bytes, option.strip_prefix("mode=").and_then(|mode| u32::from_str_radix(mode, 8).ok())) {
+                _ if is_tmpfs_option(option) => converted.options.entry(target.to_owned()).or_default().tmpfs.push(option.to_owned()),
+                (Some(bytes), _) => size = Some(bytes).filter(|bytes| *bytes > 0),
+                (_, Some(bits)) => mode = Some(bits),
+                _ if option == "ro" => read_only = true,
+                _ => self.note(path, format!("the tmpfs option {option} is ignored: it is not supported")),
+            }
+        }
+        converted.mounts.push(Mount { kind: MountKind::Tmpfs { size, mode }, target: target.to_owned(), read_only });
     }
 
     /// Converts a volume mount. Volumes that belong to the stack get the stack label, so that
     /// `cluster down` can find them.
-    fn volume(&mut self, path: &str, mount: &model::Mount) -> Mount {
+    fn volume(&mut self, mount: &model::Mount) -> Mount {
         let about = self.loaded.project.volumes.get(&mount.source).cloned().unwrap_or_default();
         if !["", "local"].contains(&about.driver.as_str()) {
             let what = format!("the volume driver {} is not supported: only the `local` driver is available", about.driver);
             self.error(&format!("volumes.{}.driver", mount.source), what, "remove the driver, or use local with driver_opts");
         }
         let own = mount.volume.clone().unwrap_or_default();
-        if !own.subpath.is_empty() {
-            self.error(path, "mounting a volume subpath is not supported yet", "mount the whole volume");
-        }
         let stack = (!about.external && !about.name.is_empty()).then(|| (STACK_LABEL.to_owned(), self.loaded.project.name.clone()));
         let volume = VolumeMount {
             name: about.name,

@@ -1,8 +1,10 @@
 //! Converts the project's networks, the services' attachments to them, and `network_mode`.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use cluster_types::compose::is_resolvable_name;
 use cluster_types::{NamedAttachment, NetworkMode, NetworkSpec, Subnet};
 
 use super::{Converter, dns_label};
@@ -20,7 +22,13 @@ impl Converter<'_> {
     }
 
     fn network(&mut self, path: &str, network: &Network) -> NetworkSpec {
-        let subnets: Vec<&str> = network.ipam.config.iter().map(|pool| pool.subnet.as_str()).filter(|subnet| !subnet.is_empty()).collect();
+        let subnets: Vec<&str> = network
+            .ipam
+            .config
+            .iter()
+            .map(|pool| pool.subnet.as_str())
+            .filter(|subnet| !subnet.is_empty() && !subnet.contains(':'))
+            .collect();
         if network.driver == "macvlan" || network.driver == "ipvlan" {
             self.error(&format!("{path}.driver"), format!("the network driver {} is not supported", network.driver), "remove the driver");
         }
@@ -46,21 +54,32 @@ impl Converter<'_> {
     /// Converts a service's network attachments. As in Compose, the service's key and its
     /// `container_name` become aliases on each network.
     pub(super) fn attachments(&mut self, path: &str, key: &str, service: &Service) -> Vec<NamedAttachment> {
-        if !["", "bridge"].contains(&service.network_mode.as_str()) {
+        if !["", "bridge"].contains(&self.network_mode_of(service)) {
             return Vec::new();
         }
+        let mut networks: Vec<_> = service.networks.iter().collect();
+        networks.sort_by_key(|(_, own)| Reverse(own.as_ref().map_or((0, 0), |own| (own.gw_priority, own.priority))));
         let attach = |(network, own): (&String, &Option<Attachment>)| {
             let known = self.loaded.project.networks.get(network);
             let more = own.iter().flat_map(|own| &own.aliases).map(String::as_str);
             let names = [key, service.container_name.as_str()].into_iter().chain(more).filter(|name| !name.is_empty());
-            let names: BTreeSet<String> = names.map(dns_label).collect();
+            let (names, invalid): (Vec<&str>, Vec<&str>) = names.partition(|name| is_resolvable_name(name));
+            for name in invalid {
+                self.note(&format!("{path}.networks.{network}"), format!("the name {name} is ignored: it is not a valid DNS name"));
+            }
+            // The spelling with hyphens stays available to applications that were configured with it.
+            let spellings = names.into_iter().flat_map(|name| [name.trim_end_matches('.').to_ascii_lowercase(), dns_label(name)]);
+            let names: BTreeSet<String> = spellings.filter(|name| !name.is_empty()).collect();
             NamedAttachment {
-                network: known.map_or_else(|| dns_label(network), |network| dns_label(&network.name)),
+                network: known.map_or_else(
+                    || dns_label(network),
+                    |network| if network.external { network.name.clone() } else { dns_label(&network.name) },
+                ),
                 aliases: names.into_iter().collect(),
                 address: own.as_ref().and_then(|own| self.static_address(&format!("{path}.networks.{network}"), known, own)),
             }
         };
-        service.networks.iter().map(attach).collect()
+        networks.into_iter().map(attach).collect()
     }
 
     /// Returns the static address that a service requests. The address is shared by all its tasks.
@@ -83,11 +102,33 @@ impl Converter<'_> {
             let help = "give the network a subnet that contains this address: ipam: {config: [{subnet: …}]}";
             self.error(&path, format!("{address} is not in any subnet defined for this network"), help);
         }
+        self.note(&path, "ipv4_address is a virtual IP of the service: the container's interface has another address");
         Some(address)
     }
 
+    /// Returns the service's `network_mode`. Swarm's files select `host` or `none` by attaching to an
+    /// external network of that name.
+    pub(super) fn network_mode_of<'s>(&self, service: &'s Service) -> &'s str {
+        let external =
+            || service.networks.keys().filter_map(|key| self.loaded.project.networks.get(key)).filter(|network| network.external);
+        let selected = ["host", "none"].into_iter().find(|mode| external().any(|network| network.name == *mode));
+        selected.unwrap_or(if service.network_mode == "default" { "bridge" } else { &service.network_mode })
+    }
+
+    /// Returns why Docker would ignore a service's ports.
+    pub(super) fn why_unpublished(&self, service: &Service) -> Option<&'static str> {
+        let is_internal = |key: &String| self.loaded.project.networks.get(key).is_some_and(|network| network.internal);
+        match self.network_mode_of(service) {
+            "host" => Some("the container listens on its host directly"),
+            "none" => Some("the container has no network"),
+            _ if !service.networks.is_empty() && service.networks.keys().all(is_internal) => Some("all of its networks are internal"),
+            _ => None,
+        }
+    }
+
     pub(super) fn network_mode(&mut self, path: &str, service: &Service) -> NetworkMode {
-        let (kind, name) = service.network_mode.split_once(':').unwrap_or((&service.network_mode, ""));
+        let mode = self.network_mode_of(service);
+        let (kind, name) = mode.split_once(':').unwrap_or((mode, ""));
         let shared = match kind {
             "host" => return NetworkMode::Host,
             "none" => return NetworkMode::None,

@@ -10,8 +10,14 @@ use crate::model::{Port, Service};
 impl Converter<'_> {
     pub(super) fn ports(&mut self, path: &str, service: &Service) -> Vec<PublishedPort> {
         let mut ports = Vec::new();
+        if let Some(why) = self.why_unpublished(service).filter(|_| !service.ports.is_empty()) {
+            self.note(&format!("{path}.ports"), format!("{path}.ports is ignored: {why}"));
+            return ports;
+        }
         for (place, port) in service.ports.iter().enumerate() {
-            ports.extend(self.port(&format!("{path}.ports[{place}]"), port));
+            // The same port may be listed once for IPv4 and once for IPv6.
+            let port = self.port(&format!("{path}.ports[{place}]"), port).filter(|port| !ports.contains(port));
+            ports.extend(port);
         }
         ports
     }
@@ -27,7 +33,11 @@ impl Converter<'_> {
             }
         };
         let first = port.published.split('-').next().unwrap_or_default();
-        let (target, published) = (port.target, if first.is_empty() { 0 } else { first.parse().ok()? });
+        let Ok(published) = (if first.is_empty() { Ok(0) } else { first.parse() }) else {
+            self.error(path, format!("{} is not a valid published port", port.published), "use a number from 1 to 65535, or a range");
+            return None;
+        };
+        let target = port.target;
         let mode = if port.mode == "host" || address.is_some() { PublishMode::Host } else { PublishMode::Ingress };
         Some(PublishedPort { target, published, protocol, mode, address })
     }
@@ -44,12 +54,12 @@ impl Converter<'_> {
                 self.note(path, format!("port {number} is published only on {address} of the hosts that run the service's tasks"));
                 Some(Some(address))
             }
-            Ok(IpAddr::V6(address)) if address.is_loopback() => {
+            Ok(IpAddr::V6(address)) => {
                 let why = "IPv6 is not supported between hosts and containers";
-                self.note(path, format!("port {number} is not published on {address}: {why}; use 127.0.0.1"));
+                self.note(path, format!("port {number} is not published on {address}: {why}; use an IPv4 address"));
                 None
             }
-            Ok(IpAddr::V6(_)) | Err(_) => {
+            Err(_) => {
                 let what = format!("cannot publish a port on {}", port.host_ip);
                 self.error(path, what, "use an IPv4 address, or omit the address to publish on every host");
                 None

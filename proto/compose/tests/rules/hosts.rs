@@ -78,7 +78,8 @@ fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
         ("logging: {driver: splunk}", "the logging driver splunk is not supported"),
         ("logging: {driver: json-file, options: {compress: 'true'}}", "compress is ignored"),
         ("networks: {default: {ipv6_address: 'fd00::5'}}", "ipv6_address is ignored"),
-        ("cpu_quota: 5000", "cpu_quota is ignored"),
+        ("cpu_count: 2", "cpu_count is ignored"),
+        ("network_mode: host, ports: ['80:80']", "ports is ignored"),
         ("storage_opt: {size: 1G}", "storage_opt is ignored"),
         ("mem_swappiness: 10", "mem_swappiness is ignored"),
         ("oom_kill_disable: true", "oom_kill_disable is ignored"),
@@ -111,7 +112,7 @@ networks: {back: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}";
     let shared = || NetworkMode::Service("project-vpn".to_owned());
     assert_eq!(networks.collect::<Vec<_>>(), [(shared(), 0), (NetworkMode::Default, 1), (shared(), 0)]);
     let address = made.services[1].networks[0].address.unwrap();
-    assert_eq!((address.octets(), made.notes.len()), ([10, 9, 0, 5], 0));
+    assert_eq!((address.octets(), made.notes.len()), ([10, 9, 0, 5], 1));
     let said = of(&file.replace("'service:vpn'", "'service:vpn', ports: ['80:80']")).unwrap_err();
     assert!(said.contains("cannot publish ports") && said.contains("publish them in services.vpn.ports"), "{said}");
 }

@@ -65,7 +65,13 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
     // Later releases of the database's image declare a volume, which is created on the nodes of the
     // running replicas.
     let declared = (service == "db" && release != "0").then(|| "/var/log/db".to_owned());
-    StackService { spec, networks: vec![network], keeps_scale: true, image_volumes: Some(declared.into_iter().collect()) }
+    StackService {
+        spec,
+        networks: vec![network],
+        keeps_scale: true,
+        image_volumes: Some(declared.into_iter().collect()),
+        ..StackService::default()
+    }
 }
 
 /// Formats the services with their releases.

@@ -185,6 +185,5 @@ impl Runtime {
 }
 
 fn checks(spec: &ContainerSpec) -> Arc<Checks> {
-    let readiness = spec.readiness.as_ref().and_then(|readiness| readiness.resolve(None));
-    Arc::new(Checks { health: spec.health.resolve(None), readiness })
+    Arc::new(Checks::of(spec, None))
 }

@@ -20,7 +20,7 @@ fn desired_stack(name: &str, images: &Options) -> StackSpec {
         let mut spec = options::default_spec(&format!("{name}-{service}"));
         spec.labels = [(STACK_LABEL.to_owned(), name.to_owned())].into();
         spec.task.container.image.clone_from(image);
-        StackService { spec, networks: Vec::new(), keeps_scale: true, image_volumes: None }
+        StackService { spec, networks: Vec::new(), keeps_scale: true, image_volumes: None, ..StackService::default() }
     };
     StackSpec { name: name.to_owned(), services: images.iter().map(service).collect(), ..StackSpec::default() }
 }

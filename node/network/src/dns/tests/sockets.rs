@@ -26,7 +26,12 @@ async fn server(upstreams: Upstreams) -> DnsServer {
 /// Starts a server whose clients have their own upstream servers.
 async fn server_for(own: Vec<SocketAddr>, upstreams: Upstreams) -> DnsServer {
     let items = Arc::new(view());
-    let client = move |networks: &[NetworkId]| ClientInfo { networks: networks.to_vec(), view: Arc::clone(&items), servers: own.clone() };
+    let client = move |networks: &[NetworkId]| ClientInfo {
+        networks: networks.to_vec(),
+        view: Arc::clone(&items),
+        servers: own.clone(),
+        ..ClientInfo::default()
+    };
     let lookup = move |requester| match requester {
         UNKNOWN_CLIENT => None,
         INTERNAL_CLIENT => Some(client(&[VAULT])),
@@ -245,7 +250,12 @@ fn the_address_is_put_on_the_loopback_interface_for_the_host_only() {
             for _ in 0..2 {
                 let items = Arc::clone(&items);
                 let lookup = move |requester| {
-                    (requester == RESOLVER).then(|| ClientInfo { networks: vec![FRONT], view: Arc::clone(&items), servers: Vec::new() })
+                    (requester == RESOLVER).then(|| ClientInfo {
+                        networks: vec![FRONT],
+                        view: Arc::clone(&items),
+                        servers: Vec::new(),
+                        ..ClientInfo::default()
+                    })
                 };
                 let server = DnsServer::serve(RESOLVER, 0, lookup, Upstreams::fixed(Vec::new())).await.unwrap();
                 let answer = ask_from(RESOLVER, server.address(), &query("web", RecordType::A, 1)).await;

@@ -9,7 +9,7 @@ use hickory_proto::rr::DNSClass;
 
 fn ask(message: &Message, networks: &[NetworkId]) -> QueryAction {
     let directory = Directory::of(&view());
-    evaluate_query(&message.to_vec().unwrap(), Some(QueryContext { networks, directory: &directory }))
+    evaluate_query(&message.to_vec().unwrap(), Some(QueryContext::new(networks, &directory)))
 }
 
 /// Summarizes a decision as the answers in order, a response code, `forward` or `ignore`.
@@ -215,7 +215,8 @@ fn an_oversized_response_is_truncated_over_tcp_too() {
     let huge = service(7, "huge", EndpointMode::Dnsrr, vec![part(FRONT, "huge", "10.200.16.0", 6000, None, &[])]);
     let mut items = view();
     items.insert(huge.key(), Arc::new(huge));
-    let requester = QueryContext { networks: &[FRONT], directory: &Directory::of(&items) };
+    let directory = Directory::of(&items);
+    let requester = QueryContext::new(&[FRONT], &directory);
     let QueryAction::Reply(reply) = evaluate_query(&query("huge", RecordType::A, 7).to_vec().unwrap(), Some(requester)) else {
         panic!("no reply")
     };

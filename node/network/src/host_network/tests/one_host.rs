@@ -67,7 +67,7 @@ fn attached(machine: &Machine, dir: &Dir, task: TaskId, ports: Vec<PublishedPort
     let path = dir.path().to_owned();
     machine.run(async move {
         let network = open(&path).await;
-        let attachment = network.attach(task, &[address(3)], &ports, &[]).await.unwrap();
+        let attachment = network.attach(task, &[address(3)], &ports, &Default::default()).await.unwrap();
         (network, attachment)
     })
 }
@@ -78,10 +78,10 @@ fn a_container_is_reachable_at_its_address_and_at_its_published_port() {
     let private = PublishedPort { address: Some(Ipv4Addr::LOCALHOST), ..port(8090, PublishMode::Host) };
     let (network, attachment) = attached(&machine, &dir, task, vec![port(0, PublishMode::Host), private]);
     let again = network.clone();
-    assert_eq!(machine.run(async move { again.attach(task, &[address(3)], &[], &[]).await.unwrap() }), attachment);
+    assert_eq!(machine.run(async move { again.attach(task, &[address(3)], &[], &Default::default()).await.unwrap() }), attachment);
     assert_eq!(
         network.dns_client(address(3).address),
-        Some(DnsClient { task, networks: vec![address(3).network], name_servers: Vec::new() })
+        Some(DnsClient { task, networks: vec![address(3).network], attachment: Arc::new(attachment.clone()) })
     );
     let server = TestNamespace::at(&attachment.netns).serve("it", 80);
     let published = attachment.ports[0].published;
@@ -111,8 +111,8 @@ fn attachments_are_restored_and_orphans_are_removed() {
     let (kept, lost) = (TaskId::from_bits(1), TaskId::from_bits(2));
     let (first, given) = machine.run(async move {
         let first = open(&path).await;
-        let given = first.attach(kept, &[address(1)], &[port(0, PublishMode::Host)], &[]).await.unwrap();
-        let stray = first.attach(lost, &[address(2)], &[], &[]).await.unwrap();
+        let given = first.attach(kept, &[address(1)], &[port(0, PublishMode::Host)], &Default::default()).await.unwrap();
+        let stray = first.attach(lost, &[address(2)], &[], &Default::default()).await.unwrap();
         first.shared.ledger.remove(lost);
         let mut state = first.shared.state.lock().await;
         state.held.clear();
@@ -120,7 +120,7 @@ fn attachments_are_restored_and_orphans_are_removed() {
         drop(state);
 
         let second = HostNetwork::open(config(&path)).await.unwrap();
-        assert_eq!(second.attach(kept, &[], &[], &[]).await.unwrap(), given);
+        assert_eq!(second.attach(kept, &[], &[], &Default::default()).await.unwrap(), given);
         assert!(namespace::is_alive(&given.netns) && !namespace::is_alive(&stray.netns));
         assert!(second.dns_client(address(1).address).is_some() && second.dns_client(address(2).address).is_none());
         assert_eq!(second.view(), view(&[1], Vec::new()), "the last view is restored without a manager");
@@ -173,14 +173,14 @@ fn an_address_is_not_reused_until_its_conntrack_entries_are_deleted() {
     machine.run(async move {
         let network = open(&path).await;
         let (old, new) = (TaskId::from_bits(1), TaskId::from_bits(2));
-        network.attach(old, &[address(1)], &[], &[]).await.unwrap();
+        network.attach(old, &[address(1)], &[], &Default::default()).await.unwrap();
         let turn = network.shared.forgetting.lock().await;
         network.detach(old).await.unwrap();
         assert_eq!(network.dns_client(address(1).address), None, "the address is no longer a DNS client");
-        let refused = network.check_attachable(&*network.shared.state.lock().await, &[address(1)]).unwrap_err();
+        let refused = network.check_attachable(&*network.shared.state.lock().await, &[address(1)], &AttachOptions::default()).unwrap_err();
         assert!(matches!(refused, NetworkError::AddressTaken { task, .. } if task == old), "{refused}");
         drop(turn);
-        network.attach(new, &[address(1)], &[], &[]).await.unwrap();
+        network.attach(new, &[address(1)], &[], &Default::default()).await.unwrap();
         network.close().await;
     });
 }
@@ -192,17 +192,18 @@ fn attach_waits_for_an_address_to_be_released_and_for_a_network_to_appear() {
     machine.run(async move {
         let network = open(&path).await;
         let (old, new, third) = (TaskId::from_bits(1), TaskId::from_bits(2), TaskId::from_bits(3));
-        network.attach(old, &[address(1)], &[], &[]).await.unwrap();
+        network.attach(old, &[address(1)], &[], &Default::default()).await.unwrap();
         let (first, both) = ([address(1)], [address(5), second_address()]);
-        let (given, _) = tokio::join!(network.attach(new, &first, &[], &[]), async {
+        let options = AttachOptions::default();
+        let (given, _) = tokio::join!(network.attach(new, &first, &[], &options), async {
             tokio::task::yield_now().await;
             network.detach(old).await.unwrap();
         });
         given.unwrap();
-        let refused = network.attach(third, &[address(1)], &[], &[]).await.unwrap_err();
+        let refused = network.attach(third, &[address(1)], &[], &Default::default()).await.unwrap_err();
         assert!(matches!(refused, NetworkError::AddressTaken { task, .. } if task == new), "{refused}");
 
-        let (given, _) = tokio::join!(network.attach(third, &both, &[], &[]), async {
+        let (given, _) = tokio::join!(network.attach(third, &both, &[], &options), async {
             tokio::task::yield_now().await;
             network.apply(&view(&[1, 2], Vec::new()), Version(2)).await.unwrap();
         });
@@ -251,7 +252,7 @@ fn a_port_used_by_another_program_is_not_taken_over_until_it_is_released() {
     let (path, task) = (dir.path().to_owned(), TaskId::from_bits(1));
     let (first, attachment) = machine.run(async move {
         let network = open(&path).await;
-        let attachment = network.attach(task, &[address(1)], &[], &[]).await.unwrap();
+        let attachment = network.attach(task, &[address(1)], &[], &Default::default()).await.unwrap();
         let (view, version) = published(2);
         network.apply(&view, version).await.unwrap();
         (network, attachment)
@@ -269,7 +270,7 @@ fn a_port_used_by_another_program_is_not_taken_over_until_it_is_released() {
         simulate_daemon_exit(&first).await;
         let network = HostNetwork::open(config(&path)).await.unwrap();
         assert_eq!(network.report().borrow().conflicts, [(8080, Protocol::Tcp)]);
-        let host_port = network.attach(TaskId::from_bits(2), &[address(2)], &[port(8080, PublishMode::Host)], &[]).await;
+        let host_port = network.attach(TaskId::from_bits(2), &[address(2)], &[port(8080, PublishMode::Host)], &Default::default()).await;
         assert!(matches!(host_port, Err(NetworkError::PortTaken { .. })), "{host_port:?}");
         network
     });
@@ -296,7 +297,7 @@ fn the_dns_port_can_be_published_beside_the_hosts_own_resolvers() {
         let (network, attachment) = machine.run(async move {
             let network = open(&path).await;
             let ports = [Protocol::Tcp, Protocol::Udp].map(|protocol| PublishedPort { protocol, ..port(53, mode) });
-            let attachment = network.attach(task, &[address(1)], &ports, &[]).await.unwrap();
+            let attachment = network.attach(task, &[address(1)], &ports, &Default::default()).await.unwrap();
             if mode == PublishMode::Ingress {
                 let service = super::three_hosts::service(9, 1, 53, &[address(1).address]);
                 network.apply(&view(&[1], vec![ViewItem::Service(service)]), Version(2)).await.unwrap();

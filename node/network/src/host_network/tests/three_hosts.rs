@@ -69,6 +69,7 @@ pub(super) fn service(id: u128, network: u8, published: u16, endpoints: &[Ipv4Ad
         networks: vec![ServiceNetworkView {
             network: net(u128::from(network)),
             vip: Some(vip(network, u8::try_from(id).unwrap())),
+            containers: None,
             aliases: Vec::new(),
             endpoints,
         }],
@@ -130,7 +131,9 @@ impl Lab {
             .map(|network| TaskAddress { network: net(u128::from(*network)), address: address(*network, host, last) })
             .collect();
         let (network, task) = (self.host(host).network.clone(), TaskId::from_bits(u128::from(last)));
-        TestNamespace::at(&self.host(host).machine.run(async move { network.attach(task, &addresses, &[], &[]).await.unwrap() }).netns)
+        TestNamespace::at(
+            &self.host(host).machine.run(async move { network.attach(task, &addresses, &[], &Default::default()).await.unwrap() }).netns,
+        )
     }
 
     pub(super) fn close(&self) {

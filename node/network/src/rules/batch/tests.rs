@@ -75,6 +75,7 @@ fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &
     let network = ServiceNetworkView {
         network: NetworkId::from_bits(1),
         vip: Some(Ipv4Addr::from_bits(0x0ac4_0001 + u32::from(number))),
+        containers: None,
         aliases: Vec::new(),
         endpoints: (0..endpoints).map(endpoint).collect(),
     };

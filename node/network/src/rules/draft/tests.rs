@@ -54,6 +54,7 @@ fn many() -> RuleInputs {
         let network = ServiceNetworkView {
             network: NetworkId::from_bits(1),
             vip: Some(Ipv4Addr::new(10, 196, 0, number)),
+            containers: None,
             aliases: Vec::new(),
             endpoints: endpoints.to_vec(),
         };

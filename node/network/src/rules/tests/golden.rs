@@ -24,6 +24,7 @@ fn view() -> ViewItems {
         let network = ServiceNetworkView {
             network: NetworkId::from_bits(1),
             vip: Some(Ipv4Addr::new(10, 196, 0, id)),
+            containers: None,
             aliases: Vec::new(),
             endpoints: endpoints.iter().map(endpoint).collect(),
         };
@@ -78,6 +79,7 @@ fn rules(view: &ViewItems) -> Ruleset {
         forwards: &forwards,
         closed: &closed,
         local: &BTreeSet::new(),
+        redirects: &Default::default(),
         is_router: false,
     })
 }

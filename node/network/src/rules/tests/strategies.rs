@@ -29,6 +29,7 @@ fn service(id: u8) -> impl Strategy<Value = ServiceView> {
         let networks = networks.into_iter().zip(1_u8..).map(|(endpoints, network)| ServiceNetworkView {
             network: NetworkId::from_bits(u128::from(network)),
             vip: (!dnsrr).then(|| Ipv4Addr::new(10, 196, 99, 10 * network + id)),
+            containers: None,
             aliases: Vec::new(),
             endpoints: endpoints.into_iter().map(|address| EndpointView { address, hostname: String::new(), replica: None }).collect(),
         });
@@ -103,6 +104,7 @@ pub(in crate::rules) fn inputs() -> impl Strategy<Value = RuleInputs> {
             closed,
             is_router,
             local: Default::default(),
+            redirects: Default::default(),
         },
     )
 }

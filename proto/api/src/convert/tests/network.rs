@@ -86,8 +86,9 @@ prop_compose! {
     fn service_network()(
         (network, vip, aliases) in (id(), option::of(ipv4()), texts()),
         endpoints in vec((ipv4(), text()).prop_map(|(address, hostname)| EndpointView { address, hostname, replica: None }), 0..3),
+        containers in proptest::option::of(super::compose::container_names()),
     ) -> ServiceNetworkView {
-        ServiceNetworkView { network, vip, aliases, endpoints }
+        ServiceNetworkView { network, vip, containers, aliases, endpoints }
     }
 }
 
@@ -98,7 +99,7 @@ prop_compose! {
         (list, is_stopped, canary) in (super::routes(), any::<bool>(), any::<Option<(u64, u32)>>()),
     ) -> ServiceView {
         let canary = canary.map(|(revision, share)| Canary { revision, share: Ratio(share) });
-        let routes = (!list.is_empty()).then_some(RoutesView { list, is_stopped, canary });
+        let routes = (!list.is_empty()).then_some(RoutesView { list, is_stopped, is_updating: !is_stopped, canary });
         ServiceView { id, name, mode, affinity, networks, ports, routes }
     }
 }

@@ -1,0 +1,64 @@
+//! Detects when a container starts to listen on a port that receives traffic. The managers use that
+//! in place of a health check to decide when a new task can take over from an old one.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufRead, BufReader};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Shared;
+use super::container::Container;
+
+/// The first and the longest interval between two checks. Each interval is a quarter longer than the last.
+const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(60));
+/// The state of a listening socket in `/proc/net/tcp`.
+const LISTEN: &str = "0A";
+
+/// Watches a running container until it listens or exits, if it has traffic ports.
+pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
+    let Some(options) = container.record.config.spec.container.compose.as_ref().filter(|it| !it.traffic_ports.is_empty()) else { return };
+    let (ports, shared, container) = (Arc::new(options.traffic_ports.clone()), Arc::downgrade(shared), Arc::downgrade(container));
+    tokio::spawn(async move {
+        let mut interval = INTERVALS.0;
+        while let Some(pid) = container.upgrade().and_then(|container| container.observed().container.pid) {
+            let ports = Arc::clone(&ports);
+            if tokio::task::spawn_blocking(move || listens(pid, &ports)).await.unwrap_or_default() {
+                let Some((shared, container)) = shared.upgrade().zip(container.upgrade()) else { return };
+                container.set_listening();
+                return shared.notify(container.record.config.task);
+            }
+            tokio::time::sleep(interval).await;
+            interval = (interval + interval / 4).min(INTERVALS.1);
+        }
+    });
+}
+
+fn listens(pid: u32, ports: &BTreeSet<u16>) -> bool {
+    let tables = ["tcp", "tcp6"].into_iter().filter_map(|table| File::open(format!("/proc/{pid}/net/{table}")).ok());
+    tables.flat_map(|table| reachable_ports(BufReader::new(table))).any(|port| ports.contains(&port))
+}
+
+/// Returns the ports of the listening sockets in a socket table, except those on loopback addresses.
+/// The kernel lists listening sockets first.
+fn reachable_ports(table: impl BufRead) -> impl Iterator<Item = u16> {
+    let rows = table.lines().skip(1).map_while(Result::ok).take_while(|row| row.split_whitespace().nth(3) == Some(LISTEN));
+    rows.filter_map(|row| {
+        let (address, port) = row.split_whitespace().nth(1)?.split_once(':')?;
+        // Each 32-bit word of an address is in little-endian order.
+        let is_loopback = address.ends_with("7F") || address == "00000000000000000000000001000000";
+        u16::from_str_radix(port, 16).ok().filter(|_| !is_loopback)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listening_sockets_that_other_containers_can_reach_count() {
+        let table = "sl local rem st\n0: 00000000:0050 00000000:0000 0A\n1: 0100007F:0051 00000000:0000 0A\n\
+                     2: 0500540A:1F90 00000000:0000 0A\n3: 0500540A:0052 0600540A:9999 01\n";
+        assert_eq!(reachable_ports(table.as_bytes()).collect::<Vec<_>>(), [80, 8080]);
+    }
+}

@@ -1,0 +1,43 @@
+//! Decides whether our init or the container's own program is PID 1.
+
+use cluster_types::ContainerSpec;
+
+use super::ImageSettings;
+use crate::record::Record;
+
+/// The file names of init systems, many of which refuse to run unless they are PID 1.
+const INIT_PROGRAMS: [&str; 11] =
+    ["catatonit", "dumb-init", "init", "my_init", "openrc-init", "runit", "runit-init", "s6-svscan", "systemd", "tini", "tini-static"];
+
+/// Returns whether our init is PID 1. A service gets it by default, so there it steps aside for an
+/// image that has an init. Compose files and standalone containers get it only on request.
+pub(crate) fn runs_init(record: &Record) -> bool {
+    let spec = &record.config.spec.container;
+    spec.init && (spec.compose.is_some() || record.config.standalone.is_some() || !has_own_init(spec, &record.image))
+}
+
+fn has_own_init(spec: &ContainerSpec, image: &ImageSettings) -> bool {
+    let arguments = if spec.args.is_empty() && spec.command.is_none() { &image.cmd } else { &spec.args };
+    let program = spec.command.as_ref().unwrap_or(&image.entrypoint).iter().chain(arguments).next();
+    let name = program.and_then(|program| program.rsplit('/').next()).unwrap_or_default();
+    // An entrypoint script may start the init. The settings of s6-overlay and systemd reveal that.
+    let is_configured = image.env.iter().any(|variable| variable.starts_with("S6_")) || image.stop_signal == "SIGRTMIN+3";
+    INIT_PROGRAMS.contains(&name) || is_configured && spec.command.is_none() && spec.args.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_init_is_recognized_only_if_the_container_runs_it() {
+        let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+        let image =
+            |entrypoint, cmd, env| ImageSettings { entrypoint: words(entrypoint), cmd: words(cmd), env: words(env), ..Default::default() };
+        let (default, shell) = (ContainerSpec::default(), ContainerSpec { command: Some(words("sh")), ..ContainerSpec::default() });
+        for image in [image("/init", "", ""), image("", "/lib/systemd/systemd", ""), image("/start.sh", "", "S6_VERBOSITY=1")] {
+            assert!(has_own_init(&default, &image) && !has_own_init(&shell, &image), "{image:?}");
+        }
+        assert!(!has_own_init(&default, &image("/app", "init", "")));
+    }
+}
