@@ -50,8 +50,10 @@ fn a_client_that_resolved_a_name_once_still_reaches_the_replica_after_it_moves()
 fn a_broken_release_of_a_site_with_one_replica_loses_no_request() {
     let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["client"]);
     let app = Project::new(&lab, "app");
+    lab.import_echo(&["m1"]);
+    app.write("Dockerfile", "FROM echo\nHEALTHCHECK NONE\nCOPY --from=web /bin/busybox /bin/sh\n");
     let release = |settings: &str| {
-        let service = format!("image: web, init: true, ports: ['8080:80'], x-route: 'http://*', {settings}");
+        let service = format!("build: ., ports: ['8080:80'], x-route: 'http://*', {settings}");
         app.write("compose.yaml", &format!("name: app\nservices:\n  site: {{{service}}}\n"));
         app.try_run(&lab, "m1", "deploy")
     };
@@ -63,16 +65,15 @@ fn a_broken_release_of_a_site_with_one_replica_loses_no_request() {
     let clients = targets.map(|target| traffic::begin(&lab, "client", &target, "new", "50"));
     for (settings, last_line) in [
         ("command: sh -c 'echo no such module; exit 1'", "no such module"),
-        ("command: sh -c 'httpd -p 80 -h /tmp; sleep 1; echo out of luck; exit 0'", "out of luck"),
+        ("command: sh -c '/bin/echo & sleep 1; echo out of luck; exit 0'", "out of luck"),
         ("healthcheck: {test: 'echo no database; false', interval: 200ms, retries: 2}", "no database"),
     ] {
         let failed = release(settings);
         assert!(failed.code != 0 && failed.err.contains(last_line) && failed.err.contains("still serving"), "{failed:?}");
     }
-    let slow = release("command: sh -c 'sleep 7; exec serve'");
+    let slow = release("command: sh -c 'sleep 7; exec /bin/echo'");
     assert_eq!(slow.code, 0, "{slow:?}");
     for report in clients.map(traffic::finish_load) {
-        eprintln!("{} requests, {} failed", report["requests"], report["failed"]);
         assert!(report["failed"] == 0 && report["requests"].as_u64() > Some(100), "{report}\n{}", lab.logs());
     }
 }
