@@ -26,6 +26,8 @@ cluster_seeds::classes! {
     SlowDisk => "slow disk",
     /// All of an agent's operations are slow.
     SlowAgent => "slow agent",
+    /// A task's status reaches the log after a later status of the same task.
+    StaleReport => "status overtaken",
     AgentRestart => "agent restarted",
     /// A machine loses power briefly.
     Reboot => "machine rebooted",

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::EntryBatches;
-use cluster_types::{Change, Entry, EntryMode, NodeId, TaskId, TaskStatus, TaskStep};
+use cluster_types::{Change, Entry, EntryMode, NodeId, TaskId, TaskState, TaskStatus, TaskStep};
 
 use super::WaiterKind;
 use crate::context::Context;
 use crate::event::{Event, SessionId};
+use crate::fault::Class;
 use crate::link::ManagerItem;
 use crate::manager::Manager;
 
@@ -22,6 +23,8 @@ pub(super) struct Reports {
     /// The proposal that is in flight or must be retried.
     under_way: Option<PendingProposal>,
     is_scheduled: bool,
+    /// The most recent status of a task that had not started yet. See [`Reports::take_stale`].
+    delayed: Option<(TaskId, NodeId, TaskStatus)>,
 }
 
 /// The proposed changes, and the acknowledgments to send afterwards.
@@ -37,6 +40,19 @@ const RETRY_DELAY_MS: u64 = 250;
 impl Reports {
     pub(super) fn len(&self) -> usize {
         self.nodes.len() + self.tasks.len() + self.acknowledge.len() + usize::from(self.under_way.is_some())
+    }
+
+    /// Models a closed session whose last report is handled after those of the next session. It
+    /// returns an earlier status of a task that the queued statuses advance, which the state must
+    /// reject.
+    fn take_stale(&mut self) -> Option<Change> {
+        let overtaken = self
+            .delayed
+            .take_if(|(task, node, earlier)| self.tasks.get(task).is_some_and(|(from, later)| from == node && later.state > earlier.state));
+        if let Some((task, (node, status))) = self.tasks.iter().find(|(_, (_, status))| status.state < TaskState::Running) {
+            self.delayed = Some((*task, *node, status.clone()));
+        }
+        overtaken.map(|(task, node, status)| Change::Task(task, TaskStep::Report(node, status)))
     }
 }
 
@@ -82,8 +98,10 @@ impl Manager {
         reports.is_scheduled = false;
         let PendingProposal { changes, acknowledge, .. } = reports.under_way.take().unwrap_or_else(|| {
             let mut changes = std::mem::take(&mut reports.nodes);
+            let stale = reports.take_stale().inspect(|_| context.fired(Class::StaleReport));
             let tasks = std::mem::take(&mut reports.tasks);
             changes.extend(tasks.into_iter().map(|(task, (node, status))| Change::Task(task, TaskStep::Report(node, status))));
+            changes.extend(stale);
             PendingProposal { changes, entries: BTreeSet::new(), acknowledge: std::mem::take(&mut reports.acknowledge) }
         });
         let mut entries = BTreeSet::new();
