@@ -79,7 +79,7 @@ fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
         ("logging: {driver: json-file, options: {compress: 'true'}}", "compress is ignored"),
         ("networks: {default: {ipv6_address: 'fd00::5'}}", "ipv6_address is ignored"),
         ("cpu_count: 2", "cpu_count is ignored"),
-        ("network_mode: host\n    ports: ['80:80']", "ports is ignored"),
+        ("network_mode: host\nports: ['80:80']", "ports is ignored"),
         ("storage_opt: {size: 1G}", "storage_opt is ignored"),
         ("mem_swappiness: 10", "mem_swappiness is ignored"),
         ("oom_kill_disable: true", "oom_kill_disable is ignored"),
