@@ -10,7 +10,7 @@ use cluster_types::{NodeState, TaskId, Timestamp};
 use futures::future::join_all;
 
 use super::sockets::PortProbe;
-use super::{Finding, Focus, Snapshot, address, diagnose, pending, probe, traffic};
+use super::{Finding, FindingKind, Focus, Severity, Snapshot, address, diagnose, pending, probe, traffic};
 use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, UsagePoller, UsageSample};
 
 /// The number of replicas whose ports are checked.
@@ -37,7 +37,7 @@ pub struct Investigation {
 /// Diagnoses what `reference` names: a service, a task, or a URL or host name that a service serves.
 pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Result<Investigation, Failure> {
     let (services, nodes) = tokio::try_join!(client.all::<ServiceView>(), client.all::<NodeView>())?;
-    let (mut explained, focus) = resolve(client, &services, reference).await?;
+    let (mut explained, focus, unmatched) = resolve(client, &services, reference).await?;
     let service = services.iter().find(|service| service.service.id.to_string() == explained.service).cloned();
     let service = service.ok_or_else(|| ApiError::not_found("service", &explained.service_name))?;
     let nodes = nodes.into_iter().map(|view| (view.node.id, view)).collect();
@@ -52,7 +52,7 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
         explained.routes.extend(ejections.iter().cloned());
         (snapshot.probes, snapshot.ejections) = (probes, ejections);
     }
-    let mut findings = diagnose(&snapshot, &service, &focus);
+    let mut findings: Vec<Finding> = unmatched.into_iter().chain(diagnose(&snapshot, &service, &focus)).collect();
     if has_leader {
         join_all(findings.iter_mut().take(MAX_LOGS).map(|finding| add_output(client, finding))).await;
     }
@@ -60,15 +60,19 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
 }
 
 /// Resolves a reference. Text with a dot is a task if there is one with that name, and otherwise a
-/// host name.
-async fn resolve(client: &Client, services: &[ServiceView], reference: &str) -> Result<(pb::ExplainResponse, Focus), Failure> {
+/// host name. The finding is present if no route matches the address.
+async fn resolve(
+    client: &Client,
+    services: &[ServiceView],
+    reference: &str,
+) -> Result<(pb::ExplainResponse, Focus, Option<Finding>), Failure> {
     let explain = |reference: String| async move { client.read(client.control().explain(pb::ExplainRequest { reference })).await };
     let is_url = reference.contains(['/', ':']);
     let is_service = services.iter().any(|service| service.name() == reference || service.service.id.to_string().starts_with(reference));
     if !is_url && !is_service && !reference.is_empty() {
         match client.tasks(pb::ListTasksRequest { reference: reference.to_owned(), ..Default::default() }).await {
             Ok(tasks) if tasks.len() == 1 => {
-                return Ok((explain(tasks[0].task.id.to_string()).await?, Focus::Task(tasks[0].task.id)));
+                return Ok((explain(tasks[0].task.id.to_string()).await?, Focus::Task(tasks[0].task.id), None));
             }
             Err(failure) if failure.exit == Exit::Unavailable => return Err(failure),
             Ok(_) | Err(_) => {}
@@ -76,13 +80,26 @@ async fn resolve(client: &Client, services: &[ServiceView], reference: &str) -> 
     }
     let is_task_name = reference.rsplit_once('.').is_some_and(|(name, slot)| slot.parse::<u64>().is_ok() && !name.contains('.'));
     if is_url || reference.contains('.') && !is_service && !is_task_name {
-        let (service, focus) = address::find(services, reference)?;
-        return Ok((explain(service.service.id.to_string()).await?, focus));
+        return match address::find(services, reference) {
+            Ok((service, focus)) => Ok((explain(service.service.id.to_string()).await?, focus, None)),
+            // The manager accepts any address on the host of a route, and selects the closest route.
+            Err(unmatched) => {
+                let Ok(explained) = explain(reference.to_owned()).await else { return Err(unmatched) };
+                let finding = unrouted(&explained.service_name, &unmatched);
+                Ok((explained, Focus::Service, Some(finding)))
+            }
+        };
     }
     match explain(reference.to_owned()).await {
-        Ok(explained) => Ok((explained, Focus::Service)),
+        Ok(explained) => Ok((explained, Focus::Service, None)),
         Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
     }
+}
+
+/// Reports an address on the host of one of a service's routes that no route matches.
+fn unrouted(service: &str, unmatched: &Failure) -> Finding {
+    let summary = format!("The host has a route to {service}, but {}.", unmatched.what);
+    Finding::new(FindingKind::RouteBlocked, Severity::Failing, service, summary).with_step("check the routes", "cluster route ls")
 }
 
 /// Lists the tasks of a service, and of the services that it waits for directly or indirectly.

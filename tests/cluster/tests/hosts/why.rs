@@ -23,4 +23,6 @@ fn a_wrong_port_and_a_failing_check_are_explained() {
     until_why("cold", &["readiness check", "| cache is cold", "| warming up"]);
     lab.run_ok("m1", &["service", "update", "--route-add", "http://shop.test,port=8000", "moved"]);
     until_why("shop.test", &["The only replica is running", "forwards to port 8000, which is open"]);
+    // An address on a known host succeeds even if no route matches it.
+    until_why("https://shop.test/cart", &["The host has a route to moved, but no route matches `https://shop.test/cart`"]);
 }
