@@ -52,7 +52,8 @@ pub struct DeviceMount {
     /// The host path of a device or of a directory of devices, or a CDI name such as
     /// `vendor.com/gpu=0`.
     pub source: String,
-    /// The path in the container, under `/dev`.
+    /// The path in the container. Only Compose files and standalone containers can name one outside
+    /// `/dev`.
     pub target: String,
     /// The permissions: any combination of `r` (read), `w` (write) and `m` (mknod).
     pub access: String,

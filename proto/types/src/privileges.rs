@@ -3,7 +3,7 @@
 //! control the whole cluster. Host access is therefore checked whenever the caller has fewer rights
 //! than an operator.
 
-use crate::{ContainerSpec, Isolation, MountKind, NetworkMode, ServiceSpec, TaskSpec, VolumeOptions};
+use crate::{CgroupOptions, ContainerSpec, Isolation, MountKind, NetworkMode, ServiceSpec, TaskSpec, VolumeOptions};
 
 /// The container label that sets how much access the container has through a mounted Docker socket:
 /// `none`, `read` or `full`. Without the label, a task has `read` access and a standalone container
@@ -107,7 +107,17 @@ fn container_host_access(spec: &ContainerSpec) -> Vec<String> {
         .chain(capabilities.map(|name| format!("the capability {name}")))
         .chain(receiver)
         .chain(compose.iter().filter(|options| options.oom_score < 0).map(|_| "a negative OOM score".to_owned()))
+        // The other container may have host access, which its processes and shared memory expose.
+        .chain(compose.iter().flat_map(|options| &options.joins).map(|joins| format!("the namespaces of service {}", joins.service)))
+        .chain(compose.iter().filter_map(|options| cgroup_host_access(&options.cgroup)))
         .collect()
+}
+
+/// A parent cgroup takes a container out of the node's cgroup, and lets it use up the limits of any
+/// other. The remaining settings only restrict the container, or set a weight as `cpu_shares` does.
+fn cgroup_host_access(options: &CgroupOptions) -> Option<String> {
+    let CgroupOptions { parent, cpu_period: _, swappiness: _, disables_oom_kill: _, io_weight: _, devices: _ } = options;
+    (!parent.is_empty()).then(|| format!("the parent cgroup {parent}"))
 }
 
 fn isolation_host_access(isolation: &Isolation) -> Vec<String> {
@@ -125,13 +135,16 @@ fn isolation_host_access(isolation: &Isolation) -> Vec<String> {
 /// network that containers may not be able to reach.
 #[must_use]
 pub fn volume_host_access(name: &str, options: &VolumeOptions) -> Option<String> {
+    if let Some(plugin) = crate::volume::plugin(options) {
+        return Some(format!("volume {name}, which the plugin {plugin} provides"));
+    }
     let device = options.get("device").filter(|_| options.get("type").is_none_or(|kind| kind != "tmpfs"))?;
     Some(format!("volume {name}, which mounts {device}"))
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::{HostNamespace, Mount, Protection, VolumeMount};
+    use crate::{ComposeOptions, HostNamespace, Mount, Protection, VolumeMount};
 
     use super::*;
 
@@ -156,7 +169,13 @@ mod tests {
             change(&mut spec.isolation);
             spec
         };
+        let below = |parent: &str| {
+            let cgroup = CgroupOptions { parent: parent.into(), io_weight: 1000, disables_oom_kill: true, ..CgroupOptions::default() };
+            ContainerSpec { compose: Some(Box::new(ComposeOptions { cgroup, ..ComposeOptions::default() })), ..ContainerSpec::default() }
+        };
         for (spec, reaches) in [
+            (service(below(""), NetworkMode::Default), None),
+            (service(below("/batch"), NetworkMode::Default), Some("the parent cgroup /batch")),
             (service(ContainerSpec::default(), NetworkMode::Default), None),
             (service(mounts(MountKind::Tmpfs { size: None, mode: None }), NetworkMode::None), None),
             (service(mounts(MountKind::Bind { source: "/etc".into() }), NetworkMode::Default), Some("the bind mount of /etc")),

@@ -23,6 +23,9 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec, options: &ComposeO
     if !(-1000..=1000).contains(&options.oom_score) {
         problems.add("oom_score", format!("{} is out of range: must be from -1000 to 1000", options.oom_score));
     }
+    for (key, rule) in options.cgroup.problems() {
+        problems.add(key, rule);
+    }
     for (target, options) in &options.mounts {
         problems.within(&format!("mounts[{}]", Quoted(target)), |problems| mount(problems, options));
     }
@@ -33,6 +36,7 @@ fn mount(problems: &mut Problems, MountOptions { subpath, tmpfs, creates_source:
         problems.add("subpath", format!("{} must be a relative path without `..`", Quoted(subpath)));
     }
     for option in tmpfs.iter().filter(|option| !is_tmpfs_option(option)) {
-        problems.add("tmpfs", format!("{} is not a supported option: use exec, suid, dev, uid, gid or nr_inodes", Quoted(option)));
+        problems
+            .add("tmpfs", format!("{} is not a supported option: use a mount flag such as exec, or uid, gid or nr_inodes", Quoted(option)));
     }
 }

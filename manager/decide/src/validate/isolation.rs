@@ -11,11 +11,11 @@ use super::mounts::{check_path, components};
 use super::syntax::Quoted;
 use cluster_types::DOCKER_ACCESS_LABEL;
 
-/// The entries that every container already has in `/dev`.
-const BUILT_IN_DEVICES: [&str; 16] = [
-    "console", "core", "fd", "full", "mqueue", "null", "ptmx", "pts", "random", "shm", "stderr", "stdin", "stdout", "tty", "urandom",
-    "zero",
-];
+/// The device nodes that every container has in `/dev`. As in Docker, a Compose file can replace
+/// them.
+const BUILT_IN_DEVICES: [&str; 8] = ["console", "full", "null", "ptmx", "random", "tty", "urandom", "zero"];
+/// The symlinks and directories that every container has in `/dev`.
+const RESERVED_ENTRIES: [&str; 8] = ["core", "fd", "mqueue", "pts", "shm", "stderr", "stdin", "stdout"];
 
 pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     let isolation = &container.isolation;
@@ -23,7 +23,7 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     for (place, device) in isolation.devices.iter().enumerate() {
         problems.within(&format!("isolation.devices[{place}]"), |problems| {
             if device.source.starts_with('/') {
-                check_device_mount(problems, device);
+                check_device_mount(problems, device, container.compose.is_some());
             } else if !is_cdi(&device.source) {
                 problems.add("source", format!("{} is not a device: use a path such as /dev/snd", Quoted(&device.source)));
             }
@@ -49,15 +49,18 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
     }
 }
 
-fn check_device_mount(problems: &mut Problems, device: &DeviceMount) {
+fn check_device_mount(problems: &mut Problems, device: &DeviceMount, is_from_compose: bool) {
     for (field, path) in [("source", &device.source), ("target", &device.target)] {
-        let parts = components(path);
-        if let Err(reason) = check_path(path) {
+        let rule = match components(path)[..] {
+            ["dev", name, ..] if field == "target" && RESERVED_ENTRIES.contains(&name) => Err("already exists in every container"),
+            ["dev", _] if is_from_compose => Ok(()),
+            ["dev", name, ..] if field == "target" && BUILT_IN_DEVICES.contains(&name) => Err("already exists in every container"),
+            ["dev", _, ..] => Ok(()),
+            [first, ..] if is_from_compose && !["dev", "proc", "sys"].contains(&first) => Ok(()),
+            _ => Err("must be under /dev"),
+        };
+        if let Err(reason) = check_path(path).and(rule) {
             problems.add(field, format!("{} {reason}", Quoted(path)));
-        } else if parts.len() < 2 || parts[0] != "dev" {
-            problems.add(field, format!("{} must be under /dev", Quoted(path)));
-        } else if field == "target" && BUILT_IN_DEVICES.contains(&parts[1]) {
-            problems.add(field, format!("{} already exists in every container", Quoted(path)));
         }
     }
     if !is_device_access(&device.access) {

@@ -161,6 +161,26 @@ fn each_container_field_is_validated() {
 }
 
 #[test]
+fn a_compose_file_can_replace_a_default_device_or_put_one_outside_dev() {
+    let is_accepted = |target: &str| {
+        let problems = refused(|spec| {
+            spec.task.container.compose = Some(Box::default());
+            spec.task.container.isolation.devices =
+                vec![DeviceMount { source: "/dev/null".into(), target: target.into(), access: "r".into() }];
+        });
+        problems.is_empty()
+    };
+    assert_eq!(["/dev/null", "/dev/random", "/dev/dri/card0", "/zigbee"].map(is_accepted), [true; 4]);
+    assert_eq!(["/", "/dev", "/dev/null/x", "/dev/shm", "/dev/pts/0", "/proc/x", "/dev/../x", "x"].map(is_accepted), [false; 8]);
+}
+
+#[test]
+fn an_invalid_cgroup_setting_is_reported_by_its_compose_key() {
+    let options = ComposeOptions { cgroup: CgroupOptions { cpu_period: 1, ..CgroupOptions::default() }, ..ComposeOptions::default() };
+    assert_eq!(refused(|spec| spec.task.container.compose = Some(Box::new(options))), ["task.container.compose.cpu_period"]);
+}
+
+#[test]
 fn devices_and_host_namespace_settings_are_validated() {
     let of = |edit: fn(&mut Isolation)| refused(|spec| edit(&mut spec.task.container.isolation));
     let device =

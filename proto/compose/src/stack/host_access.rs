@@ -1,6 +1,6 @@
 //! Converts a service's host access settings: privileges, devices, namespaces and security options.
 
-use cluster_types::{DeviceMount, HostNamespace, Isolation, Protection, SecurityOption};
+use cluster_types::{DeviceMount, HostNamespace, Isolation, JoinedNamespaces, Protection, SecurityOption};
 
 use super::Converter;
 use crate::model::{Device, Service};
@@ -26,21 +26,33 @@ impl Converter<'_> {
         }
     }
 
+    /// Returns whether a namespace is the host's, and reports a value that is not supported.
     fn shares(&mut self, path: &str, shared: HostNamespace, whose: &str) -> bool {
-        if !["", "private", "shareable", "host"].contains(&whose) {
-            let what = match shared {
-                HostNamespace::Pid => "PID",
-                HostNamespace::Ipc => "IPC",
-                HostNamespace::Uts => "UTS",
-                HostNamespace::Cgroup => "cgroup",
-            };
-            self.error(
-                path,
-                format!("{whose}: sharing another container's {what} namespace is not supported yet"),
-                "tasks may run on different hosts; set the value to `host`, or remove the setting",
-            );
+        let can_join = matches!(shared, HostNamespace::Pid | HostNamespace::Ipc) && self.namespace_owner(whose).is_some();
+        if !can_join && !["", "private", "shareable", "host"].contains(&whose) {
+            let help = "use `host`, or with pid and ipc, `service:NAME` for a service of this project";
+            self.error(path, format!("the namespace {whose} cannot be shared"), help);
         }
         whose == "host"
+    }
+
+    /// Converts `pid` and `ipc` if they name another service.
+    pub(super) fn joined_namespaces(&mut self, path: &str, service: &Service) -> Option<JoinedNamespaces> {
+        let [pid, ipc] = [service.pid.as_deref().unwrap_or_default(), &service.ipc].map(|whose| self.namespace_owner(whose));
+        let owner = pid.as_ref().or(ipc.as_ref())?;
+        if ipc.as_ref().is_some_and(|other| other != owner) {
+            self.error(&format!("{path}.ipc"), "pid and ipc name different services, which may run on different nodes", "use the same one");
+        }
+        Some(JoinedNamespaces { service: self.name(owner), pid: pid.is_some(), ipc: ipc.is_some() })
+    }
+
+    /// Returns the key of the service that a value such as `service:db` refers to.
+    fn namespace_owner(&self, whose: &str) -> Option<String> {
+        match whose.split_once(':')? {
+            ("service", key) => Some(key.to_owned()),
+            ("container", name) => self.service_of_container(name),
+            _ => None,
+        }
     }
 
     fn security(&mut self, path: &str, option: &str) {
@@ -72,5 +84,6 @@ fn device(device: &Device) -> DeviceMount {
     if !device.source.starts_with('/') {
         return DeviceMount { source: device.source.clone(), target: String::new(), access: String::new() };
     }
-    DeviceMount { source: device.source.clone(), target: device.target.clone(), access: device.permissions.clone() }
+    let or = |value: &str, default: &str| if value.is_empty() { default } else { value }.to_owned();
+    DeviceMount { source: device.source.clone(), target: or(&device.target, &device.source), access: or(&device.permissions, "rwm") }
 }

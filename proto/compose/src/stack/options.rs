@@ -21,6 +21,8 @@ impl Converter<'_> {
         }
         ComposeOptions {
             container_prefix: format!("{}-{key}", self.loaded.project.name),
+            fixed_name: service.container_name.clone(),
+            network_names: self.network_names(service),
             links: self.links(service),
             unset_env: service.environment.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.clone()).collect(),
             replaces_unhealthy: service.deploy.as_ref().is_some_and(|deploy| deploy.restart_policy.is_some()),
@@ -29,14 +31,16 @@ impl Converter<'_> {
             memory_and_swap: memory_and_swap(service),
             oom_score: i32::try_from(service.oom_score_adj).unwrap_or(i32::MAX),
             mounts,
+            cgroup: self.cgroup(path, service),
             ..ComposeOptions::default()
         }
     }
 
     /// Returns the aliases in `links` and `external_links`, each with the name that it stands for.
     fn links(&self, service: &Service) -> BTreeMap<String, String> {
-        let own = service.links.iter().filter_map(|link| link.split_once(':')).map(|(key, alias)| (alias, self.name(key)));
-        let external = service.external_links.iter().filter_map(|link| link.split_once(':')).map(|(name, alias)| (alias, name.to_owned()));
+        let own = service.links.iter().flat_map(|link| self.link_names(link));
+        let external =
+            service.external_links.iter().filter_map(|link| link.split_once(':')).map(|(name, alias)| (alias.into(), name.into()));
         let links = own.chain(external).filter(|(alias, target)| is_resolvable_name(alias) && is_resolvable_name(target));
         links.map(|(alias, target)| (alias.to_ascii_lowercase(), target.to_ascii_lowercase())).collect()
     }

@@ -17,6 +17,8 @@ fn ignored_values_of_a_service_are_named_as_written() {
         ("credential_spec: {file: a.json}", "credential_spec"),
         ("develop: {watch: [{path: ., action: rebuild}]}", "develop"),
         ("mem_swappiness: 0", "mem_swappiness"),
+        ("blkio_config: {weight: 300}", "blkio_config.weight"),
+        ("blkio_config: {weight_device: [{path: /dev/sda, weight: 300}]}", "blkio_config.weight_device"),
         ("platform: linux/arm/v7", "v7 of platform"),
         ("pull_policy: never", "pull_policy"),
         ("pull_refresh_after: 1h", "pull_refresh_after"),
@@ -80,6 +82,16 @@ fn values_that_ask_for_what_happens_anyway_are_not_reported() {
 }
 
 #[test]
+fn cgroup_settings_that_every_host_has_and_placeholder_devices_are_accepted_without_a_note() {
+    let file = service(
+        "cgroup_parent: batch.slice\ncpu_period: 50000\nblkio_config: {device_read_bps: [{path: /dev/sda, rate: 1m}]}\n\
+         devices: ['/dev/null:/dev/null', '/dev/null:/dev/null']",
+    );
+    assert_eq!(notes(&file, "ignored"), []);
+    assert_eq!(web(&file).task.container.isolation.devices.len(), 1);
+}
+
+#[test]
 fn one_note_names_all_services_that_share_an_ignored_value() {
     let file =
         |count: usize| (0..count).fold("services:\n".to_owned(), |file, index| format!("{file}  s{index}: {{image: x, attach: false}}\n"));
@@ -95,7 +107,6 @@ fn values_that_would_change_behavior_are_errors() {
         ("runtime: nvidia", "runtime"),
         ("gpus: all", "gpus"),
         ("deploy: {resources: {reservations: {devices: [{capabilities: [gpu]}]}}}", "deploy.resources.reservations.devices"),
-        ("post_start: [{command: sync}]", "post_start"),
     ] {
         let problems = convert(&[&service(keys)]).unwrap_err().0;
         assert!(problems.len() == 1 && problems[0].what.starts_with(key) && problems[0].help.is_some(), "{keys}: {problems:?}");

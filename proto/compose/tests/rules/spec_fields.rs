@@ -3,7 +3,8 @@
 //! until a key in the files below sets it.
 
 use cluster_types::{
-    ContainerSpec, EndpointSpec, Isolation, Limits, Placement, Reservation, RestartPolicy, ServiceSpec, TaskSpec, UpdateConfig,
+    CgroupOptions, ContainerSpec, DeviceIo, EndpointSpec, Isolation, Limits, Placement, Reservation, RestartPolicy, ServiceSpec, TaskSpec,
+    UpdateConfig,
 };
 
 use super::extensions::convert;
@@ -40,9 +41,20 @@ services:
     stdin_open: true
     configs: [settings]
     privileged: true
-    devices: [/dev/snd]
+    devices: [{source: /dev/snd}]
     device_cgroup_rules: ['c 1:* r']
     pid: host
+    cgroup_parent: /batch
+    cpu_period: 50000
+    mem_swappiness: 10
+    oom_kill_disable: true
+    blkio_config:
+      weight: 300
+      weight_device: [{path: /dev/sda, weight: 400}]
+      device_read_bps: [{path: /dev/sda, rate: 1k}, {path: /dev/sdb, rate: 1m}]
+      device_write_bps: [{path: /dev/sda, rate: 2k}]
+      device_read_iops: [{path: /dev/sda, rate: 3}]
+      device_write_iops: [{path: /dev/sda, rate: 4}]
     logging: {driver: journald}
     ports: ['80:80']
     depends_on: [job]
@@ -131,4 +143,19 @@ fn every_field_of_a_container_has_a_key() {
         }
     }
     assert_set! { parts(|spec| spec.task.container.isolation), Isolation { privileged, devices, device_rules, shares, without } }
+}
+
+#[test]
+fn every_cgroup_setting_has_a_key() {
+    let sda = DeviceIo { weight: 400, read_bps: 1024, write_bps: 2048, read_iops: 3, write_iops: 4 };
+    let devices = [("/dev/sda".to_owned(), sda), ("/dev/sdb".to_owned(), DeviceIo { read_bps: 1 << 20, ..DeviceIo::default() })].into();
+    let parent = "/batch".to_owned();
+    let web = CgroupOptions { parent, cpu_period: 50_000, swappiness: Some(10), disables_oom_kill: true, io_weight: 300, devices };
+    assert_eq!(parts(|spec| spec.compose().unwrap().cgroup.clone()), [CgroupOptions::default(), web]);
+}
+
+#[test]
+fn a_device_in_the_long_syntax_has_dockers_defaults() {
+    let devices = parts(|spec| spec.task.container.isolation.devices).concat();
+    assert_eq!((devices[0].target.as_str(), devices[0].access.as_str()), ("/dev/snd", "rwm"));
 }

@@ -79,8 +79,8 @@ impl<'a> Collector<'_, 'a> {
     fn service(&mut self, path: &str, service: &Service) {
         #[rustfmt::skip]
         let Service {
-            annotations, attach, blkio_config, cgroup_parent, cpu_percent, cpu_rt_period, cpu_rt_runtime, credential_spec, develop,
-            isolation, mac_address, mem_swappiness, oom_kill_disable, platform, pull_policy, runtime, storage_opt, userns_mode,
+            annotations, attach, cpu_percent, cpu_rt_period, cpu_rt_runtime, credential_spec, develop,
+            isolation, mac_address, mem_swappiness, platform, pull_policy, runtime, storage_opt, userns_mode,
             // `service_parts` examines these.
             depends_on: _, deploy: _, networks: _, ports: _, volumes: _,
             // These are rejected.
@@ -93,7 +93,7 @@ impl<'a> Collector<'_, 'a> {
             mem_limit: _, mem_reservation: _, memswap_limit: _, network_mode: _, oom_score_adj: _, pid: _, pids_limit: _, privileged: _,
             profiles: _, read_only: _, restart: _, scale: _, secrets: _, security_opt: _, shm_size: _, stdin_open: _,
             stop_grace_period: _, stop_signal: _, sysctls: _, tmpfs: _, tty: _, ulimits: _, use_api_socket: _, user: _, uts: _,
-            volumes_from: _, working_dir: _,
+            volumes_from: _, working_dir: _, blkio_config: _, cgroup_parent: _, oom_kill_disable: _,
         } = service;
         let converter = self.converter;
         let pulls_as_asked = match pull_policy.as_str() {
@@ -104,8 +104,6 @@ impl<'a> Collector<'_, 'a> {
         let keys = [
             ("annotations", !annotations.is_empty(), "the runtime has no annotations; use labels"),
             ("attach", *attach == Some(false), "`cluster logs` shows the output of all services"),
-            ("blkio_config", blkio_config.is_some(), DISK),
-            ("cgroup_parent", !cgroup_parent.is_empty(), "the cluster manages the containers' cgroups"),
             ("cpu_percent", *cpu_percent != 0.0, WINDOWS),
             ("cpu_rt_period", *cpu_rt_period != 0, REAL_TIME),
             ("cpu_rt_runtime", *cpu_rt_runtime != 0, REAL_TIME),
@@ -113,8 +111,11 @@ impl<'a> Collector<'_, 'a> {
             ("develop", develop.is_some(), "files are not watched; deploy again to apply a change"),
             ("isolation", !["", "default"].contains(&isolation.as_str()), WINDOWS),
             ("mac_address", !mac_address.is_empty(), MAC),
-            ("mem_swappiness", mem_swappiness.0 >= 0 && converter.is_written(path, "mem_swappiness"), "cgroup v2 has no such setting"),
-            ("oom_kill_disable", *oom_kill_disable, "cgroup v2 has no such setting"),
+            (
+                "mem_swappiness",
+                mem_swappiness.0 == 0 && converter.is_written(path, "mem_swappiness"),
+                "as in Compose, 0 means unset; use 1",
+            ),
             ("pull_policy", !pulls_as_asked, PULL),
             ("pull_refresh_after", converter.is_written(path, "pull_refresh_after"), PULL),
             ("runtime", STANDARD_RUNTIMES.contains(&runtime.as_str()), "containers run in the cluster's built-in runtime"),
