@@ -10,7 +10,9 @@ mod exec_group;
 mod freezer;
 mod join;
 mod limits;
+pub(crate) mod parent;
 pub(crate) mod scope;
+mod tuning;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,8 +20,10 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use rustix::fs::statfs;
+use rustix::fs::{Access, access, statfs};
 use serde::{Deserialize, Serialize};
+
+use crate::ContainerConfig;
 
 pub(crate) use devices::probe_device_filter;
 pub(crate) use exec_group::ExecCgroup;
@@ -28,6 +32,9 @@ pub(crate) use join::CgroupJoiner;
 
 /// The standard mount point of the cgroup hierarchies.
 pub(crate) const ROOT: &str = "/sys/fs/cgroup";
+
+/// The file in a container's directory in which its monitor names the settings that the host lacks.
+pub(crate) const SKIPPED_SETTINGS_FILE: &str = "skipped-settings";
 
 /// Magic number of a cgroup2 file system (`CGROUP2_SUPER_MAGIC` in `linux/magic.h`).
 const CGROUP2_MAGIC: u64 = 0x6367_7270;
@@ -49,6 +56,20 @@ pub enum Layout {
 /// The v1 controllers in which a container gets a cgroup.
 const CONTROLLERS: [&str; 10] = ["cpu", "cpuacct", "cpuset", "devices", "freezer", "hugetlb", "memory", "pids", "perf_event", "blkio"];
 
+/// The other v1 hierarchies in which Docker gives a container a cgroup. They set no limits, but
+/// systemd and nested container engines expect to find them.
+const OPTIONAL_HIERARCHIES: [&str; 5] = ["misc", "net_cls", "net_prio", "rdma", "systemd"];
+
+fn is_listed(hierarchy: &str, names: &[&str]) -> bool {
+    hierarchy.split(',').any(|part| names.contains(&part))
+}
+
+/// Returns whether this host has only cgroup v2.
+#[must_use]
+pub fn has_cgroup_v2() -> bool {
+    statfs(ROOT).is_ok_and(|found| u64::try_from(found.f_type) == Ok(CGROUP2_MAGIC))
+}
+
 impl Layout {
     /// Detects the layout of this host.
     pub fn detect() -> io::Result<Self> {
@@ -59,12 +80,22 @@ impl Layout {
         for entry in std::fs::read_dir(ROOT)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if entry.file_type()?.is_dir() && name.split(',').any(|part| CONTROLLERS.contains(&part)) {
+            let is_optional = is_listed(&name, &OPTIONAL_HIERARCHIES) && access(entry.path().join("tasks"), Access::WRITE_OK).is_ok();
+            if entry.file_type()?.is_dir() && (is_optional || is_listed(&name, &CONTROLLERS)) {
                 controllers.push(name);
             }
         }
         controllers.sort();
         Ok(Self::Split { controllers })
+    }
+
+    /// Returns the hierarchies in which a container gets a cgroup.
+    pub(crate) fn for_container(&self, config: &ContainerConfig) -> Self {
+        let mut layout = self.clone();
+        if let Self::Split { controllers } = &mut layout {
+            controllers.retain(|name| config.follows_docker() || is_listed(name, &CONTROLLERS));
+        }
+        layout
     }
 
     /// Returns the cgroup's directory in each hierarchy.

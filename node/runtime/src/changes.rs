@@ -15,7 +15,8 @@ use crate::record::Record;
 use crate::standalone::DOCKERENV_PATH;
 
 /// The paths that the runtime adds to every container.
-const DEFAULT_MOUNT_POINTS: [&str; 7] = [DOCKERENV_PATH, "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/resolv.conf"];
+const DEFAULT_MOUNT_POINTS: [&str; 8] =
+    [DOCKERENV_PATH, "/dev", "/proc", "/sys", "/etc/hosts", "/etc/hostname", "/etc/mtab", "/etc/resolv.conf"];
 
 /// The kind of change to a path, in the order of Docker's numeric values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

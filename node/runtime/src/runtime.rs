@@ -60,8 +60,20 @@ impl ContainerConfig {
             memory_and_swap: options.memory_and_swap,
             memory_reservation: self.spec.reservation.memory,
             oom_score: options.oom_score,
+            cgroup: options.cgroup.clone(),
             ..StandaloneOptions::default()
         }
+    }
+
+    /// Returns whether the container gets Docker's behavior where that differs from a service's.
+    pub(crate) fn follows_docker(&self) -> bool {
+        self.spec.container.compose.is_some() || self.standalone.is_some()
+    }
+
+    /// Returns the options of the tmpfs at `target` other than its size and mode.
+    pub(crate) fn tmpfs_options(&self, target: &str) -> &[String] {
+        let standalone = self.standalone.as_ref().and_then(|options| options.tmpfs.get(target));
+        standalone.or(self.mount_options(target).map(|options| &options.tmpfs)).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the options that a Compose file sets for the mount at `target`.

@@ -23,10 +23,10 @@ use crate::devices::Device;
 use crate::record::{ContainerDir, Record};
 
 pub(crate) use devices::{Rule, rules as device_rules};
-pub(crate) use init::runs_init;
+pub(crate) use init::{Init, init};
 pub(crate) use mounts::{Mount, MountSource, is_volume_name, requested_mounts as wanted_mounts};
 pub(crate) use process::{Process, process};
-pub(crate) use resources::{CPU_PERIOD, cpu_quota, max_processes, memory_and_swap};
+pub(crate) use resources::{cpu_period, cpu_quota, max_processes, memory_and_swap};
 pub use user::Accounts;
 
 /// An image's defaults for running a container (the `config` object of an OCI image configuration).
@@ -67,8 +67,12 @@ pub(crate) struct Spec {
     /// The mount for `/dev`.
     pub(crate) dev: Mount,
     pub(crate) devices: Vec<Device>,
+    /// The device that replaces `/dev/null` once the real one has masked the sensitive paths.
+    pub(crate) null_replacement: Option<Device>,
     /// The kernel file systems, such as `/proc` and `/sys`.
     pub(crate) system: Vec<Mount>,
+    /// The symlinks in `/sys/fs/cgroup` and their targets.
+    pub(crate) cgroup_links: Vec<(String, String)>,
     pub(crate) sysctls: BTreeMap<String, String>,
     /// Sysctls that are set by default. The container starts even if the kernel rejects them.
     pub(crate) default_sysctls: BTreeMap<String, String>,
@@ -105,14 +109,16 @@ pub(crate) fn build(record: &Record, directory: &ContainerDir, accounts: &Accoun
         domain: container.domain.clone().filter(|_| is_named),
         dev: mounts::dev(),
         devices: devices::nodes(&record.edits.devices),
+        null_replacement: devices::null_replacement(&record.edits.devices),
         system: mounts::system(record),
+        cgroup_links: mounts::cgroup_links(&record.layout),
         sysctls: resources::sysctls(&record.config.spec)?,
         default_sysctls: resources::default_sysctls(&record.config.spec),
         read_only,
         masked,
         mounts: mounts::container_mounts(record, directory)?,
         is_read_only: container.read_only,
-        process: process(record, accounts)?,
+        process: process(record, accounts, container.tty)?,
     })
 }
 

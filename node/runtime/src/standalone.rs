@@ -1,6 +1,9 @@
 //! The settings specific to standalone containers, which belong to no task. The agent does not
 //! manage these containers, and they can be restarted with their writable layer intact.
 
+use std::collections::BTreeMap;
+
+use cluster_types::CgroupOptions;
 use serde::{Deserialize, Serialize};
 
 /// The empty file that programs check to detect that they run in Docker.
@@ -26,4 +29,10 @@ pub struct StandaloneOptions {
     pub memory_reservation: u64,
     /// The `oom_score_adj`, from -1000 to 1000.
     pub oom_score: i32,
+    /// The options of each tmpfs other than its size and mode, by target.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tmpfs: BTreeMap<String, Vec<String>>,
+    /// Further settings of the container's cgroup.
+    #[serde(skip_serializing_if = "CgroupOptions::is_default")]
+    pub cgroup: CgroupOptions,
 }

@@ -8,6 +8,7 @@ mod containers {
     mod abi;
     mod attach;
     mod comparison;
+    mod docker;
     mod exec;
     pub(crate) mod fixture;
     mod health;

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use super::{Layout, ROOT, devices, scope};
+use super::{Layout, ROOT, devices, parent, scope};
 use crate::record::Record;
 use crate::spec::{self, Rule};
 
@@ -17,9 +17,12 @@ use crate::spec::{self, Rule};
 const V2_CONTROLLERS: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 
 impl Layout {
-    /// Creates and configures the cgroup of a container.
-    pub(crate) fn create(&self, record: &Record) -> io::Result<()> {
-        let group = &record.cgroup;
+    /// Creates and configures the cgroup of a container. Returns the settings that were skipped
+    /// because the host lacks them.
+    pub(crate) fn create(&self, record: &Record) -> io::Result<Vec<String>> {
+        let (group, more) = (&record.cgroup, record.config.tuning());
+        let own_scope = parent::own_scope(group);
+        own_scope.map_or(Ok(()), scope::enter)?;
         // Only systemd may create the scope's own cgroup.
         if scope::contains(group) && !scope::directory().is_dir() {
             return Err(io::Error::other(format!("systemd has stopped {}", scope::CGROUP)));
@@ -27,7 +30,8 @@ impl Layout {
         self.directories(group).iter().try_for_each(fs::create_dir_all)?;
         let rules = spec::device_rules(record);
         if let Some(directory) = self.unified(group) {
-            enable_controllers(&directory, &if scope::contains(group) { scope::directory() } else { ROOT.into() });
+            let top = own_scope.or(scope::contains(group).then_some(scope::CGROUP)).unwrap_or_default();
+            enable_controllers(&directory, Path::new(&format!("{ROOT}{top}")));
             devices::attach_filter(&directory, &rules)?;
         } else {
             self.directory("cpuset", group).map_or(Ok(()), |directory| init_cpuset(&directory))?;
@@ -35,7 +39,8 @@ impl Layout {
                 self.directory("devices", group).ok_or_else(|| io::Error::other("this host has no devices cgroup controller"))?;
             write_device_rules(&directory, &rules)?;
         }
-        self.set_initial_limits(group, &record.config.spec.limits, &record.config.tuning())
+        self.set_initial_limits(group, &record.config.spec.limits, &more)?;
+        self.tune(group, &more.cgroup)
     }
 
     /// Returns whether the host has a controller.

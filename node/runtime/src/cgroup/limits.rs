@@ -7,7 +7,7 @@ use cluster_types::limits::MAX_PIDS;
 
 use super::Layout;
 use crate::StandaloneOptions;
-use crate::spec::{CPU_PERIOD, cpu_quota, max_processes, memory_and_swap};
+use crate::spec::{cpu_period, cpu_quota, max_processes, memory_and_swap};
 
 impl Layout {
     /// Updates the limits of an existing cgroup.
@@ -16,7 +16,11 @@ impl Layout {
         // The memory limit may never exceed the memory+swap limit, so the required order depends on
         // the old values. Retry the writes that fail the first time.
         let refused: Vec<_> = files.iter().filter(|file| self.write(group, file).is_err()).collect();
-        refused.into_iter().try_for_each(|file| self.write(group, file))
+        refused.into_iter().try_for_each(|file| self.write(group, file))?;
+        for setting in self.tune(group, &more.cgroup)? {
+            tracing::warn!(group, setting, "ignoring a cgroup setting that this host does not support");
+        }
+        Ok(())
     }
 
     /// Sets the limits of a new cgroup, skipping values that equal the kernel's defaults.
@@ -45,20 +49,21 @@ fn files(is_unified: bool, limits: &Limits, more: &StandaloneOptions) -> Vec<(&'
     let none = if is_unified { "max" } else { "-1" };
     let text = |value: Option<u64>| value.map_or(none.to_owned(), |value| value.to_string());
     let set = |value: u64| Some(value).filter(|value| *value > 0);
-    let (memory, quota, shares) = (set(limits.memory), cpu_quota(limits), set(more.cpu_shares).unwrap_or(1024).clamp(2, 262_144));
+    let (memory, quota, shares) = (set(limits.memory), cpu_quota(limits, more), set(more.cpu_shares).unwrap_or(1024).clamp(2, 262_144));
     let both = memory.and_then(|_| u64::try_from(memory_and_swap(limits, more)).ok());
     let mut files = match is_unified {
         true => vec![
             ("memory.max", text(memory)),
             ("memory.swap.max", text(both.map(|both| both.saturating_sub(limits.memory)))),
             ("memory.low", more.memory_reservation.to_string()),
-            ("cpu.max", format!("{} {CPU_PERIOD}", text(quota))),
+            ("cpu.max", format!("{} {}", text(quota), cpu_period(more))),
             ("cpu.weight", cpu_weight(shares).to_string()),
         ],
         false => vec![
             ("memory.limit_in_bytes", text(memory)),
             ("memory.memsw.limit_in_bytes", text(both)),
             ("memory.soft_limit_in_bytes", text(set(more.memory_reservation))),
+            ("cpu.cfs_period_us", cpu_period(more).to_string()),
             ("cpu.cfs_quota_us", text(quota)),
             ("cpu.shares", shares.to_string()),
         ],
@@ -90,6 +95,18 @@ mod tests {
             files.into_iter().find(|(name, _)| *name == "cpu.weight").unwrap().1
         };
         assert_eq!([1, 2, 512, 1024, 2048, 262_144, u64::MAX].map(weight), ["1", "1", "59", "100", "174", "10000", "10000"]);
+    }
+
+    #[test]
+    fn a_quota_that_was_converted_to_a_ratio_is_restored_exactly() {
+        let mut more = StandaloneOptions::default();
+        more.cgroup.cpu_period = 30_000;
+        let limits = Limits { nano_cpus: 333_333_333, ..Limits::default() };
+        let has = |is_unified, file: &str| files(is_unified, &limits, &more).into_iter().find(|(name, _)| *name == file).unwrap().1;
+        assert_eq!(
+            [has(true, "cpu.max"), has(false, "cpu.cfs_quota_us"), has(false, "cpu.cfs_period_us")],
+            ["10000 30000", "10000", "30000"]
+        );
     }
 
     #[test]

@@ -6,6 +6,8 @@
 //!
 //! Spawners join the scope before they start a container, so container monitors are in it too.
 //! systemd removes the scope when its last process has exited.
+//!
+//! A container that names a parent slice gets a scope of its own there, which its monitor enters.
 
 use std::fs;
 use std::io;
@@ -14,12 +16,15 @@ use std::process::{Command, Stdio};
 
 use super::{Layout, ROOT};
 
-const UNIT: &str = "cluster-containers.scope";
 /// The scope's cgroup, relative to the root of the tree.
 pub(crate) const CGROUP: &str = "/system.slice/cluster-containers.scope";
 /// The child cgroup for spawners and container monitors. They cannot run in the scope's own cgroup,
 /// because a cgroup that enables controllers for its children cannot contain processes.
 const SHIMS: &str = "shims";
+
+/// How many times, and at what interval, a monitor retries entering a scope.
+const ENTER_RETRIES: usize = 8;
+const ENTER_RETRY_INTERVAL_MS: u8 = 250;
 
 const PROPERTIES: [&str; 3] = [
     "Delegate=yes",
@@ -56,8 +61,26 @@ pub(crate) fn has_process(pid: u32) -> bool {
 /// Fails if systemd rejects the request. That can be temporary, while another process starts the
 /// scope or systemd removes it.
 pub(crate) fn join(pid: u32) -> io::Result<()> {
-    let shims = directory().join(SHIMS);
-    let events = fs::read_to_string(directory().join("cgroup.events")).unwrap_or_default();
+    move_into(CGROUP, pid)
+}
+
+/// Moves the calling process into a container's own scope. The scope of the container's previous
+/// run may still be stopping, so a failure is retried.
+pub(super) fn enter(scope: &str) -> io::Result<()> {
+    for _ in 0..ENTER_RETRIES {
+        if move_into(scope, std::process::id()).is_ok() {
+            return Ok(());
+        }
+        let _ = nix::poll::poll(&mut [], ENTER_RETRY_INTERVAL_MS);
+    }
+    move_into(scope, std::process::id())
+}
+
+/// Moves a process into the scope that has the cgroup `scope`, whose path must be safe in a shell.
+fn move_into(scope: &str, pid: u32) -> io::Result<()> {
+    let (directory, (slice, unit)) = (PathBuf::from(format!("{ROOT}{scope}")), super::parent::units(scope));
+    let shims = directory.join(SHIMS);
+    let events = fs::read_to_string(directory.join("cgroup.events")).unwrap_or_default();
     if events.lines().any(|line| line == "populated 1") {
         return fs::write(shims.join("cgroup.procs"), pid.to_string());
     }
@@ -65,7 +88,7 @@ pub(crate) fn join(pid: u32) -> io::Result<()> {
     // scope and then exits.
     let script = format!("mkdir -p {0} && echo {pid} >{0}/cgroup.procs", shims.display());
     let output = Command::new("systemd-run")
-        .args(["--scope", "--quiet", "--collect", "--slice=system.slice", "--description=cluster containers", "--unit", UNIT])
+        .args(["--scope", "--quiet", "--collect", &format!("--slice={slice}"), "--description=cluster containers", "--unit", unit])
         .args(PROPERTIES.map(|property| format!("--property={property}")))
         .args(["/bin/sh", "-c", &script])
         .env_remove("NOTIFY_SOCKET")
@@ -75,5 +98,5 @@ pub(crate) fn join(pid: u32) -> io::Result<()> {
     if output.status.success() {
         return Ok(());
     }
-    Err(io::Error::other(format!("systemd-run: {} (see `systemctl status {UNIT}`)", String::from_utf8_lossy(&output.stderr).trim())))
+    Err(io::Error::other(format!("systemd-run: {} (see `systemctl status {unit}`)", String::from_utf8_lossy(&output.stderr).trim())))
 }

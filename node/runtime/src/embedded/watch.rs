@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::container::Container;
-use super::{Shared, listening, release};
+use super::{Shared, hooks, listening, release, uploads};
 use crate::async_fd;
 use crate::log::send::{ContainerMetadata, LogForwarder, attributes};
 use crate::process_id::ProcessId;
@@ -33,10 +33,22 @@ pub(super) fn start_log_forwarding(container: &Container) {
     tokio::spawn(sending.run());
 }
 
+/// Logs, once, the cgroup settings that the monitor could not apply.
+fn warn_about_skipped_settings(container: &Container) {
+    let file = container.directory.0.join(crate::cgroup::SKIPPED_SETTINGS_FILE);
+    if let Ok(settings) = std::fs::read_to_string(&file) {
+        tracing::warn!(name = container.record.config.name, settings, "ignoring cgroup settings that this host does not support");
+        let _ = std::fs::remove_file(file);
+    }
+}
+
 /// Spawns a task that watches a running container until it exits.
 pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     start_log_forwarding(container);
+    warn_about_skipped_settings(container);
     listening::watch(shared, container);
+    uploads::watch_copies(shared, container);
+    hooks::post_start(shared, container);
     // Hold a weak reference: the runtime may be dropped while containers keep running.
     let (shared, container) = (Arc::downgrade(shared), container.clone());
     tokio::spawn(async move {

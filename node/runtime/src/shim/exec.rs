@@ -13,9 +13,9 @@ use nix::unistd::Pid;
 
 use super::exec_process::{ExecProcess, Streams, TargetContainer, open_pidfd, wait_ready};
 use super::message::{self, Reply};
-use crate::Exec;
 use crate::cgroup::ExecCgroup;
 use crate::record::ContainerDir;
+use crate::{ContainerConfig, Exec};
 
 /// The timeout of one `poll`. An exit wakes the supervisor immediately.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,8 +57,8 @@ impl ExecChild {
         let [input, output, errors] = streams else { return Err(io::Error::other("the request does not include the standard streams")) };
         let mut house = TargetContainer::find(directory)?.ok_or_else(|| io::Error::other("the container has exited"))?;
         nix::sys::prctl::set_name(c"cluster-exec")?;
-        house.record.config.spec = Arc::new(spec_with_overrides(&house.record.config.spec, exec));
-        let credentials = house.credentials(&exec.command)?;
+        house.record.config.spec = Arc::new(spec_with_overrides(&house.record.config, exec));
+        let credentials = house.process_settings(&exec.command, exec.terminal.is_some())?;
         let group = house.record.layout.exec_group(&house.record.cgroup)?;
         let guest = ExecProcess { house: &house, credentials, group };
         let (input, output, errors) = (Some(input.as_fd()), output.as_fd(), errors.as_fd());
@@ -108,14 +108,17 @@ impl ExecChild {
 }
 
 /// Returns the container's spec with the request's overrides applied.
-fn spec_with_overrides(spec: &TaskSpec, exec: &Exec) -> TaskSpec {
-    let mut spec = spec.clone();
+fn spec_with_overrides(config: &ContainerConfig, exec: &Exec) -> TaskSpec {
+    let mut spec = TaskSpec::clone(&config.spec);
     let container = &mut spec.container;
     container.user = exec.user.clone().or_else(|| container.user.take());
     container.dir = exec.dir.clone().or_else(|| container.dir.take());
-    if exec.terminal.is_some() {
+    if exec.terminal.is_some() && !config.follows_docker() {
         container.env.push("TERM=xterm".to_owned());
     }
     container.env.extend(exec.env.iter().cloned());
+    if let Some(options) = &mut container.compose {
+        options.unset_env.retain(|name| exec.env.iter().all(|entry| entry.split_once('=').is_none_or(|(set, _)| set != name)));
+    }
     spec
 }

@@ -45,11 +45,18 @@ impl TargetContainer {
         Ok(started.init.open().map(|process| Self { record, init: started.init, process }))
     }
 
-    /// Returns the container's process settings with `args` as the command.
+    /// Returns the container's process settings with `args` as the command, which has no terminal.
     pub(super) fn credentials(&self, args: &[String]) -> io::Result<Process> {
+        self.process_settings(args, false)
+    }
+
+    /// Returns the container's process settings with `args` as the command. In Docker, `TERM`
+    /// depends on the command's terminal. In a service, it depends on the container's.
+    pub(super) fn process_settings(&self, args: &[String], has_terminal: bool) -> io::Result<Process> {
+        let sets_term = if self.record.config.follows_docker() { has_terminal } else { self.record.config.spec.container.tty };
         let directory = format!("/proc/{}/root", self.init.pid);
         let root = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        let process = spec::process(&self.record, &root::accounts(root.as_fd())).map_err(io::Error::other)?;
+        let process = spec::process(&self.record, &root::accounts(root.as_fd()), sets_term).map_err(io::Error::other)?;
         Ok(Process { args: args.to_vec(), ..process })
     }
 }
@@ -102,7 +109,7 @@ impl ExecProcess<'_> {
     /// happens next.
     fn prepare(&self, streams: &Streams<'_>) -> io::Result<()> {
         self.group.join()?;
-        std::fs::write("/proc/self/oom_score_adj", "0")?;
+        std::fs::write("/proc/self/oom_score_adj", self.credentials.oom_score.to_string())?;
         nix::unistd::setsid()?;
         let all = CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWNET

@@ -37,6 +37,7 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     attach(root, &spec.dev, &dev, Path::new(&spec.dev.target))?;
     fill_dev(root, &dev, &spec.devices)?;
     spec.system.iter().zip(&system).try_for_each(|(desired, made)| attach(root, desired, made, Path::new(&desired.target)))?;
+    link_controllers(root, &spec.cgroup_links).map_err(failed("create the symlinks in the container's /sys/fs/cgroup"))?;
     if resolve_path::open(root, Path::new("proc/kcore")).is_ok() {
         symlinkat("/proc/kcore", &dev, "core").map_err(failed("create the symlinks in the container's /dev"))?;
     }
@@ -48,6 +49,7 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     spec.sysctls.iter().try_for_each(|(name, value)| set_sysctl(root, name, value))?;
     let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open the container's /dev/null"))?;
     protect_paths(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
+    spec.null_replacement.iter().try_for_each(|device| make_device(root, device)).map_err(failed("replace the container's /dev/null"))?;
     for (desired, made) in spec.mounts.iter().zip(&asked) {
         attach(root, desired, made, &resolve_path::resolve_mount_target(root, desired).map_err(LaunchError::Rejected)?)?;
     }
@@ -55,6 +57,10 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
         mount::make_read_only(root).map_err(failed("make the container's root file system read-only"))?;
     }
     Ok(null)
+}
+
+fn link_controllers(root: BorrowedFd<'_>, links: &[(String, String)]) -> Result<(), Errno> {
+    links.iter().try_for_each(|(name, target)| symlinkat(target, resolve_path::open(root, Path::new("sys/fs/cgroup"))?, name))
 }
 
 fn create_mounts(wishes: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {

@@ -5,22 +5,23 @@
 //! and exits with the command's exit code. The kernel then kills the remaining processes. Otherwise
 //! the command itself becomes PID 1.
 
+use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
+use nix::unistd::{Pid, setpgid};
 
 use super::launch::LaunchError;
 use super::{credentials, fork, program, stdio, trim_memory};
-use crate::spec::Process;
+use crate::spec::{Init, Process};
 
 /// The exit code when the container could not be set up, as in Docker.
 pub(crate) const START_FAILED_EXIT_CODE: i32 = 128;
 
 /// Runs the command. Start errors are reported on the monitor's socket `monitor`. If the container
 /// has a terminal, its master side is sent through `console`.
-pub(super) fn run(process: &Process, as_init: bool, monitor: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
+pub(super) fn run(process: &Process, init: Option<Init>, monitor: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
     let terminal = match console.map(|console| stdio::create_terminal(console, process.uid)).transpose() {
         Ok(terminal) => terminal,
         Err(error) => return report(monitor, format!("cannot create the container's terminal: {error}"), START_FAILED_EXIT_CODE),
@@ -31,12 +32,13 @@ pub(super) fn run(process: &Process, as_init: bool, monitor: &OwnedFd, console: 
     if let Err(error) = fork::close_all_except(&kept).and_then(|()| credentials::apply(process)) {
         return report(monitor, format!("cannot set the user and privileges of the container's process: {error}"), START_FAILED_EXIT_CODE);
     }
-    let execute = || execute(process, terminal.as_ref(), monitor);
-    if !as_init {
-        return execute();
+    let execute = || execute(process, init, terminal.as_ref(), monitor);
+    let Some(init) = init else { return execute() };
+    if let Some(Err(error)) = terminal.as_ref().filter(|_| init == Init::Docker).map(rustix::process::ioctl_tiocsctty) {
+        return report(monitor, format!("cannot set the container's controlling terminal: {error}"), START_FAILED_EXIT_CODE);
     }
     // This is the name that `ps` shows in the container.
-    let _ = nix::sys::prctl::set_name(c"init");
+    let _ = nix::sys::prctl::set_name(if init == Init::Docker { c"docker-init" } else { c"init" });
     let all = SigSet::all();
     match all.thread_block().map_err(Into::into).and_then(|()| fork::vfork_for_exec(execute)) {
         Ok(program) => supervise(program, all),
@@ -45,9 +47,10 @@ pub(super) fn run(process: &Process, as_init: bool, monitor: &OwnedFd, console: 
 }
 
 /// Executes the command. Returns an exit code only on failure.
-fn execute(process: &Process, terminal: Option<&OwnedFd>, monitor: &OwnedFd) -> i32 {
-    if let Some(Err(error)) = terminal.map(stdio::enter_terminal) {
-        return report(monitor, format!("cannot set the container's controlling terminal: {error}"), START_FAILED_EXIT_CODE);
+fn execute(process: &Process, init: Option<Init>, terminal: Option<&OwnedFd>, monitor: &OwnedFd) -> i32 {
+    let entered = if init == Some(Init::Docker) { lead_process_group(terminal) } else { terminal.map_or(Ok(()), stdio::enter_terminal) };
+    if let Err(error) = entered {
+        return report(monitor, format!("cannot set the container's process group and terminal: {error}"), START_FAILED_EXIT_CODE);
     }
     // Reset signal state: Rust ignores SIGPIPE, the monitor blocks SIGCHLD, and the init blocks all
     // signals.
@@ -55,6 +58,15 @@ fn execute(process: &Process, terminal: Option<&OwnedFd>, monitor: &OwnedFd) -> 
     let _ = SigSet::empty().thread_set_mask();
     let failure = program::execute(&process.args, &process.env);
     report(monitor, failure.reason, failure.code)
+}
+
+/// Creates a process group and puts it in the terminal's foreground. The caller must block SIGTTOU,
+/// which a background process gets for that.
+fn lead_process_group(terminal: Option<&OwnedFd>) -> io::Result<()> {
+    setpgid(Pid::from_raw(0), Pid::from_raw(0))?;
+    let Some(terminal) = terminal else { return Ok(()) };
+    nix::unistd::tcsetpgrp(terminal, nix::unistd::getpgrp())?;
+    stdio::use_as_streams(terminal)
 }
 
 fn report(monitor: &OwnedFd, reason: String, code: i32) -> i32 {

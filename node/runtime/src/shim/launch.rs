@@ -17,7 +17,8 @@ use super::empty_mount_ns::EmptyMountNamespace;
 use super::message::{self, Reply};
 use super::stdio::ContainerStdio;
 use super::versioned_files::Contents;
-use super::{filesystem, fork, init, loopback, resolve_path, root, staging, versioned_files, volumes};
+use super::{filesystem, fork, init, loopback, parent, resolve_path, root, staging, versioned_files, volumes};
+use crate::cgroup::SKIPPED_SETTINGS_FILE;
 use crate::docker_socket;
 use crate::record::{ContainerDir, Record};
 use crate::spec::{self, NetworkNamespace, Process, Spec, SpecError};
@@ -113,12 +114,19 @@ impl Launch<'_> {
     /// Creates the cgroup and forks the launcher.
     pub(super) fn spawn(self) -> Result<Launcher, LaunchError> {
         let Record { layout, cgroup, .. } = self.record;
-        layout.create(self.record).map_err(failed("create the container's cgroup"))?;
+        let skipped = layout.create(self.record).map_err(failed("create the container's cgroup"))?;
+        if !skipped.is_empty() {
+            // The shim has no logger, so the agent logs the warning. Losing it must not fail the start.
+            let _ = std::fs::write(self.directory.0.join(SKIPPED_SETTINGS_FILE), skipped.join(", "));
+        }
         // Populating a volume must not count against the container's limits, so in that case the
         // launcher joins the cgroup later.
         let group = layout.unified(cgroup).filter(|_| !staging::is_needed(self.record)).map(File::open);
         let group = group.transpose().map_err(failed("open the container's cgroup"))?;
         let (socket, monitor) = message::pair().map_err(failed("create a socket pair"))?;
+        if let Some(process) = self.record.pid_parent() {
+            parent::enter(process, CloneFlags::CLONE_NEWPID).map_err(failed("join the PID namespace"))?;
+        }
         match fork::fork_into(self.namespaces(), group.as_ref()).map_err(failed("create the container's init process"))? {
             Some(pid) => Ok(Launcher { pid, socket }),
             None => {
@@ -137,7 +145,8 @@ impl Launch<'_> {
             (HostNamespace::Ipc, CloneFlags::CLONE_NEWIPC),
             (HostNamespace::Uts, CloneFlags::CLONE_NEWUTS),
         ];
-        kinds.into_iter().filter(|(shared, _)| !isolation.shares_namespace(*shared)).map(|(_, flag)| flag).collect()
+        let own: CloneFlags = kinds.into_iter().filter(|(shared, _)| !isolation.shares_namespace(*shared)).map(|(_, flag)| flag).collect();
+        if self.record.pid_parent().is_some() { own - CloneFlags::CLONE_NEWPID } else { own }
     }
 
     /// The launcher's main function. Returns the container's exit code.
@@ -154,7 +163,7 @@ impl Launch<'_> {
             return init::START_FAILED_EXIT_CODE;
         }
         // `init::run` closes all descriptors, so exit without dropping their owners.
-        fork::exit_now(init::run(&process, spec::runs_init(self.record), monitor, self.streams.console.as_ref()))
+        fork::exit_now(init::run(&process, spec::init(self.record), monitor, self.streams.console.as_ref()))
     }
 
     fn set_up_container(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
@@ -170,6 +179,9 @@ impl Launch<'_> {
             .map_err(failed("open the container's cgroup"))?;
         std::fs::write("/proc/self/oom_score_adj", spec.process.oom_score.to_string()).map_err(failed("set the container's OOM score"))?;
         enter_network(spec::network(self.record)).map_err(failed("enter the container's network namespace"))?;
+        if let Some(process) = self.record.ipc_parent() {
+            parent::enter(process, CloneFlags::CLONE_NEWIPC).map_err(failed("join the IPC namespace"))?;
+        }
         set_hostname(&spec).map_err(failed("set the container's hostname"))?;
         let null = filesystem::enter(self.void, root.as_fd(), &spec)?;
         groups.enter().map_err(failed("join the container's cgroup"))?;
@@ -189,6 +201,7 @@ impl Launch<'_> {
         }
         let root = root::create(self.directory, self.record, is_staged).map_err(failed("mount the root file system"))?;
         resolve_path::check_system_dirs(root.as_fd()).map_err(LaunchError::Rejected)?;
+        root::restore_mtab(self.directory, self.record, root.as_fd());
         let mut spec = spec::build(self.record, self.directory, &root::accounts(root.as_fd()))?;
         spec.process.set_env(self.stage_files(root.as_fd())?);
         let dir = &spec.process.dir;

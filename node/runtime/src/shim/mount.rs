@@ -17,26 +17,40 @@ use crate::spec::{Mount, MountSource};
 /// Creates a detached mount from a spec. Unless it is attached, it disappears when the descriptor
 /// is closed.
 pub(super) fn create(mount: &Mount) -> io::Result<OwnedFd> {
-    let copy = |path, how| copy(CWD, path, how).and_then(|copy| restrict(&copy, mount.flags).map(|()| copy));
+    let copy = |path: &Path, how| copy(CWD, path, how).and_then(|copy| restrict(&copy, mount.flags).map(|()| copy));
     match &mount.source {
         MountSource::New(kind, options) => new(kind, options, mount.flags),
         MountSource::Path(path) => copy(path, OpenTreeFlags::empty()),
         MountSource::Tree(path) => copy(path, OpenTreeFlags::AT_RECURSIVE),
         MountSource::Link(path) => copy(path, OpenTreeFlags::AT_SYMLINK_NOFOLLOW),
+        MountSource::Parent(parent) => super::parent::with_mounts(*parent, || copy(Path::new(&mount.target), OpenTreeFlags::empty())),
     }
 }
 
 pub(super) fn new(kind: &str, options: &[String], flags: MountAttrFlags) -> io::Result<OwnedFd> {
     let system = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_set_string(&system, "source", kind)?;
-    for option in options {
+    for option in options.iter().filter(|option| propagation(option).is_none()) {
         match option.split_once('=') {
             Some((name, value)) => fsconfig_set_string(&system, name, value)?,
             None => fsconfig_set_flag(&system, option)?,
         }
     }
     fsconfig_create(&system)?;
-    Ok(fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)?)
+    let mount = fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)?;
+    if let Some(propagation) = options.iter().find_map(|option| propagation(option)) {
+        mount_setattr(&mount, 0, &libc::mount_attr { attr_set: 0, attr_clr: 0, propagation, userns_fd: 0 })?;
+    }
+    Ok(mount)
+}
+
+/// Returns the propagation type that an option selects. A new mount is private by default.
+fn propagation(option: &str) -> Option<u64> {
+    match option {
+        "shared" | "rshared" => Some(libc::MS_SHARED),
+        "unbindable" | "runbindable" => Some(libc::MS_UNBINDABLE),
+        _ => None,
+    }
 }
 
 /// Creates an empty, read-only tmpfs.
@@ -83,13 +97,18 @@ fn restrict(mount: &OwnedFd, flags: MountAttrFlags) -> io::Result<()> {
 /// Sets mount flags. Also makes the mount private, because a clone of a host mount would otherwise
 /// propagate mounts in both directions.
 fn set_attributes(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
-    let times = if flags.contains(MountAttrFlags::MOUNT_ATTR_STRICTATIME) { libc::MOUNT_ATTR__ATIME } else { 0 };
-    let desired = libc::mount_attr { attr_set: flags.bits().into(), attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 };
+    let attr_set = u64::from(flags.bits());
+    let times = if attr_set & libc::MOUNT_ATTR__ATIME == 0 { 0 } else { libc::MOUNT_ATTR__ATIME };
+    mount_setattr(mount, how, &libc::mount_attr { attr_set, attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 })
+}
+
+fn mount_setattr(mount: &dyn AsFd, how: libc::c_int, desired: &libc::mount_attr) -> io::Result<()> {
     let (mount, how) = (mount.as_fd().as_raw_fd(), libc::AT_EMPTY_PATH | how);
     // SAFETY: the path and the attributes outlive the call, and the size passed matches the
     // attributes.
     #[expect(unsafe_code, reason = "no dependency wraps mount_setattr(2)")]
-    let result = unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, &raw const desired, size_of_val(&desired)) };
+    let result =
+        unsafe { libc::syscall(libc::SYS_mount_setattr, mount, c"".as_ptr(), how, std::ptr::from_ref(desired), size_of_val(desired)) };
     match (result, io::Error::last_os_error()) {
         (0, _) => Ok(()),
         (_, error) if error.raw_os_error() == Some(libc::ENOSYS) => Err(io::Error::other("containers need Linux 5.12 or later")),

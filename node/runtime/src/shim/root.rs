@@ -6,12 +6,14 @@
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{BorrowedFd, OwnedFd};
-use std::path::PathBuf;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
 
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, openat2};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, fstat, openat2, readlinkat, symlinkat, unlinkat};
 use rustix::io::Errno;
 
-use super::{mount, staging};
+use super::{mount, resolve_path, staging};
+use crate::base_layer::{MTAB_DIR_NAME, MTAB_TARGET};
 use crate::overlay::{Overlay, Upper};
 use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec::Accounts;
@@ -59,13 +61,33 @@ fn prepare(directory: &ContainerDir, record: &Record) -> io::Result<Vec<PathBuf>
     if record.config.standalone.is_some() {
         // Create `/.dockerenv`. Errors are ignored, because after the first start the file already
         // exists or the container has replaced it.
-        let _ = File::create_new(directory.upper().join(DOCKERENV_PATH.trim_start_matches('/')));
+        let _ =
+            File::options().write(true).create_new(true).mode(0o755).open(directory.upper().join(DOCKERENV_PATH.trim_start_matches('/')));
     }
-    let floor = directory.base_layer();
-    if !floor.is_dir() {
+    let base = if has_mtab(record) { directory.base_layer().with_file_name(MTAB_DIR_NAME) } else { directory.base_layer() };
+    if !base.is_dir() {
         return lower_dirs(directory, &record.layers);
     }
-    Ok(record.layers.iter().rev().cloned().chain([floor]).collect())
+    Ok(record.layers.iter().rev().cloned().chain([base]).collect())
+}
+
+/// Returns whether `/etc/mtab` is a symlink into `/proc`, where no mount could follow it.
+fn has_mtab(record: &Record) -> bool {
+    record.config.follows_docker() && record.mount_targets().iter().all(|target| Path::new(target) != Path::new("/etc/mtab"))
+}
+
+/// Creates `/etc/mtab` if the image hides the one in the base layer, usually with a stale file. A
+/// file that the container wrote in an earlier run is kept. Errors are ignored, because an image
+/// need not have a usable `/etc`.
+pub(super) fn restore_mtab(directory: &ContainerDir, record: &Record, root: BorrowedFd<'_>) {
+    if !has_mtab(record) {
+        return;
+    }
+    let Ok(etc) = resolve_path::open(root, Path::new("etc")) else { return };
+    if readlinkat(&etc, "mtab", Vec::new()).is_err() && directory.upper().join("etc/mtab").symlink_metadata().is_err() {
+        let _ = unlinkat(&etc, "mtab", AtFlags::empty());
+        let _ = symlinkat(MTAB_TARGET, &etc, "mtab");
+    }
 }
 
 /// Returns the layers topmost first, or one empty directory if there are none.

@@ -146,7 +146,10 @@ pub(super) fn create_terminal(console: &OwnedFd, user: u32) -> io::Result<OwnedF
     let theirs = ioctl_tiocgptpeer(&ours, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
     resize(&ours, DEFAULT_TERMINAL_SIZE);
     set_owner(&theirs, user)?;
-    File::create(CONSOLE)?;
+    // An existing node is the host's console or a granted device, which must not be opened.
+    if std::fs::symlink_metadata(CONSOLE).is_err() {
+        File::create(CONSOLE)?;
+    }
     let found = format!("/proc/self/fd/{}", theirs.as_raw_fd());
     nix::mount::mount(Some(found.as_str()), CONSOLE, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
     message::send_packet(console.as_fd(), &[0], &[ours.as_fd()])?;
@@ -162,6 +165,11 @@ pub(super) fn enter_terminal(theirs: &OwnedFd) -> io::Result<()> {
     // This fails for PID 1, which is already a session leader.
     let _ = nix::unistd::setsid();
     rustix::process::ioctl_tiocsctty(theirs)?;
+    use_as_streams(theirs)
+}
+
+/// Makes the terminal the standard streams of the calling process.
+pub(super) fn use_as_streams(theirs: &OwnedFd) -> io::Result<()> {
     nix::unistd::dup2_stdin(theirs)?;
     nix::unistd::dup2_stdout(theirs)?;
     nix::unistd::dup2_stderr(theirs)?;

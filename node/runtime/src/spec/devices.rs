@@ -3,6 +3,7 @@
 //! [`crate::cgroup::devices`] on v2.
 
 use std::fmt;
+use std::path::Path;
 
 use cluster_types::{DeviceRule, Isolation};
 use serde::Serialize;
@@ -37,7 +38,9 @@ impl fmt::Display for Rule {
 const DEFAULT_NODES: [(&str, i64, i64); 6] =
     [("null", 1, 3), ("zero", 1, 5), ("full", 1, 7), ("random", 1, 8), ("urandom", 1, 9), ("tty", 5, 0)];
 
-/// Returns the nodes to create. A granted device replaces a default one at the same path.
+/// Returns the nodes to create. A granted device replaces a default one at the same path, except
+/// for `/dev/null` (see [`null_replacement`]) and `/dev/ptmx`, which must lead to the container's
+/// own pseudo-terminals.
 pub(super) fn nodes(granted: &[Device]) -> Vec<Device> {
     let usual = DEFAULT_NODES.into_iter().map(|(name, major, minor)| Device {
         path: format!("/dev/{name}"),
@@ -49,17 +52,38 @@ pub(super) fn nodes(granted: &[Device]) -> Vec<Device> {
         uid: 0,
         gid: 0,
     });
-    usual.filter(|usual| granted.iter().all(|device| device.path != usual.path)).chain(granted.iter().cloned()).collect()
+    let granted = granted.iter().filter(|device| !is_at(device, "/dev/null") && !is_at(device, "/dev/ptmx"));
+    usual.filter(|usual| !granted.clone().any(|device| is_at(device, &usual.path))).chain(granted.clone().cloned()).collect()
+}
+
+/// Returns the granted device at `/dev/null`, unless it is the null device.
+pub(super) fn null_replacement(granted: &[Device]) -> Option<Device> {
+    granted.iter().find(|device| is_at(device, "/dev/null") && (kind(device), device.major, device.minor) != ('c', 1, 3)).cloned()
+}
+
+fn is_at(device: &Device, path: &str) -> bool {
+    Path::new(&device.path) == Path::new(path)
 }
 
 pub(super) fn kind(device: &Device) -> char {
     if device.block { 'b' } else { 'c' }
 }
 
-/// The devices that every container may use: null, zero, full, random, urandom, tty, console, ptmx
-/// and pseudo-terminals.
-const DEFAULT_ALLOWED: [(i64, Option<i64>); 9] =
-    [(1, Some(3)), (1, Some(5)), (1, Some(7)), (1, Some(8)), (1, Some(9)), (5, Some(0)), (5, Some(1)), (5, Some(2)), (136, None)];
+/// The devices that every container may use: null, zero, full, random, urandom, tty, console, ptmx,
+/// pseudo-terminals and TUN. VPN images create the TUN node themselves, and need `NET_ADMIN` to
+/// create an interface with it.
+const DEFAULT_ALLOWED: [(i64, Option<i64>); 10] = [
+    (1, Some(3)),
+    (1, Some(5)),
+    (1, Some(7)),
+    (1, Some(8)),
+    (1, Some(9)),
+    (5, Some(0)),
+    (5, Some(1)),
+    (5, Some(2)),
+    (136, None),
+    (10, Some(200)),
+];
 
 /// Returns a container's rules: deny everything, allow `mknod` of any device, then allow the
 /// default and granted devices.

@@ -9,11 +9,23 @@ use crate::record::Record;
 const INIT_PROGRAMS: [&str; 11] =
     ["catatonit", "dumb-init", "init", "my_init", "openrc-init", "runit", "runit-init", "s6-svscan", "systemd", "tini", "tini-static"];
 
-/// Returns whether our init is PID 1. A service gets it by default, so there it steps aside for an
-/// image that has an init. Compose files and standalone containers get it only on request.
-pub(crate) fn runs_init(record: &Record) -> bool {
+/// How our init runs the command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Init {
+    /// The command shares the init's process group, or leads a new session if it has a terminal.
+    Service,
+    /// As with Docker's init, the command leads a process group in the init's session.
+    Docker,
+}
+
+/// Returns the init that is PID 1, if any. A service gets one by default, so there it steps aside
+/// for an image that has an init. Compose files and standalone containers get one only on request.
+pub(crate) fn init(record: &Record) -> Option<Init> {
     let spec = &record.config.spec.container;
-    spec.init && (spec.compose.is_some() || record.config.standalone.is_some() || !has_own_init(spec, &record.image))
+    match record.config.follows_docker() {
+        true => spec.init.then_some(Init::Docker),
+        false => (spec.init && !has_own_init(spec, &record.image)).then_some(Init::Service),
+    }
 }
 
 fn has_own_init(spec: &ContainerSpec, image: &ImageSettings) -> bool {

@@ -1,7 +1,7 @@
 //! Computes a container's mounts: Docker's defaults, the generated files in `/etc`, and the mounts
 //! in the spec.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use cluster_types::{self as types, HostNamespace, Isolation, MountKind, Protection, VolumeMount};
 use rustix::mount::MountAttrFlags as Flags;
@@ -10,6 +10,7 @@ use super::SpecError;
 use crate::cgroup::Layout;
 use crate::devices::BindMount;
 use crate::docker_socket;
+use crate::process_id::ProcessId;
 use crate::record::{ContainerDir, Record};
 
 /// A mount in a container.
@@ -26,7 +27,7 @@ pub(crate) struct Mount {
 /// The source of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MountSource {
-    /// A new file system of this type, with options.
+    /// A new file system of this type, with options. They may include a propagation type.
     New(&'static str, Vec<String>),
     /// A bind mount of a host path.
     Path(PathBuf),
@@ -34,6 +35,8 @@ pub(crate) enum MountSource {
     Tree(PathBuf),
     /// A bind mount of a symlink itself.
     Link(PathBuf),
+    /// A bind mount of the same target in the container of this process.
+    Parent(ProcessId),
 }
 
 const WRITABLE: Flags = Flags::empty();
@@ -45,8 +48,15 @@ const NO_EXEC: Flags = Flags::MOUNT_ATTR_NOEXEC;
 const DATA_ONLY: Flags = NO_DEVICES.union(NO_SETUID).union(NO_EXEC);
 
 /// The option names of the flags, as used by `mount` and OCI runtimes.
-pub(super) const FLAGS: [(&str, Flags); 5] =
-    [("ro", READ_ONLY), ("nodev", NO_DEVICES), ("nosuid", NO_SETUID), ("noexec", NO_EXEC), ("strictatime", Flags::MOUNT_ATTR_STRICTATIME)];
+pub(super) const FLAGS: [(&str, Flags); 7] = [
+    ("ro", READ_ONLY),
+    ("nodev", NO_DEVICES),
+    ("nosuid", NO_SETUID),
+    ("noexec", NO_EXEC),
+    ("noatime", Flags::MOUNT_ATTR_NOATIME),
+    ("nodiratime", Flags::MOUNT_ATTR_NODIRATIME),
+    ("strictatime", Flags::MOUNT_ATTR_STRICTATIME),
+];
 
 impl Mount {
     fn of(target: &str, source: MountSource, flags: Flags) -> Self {
@@ -106,9 +116,10 @@ pub(super) fn system(record: &Record) -> Vec<Mount> {
     let isolation = &record.config.spec.container.isolation;
     let shm_size = record.config.standalone.as_ref().map(|more| more.shm_size).filter(|size| *size > 0);
     let shm_size = shm_size.map_or(SHM_SIZE.to_owned(), |size| format!("size={size}"));
-    let shm = match isolation.shares_namespace(HostNamespace::Ipc) {
-        true => Mount::of("/dev/shm", MountSource::Tree("/dev/shm".into()), DATA_ONLY),
-        false => Mount::new("/dev/shm", "tmpfs", &["mode=1777", &shm_size], DATA_ONLY),
+    let shm = match record.ipc_parent() {
+        Some(parent) => Mount::of("/dev/shm", MountSource::Parent(parent), DATA_ONLY),
+        None if isolation.shares_namespace(HostNamespace::Ipc) => host_shm(record),
+        None => Mount::new("/dev/shm", "tmpfs", &["mode=1777", &shm_size], DATA_ONLY),
     };
     let mut all = vec![
         Mount::new("/proc", "proc", &[], DATA_ONLY),
@@ -117,8 +128,28 @@ pub(super) fn system(record: &Record) -> Vec<Mount> {
         Mount::new("/dev/mqueue", "mqueue", &[], DATA_ONLY),
         shm,
     ];
+    if record.config.spec.container.mounts.iter().any(is_dev) {
+        // The requested mount brings its own submounts, and would only hide these.
+        all.retain(|mount| !mount.target.starts_with("/dev/"));
+    }
     all.extend(cgroup_mounts(record));
     all
+}
+
+fn is_dev(mount: &types::Mount) -> bool {
+    Path::new(&mount.target) == Path::new("/dev")
+}
+
+/// Returns the host's `/dev/shm`, for a container that shares its IPC namespace.
+fn host_shm(record: &Record) -> Mount {
+    Mount::of("/dev/shm", MountSource::Tree("/dev/shm".into()), if record.config.follows_docker() { WRITABLE } else { DATA_ONLY })
+}
+
+/// Returns a symlink for each v1 controller that shares a hierarchy, such as `cpu` to `cpu,cpuacct`.
+pub(super) fn cgroup_links(layout: &Layout) -> Vec<(String, String)> {
+    let Layout::Split { controllers } = layout else { return Vec::new() };
+    let shared = controllers.iter().filter(|hierarchy| hierarchy.contains(','));
+    shared.flat_map(|hierarchy| hierarchy.split(',').map(move |name| (name.to_owned(), hierarchy.clone()))).collect()
 }
 
 /// Returns the mounts for the container's own cgroup, or for the whole hierarchy if the container
@@ -137,7 +168,6 @@ fn cgroup_mounts(record: &Record) -> Vec<Mount> {
 /// Returns the generated files in `/etc` and the requested mounts, in mount order.
 pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Result<Vec<Mount>, SpecError> {
     let spec = &record.config.spec.container;
-    let executable = record.config.standalone.as_ref().map_or(&[][..], |more| &more.executable);
     let mut all = Vec::new();
     for (target, source) in
         [("/etc/resolv.conf", directory.resolv_conf()), ("/etc/hostname", directory.hostname()), ("/etc/hosts", directory.hosts())]
@@ -149,8 +179,11 @@ pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Res
     }
     let mut volumes = (0..).map(|place| directory.volume(place));
     for mount in &requested_mounts(record) {
-        let options = record.config.mount_options(&mount.target).map_or(&[][..], |options| &options.tmpfs);
-        all.push(with_tmpfs_options(user_mount(mount, &mut volumes, executable.contains(&mount.target))?, options));
+        let options = record.config.tmpfs_options(&mount.target);
+        all.push(with_tmpfs_options(user_mount(record, mount, &mut volumes)?, options));
+        if is_dev(mount) && spec.isolation.shares_namespace(HostNamespace::Ipc) {
+            all.push(host_shm(record));
+        }
     }
     // Secrets and configs come later, because their targets may be inside a user's mount.
     for (place, value) in spec.values.iter().enumerate().filter(|(_, value)| !value.fills) {
@@ -202,8 +235,9 @@ pub(crate) fn is_volume_name(name: &str) -> bool {
     name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
 }
 
-fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>, is_executable: bool) -> Result<Mount, SpecError> {
+fn user_mount(record: &Record, mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>) -> Result<Mount, SpecError> {
     let target = &mount.target;
+    let is_executable = record.config.standalone.as_ref().is_some_and(|more| more.executable.contains(target));
     if !target.starts_with('/') || target == "/" || target.contains('\0') || target.split('/').any(|part| part == "..") {
         return Err(SpecError(format!("invalid mount target `{target}`: must be an absolute path other than /, without `..`")));
     }
@@ -212,9 +246,11 @@ fn user_mount(mount: &types::Mount, volumes: &mut impl Iterator<Item = PathBuf>,
             return Err(SpecError(format!("the mount source `{source}` is not an absolute path")));
         }
         MountKind::Bind { source } => (MountSource::Tree(source.into()), WRITABLE),
-        // Mount volumes with `nodev`. Otherwise a device node in a volume would be usable in every
-        // container that mounts the volume.
-        MountKind::Volume(_) => (MountSource::Tree(volumes.next().unwrap_or_default()), NO_DEVICES),
+        // Docker allows device nodes in volumes, which chroots and nested containers need. The
+        // device rules still decide which of them can be opened.
+        MountKind::Volume(_) => {
+            (MountSource::Tree(volumes.next().unwrap_or_default()), if record.config.follows_docker() { WRITABLE } else { NO_DEVICES })
+        }
         MountKind::Tmpfs { size, mode } => {
             let options = [Some(format!("mode={:o}", mode.unwrap_or(0o1777) & 0o7777)), size.map(|bytes| format!("size={bytes}"))];
             (
@@ -233,6 +269,11 @@ fn with_tmpfs_options(mut mount: Mount, options: &[String]) -> Mount {
             "exec" => mount.flags -= NO_EXEC,
             "suid" => mount.flags -= NO_SETUID,
             "dev" => mount.flags -= NO_DEVICES,
+            // As in `mount(2)`, `strictatime` takes precedence.
+            "noatime" if options.iter().any(|other| other == "strictatime") => {}
+            "noatime" => mount.flags |= Flags::MOUNT_ATTR_NOATIME,
+            "nodiratime" => mount.flags |= Flags::MOUNT_ATTR_NODIRATIME,
+            "strictatime" => mount.flags |= Flags::MOUNT_ATTR_STRICTATIME,
             _ => settings.push(option.clone()),
         }
     }

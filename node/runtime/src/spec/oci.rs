@@ -7,7 +7,7 @@ use cluster_types::HostNamespace;
 use serde_json::{Value, json};
 
 use super::mounts::FLAGS;
-use super::{CPU_PERIOD, Mount, MountSource, NetworkNamespace, Process, Spec, cpu_quota, devices, max_processes, memory_and_swap};
+use super::{Mount, MountSource, NetworkNamespace, Process, Spec, cpu_period, cpu_quota, devices, max_processes, memory_and_swap};
 use crate::devices::Device;
 use crate::record::Record;
 use crate::seccomp;
@@ -60,6 +60,7 @@ fn mount(mount: &Mount) -> Value {
     let (kind, source, mut options) = match &mount.source {
         MountSource::New(kind, options) => (*kind, json!(kind), options.iter().map(String::as_str).collect()),
         MountSource::Path(path) | MountSource::Link(path) => ("bind", json!(path), vec!["bind", "private"]),
+        MountSource::Parent(parent) => ("bind", json!(format!("/proc/{}/root{}", parent.pid, mount.target)), vec!["bind", "private"]),
         MountSource::Tree(path) => ("bind", json!(path), vec!["rbind", "rprivate"]),
     };
     options.extend(FLAGS.iter().filter(|(_, flag)| mount.flags.contains(*flag)).map(|(word, _)| *word));
@@ -91,8 +92,8 @@ fn resources(record: &Record) -> Value {
     if limits.memory > 0 {
         resources["memory"] = json!({ "limit": limits.memory, "swap": memory_and_swap(limits, &more) });
     }
-    if let Some(quota) = cpu_quota(limits) {
-        resources["cpu"] = json!({ "period": CPU_PERIOD, "quota": quota });
+    if let Some(quota) = cpu_quota(limits, &more) {
+        resources["cpu"] = json!({ "period": cpu_period(&more), "quota": quota });
     }
     if let Some(most) = max_processes(limits) {
         resources["pids"] = json!({ "limit": most });

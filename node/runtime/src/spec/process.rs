@@ -31,11 +31,11 @@ pub(crate) struct Process {
 }
 
 /// Returns the settings of a container's main process. Probes and exec use the same settings with
-/// another command.
+/// another command. `sets_term` selects whether `TERM` has a default value.
 ///
 /// # Errors
 /// Fails on an unknown user, group, capability or ulimit, or if there is no command.
-pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, SpecError> {
+pub(crate) fn process(record: &Record, accounts: &Accounts, sets_term: bool) -> Result<Process, SpecError> {
     let spec = &record.config.spec.container;
     let mut user = accounts.resolve(spec.user.as_deref().unwrap_or(&record.image.user), &spec.groups)?;
     // As in Docker, the primary group is also a supplementary group. Otherwise a program could
@@ -44,7 +44,7 @@ pub(crate) fn process(record: &Record, accounts: &Accounts) -> Result<Process, S
     user.groups.insert(user.gid);
     Ok(Process {
         args: arguments(spec, &record.image)?,
-        env: environment(record, &user.home),
+        env: environment(record, &user.home, sets_term),
         dir: working_dir(spec, &record.image)?,
         uid: user.uid,
         gid: user.gid,
@@ -88,9 +88,9 @@ fn arguments(spec: &ContainerSpec, image: &ImageSettings) -> Result<Vec<String>,
 
 /// Merges the environment. Later values win, and variables keep the position of their first
 /// occurrence.
-fn environment(record: &Record, home: &str) -> Vec<String> {
+fn environment(record: &Record, home: &str, sets_term: bool) -> Vec<String> {
     let mut all = vec![DEFAULT_PATH.to_owned(), format!("HOSTNAME={}", record.hostname), format!("HOME={home}")];
-    if record.config.spec.container.tty {
+    if sets_term {
         all.push("TERM=xterm".to_owned());
     }
     for entry in record.image.env.iter().chain(&record.config.spec.container.env).chain(&record.edits.env) {

@@ -10,7 +10,7 @@ use super::SpecError;
 use crate::StandaloneOptions;
 
 /// The CFS period in microseconds, the default of both Docker and the kernel.
-pub(crate) const CPU_PERIOD: u64 = 100_000;
+const DEFAULT_CPU_PERIOD: u64 = 100_000;
 
 /// The smallest CPU quota that the kernel accepts, in microseconds.
 const MIN_CPU_QUOTA: u64 = 1_000;
@@ -21,9 +21,16 @@ pub(crate) fn memory_and_swap(limits: &Limits, more: &StandaloneOptions) -> i64 
     if more.memory_and_swap == 0 { i64::try_from(limits.memory).unwrap_or(i64::MAX) } else { more.memory_and_swap }
 }
 
+/// Returns the period of the CPU quota in microseconds.
+pub(crate) fn cpu_period(more: &StandaloneOptions) -> u64 {
+    if more.cgroup.cpu_period == 0 { DEFAULT_CPU_PERIOD } else { more.cgroup.cpu_period }
+}
+
 /// Returns the CPU quota in microseconds per period.
-pub(crate) fn cpu_quota(limits: &Limits) -> Option<u64> {
-    (limits.nano_cpus > 0).then(|| (limits.nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_CPU_QUOTA))
+pub(crate) fn cpu_quota(limits: &Limits, more: &StandaloneOptions) -> Option<u64> {
+    // A limit that was given as a quota may have been rounded down. Adding one restores the quota.
+    let quota = limits.nano_cpus.saturating_add(1).saturating_mul(cpu_period(more)) / 1_000_000_000;
+    (limits.nano_cpus > 0).then_some(quota.max(MIN_CPU_QUOTA))
 }
 
 /// Returns the PID limit. A default applies if the spec has none, so that a container cannot

@@ -40,6 +40,8 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
         edits: Default::default(),
         volumes: PathBuf::from("/volumes"),
         trees: Default::default(),
+        upload_images: Vec::new(),
+        parent: None,
         docker_socket: None,
     }
 }
@@ -176,6 +178,12 @@ fn invalid_settings_are_rejected_with_an_error_that_names_the_setting() {
     let host_sysctl = container(|spec| drop(spec.sysctls.insert("net.ipv4.ip_forward".to_owned(), "1".to_owned())));
     let on_host = record(TaskSpec { network: NetworkMode::Host, ..host_sysctl }, ImageSettings::default());
     assert!(try_build(&on_host, &Accounts::default()).is_err(), "a kernel parameter of the host's network was accepted");
+}
+
+#[test]
+fn controllers_that_share_a_hierarchy_are_found_by_their_own_names() {
+    let links = mounts::cgroup_links(&Layout::Split { controllers: strings(&["cpu,cpuacct", "memory"]) });
+    assert_eq!(links, ["cpu", "cpuacct"].map(|name| (name.to_owned(), "cpu,cpuacct".to_owned())));
 }
 
 proptest! {

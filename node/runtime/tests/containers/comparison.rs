@@ -19,7 +19,7 @@ const INSPECT_SCRIPT: &str = r#"
     mount -t tmpfs none /tmp 2>/dev/null && echo mounts
     unshare -U true 2>/dev/null && echo unshares
     mknod /dev/disk b 254 0 && head -c1 /dev/disk >/dev/null 2>&1 && echo reads a disk
-    sed 's/^/may use /' /sys/fs/cgroup/devices/devices.list 2>/dev/null | grep -v ' 10:200 '
+    sed 's/^/may use /' /sys/fs/cgroup/devices/devices.list 2>/dev/null
     echo descriptors $(ls /proc/self/fd); echo oom $(cat /proc/self/oom_score_adj); echo umask $(umask); echo session $(cut -d' ' -f6 /proc/$$/stat)
     echo pid $$; echo most $(cat /sys/fs/cgroup/pids/pids.max /sys/fs/cgroup/pids.max 2>/dev/null); echo links $(ls /sys/class/net) $(cat /sys/class/net/lo/flags)
     grep -E ':(memory|pids|devices|freezer|cpu.*):' /proc/self/cgroup; grep SigBlk /proc/self/status; ulimit -c; env | grep -v ^HO
