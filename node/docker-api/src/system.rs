@@ -68,7 +68,7 @@ async fn info(engine: &Arc<Engine>, _: Call) -> ApiResult {
 }
 
 fn host() -> Value {
-    let (machine, is_unified) = (HostResources::read(), std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists());
+    let (machine, is_unified) = (HostResources::read(), cluster_runtime::embedded::has_cgroup_v2());
     json!({
         "ID": read_value("/etc/machine-id", ""), "Name": read_value("/proc/sys/kernel/hostname", ""), "KernelVersion": kernel(), "OSType": "linux",
         "OperatingSystem": read_value("/etc/os-release", "PRETTY_NAME="), "Architecture": std::env::consts::ARCH, "NCPU": machine.cpus,
@@ -82,7 +82,7 @@ fn capabilities() -> Value {
     json!({
         "ServerVersion": ENGINE_VERSION, "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file", "Plugins": plugins, "CgroupDriver": "cgroupfs",
         "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true,
-        "IPv4Forwarding": true, "OomKillDisable": false, "Debug": false, "Labels": [], "ExperimentalBuild": false, "Runtimes": { "runc": {} },
+        "IPv4Forwarding": true, "OomKillDisable": !cluster_runtime::embedded::has_cgroup_v2(), "Debug": false, "Labels": [], "ExperimentalBuild": false, "Runtimes": { "runc": {} },
         "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
         "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY),
         "RegistryConfig": { "InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": [] },

@@ -17,27 +17,12 @@ use crate::wire::{ApiError, go};
 
 /// Options that are rejected, each with an explanation. Ignoring them would leave a container less
 /// confined than requested, or without something it needs.
-const UNSUPPORTED_OPTIONS: [(&str, &str); 2] = [
-    ("CgroupParent", "containers always run in the daemon's cgroup"),
-    ("StorageOpt", "the size of the writable layer cannot be limited; use a volume on a disk of that size"),
-];
+const UNSUPPORTED_OPTIONS: [(&str, &str); 1] =
+    [("StorageOpt", "the size of the writable layer cannot be limited; use a volume on a disk of that size")];
 
 /// Tuning options that are ignored with a warning.
-const IGNORED_OPTIONS: [&str; 13] = [
-    "BlkioWeight",
-    "BlkioWeightDevice",
-    "BlkioDeviceReadBps",
-    "BlkioDeviceWriteBps",
-    "BlkioDeviceReadIOps",
-    "BlkioDeviceWriteIOps",
-    "CpuRealtimePeriod",
-    "CpuRealtimeRuntime",
-    "CpusetMems",
-    "KernelMemory",
-    "KernelMemoryTCP",
-    "OomKillDisable",
-    "MaskedPaths",
-];
+const IGNORED_OPTIONS: [&str; 6] =
+    ["CpuRealtimePeriod", "CpuRealtimeRuntime", "CpusetMems", "KernelMemory", "KernelMemoryTCP", "MaskedPaths"];
 
 /// The supported values of enumerated options.
 const ALLOWED_VALUES: [(&str, &[&str]); 7] = [
@@ -81,6 +66,7 @@ pub(in crate::container) struct HostConfig {
     #[serde(rename = "UTSMode")]
     uts_mode: String,
     cgroupns_mode: String,
+    cgroup_parent: String,
     dns: Vec<String>,
     dns_search: Vec<String>,
     dns_options: Vec<String>,
@@ -124,6 +110,10 @@ struct UlimitConfig {
 
 /// Rejects unsupported options, and returns warnings for ignored ones.
 pub(in crate::container) fn check_unsupported(given: &Value) -> Result<Vec<String>, ApiError> {
+    check_options(given, cluster_runtime::embedded::has_cgroup_v2())
+}
+
+pub(super) fn check_options(given: &Value, has_cgroup_v2: bool) -> Result<Vec<String>, ApiError> {
     let given = |key| go::field(given, key);
     if let Some((key, why)) = UNSUPPORTED_OPTIONS.iter().find(|(key, _)| go::is_set(given(key))) {
         return Err(ApiError::not_implemented(format!("HostConfig.{key} is not supported: {why}")));
@@ -143,7 +133,10 @@ pub(in crate::container) fn check_unsupported(given: &Value) -> Result<Vec<Strin
         }
     }
     let swappiness = Some("MemorySwappiness").filter(|key| given(key).as_i64().is_some_and(|value| value >= 0));
-    let keys = IGNORED_OPTIONS.into_iter().filter(|key| go::is_set(given(key))).chain(swappiness);
+    let oom = Some("OomKillDisable").filter(|key| go::is_set(given(key)));
+    // Only cgroup v1 has these two settings.
+    let missing = swappiness.into_iter().chain(oom).filter(|_| has_cgroup_v2);
+    let keys = IGNORED_OPTIONS.into_iter().filter(|key| go::is_set(given(key))).chain(missing);
     Ok(keys.map(|key| format!("HostConfig.{key} is not supported and was ignored.")).collect())
 }
 
@@ -162,6 +155,7 @@ impl HostConfig {
         self.validate()?;
         (desired.auto_remove, desired.standalone.is_lasting) = (self.auto_remove, !self.auto_remove);
         (desired.standalone.shm_size, desired.standalone.oom_score) = (self.shm_size, self.oom_score_adj);
+        desired.standalone.cgroup.parent.clone_from(&self.cgroup_parent);
         let spec = &mut desired.spec.container;
         (spec.init, spec.read_only, spec.sysctls) = (self.init, self.readonly_rootfs, self.sysctls.clone());
         (spec.cap_add, spec.cap_drop, spec.groups) = (self.cap_add.clone(), self.cap_drop.clone(), self.group_add.clone());

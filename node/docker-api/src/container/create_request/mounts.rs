@@ -6,6 +6,8 @@ use std::path::Path;
 
 use cluster_standalone::StandaloneSpec;
 use cluster_types::bytes::parse_bytes;
+use cluster_types::compose::is_tmpfs_option;
+use cluster_types::linux::effective_tmpfs_options;
 use cluster_types::{Mount, MountKind, VolumeMount};
 use serde::Deserialize;
 
@@ -68,7 +70,12 @@ pub(super) fn add(host: &HostConfig, desired: &mut StandaloneSpec, warnings: &mu
         add_mount(desired, given.mount()?, given.tmpfs_options.options.iter().any(|option| option == &["exec"]))?;
     }
     for (target, options) in &host.tmpfs {
-        add_mount(desired, tmpfs(target, options)?, options.split(',').any(|option| option == "exec"))?;
+        let (further, basic): (Vec<&str>, Vec<&str>) =
+            effective_tmpfs_options(options).into_iter().partition(|option| is_tmpfs_option(option));
+        add_mount(desired, tmpfs(target, &basic)?, further.contains(&"exec"))?;
+        if !further.is_empty() {
+            desired.standalone.tmpfs.insert(target.trim_end_matches('/').to_owned(), further.into_iter().map(str::to_owned).collect());
+        }
     }
     Ok(())
 }
@@ -133,22 +140,20 @@ fn validate_mode(mode: &str) -> Result<(), ApiError> {
     }
 }
 
-fn tmpfs(target: &str, options: &str) -> Result<Mount, ApiError> {
+/// Parses the options of a tmpfs that a [`Mount`] holds.
+fn tmpfs(target: &str, options: &[&str]) -> Result<Mount, ApiError> {
     let (mut size, mut mode) = (None, None);
-    for option in options.split(',') {
-        let wrong = || ApiError::bad_request(format!("Invalid tmpfs option {option:?}: the supported options are size, mode, ro and exec"));
+    for &option in options {
+        let wrong =
+            || ApiError::bad_request(format!("Invalid tmpfs option {option:?}: use size, mode, uid, gid or a mount flag such as exec"));
         match option.split_once('=').unwrap_or((option, "")) {
             ("size", value) => size = Some(parse_bytes(value).ok().ok_or_else(wrong)?),
             ("mode", value) => mode = Some(u32::from_str_radix(value, 8).map_err(|_| wrong())?),
-            ("" | "rw" | "ro" | "exec" | "noexec" | "nosuid" | "nodev" | "noatime" | "relatime", "") => {}
+            ("ro", "") => {}
             _ => return Err(wrong()),
         }
     }
-    Ok(Mount {
-        kind: MountKind::Tmpfs { size, mode },
-        target: target.to_owned(),
-        read_only: options.split(',').any(|option| option == "ro"),
-    })
+    Ok(Mount { kind: MountKind::Tmpfs { size, mode }, target: target.to_owned(), read_only: options.contains(&"ro") })
 }
 
 impl MountConfig {

@@ -3,6 +3,7 @@
 
 use cluster_standalone::{RestartPolicy, StandaloneSpec};
 use cluster_types::limits::MAX_PIDS;
+use cluster_types::{CgroupOptions, DeviceIo, Limits};
 use serde::Deserialize;
 
 use crate::wire::ApiError;
@@ -25,7 +26,26 @@ pub(in crate::container) struct Resources {
     cpu_shares: u64,
     cpuset_cpus: String,
     pids_limit: i64,
+    memory_swappiness: Option<i64>,
+    oom_kill_disable: bool,
+    blkio_weight: u32,
+    blkio_weight_device: Vec<DeviceSetting>,
+    blkio_device_read_bps: Vec<DeviceSetting>,
+    blkio_device_write_bps: Vec<DeviceSetting>,
+    #[serde(rename = "BlkioDeviceReadIOps")]
+    blkio_device_read_iops: Vec<DeviceSetting>,
+    #[serde(rename = "BlkioDeviceWriteIOps")]
+    blkio_device_write_iops: Vec<DeviceSetting>,
     restart_policy: RestartPolicyRequest,
+}
+
+/// The weight or one rate limit of a block device.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct DeviceSetting {
+    path: String,
+    weight: u32,
+    rate: u64,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -43,14 +63,8 @@ impl Resources {
         set(&mut limits.pids, u64::try_from(self.pids_limit).unwrap_or(MAX_PIDS));
         set(&mut more.memory_reservation, self.memory_reservation);
         set(&mut more.cpu_shares, self.cpu_shares);
-        match u64::try_from(self.cpu_quota) {
-            Ok(quota) => set(
-                &mut limits.nano_cpus,
-                quota.saturating_mul(1_000_000_000) / if self.cpu_period > 0 { self.cpu_period } else { DEFAULT_CPU_PERIOD },
-            ),
-            Err(_) => limits.nano_cpus = 0,
-        }
-        set(&mut limits.nano_cpus, self.nano_cpus);
+        self.apply_cpu_limit(limits, &mut more.cgroup);
+        self.apply_tuning(&mut more.cgroup);
         if !self.cpuset_cpus.is_empty() {
             more.cpus.clone_from(&self.cpuset_cpus);
         }
@@ -63,9 +77,44 @@ impl Resources {
         desired.restart = self.restart_policy.read()?.unwrap_or(desired.restart);
         validate(desired)
     }
+
+    /// The limit is stored as a ratio, so a new period must change it in order to keep the quota.
+    fn apply_cpu_limit(&self, limits: &mut Limits, cgroup: &mut CgroupOptions) {
+        let or = |value: u64, default: u64| if value > 0 { value } else { default };
+        let old_period = or(cgroup.cpu_period, DEFAULT_CPU_PERIOD);
+        cgroup.cpu_period = or(self.cpu_period, cgroup.cpu_period);
+        let period = or(cgroup.cpu_period, DEFAULT_CPU_PERIOD);
+        limits.nano_cpus = match u64::try_from(self.cpu_quota) {
+            _ if self.nano_cpus > 0 => self.nano_cpus,
+            Ok(0) => limits.nano_cpus.saturating_mul(old_period) / period,
+            Ok(quota) => quota.saturating_mul(1_000_000_000) / period,
+            Err(_) => 0,
+        };
+    }
+
+    fn apply_tuning(&self, cgroup: &mut CgroupOptions) {
+        if let Some(swappiness) = self.memory_swappiness.filter(|swappiness| *swappiness != -1) {
+            cgroup.swappiness = Some(u32::try_from(swappiness).unwrap_or(u32::MAX));
+        }
+        cgroup.disables_oom_kill |= self.oom_kill_disable;
+        if self.blkio_weight > 0 {
+            cgroup.io_weight = self.blkio_weight;
+        }
+        let mut apply = |settings: &[DeviceSetting], set: fn(&mut DeviceIo, &DeviceSetting)| {
+            settings.iter().for_each(|setting| set(cgroup.devices.entry(setting.path.clone()).or_default(), setting));
+        };
+        apply(&self.blkio_weight_device, |device, setting| device.weight = setting.weight);
+        apply(&self.blkio_device_read_bps, |device, setting| device.read_bps = setting.rate);
+        apply(&self.blkio_device_write_bps, |device, setting| device.write_bps = setting.rate);
+        apply(&self.blkio_device_read_iops, |device, setting| device.read_iops = setting.rate);
+        apply(&self.blkio_device_write_iops, |device, setting| device.write_iops = setting.rate);
+    }
 }
 
 fn validate(desired: &StandaloneSpec) -> Result<(), ApiError> {
+    if let Some((key, rule)) = desired.standalone.cgroup.problems().first() {
+        return Err(ApiError::bad_request(format!("invalid value: {key} {rule}")));
+    }
     let (memory, both) = (desired.spec.limits.memory, u64::try_from(desired.standalone.memory_and_swap).unwrap_or_default());
     let troubles = [
         (memory > 0 && memory < MIN_MEMORY_BYTES, "Minimum memory limit allowed is 6MB"),

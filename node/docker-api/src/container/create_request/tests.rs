@@ -55,6 +55,29 @@ fn the_stored_request_round_trips() {
 }
 
 #[test]
+fn cgroup_settings_and_tmpfs_options_reach_the_runtime() {
+    let rate = |rate: u64| json!([{ "Path": "/dev/sda", "Rate": rate }]);
+    let config = json!({
+        "CgroupParent": "/batch", "CpuPeriod": 50_000, "CpuQuota": 40_000, "MemorySwappiness": 0, "OomKillDisable": true, "BlkioWeight": 300,
+        "BlkioWeightDevice": [{ "Path": "/dev/sda", "Weight": 400 }], "BlkioDeviceReadBps": rate(1), "BlkioDeviceWriteBps": rate(2),
+        "BlkioDeviceReadIOps": rate(3), "BlkioDeviceWriteIOps": rate(4), "Tmpfs": { "/run/": "ro,exec,noatime,uid=7,noexec,rw" },
+    });
+    let mut desired = parse_request(json!({ "HostConfig": config })).unwrap().desired;
+    let device = cluster_types::DeviceIo { weight: 400, read_bps: 1, write_bps: 2, read_iops: 3, write_iops: 4 };
+    let (parent, devices) = ("/batch".to_owned(), [("/dev/sda".to_owned(), device)].into());
+    let cgroup =
+        cluster_types::CgroupOptions { parent, cpu_period: 50_000, swappiness: Some(0), disables_oom_kill: true, io_weight: 300, devices };
+    assert_eq!((&desired.standalone.cgroup, desired.spec.limits.nano_cpus), (&cgroup, 800_000_000));
+    assert_eq!(desired.standalone.tmpfs["/run"], ["noatime", "uid=7"]);
+    assert!(desired.standalone.executable.is_empty() && !desired.spec.container.mounts[0].read_only);
+    assert_eq!([false, true].map(|has_cgroup_v2| host::check_options(&config, has_cgroup_v2).unwrap().len()), [0, 2]);
+    for (update, nano_cpus) in [(json!({ "CpuPeriod": 80_000 }), 500_000_000), (json!({ "CpuQuota": 20_000 }), 250_000_000)] {
+        go::read::<Resources>(&update).unwrap().apply(&mut desired).unwrap();
+        assert_eq!(desired.spec.limits.nano_cpus, nano_cpus, "{update}");
+    }
+}
+
+#[test]
 fn field_names_are_case_insensitive_but_labels_are_not() {
     let host = json!({ "portBindings": { "80/tcp": [{ "HostIP": "127.0.0.1" }] } });
     let desired = parse_request(json!({ "labels": { "image": "A" }, "hostConfig": host })).unwrap().desired;
@@ -66,8 +89,8 @@ fn field_names_are_case_insensitive_but_labels_are_not() {
 fn unsupported_options_cause_a_warning_or_an_error() {
     let with = |host: Value| parse_request(json!({ "HostConfig": host }));
     assert_eq!(
-        with(json!({ "BlkioWeight": 300, "MemorySwappiness": -1 })).unwrap().warnings,
-        ["HostConfig.BlkioWeight is not supported and was ignored."]
+        with(json!({ "CpusetMems": "0", "MemorySwappiness": -1 })).unwrap().warnings,
+        ["HostConfig.CpusetMems is not supported and was ignored."]
     );
     for host in [
         json!({ "Runtime": "runsc" }),
@@ -78,6 +101,10 @@ fn unsupported_options_cause_a_warning_or_an_error() {
         json!({ "Binds": ["/a:/"] }),
         json!({ "AutoRemove": true, "RestartPolicy": { "Name": "always" } }),
         json!({ "Memory": "much" }),
+        json!({ "BlkioWeight": 5 }),
+        json!({ "MemorySwappiness": 101 }),
+        json!({ "CgroupParent": "../x" }),
+        json!({ "Tmpfs": { "/run": "bind" } }),
         json!({ "MaskedPaths": ["/proc/kcore", "/etc/shadow"] }),
     ] {
         assert!(with(host.clone()).is_err(), "{host}");
