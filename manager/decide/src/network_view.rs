@@ -41,6 +41,12 @@ fn is_member(task: &Task) -> bool {
     is_attached(task) && task.should_run()
 }
 
+/// Returns whether a task runs or is going to. A service from a Compose file has names only while
+/// it has such a task.
+fn is_alive(task: &Task) -> bool {
+    task.should_run() && !task.status.state.is_terminal()
+}
+
 /// Returns whether a task's service lists its members in views.
 fn lists_members(view: &View, task: &Task) -> bool {
     view.service(task.service).is_some_and(|service| service.spec.compose().is_some())

@@ -83,24 +83,30 @@ pub(crate) fn configure_interface(link: &str) -> bool {
 /// Disabling `TIME_WAIT` has a side effect: unless `tcp_fin_timeout` exceeds one minute, the kernel
 /// immediately drops connections that the server has closed but the client has not. With a timeout
 /// of 120 seconds, those connections last one minute, as usual.
-///
-/// `route_localnet` lets queries for Docker's DNS address, which is a loopback address, leave the
-/// namespace.
-const CONTAINER_SYSCTLS: [(&str, &[(&str, &str)]); 3] = [
-    ("ipv6/conf/default", &[("disable_ipv6", "1")]),
-    ("ipv4/conf/default", &[("route_localnet", "1")]),
-    ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")]),
-];
+const CONTAINER_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
+    [("ipv6/conf/default", &[("disable_ipv6", "1")]), ("ipv4", &[("tcp_max_tw_buckets", "0"), ("tcp_fin_timeout", "120")])];
 
 /// Sets the sysctls of a new container namespace.
 pub(crate) fn configure_container_namespace() {
+    set_in_container(&CONTAINER_SYSCTLS);
+}
+
+/// Lets a container's interface accept the replies from Docker's DNS address, which is a loopback
+/// address. This is safe because the host, which is the interface's only peer, forwards no other
+/// packets from or to 127.0.0.0/8. The interfaces that a container creates, such as VPN tunnels, have
+/// no such protection and must not get this setting.
+pub(crate) fn configure_container_interface(link: &str) {
+    set_in_container(&[(&format!("ipv4/conf/{link}"), &[("route_localnet", "1")])]);
+}
+
+fn set_in_container(sysctls: &[(&str, &[(&str, &str)])]) {
     // Mount a private procfs. If we used the host's `/proc`, each namespace would leave identically
     // named directory entries in it, which slows down every later lookup.
     let own = fsopen("proc", FsOpenFlags::FSOPEN_CLOEXEC).and_then(|proc| {
         fsconfig_create(&proc)?;
         fsmount(&proc, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
     });
-    for (directory, switches) in CONTAINER_SYSCTLS {
+    for (directory, switches) in sysctls {
         match &own {
             Ok(proc) => set_all_at(proc, &format!("sys/net/{directory}"), switches),
             Err(_) => set_all(directory, switches),

@@ -47,6 +47,7 @@ pub(crate) fn create_pair(link: &str, mtu: u32, host: RawFd) -> Result<Container
     let mut pair = LinkVeth::new(CONTAINER_INTERFACE, link).mtu(mtu).up().set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
     pair.attributes.extend(ONE_QUEUE);
     socket.execute("creating a veth pair", NewLink(pair))?;
+    sysctl::configure_container_interface(CONTAINER_INTERFACE);
     socket.execute("bringing up a container's loopback interface", SetLink(LinkUnspec::new_with_index(LOOPBACK_INDEX).up().build()))?;
     // The index must be looked up, because some kernels add their own interfaces to each new
     // namespace.

@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_types::{
-    EndpointAffinity, EndpointMode, EndpointView, LeasedNames, NetworkId, NetworkView, ServiceId, ServiceNetworkView, ServiceView,
-    SyncItem as _, ViewItem, ViewItems, publishable_names,
+    ContainerNames, EndpointAffinity, EndpointMode, EndpointView, LeasedNames, MemberView, NetworkId, NetworkView, ServiceId,
+    ServiceNetworkView, ServiceView, SyncItem as _, ViewItem, ViewItems, publishable_names,
 };
 
 use crate::{BRIDGE, Container, Endpoint, Network};
@@ -61,8 +61,11 @@ fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
         aliases.extend(container.desired.spec.container.hostname.clone().into_iter().chain([container.short_id().to_owned()]));
         aliases.sort();
         aliases.dedup();
-        let endpoints = vec![EndpointView { address: container.address(endpoint.network)?, hostname: name.clone(), replica: None }];
-        Some(ServiceNetworkView { network: endpoint.network, vip: None, containers: None, aliases, endpoints })
+        let address = container.address(endpoint.network)?;
+        let endpoints = vec![EndpointView { address, hostname: name.clone(), replica: None }];
+        let member = MemberView { address, names: vec![format!("{name}.{}", endpoint.name)], is_current: true };
+        let containers = Some(ContainerNames { is_direct: false, members: vec![member] });
+        Some(ServiceNetworkView { network: endpoint.network, vip: None, containers, aliases, endpoints })
     };
     let networks: Vec<_> = container.desired.endpoints.iter().filter_map(part).collect();
     let (id, mode, affinity) = (ServiceId::from_bits(container.task.bits()), EndpointMode::Dnsrr, EndpointAffinity::None);

@@ -150,7 +150,7 @@ pub struct RoutingView {
 pub struct ServiceNetworkView {
     /// The network.
     pub network: NetworkId,
-    /// The service's virtual IP in this network.
+    /// The service's virtual IP in this network. A stopped service from a Compose file has none.
     pub vip: Option<Ipv4Addr>,
     /// Additional DNS names of the service in this network.
     pub aliases: Vec<String>,
@@ -177,7 +177,7 @@ pub struct ContainerNames {
 pub struct MemberView {
     /// The task's address.
     pub address: Ipv4Addr,
-    /// The container's name and its host name. Reverse lookups return the first.
+    /// The container's names. The first is `<container>.<network>`, which reverse lookups return.
     pub names: Vec<String>,
     /// Whether other containers get this task for those names. While a task replaces another, only
     /// one of the two is current.

@@ -7,7 +7,7 @@ use cluster_state::View;
 use cluster_types::{Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
 
 use super::fabric::node_is_ready;
-use super::{is_attached, is_member, lists_members, routing, takes_traffic};
+use super::{is_alive, is_attached, is_member, lists_members, routing, takes_traffic};
 
 /// The nodes whose view may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,11 +108,12 @@ fn of_service(before: Option<&Service>, after: Option<&Service>) -> Vec<Audience
     if is_same {
         return Vec::new();
     }
-    let both = || before.into_iter().chain(after);
-    if both().any(Service::is_exposed) {
-        return vec![Audience::All];
-    }
-    both().flat_map(|service| service.spec.task.network_ids()).map(Audience::Members).collect()
+    before.into_iter().chain(after).flat_map(viewers).collect()
+}
+
+/// Returns the nodes whose views contain a service.
+fn viewers(service: &Service) -> Vec<Audience> {
+    if service.is_exposed() { vec![Audience::All] } else { service.spec.task.network_ids().map(Audience::Members).collect() }
 }
 
 /// Returns whether two versions of a service appear the same in views.
@@ -140,7 +141,9 @@ fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Audi
     let changing = |is: fn(&Task) -> bool| before.into_iter().chain(after).filter(move |_| before.is_some_and(is) != after.is_some_and(is));
     let own = changing(is_attached).filter_map(|task| task.node).map(Audience::Node);
     let listed = changing(is_member).filter(|task| lists_members(view, task));
-    own.chain(changing(takes_traffic).chain(listed).flat_map(|task| senders(view, task))).collect()
+    let named = changing(is_alive).filter(|task| lists_members(view, task)).filter_map(|task| view.service(task.service));
+    let senders = changing(takes_traffic).chain(listed).flat_map(|task| senders(view, task));
+    own.chain(senders).chain(named.flat_map(|service| viewers(service))).collect()
 }
 
 /// Returns the nodes that may send traffic to a task.

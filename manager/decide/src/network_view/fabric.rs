@@ -12,7 +12,7 @@ use cluster_types::{
 use super::peers::Peers;
 use super::prepared::PreparedService;
 use super::routing::{self, RouterData};
-use super::{is_attached, is_member, lists_members, takes_traffic};
+use super::{is_alive, is_attached, is_member, lists_members, takes_traffic};
 
 type LeasedNetworks = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
 
@@ -73,7 +73,8 @@ impl Fabric {
                     services.insert(service.id);
                 }
                 Object::Task(task) => {
-                    if changes(event, takes_traffic) || changes(event, is_member) && lists_members(view, task) {
+                    if changes(event, takes_traffic) || (changes(event, is_member) || changes(event, is_alive)) && lists_members(view, task)
+                    {
                         services.insert(task.service);
                     }
                 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::View;
+use cluster_types::compose::dns_label;
 use cluster_types::{ContainerNames, EndpointMode, MemberView, NetworkId, Service, Task, TaskId};
 
 use super::fabric::node_is_ready;
@@ -52,11 +53,16 @@ impl<'v> Members<'v> {
     /// Returns the members in one network.
     pub(super) fn in_network(&self, view: &View, service: &Service, network: NetworkId) -> Option<ContainerNames> {
         let options = service.spec.compose()?;
+        let network_name = network_name(view, service, network);
+        // A one-off container has the options of its service, but none of its aliases.
+        let mut aliases = service.spec.task.networks.iter().flat_map(|attachment| &attachment.aliases);
+        let fixed_name = aliases.any(|alias| alias.eq_ignore_ascii_case(&options.fixed_name)).then_some(&options.fixed_name);
         let member = |task: &&Arc<Task>| {
             let address = task.addresses.iter().find(|has| has.network == network)?.address;
             let container = (task.slot > 0).then(|| options.container_name(task.slot));
             let mut names: Vec<String> = container.into_iter().chain([hostname(view, service, task)]).collect();
             names.dedup();
+            names.insert(0, format!("{}.{network_name}", fixed_name.unwrap_or(&names[0])));
             Some(MemberView { address, names, is_current: self.current.get(&SlotKey::of(task)) == Some(&task.id) })
         };
         let mut members: Vec<MemberView> = self.tasks.iter().filter(|_| self.tasks.len() <= MAX_MEMBERS).filter_map(member).collect();
@@ -65,6 +71,13 @@ impl<'v> Members<'v> {
         let is_direct = service.spec.mode.tasks() == Some(1) && (!is_fixed || service.spec.endpoint.mode == EndpointMode::Dnsrr);
         Some(ContainerNames { is_direct, members })
     }
+}
+
+/// Returns the name of a network as a service's Compose file spells it.
+pub(super) fn network_name<'v>(view: &'v View, service: &'v Service, network: NetworkId) -> &'v str {
+    let name = view.network(network).map_or("", |network| network.spec.name.as_str());
+    let mut spellings = service.spec.compose().into_iter().flat_map(|options| &options.network_names);
+    spellings.find(|spelling| dns_label(spelling) == name).map_or(name, String::as_str)
 }
 
 /// Returns the host name of a task's container.

@@ -9,8 +9,8 @@ use cluster_types::{
 };
 
 use super::fabric::node_is_ready;
-use super::members::{Members, hostname};
-use super::takes_traffic;
+use super::members::{Members, hostname, network_name};
+use super::{is_alive, takes_traffic};
 use crate::canary;
 
 /// A service with its endpoints in all of its networks.
@@ -35,6 +35,7 @@ struct Candidate {
 impl PreparedService {
     pub(super) fn of(view: &View, service: &Service) -> Self {
         let members = Members::of(view, service);
+        let is_stopped = service.spec.compose().is_some() && !view.tasks_of_service(service.id).any(|task| is_alive(task));
         let mut candidates = candidates(view, service, &members);
         let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());
         for network in service.spec.task.network_ids() {
@@ -42,8 +43,9 @@ impl PreparedService {
             let has_open = all.iter().any(|candidate| candidate.is_open);
             let (shown, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|candidate| candidate.is_open || !has_open);
             others.into_iter().for_each(|other| hidden.entry(other.node).or_default().push((network, other.endpoint)));
-            let part = in_network(service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect());
-            networks.push(ServiceNetworkView { containers: members.in_network(view, service, network), ..part });
+            let part = in_network(view, service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect());
+            let (vip, containers) = (part.vip.filter(|_| !is_stopped), members.in_network(view, service, network));
+            networks.push(ServiceNetworkView { vip, containers, ..part });
         }
         let (id, name, ports) = (service.id, service.spec.name.clone(), service.endpoint.ports.clone());
         let (mode, affinity, routes) = (service.spec.endpoint.mode, service.spec.endpoint.affinity, routes(view, service));
@@ -104,9 +106,14 @@ fn candidates(view: &View, service: &Service, members: &Members<'_>) -> BTreeMap
     candidates
 }
 
-fn in_network(service: &Service, network: NetworkId, mut endpoints: Vec<EndpointView>) -> ServiceNetworkView {
+fn in_network(view: &View, service: &Service, network: NetworkId, mut endpoints: Vec<EndpointView>) -> ServiceNetworkView {
     endpoints.sort();
     let attachment = service.spec.task.networks.iter().find(|attachment| attachment.network == network);
-    let aliases = attachment.map(|attachment: &NetworkAttachment| attachment.aliases.clone()).unwrap_or_default();
+    let mut aliases = attachment.map(|attachment: &NetworkAttachment| attachment.aliases.clone()).unwrap_or_default();
+    // A node cannot tell which hyphens in the name of a network stand for dots.
+    let suffix = network_name(view, service, network);
+    if suffix.contains('.') {
+        aliases.extend(aliases.clone().into_iter().map(|alias| format!("{alias}.{suffix}")));
+    }
     ServiceNetworkView { network, vip: service.endpoint.vips.get(&network).copied(), aliases, endpoints, containers: None }
 }

@@ -68,7 +68,9 @@ fn check(view: &View, node: &Node, items: &ViewItems) {
         };
         assert_eq!(found.iter().map(|it| it.network).collect::<Vec<_>>(), shown);
         for network in found {
-            assert_eq!(network.vip, service.endpoint.vips.get(&network.network).copied());
+            let is_alive = |task: &std::sync::Arc<Task>| task.should_run() && !task.status.state.is_terminal();
+            let has_vip = service.spec.compose().is_none() || view.tasks_of_service(service.id).any(is_alive);
+            assert_eq!(network.vip, service.endpoint.vips.get(&network.network).copied().filter(|_| has_vip));
             assert_eq!(addresses(network), expected_endpoints(view, node.id, service.id, network.network));
         }
     }
@@ -188,4 +190,50 @@ fn a_change_that_does_not_alter_routing_affects_no_nodes() {
     bed.update(service_id(1), |spec| spec.ports.push(ingress_port(80)));
     bed.pass();
     assert_eq!(concerned(&bed, before), AffectedNodes::All, "a port on every host");
+}
+
+fn compose_service(network: NetworkId) -> ServiceSpec {
+    let mut service = spec("shop-seed", 1);
+    service.task.networks = vec![attachment(network)];
+    service.task.restart.condition = RestartCondition::None;
+    service.task.container.compose = Some(Box::new(ComposeOptions { container_prefix: "shop-seed".to_owned(), ..Default::default() }));
+    service
+}
+
+#[test]
+fn a_compose_service_has_a_virtual_ip_only_while_a_task_runs_or_is_going_to() {
+    let mut bed = Testbed::new(1);
+    let network = bed.create_network(1, "10.1.0.0/24");
+    let mut neighbor = spec("neighbor", 1);
+    neighbor.task.networks = vec![attachment(network)];
+    bed.create(2, neighbor);
+    let seed = bed.create(1, compose_service(network));
+    let mut watcher = Watcher::new(&bed);
+    let mut settled = |bed: &mut Testbed| {
+        bed.settle_checked(|bed| watcher.poll(bed));
+        let part = service_on(bed, 1, 1).unwrap().networks.remove(0);
+        (part.vip.is_some(), part.members().len())
+    };
+    assert_eq!(settled(&mut bed), (true, 1));
+    bed.end(bed.wanted(seed)[0].id, TaskState::Complete);
+    assert_eq!(settled(&mut bed), (false, 0), "completed");
+    bed.update(seed, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    assert_eq!(settled(&mut bed), (false, 0), "stopped");
+    bed.update(seed, |spec| (spec.mode, spec.task.reservation.memory) = (ServiceMode::Replicated { replicas: 1 }, 1 << 60));
+    assert_eq!(settled(&mut bed), (true, 0), "pending");
+}
+
+#[test]
+fn containers_and_networks_are_spelled_as_in_the_compose_file() {
+    let mut bed = Testbed::new(1);
+    let mut service = compose_service(bed.create_network(1, "10.1.0.0/24"));
+    let options = service.task.container.compose.as_mut().unwrap();
+    (options.fixed_name, options.network_names) = ("My_Seed".to_owned(), ["net.1".to_owned()].into());
+    bed.create(1, ServiceSpec { name: "one-off".to_owned(), ..service.clone() });
+    service.task.networks[0].aliases = vec!["my_seed".to_owned()];
+    bed.create(2, service);
+    bed.settle();
+    let [one_off, named] = [1, 2].map(|service| service_on(&bed, 1, service).unwrap().networks.remove(0));
+    assert_eq!([&one_off.members()[0].names[0], &named.members()[0].names[0]], ["shop-seed-1.net.1", "My_Seed.net.1"]);
+    assert_eq!(named.aliases, ["my_seed", "my_seed.net.1"]);
 }

@@ -27,6 +27,15 @@ struct NetworkAttributes {
     internal: bool,
 }
 
+impl NetworkAttributes {
+    /// Returns the first part of a name of the form `<name>.<network>`.
+    fn strip_suffix<'n>(&self, name: &'n str) -> Option<&'n str> {
+        let (front, suffix) = name.split_at_checked(name.len().checked_sub(self.name.len())?)?;
+        // A stack's network has hyphens in its name where Compose has underscores.
+        front.strip_suffix('.').filter(|_| suffix == self.name || suffix.replace('_', "-") == self.name)
+    }
+}
+
 /// The addresses of one name in a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct NameEntry {
@@ -35,8 +44,9 @@ struct NameEntry {
     addresses: Vec<Ipv4Addr>,
     /// The addresses of `tasks.<name>`.
     tasks: Vec<Ipv4Addr>,
-    /// The containers that have this name, each of which gets its own address for it.
-    owners: Vec<Ipv4Addr>,
+    /// The containers that have this name, each with the address that other containers get for it.
+    /// An owner gets its own address instead.
+    owners: Vec<(Ipv4Addr, Ipv4Addr)>,
     /// The service whose single replica the name stands for, and the network.
     replica_of: Option<(ServiceId, NetworkId)>,
 }
@@ -47,10 +57,12 @@ impl NameEntry {
     }
 
     fn answer(&self, own: &[Ipv4Addr]) -> Answer {
-        match self.owners.iter().find(|owner| own.contains(owner)) {
-            Some(owner) => Answer { addresses: vec![*owner], replica_of: None },
-            None => Answer { addresses: self.addresses.clone(), replica_of: self.replica_of },
-        }
+        let Some(&(owner, replaced)) = self.owners.iter().find(|(owner, _)| own.contains(owner)) else {
+            return Answer { addresses: self.addresses.clone(), replica_of: self.replica_of };
+        };
+        // The members of a cluster such as Elasticsearch find each other through a shared alias.
+        let others = self.addresses.iter().filter(|address| self.rank > NamePriority::Host && ![owner, replaced].contains(address));
+        Answer { addresses: [owner].into_iter().chain(others.copied()).collect(), replica_of: None }
     }
 }
 
@@ -128,6 +140,10 @@ impl Directory {
     }
 
     fn add(&mut self, service: &ServiceView, part: &ServiceNetworkView) {
+        // As in Docker, a container that has stopped has no names.
+        if part.containers.is_some() && part.vip.is_none() && part.members().is_empty() && part.endpoints.is_empty() {
+            return;
+        }
         let tasks: Vec<Ipv4Addr> = part.endpoints.iter().map(|endpoint| endpoint.address).collect();
         // A service that has no VIP yet resolves to its tasks.
         let vip = part.vip.filter(|_| service.mode == EndpointMode::Vip);
@@ -136,10 +152,14 @@ impl Directory {
             self.owners.insert(vip, (part.network, service.name.clone()));
         }
         let is_direct = part.containers.as_ref().is_some_and(|containers| containers.is_direct);
-        if let Some(replica) = part.members().iter().find(|member| is_direct && member.is_current) {
-            entry.addresses = vec![replica.address];
-            entry.owners = part.members().iter().map(|member| member.address).collect();
-            entry.replica_of = Some((service.id, part.network));
+        let mut current = part.members().iter().filter(|member| member.is_current);
+        if let (Some(replica), None) = (current.next(), current.next()) {
+            if is_direct {
+                (entry.addresses, entry.replica_of) = (vec![replica.address], Some((service.id, part.network)));
+            }
+            // Even behind a virtual IP, a single replica must be able to bind to its own name.
+            let replaced = entry.addresses.first().copied().unwrap_or(replica.address);
+            entry.owners = part.members().iter().map(|member| (member.address, replaced)).collect();
         }
         self.add_containers(part, entry.replica_of);
         entry.tasks = tasks;
@@ -158,10 +178,10 @@ impl Directory {
             put(names, &endpoint.hostname, NameEntry::new(NamePriority::Host, vec![endpoint.address]));
         }
         for member in part.members() {
-            let network = self.networks.get(&part.network).map(|network| format!(".{}", network.name)).unwrap_or_default();
-            self.owners.extend(member.names.first().map(|name| (member.address, (part.network, format!("{name}{network}")))));
+            self.owners.extend(member.names.first().map(|name| (member.address, (part.network, name.clone()))));
             let addresses = Vec::from_iter(member.is_current.then_some(member.address));
-            let entry = NameEntry { owners: vec![member.address], replica_of, ..NameEntry::new(NamePriority::Host, addresses) };
+            let entry =
+                NameEntry { owners: vec![(member.address, member.address)], replica_of, ..NameEntry::new(NamePriority::Host, addresses) };
             member.names.iter().for_each(|name| put(names, name, entry.clone()));
         }
     }
@@ -173,11 +193,8 @@ impl Directory {
         // Otherwise, in a network called `net`, a container could shadow an external `.net` domain.
         let standalone = || self.entry(name, networks, NamePriority::Standalone).map(|entry| entry.answer(own));
         self.unqualified(name, networks, own).or_else(standalone).or_else(|| {
-            let (front, last) = name.rsplit_once('.')?;
-            // A stack's network has hyphens in its name where Compose has underscores.
-            let is_named = |network: &NetworkAttributes| network.name == last || network.name == last.replace('_', "-");
-            let named = networks.iter().filter(|id| self.networks.get(id).is_some_and(is_named));
-            named.filter_map(|id| self.unqualified(front, std::slice::from_ref(id), own)).next()
+            let qualified = |id: &NetworkId| self.unqualified(self.networks.get(id)?.strip_suffix(name)?, std::slice::from_ref(id), own);
+            networks.iter().find_map(qualified)
         })
     }
 

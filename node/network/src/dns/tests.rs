@@ -2,6 +2,7 @@
 //! tests over real sockets.
 
 mod bytes;
+mod containers;
 mod sockets;
 mod table;
 

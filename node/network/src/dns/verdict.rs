@@ -1,9 +1,9 @@
 //! Decides whether to answer, forward or ignore a query. The code is pure, and `resolver` calls it
 //! with the client's information.
 //!
-//! A cluster name is never forwarded, regardless of the record type, because otherwise every AAAA
-//! query would leak it to the upstream servers. Nothing is forwarded for a container that is
-//! attached only to internal networks.
+//! An address query for a cluster name is never forwarded, because otherwise every AAAA query would
+//! leak the name to the upstream servers. Nothing is forwarded for a container that is attached only
+//! to internal networks.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -87,15 +87,27 @@ fn answer(query: &Message, requester: QueryContext<'_>) -> QueryAction {
     if let Some(address) = parse_reverse_name(&name) {
         return match requester.directory.owner(address, requester.networks) {
             AddressOwner::Name(host) => QueryAction::Reply(host_reply(query, question, host)),
+            // A DNS server in another container may have a reverse zone for its own network.
+            AddressOwner::Hidden if requester.forwards_itself => resolve_external(query, requester),
             AddressOwner::Hidden => QueryAction::Reply(Reply::for_query(query, ResponseCode::NXDomain).authoritative()),
             AddressOwner::Foreign => resolve_external(query, requester),
         };
+    }
+    if is_zone_query(&name, question) && requester.directory.external_access(requester.networks) == ExternalAccess::Open {
+        return resolve_external(query, requester);
     }
     let resolve = |name: &str| requester.directory.addresses(name, requester.networks, requester.addresses);
     match requester.links.get(&name).and_then(|target| resolve(target)).or_else(|| resolve(&name)) {
         Some(answer) => QueryAction::Reply(address_reply(query, question, &answer.addresses).with_answer(answer)),
         None => resolve_external(query, requester),
     }
+}
+
+/// Returns whether a query asks for records that only a public zone has. A mail server or an ACME
+/// client needs them even if a container has that domain as its host name or alias.
+fn is_zone_query(name: &str, question: &Query) -> bool {
+    name.contains('.')
+        && matches!(question.query_type, RecordType::TXT | RecordType::SOA | RecordType::NS | RecordType::CAA | RecordType::SRV)
 }
 
 /// Builds a response with the addresses rotated by the query ID, which spreads the load of clients

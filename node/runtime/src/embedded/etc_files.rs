@@ -4,6 +4,7 @@
 use std::fmt::Write as _;
 use std::io;
 use std::net::Ipv4Addr;
+use std::path::Path;
 
 use cluster_network::dns::{DOCKER_RESOLVER, RESOLVER};
 use cluster_types::{ContainerSpec, HOST_GATEWAY, NetworkMode};
@@ -12,8 +13,13 @@ use crate::ContainerConfig;
 use crate::record::{ContainerDir, Record};
 
 /// Writes the three files to the container's directory. `host` is the host's address as seen from
-/// the container.
-pub(super) fn write(directory: &ContainerDir, record: &Record, host: Option<Ipv4Addr>) -> io::Result<()> {
+/// the container. `parent` is the container whose files a sidecar shares.
+pub(super) fn write(
+    directory: &ContainerDir,
+    record: &Record,
+    host: Option<Ipv4Addr>,
+    parent: Option<(&ContainerDir, &Record)>,
+) -> io::Result<()> {
     let spec = &record.config.spec.container;
     let (base, names, host) = match &record.config.spec.network {
         NetworkMode::Host => (
@@ -26,9 +32,46 @@ pub(super) fn write(directory: &ContainerDir, record: &Record, host: Option<Ipv4
         }
         NetworkMode::None => (LOCAL_HOSTS.to_owned(), external_resolv_conf(spec, &read_host_resolv_conf()), None),
     };
-    std::fs::write(directory.hosts(), hosts(base, &record.config, &record.hostname, host))?;
     std::fs::write(directory.hostname(), format!("{}\n", record.hostname))?;
-    std::fs::write(directory.resolv_conf(), names)
+    // A sidecar has a separate file only if it has settings of its own for that file.
+    let has_own_resolver = !spec.dns_search.is_empty() || !spec.dns_options.is_empty();
+    match parent.filter(|_| !has_own_resolver) {
+        Some((shared, _)) => link(&shared.resolv_conf(), &directory.resolv_conf())?,
+        None => replace(&directory.resolv_conf(), &names)?,
+    }
+    let base = match parent {
+        Some((shared, parent)) if spec.hosts.is_empty() && record.hostname == parent.hostname => {
+            return link(&shared.hosts(), &directory.hosts());
+        }
+        // The parent can write to its file, so its entries are generated again instead of being read.
+        Some((_, parent)) => hosts(base, &parent.config, &parent.hostname, host),
+        None => base,
+    };
+    replace(&directory.hosts(), &hosts(base, &record.config, &record.hostname, host))
+}
+
+/// Shares a file of another container. A VPN client that rewrites its resolv.conf then also
+/// redirects the queries of its sidecars, as in Docker.
+fn link(original: &Path, path: &Path) -> io::Result<()> {
+    unlink(path)?;
+    std::fs::hard_link(original, path)
+}
+
+/// Writes a new file. Overwriting the old one would affect the containers that share it.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    unlink(path)?;
+    std::fs::write(path, text)
+}
+
+fn unlink(path: &Path) -> io::Result<()> {
+    std::fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+impl ContainerConfig {
+    /// Returns whether names and addresses follow Docker instead of Swarm.
+    pub(super) fn behaves_like_docker(&self) -> bool {
+        self.spec.container.compose.is_some() || self.standalone.is_some()
+    }
 }
 
 /// The default entries of `/etc/hosts`, the same as Docker's.
@@ -50,8 +93,11 @@ fn hosts(mut text: String, config: &ContainerConfig, hostname: &str, host: Optio
     }
     // As in Docker, the fully qualified name comes first.
     let whole = config.spec.container.domain.as_ref().map(|domain| format!("{hostname}.{domain} ")).unwrap_or_default();
+    // Programs such as Erlang look up the first label. In other services, that label is the name of
+    // the service, as in `web.3`.
+    let label = hostname.split_once('.').filter(|_| config.behaves_like_docker()).map(|(label, _)| format!(" {label}")).unwrap_or_default();
     for has in &config.addresses {
-        let _ = writeln!(text, "{}\t{whole}{hostname}", has.address);
+        let _ = writeln!(text, "{}\t{whole}{hostname}{label}", has.address);
     }
     text
 }
@@ -92,10 +138,11 @@ fn external_resolv_conf(spec: &ContainerSpec, hosts: &str) -> String {
         ("options", Some(spec.dns_options.join(" ")).filter(|options| !options.is_empty()).into_iter().collect()),
     ];
     // Custom DNS servers replace the whole file, because the host's search domains do not apply to
-    // them.
+    // them. Compose keeps the other lines.
+    let keeps_others = spec.dns.is_empty() || spec.compose.is_some();
     let is_kept = |line: &&str| {
         let word = line.split_whitespace().next().unwrap_or_default();
-        spec.dns.is_empty() && given.iter().all(|(key, lines)| lines.is_empty() || *key != word && !(*key == "search" && word == "domain"))
+        keeps_others && given.iter().all(|(key, lines)| lines.is_empty() || *key != word && !(*key == "search" && word == "domain"))
     };
     let kept = hosts.lines().filter(is_kept).map(str::to_owned);
     let own = given.iter().flat_map(|(key, lines)| lines.iter().map(move |line| format!("{key} {line}")));
@@ -149,6 +196,16 @@ mod tests {
         assert_eq!(external_resolv_conf(&ContainerSpec::default(), hosts), hosts);
         let searches = ContainerSpec { dns_search: vec!["a.example".to_owned(), "b.example".to_owned()], ..ContainerSpec::default() };
         assert_eq!(external_resolv_conf(&searches, hosts), "nameserver 192.0.2.1\nsearch a.example b.example\n");
+    }
+
+    #[test]
+    fn a_compose_container_finds_the_first_label_of_its_hostname_and_keeps_the_hosts_search_domains() {
+        let mut config = config(&[[10, 196, 0, 5]]);
+        let container = &mut Arc::make_mut(&mut config.spec).container;
+        (container.compose, container.hosts, container.dns) = (Some(Box::default()), Vec::new(), vec!["192.0.2.53".to_owned()]);
+        assert_eq!(hosts(String::new(), &config, "queue.shop.example", None), "10.196.0.5\tqueue.shop.example queue\n");
+        let text = external_resolv_conf(&config.spec.container, "search office.example\nnameserver 192.0.2.1\n");
+        assert_eq!(text, "search office.example\nnameserver 192.0.2.53\n");
     }
 
     #[test]

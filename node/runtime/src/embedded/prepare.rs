@@ -10,7 +10,9 @@ use cluster_types::{Checks, ContainerPhase, HostNamespace as Common, NetworkMode
 
 use super::config::LocalImage;
 use super::container::Container;
-use super::{Shared, etc_files, failed};
+use super::{Shared, etc_files, failed, uploads};
+use crate::cgroup::{parent, scope};
+use crate::process_id::ProcessId;
 use crate::record::{self, Record, private_dir};
 use crate::{ContainerConfig, ImageLease, RuntimeError, devices, docker_socket};
 
@@ -33,14 +35,50 @@ pub(super) async fn prepare(shared: &Arc<Shared>, config: &ContainerConfig) -> R
 
 /// Acquires a container's image, devices and network.
 pub(super) async fn acquire_resources(shared: &Shared, config: &ContainerConfig) -> Result<(Record, ImageLease), RuntimeError> {
-    let (image, hold) = shared.config.images.ensure(&config.spec.container.image).await?;
+    let (mut image, hold) = shared.config.images.ensure(&config.spec.container.image).await?;
+    let uploads::Images { ids: upload_images, trees, leases } = uploads::pull(shared, &config.spec.container).await?;
+    image.trees.extend(trees);
     let cdi_dirs = devices::CDI_DIRS.map(Path::new);
     let mut edits = devices::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
     devices::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;
     let docker_socket =
         docker_socket::socket_directory(shared.config.docker.as_ref(), &config.spec.container, config.standalone.is_none())?;
+    let cgroup = cgroup(shared, config)?;
+    let parent = parent_process(shared, config)?;
     let attachment = attach(shared, config).await?;
-    Ok((Record { edits, docker_socket, ..record(shared, config, image, attachment) }, hold))
+    let mut record = Record { cgroup, edits, docker_socket, upload_images, parent, ..record(shared, config, image, attachment) };
+    if let Some(parent) = name_parent(shared, config) {
+        inherit_hostname(&mut record, &parent.record);
+    }
+    Ok((record, Box::new((hold, leases))))
+}
+
+/// Returns the main process of the container whose PID or IPC namespace this one joins.
+fn parent_process(shared: &Shared, config: &ContainerConfig) -> Result<Option<ProcessId>, RuntimeError> {
+    let Some(joins) = config.spec.joins() else { return Ok(None) };
+    let started = config.beside.and_then(|task| super::exec::running(shared, task).ok());
+    let reason = || format!("cannot share a namespace of {}: its container is no longer running on this node", joins.service);
+    started.map(|started| Some(started.init)).ok_or_else(|| RuntimeError::Failed(reason()))
+}
+
+/// Returns the network parent of a sidecar that also shares its host name, hosts file and
+/// resolv.conf.
+fn name_parent(shared: &Shared, config: &ContainerConfig) -> Option<Arc<Container>> {
+    shared.map().get(&config.beside.filter(|_| config.behaves_like_docker() && config.spec.sidecar_of().is_some())?).cloned()
+}
+
+/// Gives a sidecar its parent's host name and domain, unless it has its own.
+fn inherit_hostname(record: &mut Record, parent: &Record) {
+    let container = &mut Arc::make_mut(&mut record.config.spec).container;
+    if container.isolation.shares_namespace(Common::Uts) {
+        return;
+    }
+    if container.hostname.is_none() {
+        record.hostname.clone_from(&parent.hostname);
+    }
+    if container.domain.is_none() && record.hostname == parent.hostname {
+        container.domain.clone_from(&parent.config.spec.container.domain);
+    }
 }
 
 /// Adds the container to the table in the `Prepared` phase and notifies subscribers.
@@ -63,7 +101,7 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         layers: image.layers,
         netns: attachment.as_ref().map(|attachment| attachment.netns.clone()),
         cgroup: format!("{}/{}", shared.cgroup_parent(), group_name(config)),
-        layout: shared.layout.clone(),
+        layout: shared.layout.for_container(config),
         hostname: hostname(config),
         log: shared.config.log.with_overrides(&container.logging),
         boot: shared.boot.clone(),
@@ -73,6 +111,8 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         volumes: shared.config.volumes_dir.clone(),
         trees: image.trees,
         docker_socket: None,
+        upload_images: Vec::new(),
+        parent: None,
     }
 }
 
@@ -115,7 +155,7 @@ fn attach_options(config: &ContainerConfig) -> AttachOptions {
         // Validation ensures that the servers are IP addresses.
         name_servers: container.dns.iter().filter_map(|server| server.parse().ok()).collect(),
         links: container.compose.as_ref().map(|options| options.links.clone()).unwrap_or_default(),
-        imitates_bridge: container.compose.is_some() || config.standalone.is_some(),
+        imitates_bridge: config.behaves_like_docker(),
     }
 }
 
@@ -123,10 +163,18 @@ pub(super) fn write_directory(shared: &Shared, record: &Record) -> std::io::Resu
     let directory = shared.container_dir(record.config.task);
     private_dir(&directory.0)?;
     let host = shared.config.network.as_ref().and_then(HostNetwork::host_address);
-    etc_files::write(&directory, record, host)?;
+    let parent = name_parent(shared, &record.config);
+    etc_files::write(&directory, record, host, parent.as_ref().map(|parent| (&parent.directory, &parent.record)))?;
     // Write the record last, so that recovery can recognize a directory without a record as
     // incomplete.
     record::save(&directory.container(), record, record.config.is_durable())
+}
+
+/// Returns the container's cgroup, which is below the node's own unless the container names a parent.
+fn cgroup(shared: &Shared, config: &ContainerConfig) -> Result<String, RuntimeError> {
+    let ([own, _], name) = (shared.cgroup_parents(), group_name(config));
+    let group = parent::container_group(&config.tuning().cgroup.parent, &own, &name, scope::is_used(&shared.layout));
+    Ok(group.map_err(RuntimeError::Rejected)?.unwrap_or_else(|| format!("{}/{name}", shared.cgroup_parent())))
 }
 
 /// Returns the cgroup name: the sanitized container name and the task's short ID.

@@ -1,7 +1,7 @@
 //! Converts the container settings of a service.
 
 use cluster_types::compose::default_hostname;
-use cluster_types::{ContainerSpec, Dependency, DependencyCondition, FileKind, SecurityOption, Ulimit};
+use cluster_types::{ComposeOptions, ContainerSpec, Dependency, DependencyCondition, FileKind, SecurityOption, Ulimit};
 
 use super::deploy::COMPLETED_CONDITION;
 use super::health::health;
@@ -13,7 +13,7 @@ use crate::model::{self, Service};
 impl Converter<'_> {
     pub(super) fn container(&mut self, path: &str, key: &str, service: &Service) -> ContainerSpec {
         let default = ContainerSpec::default();
-        let ConvertedMounts { mounts, mut values, options: mount_options, .. } = self.mounts(path, key, service);
+        let ConvertedMounts { mounts, mut values, options: mount_options, uploads, .. } = self.mounts(path, key, service);
         for (kind, references) in [(FileKind::Secret, &service.secrets), (FileKind::Config, &service.configs)] {
             for (place, reference) in references.iter().enumerate() {
                 values.extend(self.file_mount(&format!("{path}.{}s[{place}]", kind.noun()), kind, reference));
@@ -50,18 +50,23 @@ impl Converter<'_> {
             tty: service.tty,
             interactive: service.stdin_open,
             values,
-            compose: Some(Box::new(self.compose_options(path, key, service, mount_options))),
+            compose: Some(Box::new(ComposeOptions {
+                uploads,
+                joins: self.joined_namespaces(path, service),
+                post_start: self.hooks(&format!("{path}.post_start"), service, &service.post_start),
+                pre_stop: self.hooks(&format!("{path}.pre_stop"), service, &service.pre_stop),
+                ..self.compose_options(path, key, service, mount_options)
+            })),
             ..default
         }
     }
 
-    /// Returns the host name, or `None` if the container has its host's. A container that shares
-    /// the network of another one also shares its host name.
+    /// Returns the host name, or `None` if the container has that of its host or of the container
+    /// whose network it shares.
     fn hostname(&self, key: &str, service: &Service) -> Option<String> {
-        let parent = service.network_mode.strip_prefix("service:").and_then(|key| self.loaded.project.services.get_key_value(key));
-        let (key, service) = parent.filter(|_| service.hostname.is_empty()).map_or((key, service), |(key, parent)| (key.as_str(), parent));
+        let is_sidecar = ["service:", "container:"].iter().any(|prefix| service.network_mode.starts_with(prefix));
         let is_global = service.deploy.as_ref().is_some_and(|deploy| deploy.mode.starts_with("global"));
-        let has_own = self.network_mode_of(service) != "host" && service.uts != "host";
+        let has_own = !is_sidecar && self.network_mode_of(service) != "host" && service.uts != "host";
         non_empty(&service.hostname).or_else(|| has_own.then(|| default_hostname(&self.name(key), is_global)))
     }
 
@@ -78,13 +83,13 @@ impl Converter<'_> {
     }
 }
 
-fn non_empty(text: &str) -> Option<String> {
+pub(super) fn non_empty(text: &str) -> Option<String> {
     Some(text.to_owned()).filter(|text| !text.is_empty())
 }
 
 /// Converts `user`, either half of which may be empty when it comes from unset variables. Docker
 /// then uses root, or the user's own group.
-fn user(text: &str) -> Option<String> {
+pub(super) fn user(text: &str) -> Option<String> {
     match text.split_once(':') {
         None => non_empty(text),
         Some((user, group)) => Some(format!("{}:{group}", if user.is_empty() { "0" } else { user }).trim_end_matches(':').to_owned()),

@@ -82,6 +82,19 @@ impl Converter<'_> {
         networks.into_iter().map(attach).collect()
     }
 
+    /// Returns the names of a service's networks that the cluster spells differently.
+    pub(super) fn network_names(&self, service: &Service) -> BTreeSet<String> {
+        let names = service.networks.keys().filter_map(|key| self.loaded.project.networks.get(key)).map(|network| &network.name);
+        names.filter(|name| **name != dns_label(name) && is_resolvable_name(name)).cloned().collect()
+    }
+
+    /// Returns the names that an entry of `links` defines, each with the service that it stands for.
+    /// With `network_mode: bridge`, they are the only short names of that service.
+    pub(super) fn link_names(&self, link: &str) -> [(String, String); 2] {
+        let (key, alias) = link.split_once(':').unwrap_or((link, link));
+        [alias.to_owned(), format!("{key}-1")].map(|name| (name, self.name(key)))
+    }
+
     /// Returns the static address that a service requests. The address is shared by all its tasks.
     fn static_address(&mut self, path: &str, network: Option<&Network>, own: &Attachment) -> Option<Ipv4Addr> {
         if !own.ipv6_address.is_empty() {
@@ -151,7 +164,7 @@ impl Converter<'_> {
 
     /// Returns the service whose container has this name, either from `container_name` or generated
     /// by Compose.
-    fn service_of_container(&self, name: &str) -> Option<String> {
+    pub(super) fn service_of_container(&self, name: &str) -> Option<String> {
         let project = &self.loaded.project;
         let is_its = |key: &str, service: &Service| {
             service.container_name == name || ["-", "_"].iter().any(|dash| name == [&project.name, key, "1"].join(dash))

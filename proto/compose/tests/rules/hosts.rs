@@ -1,6 +1,6 @@
 //! Tests that a service's host access settings are converted to its spec or reported.
 
-use cluster_compose::stack::{LocalEntry, LocalFiles, Stack, stack};
+use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, Stack, stack};
 use cluster_types::{HostNamespace, NetworkMode, PublishMode};
 
 use super::{layers, service};
@@ -12,8 +12,8 @@ impl LocalFiles for Nothing {
         Ok(LocalEntry::Missing)
     }
 
-    fn tar_directory(&self, directory: &str, _: bool) -> Result<Vec<u8>, String> {
-        Err(format!("there is no {directory}"))
+    fn read_tree(&self, _: &str) -> Result<Option<LocalTree>, String> {
+        Ok(None)
     }
 }
 
@@ -88,8 +88,8 @@ fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
         assert!(notes.len() == 1 && notes[0].what.contains(said), "{keys}: {notes:?}");
     }
     for (keys, why) in [
-        ("pre_stop: [{command: sync}]", "pre_stop: lifecycle hooks are not supported yet"),
-        ("pid: 'container:x'", "sharing another container's PID namespace is not supported yet"),
+        ("pre_stop: [{command: []}]", "the hook has no command"),
+        ("pid: 'container:x'", "the namespace container:x cannot be shared"),
         ("network_mode: 'container:x'", "the network mode container:x is not supported"),
         ("networks: {default: {ipv4_address: 10.0.0.5}}", "10.0.0.5 is not in any subnet defined for this network"),
         ("security_opt: ['seccomp:own.json']", "seccomp:own.json is not supported"),
@@ -115,4 +115,16 @@ networks: {back: {ipam: {config: [{subnet: 10.9.0.0/24}]}}}";
     assert_eq!((address.octets(), made.notes.len()), ([10, 9, 0, 5], 1));
     let said = of(&file.replace("'service:vpn'", "'service:vpn', ports: ['80:80']")).unwrap_err();
     assert!(said.contains("cannot publish ports") && said.contains("publish them in services.vpn.ports"), "{said}");
+}
+
+#[test]
+fn the_names_of_containers_networks_and_links_are_kept_as_written() {
+    let keys = "container_name: My_Web\nlinks: [db, 'db:sql']";
+    let file = format!("{}  db: {{image: x, container_name: db1}}\n  side: {{image: x, network_mode: 'container:db1'}}", service(keys));
+    let stack = stack(&layers(&[&file]).unwrap(), &Nothing).unwrap();
+    let spec = |key: &str| &stack.services.iter().find(|service| service.key == key).unwrap().spec;
+    let options = spec("web").compose().unwrap();
+    assert_eq!((options.fixed_name.as_str(), options.network_names.first().unwrap().as_str()), ("My_Web", "project_default"));
+    assert_eq!(options.links.keys().collect::<Vec<_>>(), ["db", "db-1", "sql"]);
+    assert_eq!(spec("side").task.container.hostname, None, "a sidecar gets the host name of its parent");
 }

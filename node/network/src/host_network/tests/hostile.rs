@@ -96,3 +96,23 @@ fn a_container_cannot_forge_vxlan_packets() {
     assert!(!receives_datagram(&victim, || drop(server.send_to(&packet, requester))), "a container sent the packet as a reply");
     lab.close();
 }
+
+#[test]
+fn a_container_cannot_reach_or_impersonate_the_loopback_address_of_a_neighbor() {
+    let lab = Lab::new();
+    lab.apply(1, &[]);
+    let (sender, victim, host) = (lab.container(1, 11, &[1]), lab.container(1, 12, &[1]), &lab.host(1).machine.place);
+    assert_eq!(victim.sh("cd /proc/sys/net/ipv4/conf; grep -l 1 */route_localnet").trim(), "eth0/route_localnet");
+    let (own, neighbor, loopback) = (address(1, 1, 11), address(1, 1, 12), Ipv4Addr::new(127, 0, 0, 2));
+    let send = |from: Ipv4Addr, to: Ipv4Addr| {
+        sender.within(move || assert_eq!(UdpSocket::bind((from, 0)).unwrap().send_to(b"!", (to, 80)).unwrap(), 1))
+    };
+    assert!(receives_datagram(&victim, || send(own, neighbor)));
+    assert!(!receives_datagram(&victim, || send(Ipv4Addr::LOCALHOST, neighbor)), "the packet appeared to come from the victim itself");
+    sender.sh(&format!("ip route add table local {loopback} via {neighbor} dev eth0 onlink"));
+    sender.sh(&format!("ip neighbor add {neighbor} lladdr ee:ee:ee:ee:ee:ee dev eth0"));
+    for place in [&victim, host] {
+        assert!(!receives_datagram(place, || send(own, loopback)), "the packet reached a loopback address");
+    }
+    lab.close();
+}
